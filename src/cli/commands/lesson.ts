@@ -68,10 +68,10 @@ async function runLevelCheck(level: Level, isJson: boolean, context: Context): P
   const printFindings = async (cluster: ShownCluster): Promise<void> => {
     const executor = new Executor(cluster);
     try {
-      for await (const { isGood, text } of checkLevel(level, executor)) {
-        counts[isGood ? 'good' : 'bad'] += 1;
-        if (isJson) out.json({ ok: isGood, text });
-        else out.line(`${isGood ? 'ok    ' : 'FAILED'} ${text}`);
+      for await (const { hasPassed, text } of checkLevel(level, executor)) {
+        counts[hasPassed ? 'good' : 'bad'] += 1;
+        if (isJson) out.json({ ok: hasPassed, text });
+        else out.line(`${hasPassed ? 'ok    ' : 'FAILED'} ${text}`);
       }
     } finally {
       await executor.close();

@@ -1,4 +1,4 @@
-/** Reports mistakes in the student's code that are not about Raft, and formats the student's values as bounded texts. */
+/** Reports mistakes in the student's code that are not about Raft, and formats the student's values as text of limited length. */
 import { inspect } from 'node:util';
 import { sanitize } from '../../lib/text.ts';
 import type { CodeError } from './protocol.ts';
@@ -15,8 +15,11 @@ export const INSPECT_OPTIONS = {
   maxArrayLength: 20,
 } as const;
 
-/** Carries a {@link CodeError} out of the student's code. If it has no location, its stack provides one. */
-export class Mistake extends Error {
+/**
+ * An exception that carries a {@link CodeError} out of the student's code. If that error has no location, the exception's stack
+ * provides one.
+ */
+export class CodeErrorException extends Error {
   readonly details: CodeError;
 
   constructor(details: CodeError) {
@@ -25,16 +28,20 @@ export class Mistake extends Error {
   }
 }
 
-export function createConventionError(message: string, remedy: string, location?: Location): Mistake {
-  return new Mistake({ kind: 'convention', message, remedy, ...(location && { location }) });
+export function createConventionError(
+  message: string,
+  remedy: string,
+  location?: Location,
+): CodeErrorException {
+  return new CodeErrorException({ kind: 'convention', message, remedy, ...(location && { location }) });
 }
 
 /** Shortens a text that comes from the student's code, and makes it safe for a terminal. */
-export function clip(text: string): string {
+export function truncateAndSanitize(text: string): string {
   return sanitize(text.length > TEXT_CHARACTERS_MAX ? `${text.slice(0, TEXT_CHARACTERS_MAX)}…` : text);
 }
 
 /** Formats any value from the student's code as a short text that is safe for a terminal. */
 export function formatValue(value: unknown): string {
-  return clip(inspect(value, INSPECT_OPTIONS));
+  return truncateAndSanitize(inspect(value, INSPECT_OPTIONS));
 }

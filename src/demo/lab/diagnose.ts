@@ -21,8 +21,8 @@ import {
 import type { Failure } from './protocol.ts';
 import type { Property, Violation } from './safety.ts';
 import { explainLostCommand, explainLostLeader, explainNoLeader, explainStorm } from './stalls.ts';
-import { type Finding, type Trace, createFinding, createTrace, detect } from './trace.ts';
-import type { World } from './world.ts';
+import { type Finding, type Trace, createFinding, createTrace, runDetectors } from './trace.ts';
+import type { LabSimulation } from './world.ts';
 
 /** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
 const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
@@ -45,8 +45,8 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
 
 // One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. Only the mistakes
 // that can break the violated property are searched for, because an unfinished solution still lacks the rules of later stages.
-const ELECTION_MISTAKES = [detectLostState, detectKeptRole, detectSecondVote, detectWinWithoutMajority];
-const LOG_MISTAKES = [
+const ELECTION_DETECTORS = [detectLostState, detectKeptRole, detectSecondVote, detectWinWithoutMajority];
+const LOG_DETECTORS = [
   detectLostState,
   detectKeptRole,
   detectWrongCommand,
@@ -54,51 +54,58 @@ const LOG_MISTAKES = [
   detectWrongLeader,
   detectWrongMerge,
 ];
-const MATCH_MISTAKES = [...LOG_MISTAKES, detectStaleResponse, detectWrongMatchIndex];
-const COMMIT_MISTAKES = [...MATCH_MISTAKES, detectWrongVote, detectWrongCommit, ...ELECTION_MISTAKES];
+const MATCH_INDEX_DETECTORS = [...LOG_DETECTORS, detectStaleResponse, detectWrongMatchIndex];
+const COMMIT_DETECTORS = [
+  ...MATCH_INDEX_DETECTORS,
+  detectWrongVote,
+  detectWrongCommit,
+  ...ELECTION_DETECTORS,
+];
 
 function findCause(trace: Trace, { property, nodes }: Violation): Finding | undefined {
-  const { world } = trace;
-  const last = at(trace.steps, trace.steps.length - 1);
-  const { node, before, state, received } = last;
+  const { simulation } = trace;
+  const lastStep = at(trace.steps, trace.steps.length - 1);
+  const { node, previousState, state, receivedMessage } = lastStep;
   switch (property) {
     case 'Election Safety':
-      return detect(trace, [...ELECTION_MISTAKES, detectWrongVote]);
+      return runDetectors(trace, [...ELECTION_DETECTORS, detectWrongVote]);
     case 'Leader Append-Only':
     case 'Log Matching':
-      return detect(trace, LOG_MISTAKES);
+      return runDetectors(trace, LOG_DETECTORS);
     case 'matchIndex is true':
-      return detect(trace, MATCH_MISTAKES);
+      return runDetectors(trace, MATCH_INDEX_DETECTORS);
     case 'Leader Completeness':
     case 'State Machine Safety':
     case 'Committed is stored':
-      return detect(trace, COMMIT_MISTAKES);
+      return runDetectors(trace, COMMIT_DETECTORS);
     case 'Apply in order': {
-      const text = `n${node} applies ${last.applied.slice(0, 8).join(', ')} in this step, in which its commitIndex goes from ${before.commitIndex} to ${state.commitIndex}.`;
-      return createFinding(last, text, RULES.apply);
+      const text = `n${node} applies ${lastStep.applied.slice(0, 8).join(', ')} in this step, in which its commitIndex goes from ${previousState.commitIndex} to ${state.commitIndex}.`;
+      return createFinding(lastStep, text, RULES.apply);
     }
     case 'Terms only grow':
-      if (received === undefined) return undefined;
+      if (receivedMessage === undefined) return undefined;
       return createFinding(
-        last,
-        `n${node} lowers its term on a message that n${received.from} sent in term ${received.sender.currentTerm}.`,
+        lastStep,
+        `n${node} lowers its term on a message that n${receivedMessage.from} sent in term ${receivedMessage.senderState.currentTerm}.`,
         ...RULES_BY_PROPERTY[property],
       );
     case 'A leader is elected':
       return (
-        detect(trace, [detectWrongArguments]) ??
+        runDetectors(trace, [detectWrongArguments]) ??
         explainNoLeader(
           trace,
-          nodes.map((id) => world.node(id)),
+          nodes.map((id) => simulation.node(id)),
         )
       );
     case 'A leader stays':
-      return detect(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
+      return runDetectors(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
-      return detect(trace, MATCH_MISTAKES) ?? explainLostCommand(trace, world.node(at(nodes, 0)));
+      return (
+        runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainLostCommand(trace, simulation.node(at(nodes, 0)))
+      );
     case 'No storm':
-      return last.atMs === undefined ? undefined : explainStorm(trace);
+      return lastStep.atMs === undefined ? undefined : explainStorm(trace);
     case 'No exception':
       return undefined;
     default:
@@ -106,9 +113,9 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
   }
 }
 
-/** Diagnoses a run that has ended with a violation. The step of the cause is a position in `world.steps`. */
-export function diagnose(world: World, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
-  const finding = findCause(createTrace(world), violation);
+/** Diagnoses a run that has ended with a violation. `cause.step` in the result is an index into `simulation.steps`. */
+export function diagnose(simulation: LabSimulation, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
+  const finding = findCause(createTrace(simulation), violation);
   if (finding === undefined) return { reread: RULES_BY_PROPERTY[violation.property] };
   const { text, step, reread } = finding;
   if (step === undefined) return { cause: { text }, reread };

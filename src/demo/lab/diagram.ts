@@ -6,7 +6,9 @@ import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts
 
 /** A run of at most this many steps is shown in full. */
 const FULL_RUN_STEPS_MAX = 12;
-/** An excerpt has this many steps in which something happens, and the same number of steps that change the state of a node. */
+/**
+ * An excerpt contains up to this many steps that are not idle, and ends after this many steps that change the state of a node.
+ */
 const EXCERPT_STEPS = 5;
 /** A gap of at most this many steps in an excerpt is shown, because leaving it out would save no lines. */
 const SHOWN_GAP_STEPS_MAX = 2;
@@ -40,43 +42,44 @@ class Diagram {
   draw(): readonly Line[] {
     const { start, steps, end } = this.#failure;
     const names = end.map(({ node }) => `n${node}`.padEnd(LANE_COLUMNS)).join('');
-    const printingStarts = start.filter(({ printed }) => printed.length > 0);
-    if (steps.length + printingStarts.length > 0)
+    const startsWithOutput = start.filter(({ printed }) => printed.length > 0);
+    if (steps.length + startsWithOutput.length > 0)
       this.#lines.push({ text: `${'step'.padStart(LABEL_COLUMNS)}  ${names}`, style: 'heading' });
-    for (const { node, printed } of printingStarts) {
+    for (const { node, printed } of startsWithOutput) {
       this.#addRow('', this.#drawLanes(node), 'starts');
-      this.#addPrinted(printed);
+      this.#addConsoleOutput(printed);
     }
     const firstTimedPosition = steps.findIndex(({ atMs }) => atMs !== undefined);
     const untimedCount = firstTimedPosition === -1 ? steps.length : firstTimedPosition;
     for (let position = 0; position < untimedCount;) {
-      const last = untimedCount > FULL_RUN_STEPS_MAX ? this.#findElection(position) : undefined;
-      if (last === undefined) this.#addStep(position);
-      else this.#addElection(position, last);
-      position = (last ?? position) + 1;
+      const electionEnd = untimedCount > FULL_RUN_STEPS_MAX ? this.#findElectionEnd(position) : undefined;
+      if (electionEnd === undefined) this.#addStep(position);
+      else this.#addElection(position, electionEnd);
+      position = (electionEnd ?? position) + 1;
     }
-    if (firstTimedPosition !== -1) this.#addFaultFreeEnd(firstTimedPosition);
+    if (firstTimedPosition !== -1) this.#addFaultFreePhase(firstTimedPosition);
     else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
     else this.#addRemark('Messages that are not shown have not arrived.');
     return this.#lines;
   }
 
   /**
-   * Returns the last position of the election that begins at `first`, provided that only its result matters, so that it can be
-   * folded.
+   * Returns the position of the last step of the election that begins at `first`. The result is undefined unless only the outcome
+   * of that election matters, so that its steps can be collapsed into one row.
    */
-  #findElection(first: number): number | undefined {
+  #findElectionEnd(first: number): number | undefined {
     const { steps, cause } = this.#failure;
     if (steps[first]?.input.kind !== 'timer') return undefined;
-    // The last step shows the violation, and is never folded.
+    // The last step shows the violation, and is never collapsed.
     for (const [offset, { node, input, state, printed, atMs }] of steps.slice(first, -1).entries()) {
       const position = first + offset;
-      const before = this.#findStateBefore(node, position);
+      const previousState = this.#findStateBefore(node, position);
       const isOrdinary = input.kind === 'timer' || (input.kind === 'message' && !input.isRepeated);
       if (!isOrdinary || printed.length > 0 || atMs !== undefined || position === cause?.step) break;
-      if (state.role === 'leader' && before?.role !== 'leader') return offset > 1 ? position : undefined;
-      if (before?.role === 'leader' && state.role === 'leader') break;
-      if (listChanges(before, state).some((change) => /^(?:log|commitIndex)/.test(change))) break;
+      if (state.role === 'leader' && previousState?.role !== 'leader')
+        return offset > 1 ? position : undefined;
+      if (previousState?.role === 'leader' && state.role === 'leader') break;
+      if (listChanges(previousState, state).some((change) => /^(?:log|commitIndex)/.test(change))) break;
     }
     return undefined;
   }
@@ -104,30 +107,32 @@ class Diagram {
     }
   }
 
-  /** The end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */
-  #addFaultFreeEnd(first: number): void {
+  /** The fault-free phase at the end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */
+  #addFaultFreePhase(first: number): void {
     const { steps, end, cause, error } = this.#failure;
     const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
     const introText = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
     this.#addRemark(`${introText}, the network works and a clock runs.${downNodesText}`);
-    const command = steps.findIndex(({ input }, position) => position >= first && input.kind === 'command');
+    const commandPosition = steps.findIndex(
+      ({ input }, position) => position >= first && input.kind === 'command',
+    );
     const shownPositions = new Set([
       first,
       ...this.#selectExcerpt(first),
-      ...this.#selectExcerpt(Math.max(first, command)),
+      ...this.#selectExcerpt(Math.max(first, commandPosition)),
     ]);
     if (cause?.step !== undefined && cause.step >= first) shownPositions.add(cause.step);
     if (error !== undefined) shownPositions.add(steps.length - 1);
-    let next = first;
+    let nextPosition = first;
     let isComplete = true;
     for (const position of [...[...shownPositions].toSorted((a, b) => a - b), steps.length]) {
-      const gap = position - next;
+      const gap = position - nextPosition;
       if (gap > SHOWN_GAP_STEPS_MAX) {
         this.#addRow('⋮', this.#drawLanes(), formatCount(gap, 'more step'), 'faint');
-        next = position;
+        nextPosition = position;
         isComplete = false;
       }
-      while (next <= position) this.#addStep(next++);
+      while (nextPosition <= position) this.#addStep(nextPosition++);
     }
     if (!isComplete) this.#addRemark(this.#summarize(steps.slice(first)));
   }
@@ -172,7 +177,7 @@ class Diagram {
     const label = `${isCause ? '» ' : ''}${position + 1}`;
     const text = time + this.#describeInput(step, position);
     this.#addRow(label, this.#drawLanes(node, from), text, isCause ? 'cause' : undefined);
-    this.#addPrinted(printed);
+    this.#addConsoleOutput(printed);
     const changes = listChanges(this.#findStateBefore(node, position), state);
     if (applied.length > 0) changes.push(`applies ${applied.join(' ')}`);
     if (error !== undefined && position === steps.length - 1) changes.push('stops with the error below');
@@ -210,18 +215,18 @@ class Diagram {
 
   #findStateBefore(node: number, position: number): NodeState | undefined {
     const { start, steps } = this.#failure;
-    const earlier = steps.slice(0, position).findLast((step) => step.node === node);
-    return (earlier ?? start.find((each) => each.node === node))?.state;
+    const previousStep = steps.slice(0, position).findLast((step) => step.node === node);
+    return (previousStep ?? start.find((each) => each.node === node))?.state;
   }
 
   /** Draws an arrow between two nodes, a dot on one node, or only the lanes. */
   #drawLanes(to = 0, from = to): string {
-    const [head, tail] = [(to - 1) * LANE_COLUMNS, (from - 1) * LANE_COLUMNS];
+    const [headColumn, tailColumn] = [(to - 1) * LANE_COLUMNS, (from - 1) * LANE_COLUMNS];
     const length = (this.#failure.end.length - 1) * LANE_COLUMNS + 1;
     return Array.from({ length }, (_, x) => {
-      if (x === head) return head === tail ? '●' : head > tail ? '▶' : '◀';
-      if (x === tail) return '○';
-      if (x > Math.min(head, tail) && x < Math.max(head, tail)) return '─';
+      if (x === headColumn) return headColumn === tailColumn ? '●' : headColumn > tailColumn ? '▶' : '◀';
+      if (x === tailColumn) return '○';
+      if (x > Math.min(headColumn, tailColumn) && x < Math.max(headColumn, tailColumn)) return '─';
       return x % LANE_COLUMNS === 0 ? '│' : ' ';
     }).join('');
   }
@@ -236,7 +241,7 @@ class Diagram {
     this.#addRow('', this.#drawLanes(), text, style, '  ');
   }
 
-  #addPrinted(printed: readonly string[]): void {
+  #addConsoleOutput(printed: readonly string[]): void {
     for (const text of printed.slice(0, PRINTED_LINES_MAX)) this.#addDetail(`console: ${text}`, 'faint');
     const restCount = printed.length - PRINTED_LINES_MAX;
     if (restCount > 0) this.#addDetail(`console: and ${formatCount(restCount, 'more line')}`, 'faint');
@@ -252,12 +257,12 @@ export function listChanges(before: NodeState | undefined, after: NodeState | un
   if (before === undefined || after === undefined) return [];
   const oldFields = describeFields(before);
   const changes = describeFields(after).filter((text, i) => text !== oldFields[i]);
-  const matches = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
+  const matchIndexChanges = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
     .filter(
       ([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0),
     )
     .map(([peer, index]) => `matchIndex[n${peer}] ${index}`);
-  return [...changes, ...matches];
+  return [...changes, ...matchIndexChanges];
 }
 
 function describeFields({ role, currentTerm, votedFor, log, commitIndex }: NodeState): readonly string[] {

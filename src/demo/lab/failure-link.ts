@@ -9,19 +9,19 @@ import * as is from '../../lib/validate.ts';
 import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 import type { Failure, FailureStep } from './protocol.ts';
 
-/** A failure as a link contains it. `stepCount` includes the steps that were left out at the end of `steps`. */
+/** A failure as it is stored in a link. `stepCount` includes the steps that were cut off the end of `steps`. */
 export interface LinkedFailure extends Failure {
   readonly stepCount: number;
 }
 
-const PREFIX = 'lab=';
+const FRAGMENT_PREFIX = 'lab=';
 const BYTES_MAX = 4_000_000;
 const STEPS_MAX = 4000;
 const NODES_MAX = 9;
 const ITEMS_MAX = 1000;
 const TEXT_CHARS_MAX = 2000;
 
-/** Checks the properties that the page shows, and drops all others. */
+/** Works like `expectFields`, but drops unknown properties, so that only those that the page shows are kept. */
 const pickFields: typeof is.expectFields = (fields) => {
   const validate = is.expectFields(fields);
   return (value, name) => {
@@ -32,12 +32,12 @@ const pickFields: typeof is.expectFields = (fields) => {
 
 /** Validates an object with arbitrary keys, and keeps its first `countMax` properties. */
 function createDictionaryValidator<T>(
-  item: is.Validator<T>,
+  validateItem: is.Validator<T>,
   countMax: number,
 ): is.Validator<Readonly<Record<string, T>>> {
   return (value, name) => {
     const entries = Object.entries(is.expectObject(value, name)).slice(0, countMax);
-    return Object.fromEntries(entries.map(([key, each]) => [text(key, name), item(each, name)]));
+    return Object.fromEntries(entries.map(([key, each]) => [text(key, name), validateItem(each, name)]));
   };
 }
 
@@ -46,16 +46,21 @@ function allowNull<T>(validate: is.Validator<T>): is.Validator<T | null> {
 }
 
 /** Validates a list, and keeps its first `ITEMS_MAX` items. */
-function keepFirstItems<T>(item: is.Validator<T>): is.Validator<readonly T[]> {
-  return (value, name) => is.expectList(item)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
+function keepFirstItems<T>(validateItem: is.Validator<T>): is.Validator<readonly T[]> {
+  return (value, name) =>
+    is.expectList(validateItem)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
 
-const text = is.mapValidator(is.expectText(), (whole) =>
-  whole.slice(0, TEXT_CHARS_MAX).split('\n').map(sanitize).join('\n'),
+/** The constants below are validators, each named after the value that it validates. */
+const text = is.mapValidator(is.expectText(), (fullText) =>
+  fullText.slice(0, TEXT_CHARS_MAX).split('\n').map(sanitize).join('\n'),
 );
 const texts = keepFirstItems(text);
 const node = is.expectNatural(1, NODES_MAX);
-/** A faulty node may compute any number, and JSON writes `NaN` as `null`. The page cannot count beyond the safe integers. */
+/**
+ * A faulty node may compute any number, and JSON writes `NaN` as `null`. Numbers are clamped to the safe integers, which the page
+ * can handle.
+ */
 const number = is.mapValidator(allowNull(is.expectNumber(-Infinity, Infinity)), (value) =>
   Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value ?? Number.NaN)),
 );
@@ -80,7 +85,7 @@ const input: is.Validator<FailureStep['input']> = (value, name) =>
   INPUT_VALIDATORS[inputKind(is.getValueAtPath(value, 'kind'), name)](value, name);
 
 const sent = keepFirstItems(pickFields({ id: number, from: node, to: number, type: text, json: text }));
-const reaction = { node, state, sent, printed: texts };
+const reactionFields = { node, state, sent, printed: texts };
 const timers = keepFirstItems(pickFields({ name: text, remainingMs: number }));
 
 const validateFailure: is.Validator<LinkedFailure> = pickFields({
@@ -90,9 +95,9 @@ const validateFailure: is.Validator<LinkedFailure> = pickFields({
   text,
   nodes: is.expectList(node, NODES_MAX),
   index: is.allowMissing(number),
-  start: is.expectList(pickFields(reaction), NODES_MAX),
+  start: is.expectList(pickFields(reactionFields), NODES_MAX),
   steps: is.expectList(
-    pickFields({ ...reaction, input, applied: texts, atMs: is.allowMissing(number) }),
+    pickFields({ ...reactionFields, input, applied: texts, atMs: is.allowMissing(number) }),
     STEPS_MAX,
   ),
   stepCount: is.expectNatural(),
@@ -113,7 +118,7 @@ const validateFailure: is.Validator<LinkedFailure> = pickFields({
 /**
  * Returns the URL fragment of a failure, without the `#`. Of a very long run, only the first steps and the final state are kept.
  */
-export async function createFailureAddress(failure: Failure): Promise<string> {
+export async function createFailureFragment(failure: Failure): Promise<string> {
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
     const shortenedFailure = {
       ...failure,
@@ -123,19 +128,22 @@ export async function createFailureAddress(failure: Failure): Promise<string> {
     const bytes = encodeUtf8(
       JSON.stringify(validateFailure(JSON.parse(JSON.stringify(shortenedFailure)), 'the run')),
     );
-    if (bytes.length <= BYTES_MAX) return PREFIX + (await packBytes(bytes));
+    if (bytes.length <= BYTES_MAX) return FRAGMENT_PREFIX + (await packBytes(bytes));
   }
   return throwBadRequest('The state of the nodes is too large for the page');
 }
 
-export function isFailureAddress(address: string): boolean {
-  return address.startsWith(PREFIX);
+export function isFailureFragment(fragment: string): boolean {
+  return fragment.startsWith(FRAGMENT_PREFIX);
 }
 
-/** Returns the failure in an address, with its texts shortened and sanitized. @throws OxideError that says what is wrong */
-export async function parseFailureAddress(address: string): Promise<LinkedFailure> {
+/**
+ * Returns the failure in a URL fragment, with its texts shortened and sanitized. @throws OxideError `bad_request` if the fragment
+ * is invalid
+ */
+export async function parseFailureFragment(fragment: string): Promise<LinkedFailure> {
   const remedy = 'Run "oxide-kv lab" again, and open the link in its report';
-  const body = address.slice(PREFIX.length);
+  const body = fragment.slice(FRAGMENT_PREFIX.length);
   const bytes =
     body.length > BYTES_MAX ? undefined : await unpackBytes(body, BYTES_MAX).catch(() => undefined);
   if (bytes === undefined) throwBadRequest(`The run in this link is incomplete or too long. ${remedy}`);

@@ -3,11 +3,11 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join, parse } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
-import { createFailureAddress } from './failure-link.ts';
+import { createFailureFragment } from './failure-link.ts';
 import type { Failure } from './protocol.ts';
 
 /**
- * Writes a copy of the page that opens with a failure, beside the student's file, and returns its `file:` URL. The next failure
+ * Writes a copy of the page, with the failure embedded, next to the student's file, and returns its `file:` URL. The next failure
  * replaces the copy, so the link is always the same, and reloading it shows the latest run.
  *
  * A link with the run in its fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The
@@ -21,8 +21,8 @@ export async function writeFailurePage(failure: Failure, sourcePath: string): Pr
   const { dir, name } = parse(sourcePath);
   const path = join(dir, `${name}.failure.html`);
   const page = await readFile(resolvePackageFile('#page'), 'utf8');
-  // An address has only letters, digits, `=`, `-` and `_`, so it cannot end the attribute.
-  const address = await createFailureAddress(failure);
-  await writeFile(path, page.replace('<div id="root"', `$& data-address="${address}"`));
+  // The fragment has only letters, digits, `=`, `-` and `_`, so it cannot end the attribute.
+  const fragment = await createFailureFragment(failure);
+  await writeFile(path, page.replace('<div id="root"', `$& data-address="${fragment}"`));
   return pathToFileURL(path).href;
 }

@@ -10,7 +10,7 @@ import { formatValue } from './report-text.ts';
 
 /** A run of the lab has no clock, so its frames are this far apart. The start is at 0, and the first step at `STEP_MS`. */
 export const STEP_MS = 20;
-/** The picture has no room for more messages. */
+/** The page cannot draw more pending messages than this. */
 const PENDING_MESSAGES_MAX = 40;
 
 /** Returns the position of the last frame, in steps. The final state gets a position of its own if the last step does not show it. */
@@ -23,56 +23,58 @@ export function findLastPosition({ steps, stepCount, end }: LinkedFailure): numb
 export function createTrace(failure: LinkedFailure): Trace {
   const { start, steps, end } = failure;
   const lastPosition = findLastPosition(failure);
-  const servers = new Map([...end, ...start].map(({ node, state }) => [node, createServer(node, state)]));
+  const servers = new Map(
+    [...end, ...start].map(({ node, state }) => [node, createServerState(node, state)]),
+  );
   const messages = new Map<number, Message>();
   const frames: Frame[] = [];
-  let pending: readonly PendingMessage[] = [];
+  let pendingMessages: readonly PendingMessage[] = [];
 
-  const dueTimes = new Map(
+  const deliveryTimesMs = new Map(
     steps.flatMap(({ input }, i) => (input.kind === 'message' ? [[input.id, (i + 1) * STEP_MS]] : [])),
   );
   const addFrame = (atMs: number, outbox: readonly SentMessage[] = [], received?: Message): void => {
     const sent = outbox.map((each) => ({
-      ...describeMessage(each, servers.get(each.from)?.currentTerm ?? 0),
+      ...toTraceMessage(each, servers.get(each.from)?.currentTerm ?? 0),
       sentMs: atMs - STEP_MS / 2,
-      dueMs: dueTimes.get(each.id),
+      dueMs: deliveryTimesMs.get(each.id),
     }));
     for (const message of sent) messages.set(message.id, message);
-    // A message that plays no further part is drawn only in the step that sends it.
-    pending = [
-      ...pending.filter(({ message }) => (message.dueMs ?? 0) > atMs),
+    // A message that is never delivered is drawn only in the step that sends it.
+    pendingMessages = [
+      ...pendingMessages.filter(({ message }) => (message.dueMs ?? 0) > atMs),
       ...sent.map((message) => ({ message, status: 'inFlight' as const, selector: undefined })),
     ].slice(-PENDING_MESSAGES_MAX);
     const sortedServers = [...servers.values()].toSorted((a, b) => a.id - b.id);
-    const rest = { links: [], occurrences: [], received: received === undefined ? [] : [received] };
-    frames.push({ atMs, servers: sortedServers, pending, sent, ...rest });
+    const otherFields = { links: [], occurrences: [], received: received === undefined ? [] : [received] };
+    frames.push({ atMs, servers: sortedServers, pending: pendingMessages, sent, ...otherFields });
   };
 
   addFrame(
     0,
     start.flatMap(({ sent }) => sent),
   );
-  for (const [i, { node, input, state, sent, atMs: timeMs }] of steps.entries()) {
+  for (const [i, { node, input, state, sent, atMs: virtualTimeMs }] of steps.entries()) {
     const atMs = (i + 1) * STEP_MS;
     // The nodes that are down stay down from the start of the fault-free phase, which is the first step that has a time.
-    if (timeMs !== undefined && steps[i - 1]?.atMs === undefined)
+    if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined)
       for (const each of end)
-        if (each.isDown) servers.set(each.node, createServer(each.node, each.state, true));
+        if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
     if (input.kind === 'restart') {
-      servers.set(node, createServer(node, state, true));
+      servers.set(node, createServerState(node, state, true));
       addFrame(atMs - STEP_MS / 2);
     }
-    servers.set(node, createServer(node, state));
+    servers.set(node, createServerState(node, state));
     addFrame(atMs, sent, input.kind === 'message' ? messages.get(input.id) : undefined);
   }
   if (lastPosition > steps.length) {
-    for (const { node, state, isDown } of end) servers.set(node, createServer(node, state, isDown));
+    for (const { node, state, isDown } of end) servers.set(node, createServerState(node, state, isDown));
     addFrame(lastPosition * STEP_MS);
   }
   return frames;
 }
 
-function createServer(id: number, state: NodeState, isDown = false): ServerState {
+function createServerState(id: number, state: NodeState, isDown = false): ServerState {
   const { role, currentTerm, votedFor, log, commitIndex, matchIndex = {} } = state;
   const progress = Object.entries(role === 'leader' && !isDown ? matchIndex : {})
     .map(([peer, index]) => ({ id: Number(peer), nextIndex: undefined, matchIndex: index }))
@@ -97,10 +99,10 @@ function createServer(id: number, state: NodeState, isDown = false): ServerState
 }
 
 /**
- * Keeps the student's own name and fields. The student may use any format, so only the shape and colour of a message are guessed
- * from them.
+ * Converts a message, keeping the student's own type name and fields. The student may use any format, so the RPC and the kind,
+ * which determine how the message is drawn, are guessed.
  */
-function describeMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {
+function toTraceMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {
   const { id, from, to, type, json } = message;
   const parsed = parseJson(json);
   const body = isObject(parsed) ? parsed : { message: json };
@@ -108,10 +110,23 @@ function describeMessage(message: SentMessage, senderTerm: number): Omit<Message
     .filter(([name]) => name !== 'type')
     .map(([name, value]) => ({ name, value: formatValue(value, 1) }));
   const term = typeof body['term'] === 'number' ? body['term'] : senderTerm;
-  return { id, from, to, name: type, term, fields, entries: [], note: undefined, ...guessShape(type, body) };
+  return {
+    id,
+    from,
+    to,
+    name: type,
+    term,
+    fields,
+    entries: [],
+    note: undefined,
+    ...guessRpcAndKind(type, body),
+  };
 }
 
-function guessShape(type: string, body: Readonly<Record<string, unknown>>): Pick<Message, 'rpc' | 'kind'> {
+function guessRpcAndKind(
+  type: string,
+  body: Readonly<Record<string, unknown>>,
+): Pick<Message, 'rpc' | 'kind'> {
   const isAccepted = Object.entries(body).find(([name]) => /grant|success|^ok$/i.test(name))?.[1];
   const kind = isAccepted === true ? 'accepted' : isAccepted === false ? 'rejected' : 'request';
   if (kind === 'request' && /reply|resp|result|ack/i.test(type)) return { rpc: 'other', kind };

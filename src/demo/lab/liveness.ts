@@ -11,8 +11,8 @@ import {
   type Message,
   type Move,
   type Step,
-  type World,
-  type WorldNode,
+  type LabSimulation,
+  type LabNode,
   findNextTimer,
 } from './world.ts';
 
@@ -20,12 +20,12 @@ import {
 export const LATENCY_MS = 5;
 
 /**
- * The time limits are multiples of the program's longest election timeout, so that a program with slow timers is not at a
- * disadvantage.
+ * The time limits for electing a leader, keeping it, and replicating a command are multiples of the program's longest election
+ * timeout, so that a program with slow timers is not at a disadvantage.
  */
-const TIMEOUTS_TO_ELECT = 50;
-const TIMEOUTS_TO_STAY = 4;
-const TIMEOUTS_TO_REPLICATE = 20;
+const ELECTION_LIMIT_TIMEOUTS = 50;
+const STABLE_LEADER_TIMEOUTS = 4;
+const REPLICATION_LIMIT_TIMEOUTS = 20;
 const TIMEOUT_MIN_MS = 300;
 const TIMEOUT_MAX_MS = 10_000;
 
@@ -38,29 +38,35 @@ const FIRST_ACTION_ID = 1_000_000;
 
 /** Executes the steps of the running nodes in the order of virtual time. */
 class FaultFreePhase {
-  readonly running: readonly WorldNode[];
+  readonly runningNodes: readonly LabNode[];
   nowMs = 0;
-  readonly #world: World;
+  readonly #simulation: LabSimulation;
   readonly #random: Random;
   /** The messages of this phase in the order of their arrival. The first `#arrivedCount` of them have arrived. */
   readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
   #arrivedCount = 0;
 
-  constructor(world: World, { seed, down }: FaultFreePlan) {
-    this.#world = world;
+  constructor(simulation: LabSimulation, { seed, downNodeIds }: FaultFreePlan) {
+    this.#simulation = simulation;
     this.#random = new Random(seed);
-    this.running = world.nodes.filter(({ id }) => !down.includes(id));
-    for (const node of world.nodes) {
+    this.runningNodes = simulation.nodes.filter(({ id }) => !downNodeIds.includes(id));
+    for (const node of simulation.nodes) {
       for (const [name, dueMs] of node.timers) node.timers.set(name, dueMs - node.clockMs);
       node.clockMs = 0;
     }
   }
 
-  take(node: number, move: Move): Step | undefined {
-    const id = FIRST_ACTION_ID + this.#world.steps.length;
-    const step = this.#world.take({ id, node, move, randomValue: this.#random.ratio(), atMs: this.nowMs });
+  takeStep(node: number, move: Move): Step | undefined {
+    const id = FIRST_ACTION_ID + this.#simulation.steps.length;
+    const step = this.#simulation.execute({
+      id,
+      node,
+      move,
+      randomValue: this.#random.ratio(),
+      atMs: this.nowMs,
+    });
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
-    const limit = STORM_MESSAGES_PER_NODE * this.running.length;
+    const limit = STORM_MESSAGES_PER_NODE * this.runningNodes.length;
     if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
       throw new Violation(
         'No storm',
@@ -85,19 +91,19 @@ class FaultFreePhase {
   #advance(endMs: number): void {
     const nextDelivery = this.#messages[this.#arrivedCount];
     let dueMs = nextDelivery?.dueMs ?? Infinity;
-    let timedOutNode: WorldNode | undefined;
-    for (const node of this.running) {
+    let timedOutNode: LabNode | undefined;
+    for (const node of this.runningNodes) {
       const timerMs = findNextTimer(node)?.dueMs ?? Infinity;
       if (timerMs < dueMs) [dueMs, timedOutNode] = [timerMs, node];
     }
     this.nowMs = Math.max(this.nowMs, Math.min(dueMs, endMs));
     if (dueMs > endMs) return;
-    if (timedOutNode !== undefined) this.take(timedOutNode.id, { kind: 'timer' });
+    if (timedOutNode !== undefined) this.takeStep(timedOutNode.id, { kind: 'timer' });
     else if (nextDelivery !== undefined) {
       const { message } = nextDelivery;
       this.#arrivedCount += 1;
-      if (this.running.some(({ id }) => id === message.to))
-        this.take(message.to, { kind: 'message', message });
+      if (this.runningNodes.some(({ id }) => id === message.to))
+        this.takeStep(message.to, { kind: 'message', message });
     }
   }
 }
@@ -105,56 +111,56 @@ class FaultFreePhase {
 const formatSeconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
 
 /** Waits for a leader whose term all running nodes share, and which stays leader for several election timeouts. */
-function awaitLeader(phase: FaultFreePhase, timeoutMs: number): WorldNode {
-  const { running } = phase;
-  const findLeader = (): WorldNode | undefined =>
-    running.find(
+function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
+  const { runningNodes } = phase;
+  const findLeader = (): LabNode | undefined =>
+    runningNodes.find(
       ({ state }) =>
-        state.role === 'leader' && running.every((peer) => peer.state.currentTerm === state.currentTerm),
+        state.role === 'leader' && runningNodes.every((peer) => peer.state.currentTerm === state.currentTerm),
     );
-  const limitMs = TIMEOUTS_TO_ELECT * timeoutMs;
-  const ids = running.map(({ id }) => id);
+  const limitMs = ELECTION_LIMIT_TIMEOUTS * timeoutMs;
+  const ids = runningNodes.map(({ id }) => id);
   let electedCount = 0;
   while (phase.nowMs < limitMs) {
     phase.runUntil(() => findLeader() !== undefined, limitMs - phase.nowMs);
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
-    if (!phase.runUntil(() => findLeader() !== leader, TIMEOUTS_TO_STAY * timeoutMs)) return leader;
+    if (!phase.runUntil(() => findLeader() !== leader, STABLE_LEADER_TIMEOUTS * timeoutMs)) return leader;
   }
-  const limit = formatSeconds(limitMs);
+  const limitText = formatSeconds(limitMs);
   if (electedCount > 1)
-    throw new Violation('A leader stays', `${electedCount} leaders come and go in ${limit}.`, ids);
+    throw new Violation('A leader stays', `${electedCount} leaders come and go in ${limitText}.`, ids);
   throw new Violation(
     'A leader is elected',
-    `After ${limit} on a good network, there is no leader that all follow.`,
+    `After ${limitText} on a good network, there is no leader that all follow.`,
     ids,
   );
 }
 
 /**
  * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, a command must reach all running
- * nodes, and from stage 3 on they must apply it. The steps of this phase are added to `world.steps`, and are the only ones that
+ * nodes, and from stage 3 on they must apply it. The steps of this phase are added to `simulation.steps`, and are the only ones that
  * have an `atMs`.
  * @throws {Violation} if a liveness or safety property is violated
  */
-export function checkLiveness(world: World, plan: FaultFreePlan): void {
-  const longestMs = measureTimeouts(world.program)?.longestMs ?? 0;
+export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): void {
+  const longestMs = measureTimeouts(simulation.program)?.longestMs ?? 0;
   const timeoutMs = Math.min(Math.max(longestMs, TIMEOUT_MIN_MS), TIMEOUT_MAX_MS);
-  const phase = new FaultFreePhase(world, plan);
+  const phase = new FaultFreePhase(simulation, plan);
   const leader = awaitLeader(phase, timeoutMs);
-  if (world.stage < 2) return;
+  if (simulation.stage < 2) return;
 
-  const input = phase.take(leader.id, { kind: 'command' })?.input;
+  const input = phase.takeStep(leader.id, { kind: 'command' })?.input;
   const command = input?.kind === 'command' ? input.command : undefined;
   const expectAllCatchUp = (
     property: Violation['property'],
     problemText: string,
-    isBehind: (node: WorldNode) => boolean,
+    isBehind: (node: LabNode) => boolean,
   ): void => {
-    const limitMs = TIMEOUTS_TO_REPLICATE * timeoutMs;
-    if (phase.runUntil(() => !phase.running.some(isBehind), limitMs)) return;
-    const { id } = isBehind(leader) ? leader : (phase.running.find(isBehind) ?? leader);
+    const limitMs = REPLICATION_LIMIT_TIMEOUTS * timeoutMs;
+    if (phase.runUntil(() => !phase.runningNodes.some(isBehind), limitMs)) return;
+    const { id } = isBehind(leader) ? leader : (phase.runningNodes.find(isBehind) ?? leader);
     const text = `${formatSeconds(limitMs)} after a client sent the command ${command} to n${leader.id}, n${id} ${problemText}.`;
     throw new Violation(property, text, [...new Set([id, leader.id])]);
   };
@@ -163,8 +169,12 @@ export function checkLiveness(world: World, plan: FaultFreePlan): void {
     'does not have it in its log',
     ({ state }) => !state.log.some((entry) => entry.command === command),
   );
-  if (world.stage < 3) return;
+  if (simulation.stage < 3) return;
 
-  const count = leader.state.log.filter((entry) => entry.command !== null).length;
-  expectAllCatchUp('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount < count);
+  const commandCount = leader.state.log.filter((entry) => entry.command !== null).length;
+  expectAllCatchUp(
+    'Commands are applied',
+    'has not applied it',
+    ({ appliedCount }) => appliedCount < commandCount,
+  );
 }

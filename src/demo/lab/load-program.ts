@@ -2,7 +2,13 @@
 import { defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
-import { type Location, Mistake, clip, createConventionError, formatValue } from './code-error.ts';
+import {
+  type Location,
+  CodeErrorException,
+  truncateAndSanitize,
+  createConventionError,
+  formatValue,
+} from './code-error.ts';
 import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, Program, Reaction } from './protocol.ts';
 import { Sandbox } from './sandbox.ts';
@@ -11,7 +17,7 @@ import { type StudentNode, StateReader } from './state-reader.ts';
 
 const FIELDS_MAX = 30;
 
-/** Lets a supervisor follow code that it may have to stop from outside. */
+/** Lets a supervisor track the progress of code that it may have to terminate. */
 export interface LoadObserver {
   /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile(path: string): void;
@@ -20,7 +26,7 @@ export interface LoadObserver {
 }
 
 interface Instance {
-  readonly object: StudentNode;
+  readonly studentNode: StudentNode;
   readonly peers: readonly number[];
   state: NodeState | undefined;
 }
@@ -36,34 +42,35 @@ export function loadProgram(path: string, observer?: LoadObserver): Program {
 class LoadedProgram implements Program {
   readonly #sandbox = new Sandbox();
   readonly #sources: Sources;
-  readonly #loops: LoopCounter;
+  readonly #loopCounter: LoopCounter;
   readonly #instances: (Instance | undefined)[] = [];
-  #reader: StateReader | undefined;
+  #stateReader: StateReader | undefined;
 
   constructor(path: string, observer: LoadObserver | undefined) {
-    this.#loops = new LoopCounter((loop) => observer?.onIteration(loop));
+    this.#loopCounter = new LoopCounter((loop) => observer?.onIteration(loop));
     const globals = {
       ...this.#sandbox.createGlobals(),
       __countTurn: (loop: number) => this.#countIteration(loop),
     };
-    this.#sources = new Sources(path, globals, this.#loops, (file) => observer?.onFile(file));
+    this.#sources = new Sources(path, globals, this.#loopCounter, (file) => observer?.onFile(file));
   }
 
   handle(node: number, event: NodeEvent, randomValue: number, slot = node): Reaction {
     const sandbox = this.#sandbox;
     sandbox.beginEvent(randomValue);
-    this.#loops.beginEvent();
+    this.#loopCounter.beginEvent();
     if (event.kind === 'start') this.#instances[slot] = undefined;
     try {
-      if (event.kind === 'start') this.#instances[slot] = this.#construct(node, event.peers, event.saved);
+      if (event.kind === 'start')
+        this.#instances[slot] = this.#construct(node, event.peers, event.savedState);
       const instance = defined(this.#instances[slot], 'the instance of a started node');
-      this.#dispatch(instance.object, event);
+      this.#dispatch(instance.studentNode, event);
       if (sandbox.mistake !== undefined) throw sandbox.mistake;
-      this.#reader ??= new StateReader(instance.object, this.#sources);
-      instance.state = this.#reader.read(instance.object, instance.peers, instance.state);
+      this.#stateReader ??= new StateReader(instance.studentNode, this.#sources);
+      instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state);
       return { kind: 'ok', effects: sandbox.effects, state: instance.state };
     } catch (thrown) {
-      const error = this.#toCodeError(sandbox.mistake ?? thrown, this.#instances[slot]?.object);
+      const error = this.#toCodeError(sandbox.mistake ?? thrown, this.#instances[slot]?.studentNode);
       return { kind: 'error', effects: sandbox.effects, error };
     }
   }
@@ -72,7 +79,7 @@ class LoadedProgram implements Program {
     this.#sandbox.isMuted = isMuted;
   }
 
-  #construct(id: number, peers: readonly number[], saved: string | undefined): Instance {
+  #construct(id: number, peers: readonly number[], savedState: string | undefined): Instance {
     const exported = this.#sources.evaluate();
     const NodeClass = typeof exported === 'function' ? exported : getValueAtPath(exported, 'default');
     if (typeof NodeClass !== 'function' || !isObject(NodeClass.prototype))
@@ -88,48 +95,48 @@ class LoadedProgram implements Program {
     // If the student's class defines `io` as a getter, that property is not enumerable and is left unchanged.
     const canInjectIo = !('io' in prototype) || Object.keys(prototype).includes('io');
     if (canInjectIo) Reflect.set(prototype, 'io', io);
-    const object: StudentNode = Reflect.construct(NodeClass, [
+    const studentNode: StudentNode = Reflect.construct(NodeClass, [
       io,
-      saved === undefined ? undefined : JSON.parse(saved),
+      savedState === undefined ? undefined : JSON.parse(savedState),
     ]);
     // Nodes may share the prototype, so each keeps its own `io`.
-    if (canInjectIo && !Object.hasOwn(object, 'io')) Reflect.set(object, 'io', io);
-    return { object, peers, state: undefined };
+    if (canInjectIo && !Object.hasOwn(studentNode, 'io')) Reflect.set(studentNode, 'io', io);
+    return { studentNode, peers, state: undefined };
   }
 
-  #dispatch(object: StudentNode, event: NodeEvent): void {
+  #dispatch(studentNode: StudentNode, event: NodeEvent): void {
     switch (event.kind) {
       case 'start':
         return;
       case 'timer':
-        return this.#call(object, 'onTimer', [event.name]);
+        return this.#callMethod(studentNode, 'onTimer', [event.name]);
       case 'message':
-        return this.#call(object, 'onMessage', [event.from, JSON.parse(event.json)]);
+        return this.#callMethod(studentNode, 'onMessage', [event.from, JSON.parse(event.json)]);
       case 'command':
-        this.#call(object, 'onCommand', [event.command]);
-        return checkCommandField(object['log'], event.command);
+        this.#callMethod(studentNode, 'onCommand', [event.command]);
+        return checkCommandField(studentNode['log'], event.command);
       default:
         return unreachable(event);
     }
   }
 
-  #call(object: StudentNode, name: string, parameters: readonly unknown[]): void {
-    const method = object[name];
+  #callMethod(studentNode: StudentNode, name: string, parameters: readonly unknown[]): void {
+    const method = studentNode[name];
     if (typeof method !== 'function')
       throw createConventionError(
         `The node has no method ${name}.`,
         'Give the class the methods onTimer(name), onMessage(from, message) and onCommand(command).',
         this.#sources.findClass(),
       );
-    Reflect.apply(method, object, parameters);
+    Reflect.apply(method, studentNode, parameters);
   }
 
   #countIteration(loop: number): void {
-    const mistake = this.#loops.countIteration(loop);
+    const mistake = this.#loopCounter.countIteration(loop);
     if (mistake !== undefined) this.#sandbox.fail(mistake);
   }
 
-  #toCodeError(thrown: unknown, object: StudentNode | undefined): CodeError {
+  #toCodeError(thrown: unknown, studentNode: StudentNode | undefined): CodeError {
     const stack = this.#sources.readStack(thrown);
     if (thrown instanceof RangeError && thrown.message.includes('call stack')) {
       // The depth at which the stack overflows varies, so the report contains nothing that depends on it.
@@ -150,13 +157,13 @@ class LoadedProgram implements Program {
         ? `${thrown.name}: ${getErrorMessage(thrown)}`
         : `The node throws ${formatValue(thrown)}.`;
     const details: CodeError =
-      thrown instanceof Mistake ? thrown.details : { kind: 'exception', message: text };
+      thrown instanceof CodeErrorException ? thrown.details : { kind: 'exception', message: text };
     const location = details.location ?? (details.kind === 'syntax' ? undefined : stack[0]);
     return {
       ...details,
-      message: clip(details.message),
+      message: truncateAndSanitize(details.message),
       ...(location && { location }),
-      ...(object && { fields: formatFields(object) }),
+      ...(studentNode && { fields: formatFields(studentNode) }),
     };
   }
 }
@@ -178,11 +185,11 @@ function checkCommandField(log: unknown, command: string): void {
     );
 }
 
-function formatFields(object: StudentNode): Record<string, string> {
-  const fields = Object.entries(object).filter(
+function formatFields(studentNode: StudentNode): Record<string, string> {
+  const fields = Object.entries(studentNode).filter(
     ([name, value]) => name !== 'io' && typeof value !== 'function',
   );
   return Object.fromEntries(
-    fields.slice(0, FIELDS_MAX).map(([name, value]) => [clip(name), formatValue(value)]),
+    fields.slice(0, FIELDS_MAX).map(([name, value]) => [truncateAndSanitize(name), formatValue(value)]),
   );
 }

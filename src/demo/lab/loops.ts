@@ -1,9 +1,9 @@
 /**
- * Ends endless loops in the student's code. Unlike a time limit, an iteration limit ends a loop at the same point on every
+ * Stops endless loops in the student's code. Unlike a time limit, an iteration limit stops a loop at the same point on every
  * machine.
  */
 import { at } from '../../lib/assert.ts';
-import { type Location, Mistake } from './code-error.ts';
+import { type Location, CodeErrorException } from './code-error.ts';
 
 /** The limit on the iterations of all loops together during one event. */
 const ITERATIONS_MAX = 100_000;
@@ -30,7 +30,7 @@ export class LoopCounter {
   readonly #onIteration: (location: Location) => void;
   /** The number of iterations of each loop since the event used up half of its limit. */
   readonly #lateIterations = new Map<Loop, number>();
-  #iterations = 0;
+  #iterationCount = 0;
   #endlessLoop: Loop | undefined;
 
   constructor(onIteration: (location: Location) => void) {
@@ -47,13 +47,13 @@ export class LoopCounter {
       copiedUpTo = end;
     };
     // For each open parenthesis, this stack has the token before it.
-    const openers: (Token | undefined)[] = [];
+    const tokensBeforeParens: (Token | undefined)[] = [];
     for (const [i, token] of tokens.entries()) {
       const previous = tokens[i - 1];
-      if (token.type === '(') openers.push(previous);
-      const opener = token.type === ')' ? openers.pop() : undefined;
+      if (token.type === '(') tokensBeforeParens.push(previous);
+      const tokenBeforeParen = token.type === ')' ? tokensBeforeParens.pop() : undefined;
       // These insertions work without knowing where the body of the loop ends.
-      if (opener?.type === 'for') insertAfter(token, opener, ' if (COUNT); else ');
+      if (tokenBeforeParen?.type === 'for') insertAfter(token, tokenBeforeParen, ' if (COUNT); else ');
       if (previous?.type === 'while' && token.type === '(') insertAfter(token, previous, 'COUNT, ');
       if (previous?.type === '=>' && token.type === '{') insertAfter(token, previous, 'COUNT;');
       if (token.type === '=>' && tokens[i + 1]?.type !== '{') insertAfter(token, token, ' COUNT ? 0 : ');
@@ -63,31 +63,33 @@ export class LoopCounter {
 
   beginEvent(): void {
     if (this.#lateIterations.size > 0) this.#lateIterations.clear();
-    this.#iterations = 0;
+    this.#iterationCount = 0;
   }
 
-  /** Counts an iteration of a loop, and returns a mistake once the event has reached its limit. */
-  countIteration(id: number): Mistake | undefined {
-    if (++this.#iterations <= UNOBSERVED_ITERATIONS) return undefined;
+  /** Counts an iteration of a loop, and returns an error once the event has reached its iteration limit. */
+  countIteration(id: number): CodeErrorException | undefined {
+    if (++this.#iterationCount <= UNOBSERVED_ITERATIONS) return undefined;
     const loop = at(this.#loops, id);
     this.#onIteration(loop.location);
-    if (loop === this.#endlessLoop && this.#iterations >= REPEATED_ITERATIONS_MAX) return createMistake(loop);
-    if (this.#iterations < ITERATIONS_MAX / 2) return undefined;
+    if (loop === this.#endlessLoop && this.#iterationCount >= REPEATED_ITERATIONS_MAX)
+      return createEndlessLoopError(loop);
+    if (this.#iterationCount < ITERATIONS_MAX / 2) return undefined;
     this.#lateIterations.set(loop, (this.#lateIterations.get(loop) ?? 0) + 1);
-    if (this.#iterations < ITERATIONS_MAX) return undefined;
-    // The loops around the endless one no longer iterate, and the loops inside it iterate more often than it does.
+    if (this.#iterationCount < ITERATIONS_MAX) return undefined;
+    // Find the endless loop. The loops around it no longer iterate, and the loops inside it iterate more often than it does.
     const [suspect] = [...this.#lateIterations]
       .filter(([, iterations]) => iterations > 1)
       .toSorted(([a, aCount], [b, bCount]) => Number(a.isCallback) - Number(b.isCallback) || aCount - bCount);
     this.#endlessLoop = suspect?.[0] ?? loop;
-    return createMistake(this.#endlessLoop);
+    return createEndlessLoopError(this.#endlessLoop);
   }
 }
 
-function createMistake({ location, isCallback }: Loop): Mistake {
+function createEndlessLoopError({ location, isCallback }: Loop): CodeErrorException {
   const message = isCallback
     ? 'This function is called again and again, without end.'
     : 'This loop does not end.';
-  const remedy = 'Check that every turn brings it closer to its end. It cannot wait for a reply or a timer.';
-  return new Mistake({ kind: 'limit', message, remedy, location });
+  const remedy =
+    'Check that every iteration brings it closer to its end. It cannot wait for a reply or a timer.';
+  return new CodeErrorException({ kind: 'limit', message, remedy, location });
 }

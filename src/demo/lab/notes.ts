@@ -8,13 +8,15 @@ import { Probe } from './probe.ts';
 import type { Note, Program } from './protocol.ts';
 
 /** Returns the RequestVote that a new node sends to n1 when it campaigns in `term`. */
-function createRequest(program: Program, id: number, term: number): string | undefined {
+function createVoteRequest(program: Program, id: number, term: number): string | undefined {
   const node = new Probe(program, id);
   for (let count = 0; count < term; count++) node.waitForSend();
   return node.state?.currentTerm === term ? node.takeMessage(1) : undefined;
 }
 
-/** Returns the response to a request of n1 by a new node that has meanwhile campaigned until `term`. */
+/**
+ * Returns the response that a new node gives to a request from n1, after that node has started elections until it reached `term`.
+ */
 function createResponse(program: Program, id: number, term: number, request?: string): string | undefined {
   const node = new Probe(program, id);
   for (let count = 0; count < term; count++) node.waitForSend();
@@ -22,87 +24,96 @@ function createResponse(program: Program, id: number, term: number, request?: st
 }
 
 /** Returns n1 as a candidate of term 1, and its requests to n2 and n3. */
-function createCandidate(program: Program): { node: Probe; toSecond?: string; toThird?: string } {
+function createCandidate(program: Program): { node: Probe; requestToN2?: string; requestToN3?: string } {
   const node = new Probe(program, 1);
   node.waitForSend();
-  const [toSecond, toThird] = [node.takeMessage(2), node.takeMessage(3)];
-  const isCandidate = node.state?.currentTerm === 1 && toSecond !== undefined && toThird !== undefined;
-  return isCandidate ? { node, toSecond, toThird } : { node };
+  const [requestToN2, requestToN3] = [node.takeMessage(2), node.takeMessage(3)];
+  const isCandidate = node.state?.currentTerm === 1 && requestToN2 !== undefined && requestToN3 !== undefined;
+  return isCandidate ? { node, requestToN2, requestToN3 } : { node };
 }
 
 /**
  * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without the
- * event, so the answer is the same for a timer that is set again, for a counter of ticks, and for a flag.
+ * event, so the result is the same for a timer that is set again, for a counter of ticks, and for a flag.
  * @param prepare creates the node
- * @param deliverEvent delivers the event, and returns whether the node took it as the experiment intends
+ * @param deliverEvent delivers the event, and returns whether the node handled it as the experiment expects
  */
 function isElectionPostponed(
   prepare: () => Probe,
   deliverEvent: (node: Probe) => boolean,
 ): boolean | undefined {
-  const control = prepare();
-  const startMs = control.nowMs;
-  if (!control.waitForSend()) return undefined;
-  const timeoutMs = control.nowMs - startMs;
+  const controlNode = prepare();
+  const startMs = controlNode.nowMs;
+  if (!controlNode.waitForSend()) return undefined;
+  const timeoutMs = controlNode.nowMs - startMs;
   const node = prepare();
   if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.waitForSend())
     return undefined;
-  return node.nowMs > control.nowMs;
+  return node.nowMs > controlNode.nowMs;
 }
 
 function keepsTimerOnGrantedVote(program: Program): boolean {
-  const request = createRequest(program, 2, 1);
-  const grant = (node: Probe): boolean =>
+  const request = createVoteRequest(program, 2, 1);
+  const grantVote = (node: Probe): boolean =>
     node.receive(2, request) !== undefined && node.state?.votedFor === 2;
-  return isElectionPostponed(() => new Probe(program, 1), grant) === false;
+  return isElectionPostponed(() => new Probe(program, 1), grantVote) === false;
 }
 
 function resetsTimerOnRejectedVote(program: Program): boolean {
-  const [first, second] = [createRequest(program, 2, 1), createRequest(program, 3, 1)];
+  const [firstRequest, secondRequest] = [createVoteRequest(program, 2, 1), createVoteRequest(program, 3, 1)];
   const prepare = (): Probe => {
     const node = new Probe(program, 1);
-    node.receive(2, first);
+    node.receive(2, firstRequest);
     return node;
   };
   const rejectVote = (node: Probe): boolean => {
-    node.receive(3, second);
+    node.receive(3, secondRequest);
     return node.state?.votedFor === 2;
   };
   return isElectionPostponed(prepare, rejectVote) === true;
 }
 
 function resetsTimerOnHigherTerm(program: Program): boolean {
-  const { toSecond, toThird } = createCandidate(program);
-  const [first, second] = [createResponse(program, 2, 2, toSecond), createResponse(program, 3, 3, toThird)];
+  const { requestToN2, requestToN3 } = createCandidate(program);
+  const [term2Response, term3Response] = [
+    createResponse(program, 2, 2, requestToN2),
+    createResponse(program, 3, 3, requestToN3),
+  ];
   const prepare = (): Probe => {
     const { node } = createCandidate(program);
-    node.receive(2, first);
+    node.receive(2, term2Response);
     return node;
   };
   const raiseTerm = (node: Probe): boolean => {
     const wasFollower = node.state?.role === 'follower';
-    node.receive(3, second);
+    node.receive(3, term3Response);
     return wasFollower && node.state?.currentTerm === 3;
   };
   return isElectionPostponed(prepare, raiseTerm) === true;
 }
 
-/** n1 wins term 1 with the vote of n2, and then gets a response of term 2 to one of its requests. */
+/**
+ * Returns whether a leader ignores a later term. n1 wins term 1 with the vote of n2, and then gets a response from term 2 to one
+ * of its requests. `answered vote` is the vote request to which n2 has already responded.
+ */
 function ignoresHigherTerm(program: Program, request: 'vote' | 'heartbeat' | 'answered vote'): boolean {
-  const { node, toSecond, toThird } = createCandidate(program);
-  const heartbeat = node.receive(2, createResponse(program, 2, 0, toSecond));
+  const { node, requestToN2, requestToN3 } = createCandidate(program);
+  const heartbeat = node.receive(2, createResponse(program, 2, 0, requestToN2));
   if (node.state?.role !== 'leader') return false;
   const from = request === 'vote' ? 3 : 2;
-  const json = { vote: toThird, heartbeat, 'answered vote': toSecond }[request];
+  const json = { vote: requestToN3, heartbeat, 'answered vote': requestToN2 }[request];
   const response = createResponse(program, from, 2, json);
   node.receive(from, response);
   return response !== undefined && node.state?.currentTerm === 1;
 }
 
-/** n1 wins term 1 with the vote of n2, and its first message reaches n3, which is a candidate of the same term. */
+/**
+ * Returns whether a candidate fails to step down. n1 wins term 1 with the vote of n2, and its first message reaches n3, which is
+ * a candidate of the same term.
+ */
 function staysCandidate(program: Program): boolean {
-  const { node, toSecond } = createCandidate(program);
-  node.receive(2, createResponse(program, 2, 0, toSecond));
+  const { node, requestToN2 } = createCandidate(program);
+  node.receive(2, createResponse(program, 2, 0, requestToN2));
   if (node.state?.role !== 'leader' || !node.waitForSend()) return false;
   const heartbeat = node.takeMessage(3);
   const rival = new Probe(program, 3);
@@ -116,13 +127,13 @@ export function findNotes(program: Program): Note[] {
   const notes: Note[] = [];
   if (resetsTimerOnRejectedVote(program)) {
     notes.push({
-      text: 'A node restarts its election timer when it refuses a vote. A candidate that cannot win can so delay one that can.',
+      text: 'A node restarts its election timer when it refuses a vote. In this way, a candidate that cannot win can delay one that can.',
       reread: RULES.electionTimer,
     });
   }
   if (resetsTimerOnHigherTerm(program)) {
     notes.push({
-      text: 'A follower restarts its election timer whenever it learns of a later term, even without a leader or a granted vote. A candidate that cannot win can so delay one that can.',
+      text: 'A follower restarts its election timer whenever it learns of a later term, even without a leader or a granted vote. In this way, a candidate that cannot win can delay one that can.',
       reread: RULES.electionTimer,
     });
   }

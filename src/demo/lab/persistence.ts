@@ -6,7 +6,7 @@
  */
 import type { NodeState, Note } from './protocol.ts';
 import { countCommonEntries } from './safety.ts';
-import type { Message, Step, World } from './world.ts';
+import type { Message, Step, LabSimulation } from './world.ts';
 
 /** The slot of the program that holds the rebuilt copy. No node has this id. */
 const COPY_SLOT = 0;
@@ -15,7 +15,7 @@ const COPIES_MAX = 10_000;
 type PersistentField = 'currentTerm' | 'votedFor' | 'log';
 
 /** What a node would lose in a crash right after it sent a message. */
-export interface Loss {
+export interface StateLoss {
   readonly message: Message;
   readonly fields: readonly PersistentField[];
 }
@@ -32,17 +32,18 @@ function findLostFields(state: NodeState, copy: NodeState | undefined): readonly
 }
 
 export class PersistenceChecker {
-  /** Describes the first step that ended with an unpersisted difference. It is shown if no run turns one into a violation. */
+  /** Describes the first step that ended with unpersisted state. It is shown if no run turns such a step into a violation. */
   note: Note | undefined;
   /** The state of each copy, or undefined if its constructor failed. Many runs persist the same states. */
   readonly #copies = new Map<string, NodeState | undefined>();
 
-  /** Returns the last send of a step after which a crash would lose something. */
-  findLoss(world: World, step: Step): Loss | undefined {
+  /** Finds the last message of a step after which a crash would lose state, and returns it with the lost fields. */
+  findStateLoss(simulation: LabSimulation, step: Step): StateLoss | undefined {
     for (const message of step.sent.toReversed()) {
-      const fields = findLostFields(step.state, this.#rebuild(world, message));
+      const fields = findLostFields(step.state, this.#rebuildState(simulation, message));
       if (fields.length === 0) continue;
-      // The state is only known at the end of the step, so a difference at an earlier send may be a later change.
+      // The state is only known at the end of the step, so a difference at an earlier send may come from a change made after that
+      // send.
       if (message === step.sent.at(-1)) {
         this.note ??= {
           text: `A ${step.state.role} sent ${message.type} while a restart would not have restored its ${fields.join(' and ')}. Nodes were crashed at such moments, and no property broke.`,
@@ -54,13 +55,13 @@ export class PersistenceChecker {
     return undefined;
   }
 
-  #rebuild(world: World, { from, saved }: Message): NodeState | undefined {
-    const key = `${from} ${saved}`;
+  #rebuildState(simulation: LabSimulation, { from, savedState }: Message): NodeState | undefined {
+    const key = `${from} ${savedState}`;
     if (!this.#copies.has(key)) {
       if (this.#copies.size === COPIES_MAX) this.#copies.clear();
-      const copy = world.program.handle(
+      const copy = simulation.program.handle(
         from,
-        { kind: 'start', peers: world.node(from).peers, saved },
+        { kind: 'start', peers: simulation.node(from).peers, savedState },
         0,
         COPY_SLOT,
       );

@@ -1,7 +1,7 @@
 /** Runs one node on its own, to measure behaviour that its fields do not show, such as when its election timeout ends. */
 import type { NodeEvent, NodeState, Program } from './protocol.ts';
 
-/** Probes keep their objects in slots above this one, so they never replace a node of a run. */
+/** Probes keep their node instances in the program's slots above this one, so they never replace a node of a run. */
 const FIRST_SLOT = 100;
 /** A node that is still idle after this many timer events is assumed never to start an election. */
 const TIMER_EVENTS_MAX = 5000;
@@ -25,7 +25,7 @@ export class Probe {
     this.#program = program;
     this.#id = id;
     this.#randomValue = randomValue;
-    this.#handle({ kind: 'start', peers: [1, 2, 3].filter((peer) => peer !== id), saved: undefined });
+    this.#handle({ kind: 'start', peers: [1, 2, 3].filter((peer) => peer !== id), savedState: undefined });
   }
 
   /** Removes the last message that the node sent to `peer` from the network, and returns it. */
@@ -46,9 +46,9 @@ export class Probe {
   waitForSend(untilMs = Infinity): boolean {
     this.#outbox.clear();
     for (let count = 0; count < TIMER_EVENTS_MAX && this.state !== undefined; count++) {
-      const [next] = [...this.#timers].toSorted(([, a], [, b]) => a - b);
-      if (next === undefined || next[1] > untilMs) break;
-      const [name, dueMs] = next;
+      const [nextTimer] = [...this.#timers].toSorted(([, a], [, b]) => a - b);
+      if (nextTimer === undefined || nextTimer[1] > untilMs) break;
+      const [name, dueMs] = nextTimer;
       this.nowMs = dueMs;
       this.#timers.delete(name);
       this.#handle({ kind: 'timer', name });
@@ -80,12 +80,12 @@ const timeoutsByProgram = new WeakMap<Program, Timeouts | undefined>();
 /** Measures how long new nodes wait before they send their first message. Returns undefined if they never send one. */
 export function measureTimeouts(program: Program): Timeouts | undefined {
   if (!timeoutsByProgram.has(program)) {
-    const waits = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((randomValue, i) => {
+    const timeoutsMs = [0, 0.2, 0.4, 0.6, 0.8, 0.999].flatMap((randomValue, i) => {
       const probe = new Probe(program, 1 + (i % 3), randomValue);
       return probe.waitForSend() ? [probe.nowMs] : [];
     });
-    const range = { shortestMs: Math.min(...waits), longestMs: Math.max(...waits) };
-    timeoutsByProgram.set(program, waits.length > 0 ? range : undefined);
+    const range = { shortestMs: Math.min(...timeoutsMs), longestMs: Math.max(...timeoutsMs) };
+    timeoutsByProgram.set(program, timeoutsMs.length > 0 ? range : undefined);
   }
   return timeoutsByProgram.get(program);
 }

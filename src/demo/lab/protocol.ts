@@ -1,7 +1,7 @@
 /**
  * The plain data that the parts of the lab exchange. A student's node is a function from events to effects. Events, effects and
- * results can all be encoded as JSON, so that a pipe or a link can carry them. All texts may come from the student's code, and
- * are never treated as markup.
+ * results can all be encoded as JSON, so they can be sent through a pipe or stored in a URL. Any string in them may come from the
+ * student's code, and is never treated as markup.
  */
 
 /** A log entry. A `null` command is a no-op entry. */
@@ -23,9 +23,9 @@ export interface NodeState {
   readonly matchIndex?: Readonly<Record<number, number>>;
 }
 
-/** An input of a node. `start` replaces the node's object with a new one. Messages and saved states are JSON texts. */
+/** An input to a node. `start` replaces the node's object with a new instance. Messages and persisted states are JSON strings. */
 export type NodeEvent =
-  | { readonly kind: 'start'; readonly peers: readonly number[]; readonly saved: string | undefined }
+  | { readonly kind: 'start'; readonly peers: readonly number[]; readonly savedState: string | undefined }
   | { readonly kind: 'timer'; readonly name: string }
   | { readonly kind: 'message'; readonly from: number; readonly json: string }
   | { readonly kind: 'command'; readonly command: string };
@@ -47,11 +47,11 @@ export interface CodeError {
   readonly message: string;
   readonly remedy?: string;
   readonly location?: { readonly file: string; readonly line: number; readonly source: string };
-  /** The fields of the node's object at that moment, as short texts. */
+  /** The fields of the node's object at the time of the error, with each value formatted as a short string. */
   readonly fields?: Readonly<Record<string, string>>;
 }
 
-/** What a node did with an event. */
+/** The result of handling an event: the node's effects, and either its new state or an error. */
 export type Reaction =
   | { readonly kind: 'ok'; readonly effects: readonly Effect[]; readonly state: NodeState }
   | { readonly kind: 'error'; readonly effects: readonly Effect[]; readonly error: CodeError };
@@ -59,15 +59,16 @@ export type Reaction =
 /** The student's code. A program keeps one instance of the student's class per slot. */
 export interface Program {
   /**
-   * @param node the id that the node is given, from 1
+   * @param node the node's id, starting at 1
    * @param randomValue a number in [0, 1) that determines all random numbers of this call
-   * @param slot the object that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
+   * @param slot selects the instance that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
    */
   handle(node: number, event: NodeEvent, randomValue: number, slot?: number): Reaction;
   /** Lets the program leave out `print` effects while nobody reads them. Formatting them can take most of its time. */
   setMuted?(isMuted: boolean): void;
 }
 
+/** A stage of the exercise: 1 is election, 2 is replication, 3 is commit and apply, and 4 is crash and restart. */
 export type Stage = 1 | 2 | 3 | 4;
 
 /** A message of a failing run. Its id is unique in the run. */
@@ -86,7 +87,7 @@ export interface FailureStep {
     | { readonly kind: 'timer'; readonly name: string }
     | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
     | { readonly kind: 'command'; readonly command: string }
-    /** `isTorn` says that the crash came after the node's last send and before its next call of `persist`. */
+    /** `isTorn` is true if the crash lost state that the node persisted after its last send. */
     | { readonly kind: 'restart'; readonly isTorn: boolean };
   /** The node's state after the step. It is unchanged if the step ended with an error. */
   readonly state: NodeState;
@@ -105,12 +106,13 @@ export interface Failure {
   readonly definition: string;
   /** What went wrong, in a sentence. */
   readonly text: string;
-  /** The nodes that show the violation, and the index of the entry that it concerns. */
+  /** The nodes that are involved in the violation. `index` is the index of the affected log entry, if there is one. */
   readonly nodes: readonly number[];
   readonly index?: number;
   /** The state of each node after its constructor, with what the constructor sent and printed. */
   readonly start: readonly Pick<FailureStep, 'node' | 'state' | 'sent' | 'printed'>[];
   readonly steps: readonly FailureStep[];
+  /** The state of each node at the end of the run. */
   readonly end: readonly {
     readonly node: number;
     readonly state: NodeState;
@@ -122,7 +124,7 @@ export interface Failure {
    * the fix.
    */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
-  /** The rules of Figure 2 to read again. */
+  /** The rules of Figure 2 that the student should read again. */
   readonly reread: readonly string[];
   readonly error?: CodeError;
 }
@@ -130,6 +132,7 @@ export interface Failure {
 /** Describes behaviour that deviates from Figure 2, but did no harm in any run. */
 export interface Note {
   readonly text: string;
+  /** The rule of Figure 2 that the student should read again. */
   readonly reread: string;
 }
 

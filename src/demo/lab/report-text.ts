@@ -1,9 +1,9 @@
 /** Formats the lines of a report, and the logs and messages in them. Any text may come from the student's code. */
-import { clip, makePrintable, measure } from '../tui/text.ts';
+import { clip, makePrintable, measureWidth } from '../tui/text.ts';
 import type { Entry, SentMessage } from './protocol.ts';
 import { formatEntry } from './safety.ts';
 
-/** A line of a report. Its style gives the colour of `text`; the margin before it is never coloured or broken. */
+/** A line of a report. `style` sets the colour of `text`. `margin` is a prefix that is never coloured or wrapped. */
 export interface Line {
   readonly margin?: string;
   readonly text: string;
@@ -29,19 +29,19 @@ export function wrapLine(
   for (const word of clip(text, PARAGRAPH_CHARACTERS_MAX).split(/[ \n]/)) {
     const printable = makePrintable(word.replaceAll('\u00a0', ' '));
     const last = lines.at(-1);
-    if (last !== undefined && measure(`${last} ${printable}`) <= availableColumns)
+    if (last !== undefined && measureWidth(`${last} ${printable}`) <= availableColumns)
       lines[lines.length - 1] = `${last} ${printable}`;
     else lines.push(...splitWord(printable, availableColumns));
   }
   return lines.map((each, i) => ({ margin: i === 0 ? margin : hangingMargin, text: each.trimEnd(), style }));
 }
 
-/** A word that is longer than a line, such as a printed JSON text, continues on the next. */
+/** Splits a word that is longer than a line, such as a printed JSON string, into pieces that fit. */
 function splitWord(word: string, availableColumns: number): readonly string[] {
   const pieces: string[] = [];
   let piece = '';
   for (const character of word) {
-    if (measure(piece + character) > availableColumns) {
+    if (measureWidth(piece + character) > availableColumns) {
       pieces.push(piece);
       piece = '';
     }
@@ -50,7 +50,7 @@ function splitWord(word: string, availableColumns: number): readonly string[] {
   return [...pieces, piece];
 }
 
-/** Writes a log as `[a¹ b²]`. The middle of a long one is left out. */
+/** Formats a log as `[a¹ b²]`. The middle of a long log is omitted. */
 export function formatLog(log: readonly Entry[]): string {
   return formatList(log.map(formatEntry));
 }
@@ -62,7 +62,7 @@ function formatList(items: readonly string[]): string {
   return `[${shownItems.join(' ')}]`;
 }
 
-/** Writes a message of any format as its type and its other fields: `RequestVoteReply term=1 voteGranted=true`. */
+/** Formats a message as its type followed by its other fields, such as `RequestVoteReply term=1 voteGranted=true`. */
 export function formatMessage({ type, json }: SentMessage): string {
   let message: unknown;
   try {
@@ -71,8 +71,8 @@ export function formatMessage({ type, json }: SentMessage): string {
     message = json; // A long message may have been cut short.
   }
   const fields = typeof message === 'object' && message !== null ? message : { value: message };
-  const others = Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== type));
-  return clip(`${type} ${formatFields(others, 0)}`.trim(), MESSAGE_COLUMNS_MAX);
+  const otherFields = Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== type));
+  return clip(`${type} ${formatFields(otherFields, 0)}`.trim(), MESSAGE_COLUMNS_MAX);
 }
 
 function formatFields(fields: object, depth: number): string {
@@ -81,7 +81,7 @@ function formatFields(fields: object, depth: number): string {
     .join(' ');
 }
 
-/** Writes a field of a message. `depth` says how deep it lies in the message. */
+/** Formats the value of a message field. `depth` is its nesting depth in the message. */
 export function formatValue(value: unknown, depth: number): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   if (depth > 4) return '…';

@@ -47,11 +47,11 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
   const lines = [...wrap(passed.map(describePass))];
   switch (outcome.kind) {
     case 'passed': {
-      const runs = formatCount(
+      const runCountText = formatCount(
         passed.reduce((sum, stage) => sum + stage.runs, 0),
         'run',
       );
-      const text = `No violation was found in ${runs} with seed ${seed}. That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
+      const text = `No violation was found in ${runCountText} with seed ${seed}. That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
       lines.push(...wrap([BLANK_LINE, { text }]));
       break;
     }
@@ -69,10 +69,14 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
       break;
     case 'error': {
       const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
-      // The fields of the node do not help to explain a convention that is broken at a known line.
+      // If a convention is broken at a known line, the node's fields add nothing to the explanation.
       const { error } = outcome;
-      const hidesFields = error.kind === 'convention' && error.location !== undefined;
-      lines.push(title, BLANK_LINE, ...wrap(describeError(hidesFields ? { ...error, fields: {} } : error)));
+      const shouldHideFields = error.kind === 'convention' && error.location !== undefined;
+      lines.push(
+        title,
+        BLANK_LINE,
+        ...wrap(describeError(shouldHideFields ? { ...error, fields: {} } : error)),
+      );
       break;
     }
   }
@@ -117,6 +121,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
     timerText: 'running timers',
   };
   const table = [header, ...rows];
+  // The `.` is a dummy last column, which makes `formatTable` pad the real columns. It is removed again.
   const margins = formatTable(table.map(({ cells }) => [...cells, '.'])).map(
     (line) => `  ${line.slice(0, -1)}`,
   );

@@ -9,7 +9,7 @@ import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { unreachable } from '../../lib/assert.ts';
-import { clip } from './code-error.ts';
+import { truncateAndSanitize } from './code-error.ts';
 import type { CodeError, LabResult } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 
@@ -20,7 +20,9 @@ const HEAP_MIB_MAX = 256;
  */
 const MEMORY_BYTES_MAX = 512 << 20;
 const EVENT_SECONDS_MAX = 5;
-/** The time of the first event includes starting the worker and compiling the code, which is slow on a busy machine. */
+/**
+ * The extra time for the first event, which includes starting the worker and compiling the code. That is slow on a busy machine.
+ */
 const START_SECONDS_MAX = 25;
 const TOTAL_SECONDS_MAX = 300;
 const STDERR_CHARACTERS_MAX = 10_000;
@@ -64,24 +66,24 @@ export async function runLab(
   let result: LabResult | undefined;
   let passed: LabResult['passed'] = [];
   let exceededLimit: CodeError | undefined;
-  let slowLoop: CodeError['location'];
+  let slowLoopLocation: CodeError['location'];
   let stderr = '';
   let totalSeconds = 0;
   let eventSeconds = -START_SECONDS_MAX;
-  const stop = (limit?: CodeError): void => {
+  const stopWorker = (limit?: CodeError): void => {
     exceededLimit ??= limit;
     worker.kill('SIGKILL');
   };
-  const onAbort = (): void => stop();
+  const onAbort = (): void => stopWorker();
   // Counting ticks instead of reading a clock leaves out the time in which the machine was asleep.
   const watchdog = setInterval(() => {
-    if (++eventSeconds > EVENT_SECONDS_MAX) stop(EVENT_TIMEOUT_ERROR);
-    if (++totalSeconds > TOTAL_SECONDS_MAX) stop(TOTAL_TIMEOUT_ERROR);
+    if (++eventSeconds > EVENT_SECONDS_MAX) stopWorker(EVENT_TIMEOUT_ERROR);
+    if (++totalSeconds > TOTAL_SECONDS_MAX) stopWorker(TOTAL_TIMEOUT_ERROR);
   }, 1000);
   signal?.addEventListener('abort', onAbort);
   worker.stderr.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
   createInterface({ input: worker.stdout }).on('line', (line) => {
-    // A worker that is stopped may leave an incomplete line.
+    // A worker that has been killed may leave an incomplete line.
     if (worker.killed) return;
     const report: WorkerReport = JSON.parse(line);
     switch (report.kind) {
@@ -90,16 +92,16 @@ export async function runLab(
       case 'progress':
         passed = report.progress.passed;
         return onProgress?.(report.progress);
-      case 'pulse':
-        slowLoop = report.loop;
-        if (slowLoop === undefined) eventSeconds = 0;
-        if (report.memoryBytes > MEMORY_BYTES_MAX) stop(OUT_OF_MEMORY_ERROR);
+      case 'heartbeat':
+        slowLoopLocation = report.loop;
+        if (slowLoopLocation === undefined) eventSeconds = 0;
+        if (report.memoryBytes > MEMORY_BYTES_MAX) stopWorker(OUT_OF_MEMORY_ERROR);
         return;
       case 'slowError':
-        return stop(report.error);
+        return stopWorker(report.error);
       case 'result':
         result = report.result;
-        return stop();
+        return stopWorker();
       default:
         return unreachable(report);
     }
@@ -114,7 +116,10 @@ export async function runLab(
   // A terminal sends its signals to the worker too, which may end before the caller has noticed them.
   if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? ''))
     throw new DOMException('The check was interrupted', 'AbortError');
-  const error = { ...(slowLoop && { location: slowLoop }), ...(exceededLimit ?? explainExit(stderr)) };
+  const error = {
+    ...(slowLoopLocation && { location: slowLoopLocation }),
+    ...(exceededLimit ?? explainExit(stderr)),
+  };
   return {
     ...(result ?? { seed, passed, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
@@ -142,6 +147,6 @@ function explainExit(stderr: string): CodeError {
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
   return {
     kind: 'exception',
-    message: clip(`The process that runs the node has ended early. ${reason}`.trim()),
+    message: truncateAndSanitize(`The process that runs the node has ended early. ${reason}`.trim()),
   };
 }

@@ -69,14 +69,14 @@ interface CheckedNode {
 
 /** Remembers what the nodes of one run have done, because most properties also refer to earlier states. */
 export class SafetyChecker {
-  /** The committed log. Each entry has the node that first committed it, and that node's term at the time. */
-  readonly committed: { readonly entry: Entry; readonly by: number; readonly term: number }[] = [];
+  /** The committed log. Each entry is stored with the node that first committed it, and that node's term at the time. */
+  readonly committed: { readonly entry: Entry; readonly committedBy: number; readonly term: number }[] = [];
   readonly #leaderByTerm = new Map<number, number>();
   /**
    * Maps an index and term to the first log that had such an entry, and to all nodes that ever had it, in the order in which they
    * got it.
    */
-  readonly #entries = new Map<string, { readonly log: readonly Entry[]; readonly holders: number[] }>();
+  readonly #entryHistory = new Map<string, { readonly log: readonly Entry[]; readonly holders: number[] }>();
   readonly #nodes: readonly CheckedNode[];
   readonly #stage: Stage;
 
@@ -87,17 +87,17 @@ export class SafetyChecker {
 
   /**
    * Throws a {@link Violation} if the new state of a node breaks a property.
-   * @param before the node's previous state, or undefined if it has just started
+   * @param previousState the node's previous state, or undefined if it has just started
    */
-  checkState(node: CheckedNode, before: NodeState | undefined): void {
+  checkState(node: CheckedNode, previousState: NodeState | undefined): void {
     const { id, state } = node;
-    if (before !== undefined && state.currentTerm < before.currentTerm) {
-      const text = `n${id} goes back from term ${before.currentTerm} to term ${state.currentTerm}.`;
+    if (previousState !== undefined && state.currentTerm < previousState.currentTerm) {
+      const text = `n${id} goes back from term ${previousState.currentTerm} to term ${state.currentTerm}.`;
       throw new Violation('Terms only grow', text, [id]);
     }
-    const keptCount = countCommonEntries(before?.log ?? [], state.log);
-    if (state.role === 'leader') this.#checkLeader(node, before, keptCount);
-    this.#checkLogMatching(node, keptCount);
+    const unchangedEntryCount = countCommonEntries(previousState?.log ?? [], state.log);
+    if (state.role === 'leader') this.#checkLeader(node, previousState, unchangedEntryCount);
+    this.#checkLogMatching(node, unchangedEntryCount);
     if (this.#stage >= 2 && state.role === 'leader') this.#checkMatchIndex(node);
     if (this.#stage >= 3) {
       this.#checkCommitIndex(node);
@@ -105,10 +105,10 @@ export class SafetyChecker {
     }
   }
 
-  /** Checks a command that a node applies after it has applied `count` others since its start. */
-  checkApply(id: number, command: string, count: number): void {
+  /** Checks a command that a node applies. `appliedCount` is the number of commands that it has applied since it started. */
+  checkApply(id: number, command: string, appliedCount: number): void {
     if (this.#stage < 3) return;
-    const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[count]?.entry
+    const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[appliedCount]?.entry
       .command;
     if (command === expectedCommand) return;
     const reason =
@@ -116,18 +116,27 @@ export class SafetyChecker {
     throw new Violation('Apply in order', `n${id} applies ${command}, but ${reason}.`, [id]);
   }
 
-  #checkLeader({ id, state }: CheckedNode, before: NodeState | undefined, keptCount: number): void {
+  #checkLeader(
+    { id, state }: CheckedNode,
+    previousState: NodeState | undefined,
+    unchangedEntryCount: number,
+  ): void {
     const term = state.currentTerm;
-    const first = this.#leaderByTerm.get(term) ?? id;
-    if (first !== id) {
-      throw new Violation('Election Safety', `n${first} and n${id} were both elected in term ${term}.`, [
-        first,
-        id,
-      ]);
+    const firstLeader = this.#leaderByTerm.get(term) ?? id;
+    if (firstLeader !== id) {
+      throw new Violation(
+        'Election Safety',
+        `n${firstLeader} and n${id} were both elected in term ${term}.`,
+        [firstLeader, id],
+      );
     }
     this.#leaderByTerm.set(term, id);
-    if (before?.role === 'leader' && before.currentTerm === term && keptCount < before.log.length) {
-      const index = keptCount + 1;
+    if (
+      previousState?.role === 'leader' &&
+      previousState.currentTerm === term &&
+      unchangedEntryCount < previousState.log.length
+    ) {
+      const index = unchangedEntryCount + 1;
       throw new Violation(
         'Leader Append-Only',
         `n${id} changes entry ${index} of its log while it leads.`,
@@ -137,20 +146,20 @@ export class SafetyChecker {
     }
   }
 
-  #checkLogMatching({ id, state: { log } }: CheckedNode, keptCount: number): void {
-    for (let index = keptCount + 1; index <= log.length; index++) {
+  #checkLogMatching({ id, state: { log } }: CheckedNode, unchangedEntryCount: number): void {
+    for (let index = unchangedEntryCount + 1; index <= log.length; index++) {
       const { term } = at(log, index - 1);
-      const knownEntry = this.#entries.get(`${index} ${term}`) ?? { log, holders: [id] };
+      const knownEntry = this.#entryHistory.get(`${index} ${term}`) ?? { log, holders: [id] };
       if (countCommonEntries(knownEntry.log, log) < index) {
-        const first = at(knownEntry.holders, 0);
-        const [theirs, ours] = [knownEntry.log, log].map((each) =>
+        const firstHolder = at(knownEntry.holders, 0);
+        const [firstHolderLog, ownLog] = [knownEntry.log, log].map((each) =>
           each.slice(0, index).map(formatEntry).join(' '),
         );
-        const text = `Entry ${index} is of term ${term} in both logs, but n${first} had [${theirs}] and n${id} has [${ours}].`;
-        throw new Violation('Log Matching', text, [first, id], { index });
+        const text = `Entry ${index} is of term ${term} in both logs, but n${firstHolder} had [${firstHolderLog}] and n${id} has [${ownLog}].`;
+        throw new Violation('Log Matching', text, [firstHolder, id], { index });
       }
       if (!knownEntry.holders.includes(id)) knownEntry.holders.push(id);
-      this.#entries.set(`${index} ${term}`, knownEntry);
+      this.#entryHistory.set(`${index} ${term}`, knownEntry);
     }
   }
 
@@ -158,7 +167,7 @@ export class SafetyChecker {
     for (const { id: peer } of this.#nodes) {
       const index = state.matchIndex?.[peer] ?? 0;
       if (peer === id || index <= 0) continue;
-      if (this.#entries.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true)
+      if (this.#entryHistory.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true)
         continue;
       const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had that entry.`;
       throw new Violation('matchIndex is true', text, [id, peer], { index });
@@ -173,27 +182,27 @@ export class SafetyChecker {
     }
     for (let index = 1; index <= commitIndex; index++) {
       const entry = at(log, index - 1);
-      const first = (this.committed[index - 1] ??= { entry, by: id, term: currentTerm });
-      if (isSameEntry(first.entry, entry)) continue;
-      const text = `At index ${index}, n${first.by} has committed ${formatEntry(first.entry)} and n${id} ${formatEntry(entry)}.`;
-      throw new Violation('State Machine Safety', text, [first.by, id], { index });
+      const firstCommit = (this.committed[index - 1] ??= { entry, committedBy: id, term: currentTerm });
+      if (isSameEntry(firstCommit.entry, entry)) continue;
+      const text = `At index ${index}, n${firstCommit.committedBy} has committed ${formatEntry(firstCommit.entry)} and n${id} ${formatEntry(entry)}.`;
+      throw new Violation('State Machine Safety', text, [firstCommit.committedBy, id], { index });
     }
   }
 
   #checkCommittedEntries(): void {
-    for (const [position, { entry, by, term }] of this.committed.entries()) {
+    for (const [position, { entry, committedBy, term }] of this.committed.entries()) {
       const index = position + 1;
-      let copies = 0;
+      let copyCount = 0;
       for (const { id, state } of this.#nodes) {
-        if (isSameEntry(entry, state.log[position])) copies += 1;
+        if (isSameEntry(entry, state.log[position])) copyCount += 1;
         else if (state.role === 'leader' && state.currentTerm > term) {
-          const text = `n${id} leads term ${state.currentTerm} without ${formatEntry(entry)}, which n${by} committed in term ${term}.`;
-          throw new Violation('Leader Completeness', text, [id, by], { index });
+          const text = `n${id} leads term ${state.currentTerm} without ${formatEntry(entry)}, which n${committedBy} committed in term ${term}.`;
+          throw new Violation('Leader Completeness', text, [id, committedBy], { index });
         }
       }
-      if (2 * copies > this.#nodes.length) continue;
-      const text = `n${by} has committed ${formatEntry(entry)}, but it is in only ${copies} of ${this.#nodes.length} logs.`;
-      throw new Violation('Committed is stored', text, [by], { index });
+      if (2 * copyCount > this.#nodes.length) continue;
+      const text = `n${committedBy} has committed ${formatEntry(entry)}, but it is in only ${copyCount} of ${this.#nodes.length} logs.`;
+      throw new Violation('Committed is stored', text, [committedBy], { index });
     }
   }
 }

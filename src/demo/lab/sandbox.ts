@@ -4,7 +4,13 @@
  */
 import { formatWithOptions } from 'node:util';
 import { isObject } from '../../lib/validate.ts';
-import { INSPECT_OPTIONS, Mistake, clip, createConventionError, formatValue } from './code-error.ts';
+import {
+  INSPECT_OPTIONS,
+  CodeErrorException,
+  truncateAndSanitize,
+  createConventionError,
+  formatValue,
+} from './code-error.ts';
 import type { Effect } from './protocol.ts';
 import { ASYNC_REMEDY } from './sources.ts';
 import { readCommand } from './state-reader.ts';
@@ -13,7 +19,7 @@ const CALLS_PER_EVENT_MAX = 500;
 const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
-/** This many random numbers of an event lie in the same tenth of the range as the first. */
+/** During one event, this many random numbers fall into the same tenth of [0, 1) as the first one. */
 const SIMILAR_NUMBERS_COUNT = 8;
 
 const TIMER_REMEDY =
@@ -42,7 +48,7 @@ const FORBIDDEN_GLOBALS = {
 export class Sandbox {
   effects: Effect[] = [];
   /** The first mistake of the current event. It is kept here because the student's code may catch what is thrown. */
-  mistake: Mistake | undefined;
+  mistake: CodeErrorException | undefined;
   isMuted = false;
   #randomValue = 0;
   #randomCallCount = 0;
@@ -57,7 +63,7 @@ export class Sandbox {
   }
 
   /** Ends the current event with a mistake. */
-  fail(mistake: Mistake): never {
+  fail(mistake: CodeErrorException): never {
     this.mistake ??= mistake;
     throw mistake;
   }
@@ -78,13 +84,13 @@ export class Sandbox {
       ),
     };
     for (const [name, remedy] of Object.entries(FORBIDDEN_GLOBALS)) {
-      const reject = (what: string): never =>
-        this.#reject(`The lab cannot run ${what}, because every run must be repeatable.`, remedy);
+      const reject = (globalName: string): never =>
+        this.#reject(`The lab cannot run ${globalName}, because every run must be repeatable.`, remedy);
       globals[name] = new Proxy(Object, {
         apply: () => reject(name),
         construct: () => reject(name),
         get(_, key) {
-          // People guard their debug output with an environment variable, and test for dates when they copy values.
+          // Students guard their debug output with an environment variable, and use `instanceof Date` when they copy values.
           if (name === 'process' && key === 'env') return {};
           return key === Symbol.hasInstance ? () => false : reject(`${name}.${String(key)}`);
         },
@@ -156,7 +162,7 @@ export class Sandbox {
     if (this.effects.push(effect) <= CALLS_PER_EVENT_MAX) return;
     const message = `The node calls io more than ${CALLS_PER_EVENT_MAX} times for one event.`;
     this.fail(
-      new Mistake({
+      new CodeErrorException({
         kind: 'limit',
         message,
         remedy: 'Look for a loop or a recursion around this call that does not end.',
@@ -171,13 +177,13 @@ export class Sandbox {
       this.#printCount > PRINTS_PER_EVENT_MAX
         ? '(further lines are left out)'
         : formatWithOptions(INSPECT_OPTIONS, ...values);
-    this.effects.push({ kind: 'print', text: clip(text.replaceAll('\n', ' ')) });
+    this.effects.push({ kind: 'print', text: truncateAndSanitize(text.replaceAll('\n', ' ')) });
   }
 
   /**
-   * The search chooses `randomValue` to give a node a short or a long timeout. The next few numbers stay close to that value, because a
-   * node may restart its timer twice in one event. Later numbers cover the whole range, for code that retries until it gets a
-   * suitable number.
+   * Returns the next random number of the current event. The search chooses `randomValue` to give a node a short or a long
+   * timeout. The next few numbers stay close to that value, because a node may restart its timer twice in one event. Later
+   * numbers cover the whole range, for code that retries until it gets a suitable number.
    */
   #generateRandom(): number {
     const callIndex = this.#randomCallCount++;
@@ -215,7 +221,7 @@ export class Sandbox {
       JSON.stringify(value, checkMember);
     if (json.length > JSON_CHARACTERS_MAX)
       this.fail(
-        new Mistake({
+        new CodeErrorException({
           kind: 'limit',
           message: `${subject} is larger than 256 KiB.`,
           remedy: 'Look for data that grows without end.',

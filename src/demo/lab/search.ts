@@ -12,8 +12,8 @@ import type { Step } from './world.ts';
 
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;
-/** Every run whose number is a multiple of this ends with a fault-free phase. */
-const FAULT_FREE_INTERVAL = 5;
+/** A run ends with a fault-free phase if its number is a multiple of this interval. */
+const FAULT_FREE_RUN_INTERVAL = 5;
 const LEADER_PERIODS_MAX = 6;
 /** Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this factor. */
 const UNPERSISTED_RUNS_FACTOR = 2;
@@ -24,7 +24,7 @@ const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
  * The cluster sizes of each stage, and the number of runs for each size. Small clusters come first, because their failing runs
  * are shorter.
  */
-const PLAN: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
+const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
   { stage: 1, sizes: [3, 4, 5], runCounts: [250, 80, 70] },
   { stage: 2, sizes: [3, 5], runCounts: [300, 100] },
   { stage: 3, sizes: [3, 4, 5], runCounts: [500, 50, 450] },
@@ -40,15 +40,15 @@ export interface CheckOptions {
 /** Plays the run with this number. The first run has no faults, so that the simplest mistakes get the simplest report. */
 function playNumberedRun(
   setup: Setup,
-  number: number,
+  runNumber: number,
   persistence: PersistenceChecker | undefined,
 ): FailedRun | undefined {
-  return playRun(setup, (world) => {
+  return playRun(setup, (simulation) => {
     const random = new Random(`${setup.seed}/adversary`);
-    if (number === 0) return { seed: random.uint32(), down: [] };
-    const adversary = new Adversary(world, random, persistence);
-    adversary.attack(1 + (number % LEADER_PERIODS_MAX));
-    return number % FAULT_FREE_INTERVAL === 0
+    if (runNumber === 0) return { seed: random.uint32(), downNodeIds: [] };
+    const adversary = new Adversary(simulation, random, persistence);
+    adversary.runLeadershipPeriods(1 + (runNumber % LEADER_PERIODS_MAX));
+    return runNumber % FAULT_FREE_RUN_INTERVAL === 0
       ? adversary.planFaultFreePhase()
       : adversary.planPhaseWithDivergedLogs();
   });
@@ -73,22 +73,22 @@ function listSentMessages({ sent }: Step): readonly SentMessage[] {
   return sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
 }
 
-function describeFailure({ world, violation, faultFreePlan }: FailedRun): Failure {
-  const nowMs = world.steps.at(-1)?.atMs;
+function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): Failure {
+  const nowMs = simulation.steps.at(-1)?.atMs;
   return {
-    stage: world.stage,
+    stage: simulation.stage,
     property: violation.property,
     definition: PROPERTY_DEFINITIONS[violation.property],
     text: violation.message,
     nodes: violation.nodes,
     ...violation.details,
-    start: world.starts.map((step) => ({
+    start: simulation.startSteps.map((step) => ({
       node: step.node,
       state: step.state,
       sent: listSentMessages(step),
       printed: step.printed,
     })),
-    steps: world.steps.map((step) => {
+    steps: simulation.steps.map((step) => {
       const { node, input, state, applied, printed, atMs } = step;
       return {
         node,
@@ -100,16 +100,16 @@ function describeFailure({ world, violation, faultFreePlan }: FailedRun): Failur
         ...(atMs === undefined ? {} : { atMs }),
       };
     }),
-    end: world.nodes.map(({ id, state, timers, clockMs }) => ({
+    end: simulation.nodes.map(({ id, state, timers, clockMs }) => ({
       node: id,
       state,
-      isDown: faultFreePlan?.down.includes(id) ?? false,
+      isDown: faultFreePlan?.downNodeIds.includes(id) ?? false,
       timers: Array.from(timers, ([name, dueMs]) => ({
         name,
         remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))),
       })),
     })),
-    ...diagnose(world, violation),
+    ...diagnose(simulation, violation),
   };
 }
 
@@ -123,16 +123,20 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
   const passed: LabResult['passed'][number][] = [];
   const persistence = new PersistenceChecker();
   program.setMuted?.(true);
-  for (const { stage, sizes, runCounts } of PLAN) {
+  for (const { stage, sizes, runCounts } of STAGE_PLANS) {
     onProgress?.({ stage, passed: [...passed] });
-    let runs = 0;
-    for (const [position, size] of sizes.entries()) {
-      const countRuns = (): number =>
+    let runCount = 0;
+    for (const [position, clusterSize] of sizes.entries()) {
+      const getPlannedRunCount = (): number =>
         at(runCounts, position) * (persistence.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
       const failedRuns: FailedRun[] = [];
-      for (let number = 0; number < countRuns() && failedRuns.length < FAILED_RUNS_MAX; number++, runs++) {
-        const setup = { program, stage, size, seed: `${seed}/${stage}/${size}/${number}` };
-        const run = playNumberedRun(setup, number, stage === 4 ? persistence : undefined);
+      for (
+        let runNumber = 0;
+        runNumber < getPlannedRunCount() && failedRuns.length < FAILED_RUNS_MAX;
+        runNumber++, runCount++
+      ) {
+        const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}/${runNumber}` };
+        const run = playNumberedRun(setup, runNumber, stage === 4 ? persistence : undefined);
         if (run !== undefined) failedRuns.push(run);
         if (run?.actions.length === 0) break;
       }
@@ -148,7 +152,11 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
       );
       return { seed, passed, notes, outcome: { kind: 'failed', failure } };
     }
-    passed.push({ stage, runs, faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS });
+    passed.push({
+      stage,
+      runs: runCount,
+      faults: stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS,
+    });
   }
   const notes = [...findNotes(program), ...(persistence.note === undefined ? [] : [persistence.note])];
   return { seed, passed, notes, outcome: { kind: 'passed' } };

@@ -1,19 +1,22 @@
-/** Plays a run from plain data, and shrinks a failing run by leaving out actions for as long as the same property breaks. */
+/**
+ * Plays a run from plain data, and shrinks a failing run by removing actions for as long as the same property is still violated.
+ */
 import { Random } from '../../lib/random.ts';
 import { checkLiveness } from './liveness.ts';
 import type { Program, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
-import { type Action, type FaultFreePlan, type Message, World } from './world.ts';
+import { type Action, type FaultFreePlan, type Message, LabSimulation } from './world.ts';
 
-/** The limits on the replays that shrink one run. A run with a fault-free phase takes far longer, so it gets fewer. */
+/** The maximum number of replays for shrinking one run. A run with a fault-free phase takes far longer, so it gets fewer. */
 const REPLAYS_MAX = 4000;
 const FAULT_FREE_REPLAYS_MAX = 100;
-const PAIRS_LENGTH_MAX = 40;
+/** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
+const PAIR_REMOVAL_ACTIONS_MAX = 40;
 
 export interface Setup {
   readonly program: Program;
   readonly stage: Stage;
-  readonly size: number;
+  readonly clusterSize: number;
   readonly seed: string;
 }
 
@@ -23,7 +26,7 @@ export interface FailedRun {
   /** The actions before the fault-free phase. */
   readonly actions: readonly Action[];
   readonly faultFreePlan: FaultFreePlan | undefined;
-  readonly world: World;
+  readonly simulation: LabSimulation;
   readonly violation: Violation;
 }
 
@@ -33,19 +36,19 @@ export interface FailedRun {
  */
 export function playRun(
   setup: Setup,
-  play: (world: World) => FaultFreePlan | undefined,
+  play: (simulation: LabSimulation) => FaultFreePlan | undefined,
 ): FailedRun | undefined {
-  const world = new World(setup.program, setup.size, setup.stage);
+  const simulation = new LabSimulation(setup.program, setup.clusterSize, setup.stage);
   let faultFreePlan: FaultFreePlan | undefined;
   try {
-    world.start(new Random(setup.seed));
-    faultFreePlan = play(world);
-    if (faultFreePlan !== undefined) checkLiveness(world, faultFreePlan);
+    simulation.start(new Random(setup.seed));
+    faultFreePlan = play(simulation);
+    if (faultFreePlan !== undefined) checkLiveness(simulation, faultFreePlan);
     return undefined;
   } catch (error) {
     if (!(error instanceof Violation)) throw error;
-    const actions = world.steps.map(({ action }) => action).filter(({ atMs }) => atMs === undefined);
-    return { setup, actions, faultFreePlan, world, violation: error };
+    const actions = simulation.steps.map(({ action }) => action).filter(({ atMs }) => atMs === undefined);
+    return { setup, actions, faultFreePlan, simulation, violation: error };
   }
 }
 
@@ -53,13 +56,13 @@ export function playRun(
  * Finds the counterpart of a message from an earlier run. If the step that sent it was removed, the newest message of the same
  * type on the same link is used.
  */
-function findMessage({ sent }: World, original: Message): Message | undefined {
-  const similarMessages = sent.filter(
+function findMessage({ sentMessages }: LabSimulation, original: Message): Message | undefined {
+  const similarMessages = sentMessages.filter(
     ({ from, to, type }) => from === original.from && to === original.to && type === original.type,
   );
   return (
     similarMessages.find(
-      ({ cause, position }) => cause === original.cause && position === original.position,
+      ({ actionId, position }) => actionId === original.actionId && position === original.position,
     ) ?? similarMessages.at(-1)
   );
 }
@@ -70,20 +73,21 @@ function replay(
   actions: readonly Action[],
   faultFreePlan: FaultFreePlan | undefined,
 ): FailedRun | undefined {
-  return playRun(setup, (world) => {
+  return playRun(setup, (simulation) => {
     for (const { id, node, move, randomValue } of actions) {
       if (move.kind === 'message') {
-        const message = findMessage(world, move.message);
-        if (message !== undefined) world.take({ id, node, move: { kind: 'message', message }, randomValue });
-      } else if (move.kind !== 'command' || world.node(node).state.role === 'leader') {
-        world.take({ id, node, move, randomValue });
+        const message = findMessage(simulation, move.message);
+        if (message !== undefined)
+          simulation.execute({ id, node, move: { kind: 'message', message }, randomValue });
+      } else if (move.kind !== 'command' || simulation.node(node).state.role === 'leader') {
+        simulation.execute({ id, node, move, randomValue });
       }
     }
     return faultFreePlan;
   });
 }
 
-/** Repeats a run of a muted program, in order to record what the nodes print. */
+/** Replays a run with the program unmuted, in order to record what the nodes print. */
 export function replayWithPrints(run: FailedRun): FailedRun {
   run.setup.program.setMuted?.(false);
   const replayedRun = replay(run.setup, run.actions, run.faultFreePlan);
@@ -101,24 +105,24 @@ export function shrink(run: FailedRun): FailedRun {
   // other.
   if (run.faultFreePlan !== undefined)
     tryRun(
-      run.world.steps.map(({ action }) => action),
+      run.simulation.steps.map(({ action }) => action),
       undefined,
     );
 
-  let replaysLeft = shortestRun.faultFreePlan === undefined ? REPLAYS_MAX : FAULT_FREE_REPLAYS_MAX;
+  let remainingReplays = shortestRun.faultFreePlan === undefined ? REPLAYS_MAX : FAULT_FREE_REPLAYS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
-    if (replaysLeft-- > 0) tryRun(actions, shortestRun.faultFreePlan);
+    if (remainingReplays-- > 0) tryRun(actions, shortestRun.faultFreePlan);
   };
   for (let length = Infinity; shortestRun.actions.length < length;) {
     length = shortestRun.actions.length;
-    // Long ranges of actions are removed without overlap, and short ranges at every position.
+    // Removal of a long range is tried only at non-overlapping positions. Removal of a short range is tried at every position.
     for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
       for (let start = shortestRun.actions.length - count; start >= 0;) {
         tryActions(shortestRun.actions.toSpliced(start, count));
         start = Math.min(start - (count > 6 ? count : 1), shortestRun.actions.length - count);
       }
     }
-    if (shortestRun.actions.length < length || length > PAIRS_LENGTH_MAX) continue;
+    if (shortestRun.actions.length < length || length > PAIR_REMOVAL_ACTIONS_MAX) continue;
     // Some actions can only be removed as a pair, such as the timeouts of two competing candidates.
     for (let second = length - 1; second > 0; second--) {
       for (let first = second - 1; first >= 0 && second < shortestRun.actions.length; first--) {
@@ -127,6 +131,6 @@ export function shrink(run: FailedRun): FailedRun {
     }
   }
   if (shortestRun.faultFreePlan !== undefined)
-    tryRun(shortestRun.actions, { ...shortestRun.faultFreePlan, down: [] });
+    tryRun(shortestRun.actions, { ...shortestRun.faultFreePlan, downNodeIds: [] });
   return shortestRun;
 }

@@ -2,7 +2,7 @@
 
 /** A node that does nothing yet. It imports nothing, so that it needs no installed package, and it lists the lab's conventions. */
 export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper beside you: https://raft.github.io/raft.pdf
-// "oxide-kv lab" checks this file at every save, in four stages:
+// "oxide-kv lab" checks this file whenever you save it, in four stages:
 //   1 election   2 replication   3 commit and apply   4 crash and restart
 //
 // The conventions of the lab
@@ -15,7 +15,7 @@ export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper b
 //   in the paper. If you prefer log[0], start with an empty log and a commitIndex of -1.
 // * Every call runs to its end at once. There is no async, await or Promise, and no loop can
 //   wait: a reply is a message of its own, which arrives in a later call of onMessage.
-// * Time comes only from io.setTimer, not from setTimeout or Date. Chance comes from io.random.
+// * Time comes only from io.setTimer, not from setTimeout or Date. Randomness comes from io.random.
 // * A node sends only to io.peers, never to itself. One call may use io at most 500 times.
 // * Messages and saved state are copied as JSON, so they cannot hold a Map, a Set or a function.
 // * A message may be lost, late, reordered or repeated. When the network works, it takes 5 ms.
@@ -26,7 +26,7 @@ export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper b
 // * console.log prints in the report, at the step that called it.
 // * You may import your own files by relative paths, but no packages.
 
-/** All that a node can do to the world around it. */
+/** The node's only interface to the network, timers, storage and its state machine. */
 export interface Io {
   /** The id of this node. Ids begin at 1. */
   readonly id: number;
@@ -40,7 +40,7 @@ export interface Io {
   random(): number;
   /** Writes to stable storage at once, and replaces all that was written before. */
   persist(state: Saved): void;
-  /** Gives a committed command to the state machine: each once, in order. null is ignored. */
+  /** Applies a committed command. Call it once per command, in log order. null is ignored. */
   apply(command: string | null): void;
 }
 

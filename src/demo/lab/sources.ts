@@ -9,7 +9,12 @@ import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
-import { type Location, Mistake, clip, createConventionError } from './code-error.ts';
+import {
+  type Location,
+  CodeErrorException,
+  truncateAndSanitize,
+  createConventionError,
+} from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
 // Only a parser can tell a loop from the same words in a string. Sucrase's parser is not part of its public API, so its version
@@ -28,12 +33,12 @@ type ModuleFunction = (...values: unknown[]) => void;
 
 /** The files of one solution. Each is read and compiled once, when it is first imported. */
 export class Sources {
-  readonly #loops: LoopCounter;
+  readonly #loopCounter: LoopCounter;
   readonly #entryPath: string;
   readonly #globals: Readonly<Record<string, unknown>>;
   readonly #globalProperties: PropertyDescriptorMap;
   readonly #onFile: (path: string) => void;
-  readonly #texts = new Map<string, string>();
+  readonly #sourceTextByPath = new Map<string, string>();
   readonly #compiledModules = new Map<string, ModuleFunction>();
   readonly #resolvedPaths = new Map<string, string>();
   #hasModuleState = false;
@@ -44,22 +49,22 @@ export class Sources {
    * @param onFile receives the path of each file of the solution, including imported files that are missing
    */
   constructor(
-    entry: string,
+    entryPath: string,
     globals: Readonly<Record<string, unknown>>,
-    loops: LoopCounter,
+    loopCounter: LoopCounter,
     onFile: (path: string) => void,
   ) {
-    this.#loops = loops;
-    this.#entryPath = resolve(entry);
+    this.#loopCounter = loopCounter;
+    this.#entryPath = resolve(entryPath);
     this.#globals = globals;
     this.#globalProperties = Object.getOwnPropertyDescriptors(globals);
     this.#onFile = onFile;
   }
 
   /**
-   * Runs all modules anew and returns the exports of the first. As in a process of its own, a node therefore shares no module
-   * variable or static field with another node, and loses them all in a crash. Modules without such state run only once,
-   * which nearly halves the time of a check, because V8 then sees one class instead of thousands.
+   * Evaluates all modules again, and returns the exports of the entry module. As if it ran in its own process, a node therefore
+   * shares no module variable or static field with another node, and loses them all in a crash. Modules without such state are
+   * evaluated only once, which nearly halves the time of a check, because V8 then sees one class instead of thousands.
    */
   evaluate(): unknown {
     if (this.#exports !== undefined && !this.#hasModuleState) return this.#exports;
@@ -68,11 +73,18 @@ export class Sources {
     const load = (path: string): unknown => {
       let module = modules.get(path);
       if (module === undefined) {
-        const run = this.#compiledModules.get(path) ?? this.#compile(path);
+        const runModule = this.#compiledModules.get(path) ?? this.#compile(path);
         module = { exports: {} };
         modules.set(path, module);
         const require = (specifier: string): unknown => load(this.#resolve(specifier, path));
-        run(module, module.exports, require, globalObject, globalObject, ...Object.values(this.#globals));
+        runModule(
+          module,
+          module.exports,
+          require,
+          globalObject,
+          globalObject,
+          ...Object.values(this.#globals),
+        );
       }
       return module.exports;
     };
@@ -85,15 +97,15 @@ export class Sources {
     const frames = String(getValueAtPath(error, 'stack')).matchAll(
       /^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm,
     );
-    const paths = [...this.#texts.keys()];
+    const paths = [...this.#sourceTextByPath.keys()];
     return Array.from(frames, ([, file, line]) =>
       this.#locate(paths[Number(file)] ?? this.#entryPath, Number(line)),
     );
   }
 
-  /** Returns the lines that match a pattern, without comment lines. Those of the first file come first. */
+  /** Returns the lines that match a pattern, except for comment lines. The lines of the entry file come first. */
   findLines(pattern: RegExp): readonly Location[] {
-    return [...this.#texts].flatMap(([path, text]) =>
+    return [...this.#sourceTextByPath].flatMap(([path, text]) =>
       text
         .split('\n')
         .flatMap((line, i) =>
@@ -108,11 +120,11 @@ export class Sources {
   }
 
   #locate(path: string, line: number): Location {
-    const source = this.#texts.get(path)?.split('\n')[line - 1] ?? '';
+    const source = this.#sourceTextByPath.get(path)?.split('\n')[line - 1] ?? '';
     return {
-      file: clip(relative(dirname(this.#entryPath), path)),
+      file: truncateAndSanitize(relative(dirname(this.#entryPath), path)),
       line,
-      source: clip(source.trim().replaceAll('\t', ' ')),
+      source: truncateAndSanitize(source.trim().replaceAll('\t', ' ')),
     };
   }
 
@@ -151,7 +163,7 @@ export class Sources {
   #compile(path: string): ModuleFunction {
     this.#onFile(path);
     const text = readSource(path);
-    this.#texts.set(path, text);
+    this.#sourceTextByPath.set(path, text);
     const locateOffset = (offset: number): Location =>
       this.#locate(path, text.slice(0, offset).split('\n').length);
     try {
@@ -164,25 +176,29 @@ export class Sources {
           ASYNC_REMEDY,
           locateOffset(asyncToken.end),
         );
-      const instrumentedText = this.#loops.instrument(text, tokens, locateOffset);
+      const instrumentedText = this.#loopCounter.instrument(text, tokens, locateOffset);
       const { code } = transform(instrumentedText, {
         transforms: ['typescript', 'imports'],
         disableESTransforms: true,
       });
       // The inner function lets the student declare variables with the names of globals.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
-      const run: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
-        filename: `lab-file-${[...this.#texts.keys()].indexOf(path)}`,
-      });
-      this.#compiledModules.set(path, run);
-      return run;
+      const runModule: ModuleFunction = runInThisContext(
+        `(${names.join(', ')}) => (function () {${code}\n})()`,
+        {
+          filename: `lab-file-${[...this.#sourceTextByPath.keys()].indexOf(path)}`,
+        },
+      );
+      this.#compiledModules.set(path, runModule);
+      return runModule;
     } catch (error) {
-      if (error instanceof Mistake) throw error;
-      // Sucrase gives the position of a syntax error as a field. V8 finds further errors, and gives it in the stack.
+      if (error instanceof CodeErrorException) throw error;
+      // Sucrase reports the position of a syntax error in the field `pos`. V8 detects some further syntax errors, and reports
+      // their position in the stack trace.
       const offset = isObject(error) ? error['pos'] : undefined;
       const location = typeof offset === 'number' ? locateOffset(offset) : this.readStack(error)[0];
       const message = getErrorMessage(error).replace(/ \(\d+:\d+\)$/, '');
-      throw new Mistake({ kind: 'syntax', message, ...(location && { location }) });
+      throw new CodeErrorException({ kind: 'syntax', message, ...(location && { location }) });
     }
   }
 }

@@ -1,44 +1,47 @@
-/** Reads the state of Figure 2 from the student's object, in whichever of the usual ways it is written. */
+/** Reads the state of Figure 2 from the student's object, and accepts the common ways of representing it. */
 import { computeEditDistance } from '../../lib/nearest.ts';
 import { isNatural, isObject, getValueAtPath } from '../../lib/validate.ts';
-import { Mistake, clip, createConventionError, formatValue } from './code-error.ts';
+import { CodeErrorException, truncateAndSanitize, createConventionError, formatValue } from './code-error.ts';
 import type { Entry, NodeState } from './protocol.ts';
 import type { Sources } from './sources.ts';
 
 export type StudentNode = Readonly<Record<string, unknown>>;
 
-const FIELDS = ['role', 'currentTerm', 'votedFor', 'log', 'commitIndex'];
+const REQUIRED_FIELDS = ['role', 'currentTerm', 'votedFor', 'log', 'commitIndex'];
 const ROLES = ['follower', 'candidate', 'leader'] as const;
 const LOG_ENTRIES_MAX = 10_000;
 
-/** Returns the text of a command, or null for a no-op entry, which may also have no command or one such as `'noop'`. */
+/**
+ * Returns the text of a command, or null for a no-op. Students represent a no-op by a missing command or by a string such as
+ * `'noop'`.
+ */
 export function readCommand(command: unknown): string | null {
   if (typeof command !== 'string') return null;
   // This fast path covers the lab's own commands, which are short.
   if (/^[a-z\d]{1,2}$/.test(command)) return command;
-  return /^\W*(?:no[-_ ]?o?p\W*)?$/i.test(command.replaceAll('__', '')) ? null : clip(command);
+  return /^\W*(?:no[-_ ]?o?p\W*)?$/i.test(command.replaceAll('__', '')) ? null : truncateAndSanitize(command);
 }
 
-/** Learns from the first node how a solution numbers its log, and then reads the state of all its nodes. */
+/** Infers from the first node how a solution indexes its log, and then reads the state of all its nodes. */
 export class StateReader {
   readonly #sources: Sources;
-  /** The number of entries at the start of the log that stand for no command: 1 if there is a placeholder, and otherwise 0. */
+  /** The number of placeholder entries at the start of the log, which is 0 or 1. */
   readonly #placeholderCount: number;
   readonly #placeholderTerm: unknown;
   /**
-   * Adding this offset to an index gives a number of entries. It is 1 if the log counts from 0, which shows in an initial
-   * commitIndex of -1.
+   * Adding this offset to an index gives a number of entries. It is 1 if the log is indexed from 0, which the lab recognizes by
+   * an initial commitIndex of -1.
    */
   readonly #indexOffset: number;
 
   /** @param node an object that was constructed without saved state */
   constructor(node: StudentNode, sources: Sources) {
     this.#sources = sources;
-    const missingField = FIELDS.find((field) => !(field in node));
+    const missingField = REQUIRED_FIELDS.find((field) => !(field in node));
     if (missingField !== undefined) {
       throw createConventionError(
         `The node has no field ${missingField}, which the lab reads after every step.`,
-        `Give the class a public field or a getter for each of ${FIELDS.join(', ')}.`,
+        `Give the class a public field or a getter for each of ${REQUIRED_FIELDS.join(', ')}.`,
         sources.findLines(new RegExp(`#${missingField}\\b`))[0] ?? sources.findClass(),
       );
     }
@@ -49,8 +52,8 @@ export class StateReader {
     this.#checkRoleSpellings();
   }
 
-  /** @param previous the node's last state, whose unchanged log entries are reused */
-  read(node: StudentNode, peers: readonly number[], previous: NodeState | undefined): NodeState {
+  /** @param previousState the node's last state, whose unchanged log entries are reused */
+  read(node: StudentNode, peers: readonly number[], previousState: NodeState | undefined): NodeState {
     const { role, currentTerm, votedFor, log, commitIndex, matchIndex } = node;
     if (!isNatural(currentTerm))
       throw this.#createFieldError('currentTerm', currentTerm, 'Keep it a whole number, and start at 0.');
@@ -68,11 +71,11 @@ export class StateReader {
       currentTerm,
       // Ids start at 1, so 0 and -1 also mean that the node has not voted.
       votedFor: vote > 0 ? vote : null,
-      log: this.#readLog(log, previous?.log ?? []),
+      log: this.#readLog(log, previousState?.log ?? []),
       commitIndex: Math.max(0, commitIndex + this.#indexOffset),
     };
-    const matches = this.#readMatchIndex(matchIndex, peers);
-    return matches === undefined ? state : Object.assign(state, { matchIndex: matches });
+    const matchIndexByPeer = this.#readMatchIndex(matchIndex, peers);
+    return matchIndexByPeer === undefined ? state : Object.assign(state, { matchIndex: matchIndexByPeer });
   }
 
   #readRole(role: unknown): NodeState['role'] {
@@ -88,12 +91,15 @@ export class StateReader {
     throw this.#createFieldError('role', role, remedy, pattern);
   }
 
-  /** A role that is spelled in two ways makes a comparison fail silently, which would look like a mistake about Raft. */
+  /**
+   * Rejects a role that is spelled in two ways. That makes a comparison fail silently, which would look like a bug in the Raft
+   * logic.
+   */
   #checkRoleSpellings(): void {
-    const usage = /(?<!#)\brole\s*[!=]{1,3}\s*['"](\w+)['"]/g;
+    const roleUsagePattern = /(?<!#)\brole\s*[!=]{1,3}\s*['"](\w+)['"]/g;
     const spellings = new Map<string, string>();
     for (const location of this.#sources.findLines(/\brole\b/)) {
-      for (const [, spelling = ''] of location.source.replace(/\/\/.*/, '').matchAll(usage)) {
+      for (const [, spelling = ''] of location.source.replace(/\/\/.*/, '').matchAll(roleUsagePattern)) {
         const role = ROLES.find((each) => computeEditDistance(spelling.toLowerCase(), each) <= 1);
         if (role === undefined) continue;
         const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
@@ -108,12 +114,12 @@ export class StateReader {
     }
   }
 
-  #readLog(log: unknown, previous: readonly Entry[]): readonly Entry[] {
+  #readLog(log: unknown, previousLog: readonly Entry[]): readonly Entry[] {
     const remedy = 'Keep the log an array of { term, command } without gaps.';
     if (!Array.isArray(log)) throw this.#createFieldError('log', log, remedy);
     if (log.length > LOG_ENTRIES_MAX) {
       const message = `The log has grown to more than ${LOG_ENTRIES_MAX} entries.`;
-      throw new Mistake({
+      throw new CodeErrorException({
         kind: 'limit',
         message,
         remedy: 'Look for entries that are appended again and again.',
@@ -126,35 +132,35 @@ export class StateReader {
         'Keep the placeholder at index 0 when you truncate or restore the log.',
       );
     // A log that starts empty may leave index 0 unused.
-    const first = 0 in log ? this.#placeholderCount : 1;
+    const firstIndex = 0 in log ? this.#placeholderCount : 1;
     let entries: Entry[] | undefined;
-    for (let i = first; i < log.length; i++) {
+    for (let i = firstIndex; i < log.length; i++) {
       const entry: unknown = log[i];
       if (!isObject(entry) || !isNatural(entry['term']))
         throw this.#createFieldError(`log[${i}]`, entry, remedy);
-      const oldEntry = previous[i - first];
+      const oldEntry = previousLog[i - firstIndex];
       if (entries === undefined && oldEntry?.term === entry['term'] && oldEntry.command === entry['command'])
         continue;
-      entries ??= previous.slice(0, i - first);
+      entries ??= previousLog.slice(0, i - firstIndex);
       entries.push({ term: entry['term'], command: readCommand(entry['command']) });
     }
-    const length = Math.max(0, log.length - first);
-    return entries ?? (length === previous.length ? previous : previous.slice(0, length));
+    const length = Math.max(0, log.length - firstIndex);
+    return entries ?? (length === previousLog.length ? previousLog : previousLog.slice(0, length));
   }
 
   /** Returns undefined unless the field is clearly indexed by the ids of the peers, because a wrong guess would be a false alarm. */
   #readMatchIndex(matchIndex: unknown, peers: readonly number[]): Record<number, number> | undefined {
     if (typeof matchIndex !== 'object' || matchIndex === null) return undefined;
-    const get = (id: number): unknown =>
+    const getMatchIndex = (id: number): unknown =>
       matchIndex instanceof Map ? matchIndex.get(id) : Reflect.get(matchIndex, id);
-    if (get(0) !== undefined && get(peers.length + 1) === undefined) return undefined;
-    const matches: Record<number, number> = {};
+    if (getMatchIndex(0) !== undefined && getMatchIndex(peers.length + 1) === undefined) return undefined;
+    const matchIndexByPeer: Record<number, number> = {};
     for (const peer of peers) {
-      const match = get(peer);
+      const match = getMatchIndex(peer);
       if (typeof match !== 'number' || !Number.isInteger(match)) return undefined;
-      matches[peer] = Math.max(0, match + this.#indexOffset);
+      matchIndexByPeer[peer] = Math.max(0, match + this.#indexOffset);
     }
-    return matches;
+    return matchIndexByPeer;
   }
 
   /**
@@ -166,7 +172,7 @@ export class StateReader {
     value: unknown,
     remedy: string,
     pattern = new RegExp(`\\b${field.replace(/\W.*/, '')}\\b`),
-  ): Mistake {
+  ): CodeErrorException {
     const lines = this.#sources.findLines(pattern);
     return createConventionError(
       `${field} is ${formatValue(value)}.`,

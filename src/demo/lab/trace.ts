@@ -4,29 +4,29 @@
  */
 import type { Entry, NodeState } from './protocol.ts';
 import { formatEntry } from './safety.ts';
-import type { Message, Step, World } from './world.ts';
+import type { Message, Step, LabSimulation } from './world.ts';
 
-/** What a message is for. `other` covers all that Figure 2 does not have, such as a pre-vote. */
+/** What a message is for. `other` covers every message that is not in Figure 2, such as a pre-vote. */
 export type Purpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';
 
 /** A message, with the step that sent it. */
 export interface TracedMessage extends Message {
   readonly purpose: Purpose;
-  readonly origin: TracedStep;
-  /** The state of its sender at the end of that step. */
-  readonly sender: NodeState;
+  readonly sendingStep: TracedStep;
+  /** The state of the sender at the end of that step. */
+  readonly senderState: NodeState;
 }
 
 /** A step, with the message that it delivered. */
 export interface TracedStep extends Step {
-  /** The position of the step in `World.steps`, or undefined for the first start of a node. */
+  /** The position of the step in `LabSimulation.steps`, or undefined for the first start of a node. */
   readonly position: number | undefined;
-  readonly received: TracedMessage | undefined;
+  readonly receivedMessage: TracedMessage | undefined;
 }
 
 /** The trace of a run. Its steps begin with the first start of each node. */
 export interface Trace {
-  readonly world: World;
+  readonly simulation: LabSimulation;
   readonly steps: readonly TracedStep[];
   readonly messages: readonly TracedMessage[];
 }
@@ -35,6 +35,7 @@ export interface Trace {
 export interface Finding {
   readonly text: string;
   readonly step: TracedStep | undefined;
+  /** The rules of Figure 2 that the student should read again. */
   readonly reread: readonly string[];
 }
 
@@ -47,7 +48,7 @@ export function createFinding(step: TracedStep | undefined, text: string, ...rer
 }
 
 /** Returns the first finding of the first detector that has one. */
-export function detect(
+export function runDetectors(
   trace: Trace,
   detectors: readonly Detector[],
   steps = trace.steps,
@@ -61,51 +62,50 @@ export function detect(
   return undefined;
 }
 
-/** Tells whether the node started an election in this step. */
-export function isCampaign({ input, before, state }: Step): boolean {
+export function isElectionStart({ input, previousState, state }: Step): boolean {
   return (
     input.kind !== 'restart' &&
     state.role === 'candidate' &&
-    state.currentTerm > before.currentTerm &&
+    state.currentTerm > previousState.currentTerm &&
     (input.kind === 'timer' || state.votedFor !== null)
   );
 }
 
-/** Tells whether the node became the leader in this step. */
-export function isElectionWin({ before, state }: Step): boolean {
-  return state.role === 'leader' && before.role !== 'leader';
+/** Whether the node became the leader in this step. */
+export function isElectionWin({ previousState, state }: Step): boolean {
+  return state.role === 'leader' && previousState.role !== 'leader';
 }
 
 function inferPurpose(step: TracedStep, { to }: Message): Purpose {
-  const { received } = step;
-  if (received?.from === to && received.purpose === 'vote request') return 'vote response';
-  if (received?.from === to && received.purpose === 'append request') return 'append response';
-  if (isCampaign(step)) return 'vote request';
-  const isResponse = received?.purpose === 'other' && !isElectionWin(step);
+  const { receivedMessage } = step;
+  if (receivedMessage?.from === to && receivedMessage.purpose === 'vote request') return 'vote response';
+  if (receivedMessage?.from === to && receivedMessage.purpose === 'append request') return 'append response';
+  if (isElectionStart(step)) return 'vote request';
+  const isResponse = receivedMessage?.purpose === 'other' && !isElectionWin(step);
   return step.state.role === 'leader' && !isResponse ? 'append request' : 'other';
 }
 
 /** Links each step of a run to the message that it delivered, and each message to the step that sent it. */
-export function createTrace(world: World): Trace {
+export function createTrace(simulation: LabSimulation): Trace {
   const messages: TracedMessage[] = [];
-  const steps = [...world.starts, ...world.steps].map((step, count) => {
-    const position = count < world.starts.length ? undefined : count - world.starts.length;
-    const traced = {
+  const steps = [...simulation.startSteps, ...simulation.steps].map((step, i) => {
+    const position = i < simulation.startSteps.length ? undefined : i - simulation.startSteps.length;
+    const tracedStep = {
       ...step,
       position,
-      received: step.input.kind === 'message' ? messages[step.input.id] : undefined,
+      receivedMessage: step.input.kind === 'message' ? messages[step.input.id] : undefined,
     };
     for (const message of step.sent) {
       messages[message.id] = {
         ...message,
-        purpose: inferPurpose(traced, message),
-        origin: traced,
-        sender: step.state,
+        purpose: inferPurpose(tracedStep, message),
+        sendingStep: tracedStep,
+        senderState: step.state,
       };
     }
-    return traced;
+    return tracedStep;
   });
-  return { world, steps, messages };
+  return { simulation, steps, messages };
 }
 
 /** Returns the steps that came before a step. */
@@ -123,13 +123,13 @@ export function readField(message: Message | undefined, name: string): number | 
   return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
 }
 
-/** Tells whether a message seems to carry an entry, because the entry's command occurs in it as a value. */
+/** Whether a message seems to carry an entry, because the entry's command occurs in it as a value. */
 export function hasEntry(message: Message | undefined, entry: Entry | undefined): boolean {
   if (message === undefined || entry === undefined || entry.command === null) return false;
   return [',', '}', ']'].some((end) => message.json.includes(JSON.stringify(entry.command) + end));
 }
 
-/** Tells whether the first log is at least as up-to-date as the second (§5.4.1). */
+/** Whether the first log is at least as up-to-date as the second (§5.4.1). */
 export function isUpToDate({ log: first }: NodeState, { log: second }: NodeState): boolean {
   return ((first.at(-1)?.term ?? 0) - (second.at(-1)?.term ?? 0) || first.length - second.length) >= 0;
 }

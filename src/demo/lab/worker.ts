@@ -7,15 +7,15 @@ import { loadProgram } from './load-program.ts';
 import type { CodeError, LabResult, Program } from './protocol.ts';
 import { type CheckOptions, checkProgram } from './search.ts';
 
-const PULSE_INTERVAL_MS = 100;
+const HEARTBEAT_INTERVAL_MS = 100;
 /**
  * An event counts as slow after this long. If the worker has to be stopped, the loop that runs in a slow event is the probable
  * cause.
  */
 const SLOW_EVENT_MS = 20;
 /**
- * Shrinking repeats an error hundreds of times. Once slow errors have taken this long in total, the error is reported without its
- * run.
+ * Shrinking reproduces an error hundreds of times. Once slow events that end in an error have taken this long in total, the error
+ * is reported at once, without the run that led to it.
  */
 const SLOW_ERRORS_MS_MAX = 4000;
 
@@ -26,57 +26,58 @@ export type WorkerReport =
   | { readonly kind: 'file'; readonly path: string }
   | { readonly kind: 'progress'; readonly progress: Progress }
   /**
-   * A pulse tells the parent that the worker is alive. A pulse with a `loop` is sent during a slow event, and one without a
-   * `loop` means that the last event has ended.
+   * A heartbeat tells the parent that the worker is alive. During a slow event, `loop` is the location of the loop that is
+   * running. A heartbeat without a `loop` means that the last event has ended.
    */
-  | { readonly kind: 'pulse'; readonly memoryBytes: number; readonly loop: Location | undefined }
+  | { readonly kind: 'heartbeat'; readonly memoryBytes: number; readonly loop: Location | undefined }
   | { readonly kind: 'slowError'; readonly error: CodeError }
   | { readonly kind: 'result'; readonly result: LabResult };
 
 /** Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the worker too. */
 export function runWorker(path: string, seed: number): void {
   let eventStartMs = 0;
-  let nextPulseMs = 0;
+  let nextHeartbeatMs = 0;
   let isEventSlow = false;
   let slowErrorsMs = 0;
-  const sendPulse = (nowMs: number, loop: Location | undefined): void => {
+  const sendHeartbeat = (nowMs: number, loop: Location | undefined): void => {
     isEventSlow = loop !== undefined;
-    nextPulseMs = nowMs + (isEventSlow ? SLOW_EVENT_MS : PULSE_INTERVAL_MS);
-    report({ kind: 'pulse', memoryBytes: process.memoryUsage.rss(), loop });
+    nextHeartbeatMs = nowMs + (isEventSlow ? SLOW_EVENT_MS : HEARTBEAT_INTERVAL_MS);
+    sendReport({ kind: 'heartbeat', memoryBytes: process.memoryUsage.rss(), loop });
   };
   const loadedProgram = loadProgram(path, {
-    onFile: (file) => report({ kind: 'file', path: file }),
+    onFile: (file) => sendReport({ kind: 'file', path: file }),
     onIteration(loop) {
       const nowMs = performance.now();
-      if (nowMs > (isEventSlow ? nextPulseMs : eventStartMs + SLOW_EVENT_MS)) sendPulse(nowMs, loop);
+      if (nowMs > (isEventSlow ? nextHeartbeatMs : eventStartMs + SLOW_EVENT_MS)) sendHeartbeat(nowMs, loop);
     },
   });
   const program: Program = {
     setMuted: (isMuted) => loadedProgram.setMuted?.(isMuted),
     handle(node, event, randomValue, slot) {
-      const isFirst = eventStartMs === 0;
+      const isFirstEvent = eventStartMs === 0;
       eventStartMs = performance.now();
-      if (!isFirst && (isEventSlow || eventStartMs > nextPulseMs)) sendPulse(eventStartMs, undefined);
+      if (!isFirstEvent && (isEventSlow || eventStartMs > nextHeartbeatMs))
+        sendHeartbeat(eventStartMs, undefined);
       const reaction = loadedProgram.handle(node, event, randomValue, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;
-        if (slowErrorsMs > SLOW_ERRORS_MS_MAX) report({ kind: 'slowError', error: reaction.error });
+        if (slowErrorsMs > SLOW_ERRORS_MS_MAX) sendReport({ kind: 'slowError', error: reaction.error });
       }
       return reaction;
     },
   };
   const result = checkProgram(program, {
     seed,
-    onProgress: (progress) => report({ kind: 'progress', progress }),
+    onProgress: (progress) => sendReport({ kind: 'progress', progress }),
   });
-  report({ kind: 'result', result });
+  sendReport({ kind: 'result', result });
 }
 
-function report(message: WorkerReport): void {
+function sendReport(message: WorkerReport): void {
   const bytes = Buffer.from(`${JSON.stringify(message)}\n`);
-  for (let written = 0; written < bytes.length;) {
+  for (let writtenBytes = 0; writtenBytes < bytes.length;) {
     try {
-      written += writeSync(1, bytes, written);
+      writtenBytes += writeSync(1, bytes, writtenBytes);
     } catch (error) {
       // The pipe is full until the parent has read from it.
       if (getErrorCode(error) !== 'EAGAIN') throw error;

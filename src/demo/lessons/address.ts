@@ -8,7 +8,7 @@ export const FREE_PLAY_NAME = 'free';
 /** All levels loaded from links get this name, so that none can pose as a built-in level. */
 export const LINKED_LEVEL_NAME = 'level';
 
-/** The opening, the steps of the tour and the levels, by name. */
+/** Maps each name to its lesson: the opening page, a step of the tour or a level. */
 export const LESSONS_BY_NAME: ReadonlyMap<string, LessonSetup> = new Map(
   [OPENING, ...TOUR, ...LEVELS].map((lesson) => [lesson.name, lesson]),
 );

@@ -3,7 +3,7 @@
 /** The terms by topic, in the order in which students meet them. */
 export const GLOSSARY: readonly {
   readonly title: string;
-  readonly words: ReadonlyMap<string, string>;
+  readonly definitions: ReadonlyMap<string, string>;
 }[] = Object.entries({
   'Leader election': {
     server:
@@ -99,4 +99,4 @@ export const GLOSSARY: readonly {
     pipelining:
       'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
   },
-}).map(([title, words]) => ({ title, words: new Map(Object.entries(words)) }));
+}).map(([title, words]) => ({ title, definitions: new Map(Object.entries(words)) }));

@@ -13,10 +13,9 @@ import type { Executor } from '../../sim/script/executor.ts';
 /** A question that asks the student for a prediction. The run then shows which answer is right. */
 export interface Question {
   readonly text: string;
-  /** The answers, by their keys. */
+  /** Maps the key of each possible answer to its text. */
   readonly choices: ReadonlyMap<string, string>;
-  /** The key of the right answer. */
-  readonly right: string;
+  readonly correctKey: string;
 }
 
 /** A page of the tour or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
@@ -26,8 +25,8 @@ export interface LessonSetup extends RunSetup {
   readonly title: string;
   /** Whether time runs when the lesson opens. By default, time is stopped. */
   readonly isRunning?: true;
-  /** The prelude, which consists of the script lines that run before the student can act. */
-  readonly before: readonly string[];
+  /** The script lines that run before the student can act. */
+  readonly prelude: readonly string[];
   /** The text beside the picture, of at most 320 characters. It may contain `code` and **bold** terms. */
   readonly text: string;
   readonly question?: Question;
@@ -36,20 +35,20 @@ export interface LessonSetup extends RunSetup {
   /** Each hint reveals more than the previous one. */
   readonly hints: readonly string[];
   /** The explanation that is shown once the lesson is solved. */
-  readonly why: string;
+  readonly explanation: string;
   /** The script lines that reach the goals. In the tour, at most one line is an action, and the others let time run. */
   readonly solution: readonly string[];
 }
 
-/** Matches the suffix that marks the right answer to a question. */
-export const RIGHT_MARK: RegExp = / \(right\)$/;
+/** Matches the suffix that marks the correct answer to a question. */
+export const CORRECT_ANSWER_SUFFIX: RegExp = / \(right\)$/;
 
 /** Creates a question whose choices have the keys 1, 2, and so on. One of them ends with `(right)`. */
 export function createQuestion(text: string, ...choices: readonly string[]): Question {
   return {
     text,
-    choices: new Map(choices.map((choice, i) => [`${i + 1}`, choice.replace(RIGHT_MARK, '')])),
-    right: `${choices.findIndex((choice) => RIGHT_MARK.test(choice)) + 1}`,
+    choices: new Map(choices.map((choice, i) => [`${i + 1}`, choice.replace(CORRECT_ANSWER_SUFFIX, '')])),
+    correctKey: `${choices.findIndex((choice) => CORRECT_ANSWER_SUFFIX.test(choice)) + 1}`,
   };
 }
 
@@ -61,7 +60,7 @@ export async function startLesson(
 ): Promise<void> {
   await executor.time.restart({ ...lesson, isTraced: true });
   executor.resume();
-  for (const line of lesson.before) {
+  for (const line of lesson.prelude) {
     const action = resolveLeader(parseAction(line), executor.cluster.view().leader);
     await waitForNextLine(action, perform(action, executor));
   }

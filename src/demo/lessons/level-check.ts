@@ -1,6 +1,7 @@
 /**
- * Tests a level by playing it. The solution must solve the level, must need each of its actions, and must fail if all rules are
- * on. The typical wrong attempts (`# try`) must not solve the level. A finding names the line or the goal that has failed.
+ * Tests a level by playing it. The solution must solve the level, must need each of its actions, and must fail if all of Raft's
+ * rules are enabled. The typical wrong attempts (`# try`) must not solve the level. A finding names the line or the goal that has
+ * failed.
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -12,7 +13,7 @@ import type { Executor } from '../../sim/script/executor.ts';
 
 /** The result of one check, in a sentence. */
 export interface LevelFinding {
-  readonly isGood: boolean;
+  readonly hasPassed: boolean;
   readonly text: string;
 }
 
@@ -25,63 +26,63 @@ const RETRY_MS_MAX = 40_000;
 
 /** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */
 export async function* checkLevel(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
-  const { lineNumbers, before, solution, tries } = level;
+  const { lineNumbers, prelude, solution, wrongAttempts } = level;
   yield* checkLengths(level);
   try {
     yield* checkTools(level, solution, lineNumbers.solution);
     const result = await playLevel(level, solution, executor);
     const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
     await waitForOutcomes(result.outcomes, executor);
-    const [setupFailure] = describeFailures(result.outcomes, before, lineNumbers.before);
+    const [setupFailure] = describeFailures(result.outcomes, prelude, lineNumbers.before);
     if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
     const problems = [
-      ...describeFailures(result.outcomes.slice(before.length), solution, lineNumbers.solution),
+      ...describeFailures(result.outcomes.slice(prelude.length), solution, lineNumbers.solution),
       ...unmetGoals,
     ];
-    for (const problem of problems) yield { isGood: false, text: `The solution fails: ${problem}` };
+    for (const problem of problems) yield { hasPassed: false, text: `The solution fails: ${problem}` };
     // If the solution itself does not work, checking its variants would prove nothing.
     if (solution.length > 0 && problems.length === 0) {
-      yield { isGood: true, text: `The solution ${describeOutcome(result)}` };
+      yield { hasPassed: true, text: `The solution ${describeOutcome(result)}` };
       yield* checkVariants(level, executor);
     }
-    for (const [i, { actions }] of tries.entries())
+    for (const [i, { actions }] of wrongAttempts.entries())
       yield* checkWrongAttempt(level, actions, at(lineNumbers.tries, i), executor);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
-    yield { isGood: false, text: `The level cannot be played: ${error.message}` };
+    yield { hasPassed: false, text: `The level cannot be played: ${error.message}` };
   }
 }
 
 async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
-  const { broken, ...withAllRules } = level;
+  const { broken, ...levelWithAllRules } = level;
   const { solution, lineNumbers } = level;
   if (broken !== undefined)
-    yield expectUnsolved(
+    yield checkUnsolved(
       `With the rule on (without "${broken}"), the solution`,
-      await playLevel(withAllRules, solution, executor),
+      await playLevel(levelWithAllRules, solution, executor),
     );
   for (const [i, text] of solution.entries()) {
     if (!isAction(text)) continue;
     const result = await playLevel(level, solution.toSpliced(i, 1), executor);
-    yield expectUnsolved(`Without "${text}" (line ${lineNumbers.solution[i]}), the solution`, result);
+    yield checkUnsolved(`Without "${text}" (line ${lineNumbers.solution[i]}), the solution`, result);
   }
 }
 
 async function* checkWrongAttempt(
   level: Level,
   actions: readonly string[],
-  line: number,
+  lineNumber: number,
   executor: Executor,
 ): AsyncGenerator<LevelFinding> {
-  const lines = actions.map(() => line);
-  yield* checkTools(level, actions, lines);
+  const lineNumbers = actions.map(() => lineNumber);
+  yield* checkTools(level, actions, lineNumbers);
   const result = await playLevel(level, actions, executor);
-  const outcomes = result.outcomes.slice(level.before.length);
+  const outcomes = result.outcomes.slice(level.prelude.length);
   // A wrong attempt may send a request that never gets a response, so the outcomes are awaited only if it contains a `change`
   // action.
   if (actions.some((text) => parseAction(text).kind === 'change')) await waitForOutcomes(outcomes, executor);
-  for (const text of describeFailures(outcomes, actions, lines)) yield { isGood: false, text };
-  yield expectUnsolved(`The try "${actions.join('; ')}" (line ${line})`, result);
+  for (const text of describeFailures(outcomes, actions, lineNumbers)) yield { hasPassed: false, text };
+  yield checkUnsolved(`The try "${actions.join('; ')}" (line ${lineNumber})`, result);
 }
 
 /**
@@ -93,41 +94,41 @@ async function waitForOutcomes(outcomes: PlayResult['outcomes'], { time }: Execu
   if (!isDone()) await time.runFor(RETRY_MS_MAX, isDone);
 }
 
-function expectUnsolved(subject: string, result: PlayResult): LevelFinding {
-  return { isGood: result.evidence === undefined, text: `${subject} ${describeOutcome(result)}` };
+function checkUnsolved(subject: string, result: PlayResult): LevelFinding {
+  return { hasPassed: result.evidence === undefined, text: `${subject} ${describeOutcome(result)}` };
 }
 
-function describeOutcome({ evidence, tookMs }: PlayResult): string {
+function describeOutcome({ evidence, elapsedMs }: PlayResult): string {
   if (evidence === undefined) return 'does not solve the level';
-  return `solves the level after ${Math.round(tookMs)} ms: ${evidence.join('; ')}`;
+  return `solves the level after ${Math.round(elapsedMs)} ms: ${evidence.join('; ')}`;
 }
 
 function describeFailures(
   outcomes: PlayResult['outcomes'],
   commands: readonly string[],
-  lines: readonly number[],
+  lineNumbers: readonly number[],
 ): readonly string[] {
   return commands.flatMap((text, i) => {
     const failure = outcomes[i]?.failure;
-    return failure === undefined ? [] : `line ${lines[i]}: "${text}": ${failure}`;
+    return failure === undefined ? [] : `line ${lineNumbers[i]}: "${text}": ${failure}`;
   });
 }
 
 function describeUnmetGoals(level: Level, executor: Executor): readonly string[] {
   return parseGoals(level).flatMap((goal, i) => {
-    const why = explainMismatch(goal, executor);
-    return why === undefined
+    const mismatch = explainMismatch(goal, executor);
+    return mismatch === undefined
       ? []
-      : `goal "${goal.text}" (line ${at(level.lineNumbers.goals, i)}) is not met: ${why}`;
+      : `goal "${goal.text}" (line ${at(level.lineNumbers.goals, i)}) is not met: ${mismatch}`;
   });
 }
 
-function checkLengths({ text, why, hints }: Level): readonly LevelFinding[] {
+function checkLengths({ text, explanation, hints }: Level): readonly LevelFinding[] {
   return [
-    ...[text, why].filter(({ length }) => length > TEXT_CHARACTERS_MAX),
+    ...[text, explanation].filter(({ length }) => length > TEXT_CHARACTERS_MAX),
     ...hints.filter(({ length }) => length > HINT_CHARACTERS_MAX),
   ].map((each) => ({
-    isGood: false,
+    hasPassed: false,
     text: `Too long to be read at a glance, with ${each.length} characters: "${each.slice(0, 40)}…"`,
   }));
 }
@@ -135,9 +136,12 @@ function checkLengths({ text, why, hints }: Level): readonly LevelFinding[] {
 function* checkTools(
   { tools }: Level,
   commands: readonly string[],
-  lines: readonly number[],
+  lineNumbers: readonly number[],
 ): Generator<LevelFinding> {
   for (const [i, text] of commands.entries())
     if (isAction(text) && !tools.some((tool) => matchesCommand(tool, text)))
-      yield { isGood: false, text: `line ${lines[i]}: "${text}": "# tools" does not offer this command` };
+      yield {
+        hasPassed: false,
+        text: `line ${lineNumbers[i]}: "${text}": "# tools" does not offer this command`,
+      };
 }

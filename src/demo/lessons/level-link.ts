@@ -7,7 +7,7 @@ import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
 const PREFIX = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */
 const BYTES_MAX = 3 * CHARACTERS_MAX;
-/** Deflate hardly makes a text longer, and base64 takes four characters for three bytes. */
+/** Deflate makes a text only slightly longer at worst, and base64 takes four characters for three bytes. */
 const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
@@ -26,8 +26,10 @@ export function isLevelAddress(address: string): boolean {
  */
 export async function parseLevelAddress(address: string): Promise<Level> {
   const text = address.slice(PREFIX.length);
-  const isPacked = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
-  const source = isPacked ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
+  const isWellFormed = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
+  const source = isWellFormed
+    ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined)
+    : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
     return parseLevel(source);

@@ -15,7 +15,7 @@ export interface PlayResult {
   /** The evidence that each goal was met, or undefined if the level was not solved. */
   readonly evidence: readonly string[] | undefined;
   /** The virtual time that has passed since the end of the prelude. */
-  readonly tookMs: number;
+  readonly elapsedMs: number;
   /**
    * The outcome of each line of the prelude, followed by that of each played line. A response that arrives later still updates
    * its outcome.
@@ -39,22 +39,22 @@ export async function playLevel(
   executor: Executor,
 ): Promise<PlayResult> {
   // If a script waits for a rejection, or a level has one as its goal, a rejected request is intended and is not a failure.
-  const mayReject = [...level.goals, ...level.before, ...lines].some((text) =>
+  const isRejectionExpected = [...level.goals, ...level.prelude, ...lines].some((text) =>
     /^(?:run until )?refused\b/.test(text),
   );
   const outcomes: Outcome[] = [];
-  const play = async (line: string, perform: (action: Action) => Promise<unknown>): Promise<void> => {
+  const playLine = async (line: string, perform: (action: Action) => Promise<unknown>): Promise<void> => {
     const outcome: Outcome = { isPending: true };
     outcomes.push(outcome);
     const action = parseAction(line);
-    const completion = tryAction(action, executor, perform, mayReject);
+    const completion = tryAction(action, executor, perform, isRejectionExpected);
     await waitForNextLine(
       action,
       completion.then((failure) => Object.assign(outcome, { isPending: false, failure })),
     );
   };
-  await startLesson({ ...level, before: [] }, executor);
-  for (const line of level.before) await play(line, (action) => performAction(action, executor));
+  await startLesson({ ...level, prelude: [] }, executor);
+  for (const line of level.prelude) await playLine(line, (action) => performAction(action, executor));
   const goals = parseGoals(level);
   if (executor.evidence(goals) !== undefined)
     throw new OxideError(
@@ -63,12 +63,12 @@ export async function playLevel(
     );
   const startMs = executor.clock.nowMs();
   for (const line of [...lines, `run ${FINAL_RUN_MS}ms`]) {
-    await play(line, (action) =>
+    await playLine(line, (action) =>
       action.kind === 'runFor' ? runUntilConditionOrGoals(action, goals, executor) : executor.perform(action),
     );
     if (executor.evidence(goals) !== undefined) break;
   }
-  return { evidence: executor.evidence(goals), tookMs: executor.clock.nowMs() - startMs, outcomes };
+  return { evidence: executor.evidence(goals), elapsedMs: executor.clock.nowMs() - startMs, outcomes };
 }
 
 /** Describes the state of the cluster in which a condition does not hold. Returns undefined if it holds. */
@@ -98,13 +98,13 @@ async function tryAction(
   action: Action,
   executor: Executor,
   perform: (action: Action) => Promise<unknown>,
-  mayReject: boolean,
+  isRejectionExpected: boolean,
 ): Promise<string | undefined> {
   const { leader, nodes } = executor.cluster.view();
-  // In a request, only `via` names a node, because a value may look like a node's name. A wait may name a node that is still
-  // being added.
-  const names = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
-  const missingNode = names?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
+  // In a request, only `via` names a node, because a value may look like a node's name. A `run until` line may name a node that
+  // is still being added.
+  const nodeNames = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
+  const missingNode = nodeNames?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
   if (missingNode !== undefined && action.kind !== 'runFor') return `there is no ${missingNode}`;
   try {
     await perform(resolveLeader(action, leader));
@@ -112,6 +112,8 @@ async function tryAction(
   } catch (error) {
     if (error instanceof ExpectationFailure) return error.message;
     if (!(error instanceof OxideError)) throw error;
-    return action.kind === 'request' && (mayReject || !hadNoEffect(error)) ? undefined : error.message;
+    return action.kind === 'request' && (isRejectionExpected || !hadNoEffect(error))
+      ? undefined
+      : error.message;
   }
 }

@@ -9,7 +9,13 @@ import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
-import { type LessonSetup, type Question, RIGHT_MARK, parseAction, createQuestion } from './lesson.ts';
+import {
+  type LessonSetup,
+  type Question,
+  CORRECT_ANSWER_SUFFIX,
+  parseAction,
+  createQuestion,
+} from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
@@ -17,11 +23,11 @@ export interface Level extends LessonSetup {
   /** The chapter of a built-in level. It is empty for a level that a teacher has written. */
   readonly chapter: string;
   /** The section of the Raft paper that the level is about. */
-  readonly rule: string;
+  readonly paperSection: string;
   /** The commands that the level offers to the student, in the order in which it lists them. */
   readonly tools: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
-  readonly tries: readonly WrongAttempt[];
+  readonly wrongAttempts: readonly WrongAttempt[];
   readonly nearMisses: readonly NearMiss[];
   /** The line number of each command, goal and wrong attempt in the text of the level. */
   readonly lineNumbers: Readonly<Record<'before' | 'solution' | 'goals' | 'tries', readonly number[]>>;
@@ -42,10 +48,10 @@ export interface WrongAttempt {
   readonly feedback: string;
 }
 
-/** The value of a header, or a command, with the number of its line. */
+/** A header's value or a command, with its line number. */
 interface Line {
   readonly value: string;
-  readonly line: number;
+  readonly lineNumber: number;
 }
 
 const REQUIRED_HEADERS = ['cluster', 'tools', 'text', 'goal', 'hint', 'why', 'you'] as const;
@@ -62,12 +68,14 @@ const OPTIONAL_HEADERS = [
 ] as const;
 const HEADERS = [...REQUIRED_HEADERS, ...OPTIONAL_HEADERS];
 type HeaderName = (typeof HEADERS)[number];
+/** The part of a level that a line belongs to: a header, the prelude (`before`) or the solution. */
 type Part = HeaderName | 'before' | 'solution';
 
 /** The size limit of a level, which may come from a link. */
 export const CHARACTERS_MAX = 20_000;
 /**
- * The limit on the virtual time of a prelude. Under a write load, simulating it makes the student wait for about twenty seconds.
+ * The limit on the virtual time of a prelude. Under a write load, simulating this much time takes about twenty seconds, during
+ * which the student has to wait.
  */
 const PRELUDE_MS_MAX = 600_000;
 const NODES_MAX = 9;
@@ -88,10 +96,12 @@ export function parseLevel(source: string): Level {
   const parts = groupLines(lines);
   const getLines = (part: Part): readonly Line[] => parts.get(part) ?? [];
   const getValues = (part: Part): readonly string[] => getLines(part).map(({ value }) => value);
-  const getLineNumbers = (part: Part): readonly number[] => getLines(part).map(({ line }) => line);
-  const hasSwitch = (name: HeaderName, word: string): boolean => {
-    const invalidLine = getLines(name).find(({ value }) => value !== word);
-    if (invalidLine !== undefined) throw createSyntaxError(invalidLine.line, `${name}: ${word}`);
+  const getLineNumbers = (part: Part): readonly number[] =>
+    getLines(part).map(({ lineNumber }) => lineNumber);
+  const hasFlagHeader = (name: HeaderName, requiredValue: string): boolean => {
+    const invalidLine = getLines(name).find(({ value }) => value !== requiredValue);
+    if (invalidLine !== undefined)
+      throw createSyntaxError(invalidLine.lineNumber, `${name}: ${requiredValue}`);
     return parts.has(name);
   };
   const missingHeader = REQUIRED_HEADERS.find((name) => !parts.has(name));
@@ -100,8 +110,8 @@ export function parseLevel(source: string): Level {
       lines.length,
       `The line "# ${missingHeader}${missingHeader === 'you' ? '' : ': …'}" is missing`,
     );
-  const rules = MUTANTS.map(({ name }) => name);
-  const [broken] = getLines('broken').map((line) => parseWord(line, 'broken rule', rules));
+  const mutantNames = MUTANTS.map(({ name }) => name);
+  const [broken] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
   const question = parseQuestion(getLines('question'), getLines('answer'));
   const extensions = getLines('extensions')
     .flatMap(splitList)
@@ -109,22 +119,22 @@ export function parseLevel(source: string): Level {
   const level: Level = {
     ...parseCluster(at(getLines('cluster'), 0)),
     ...(broken !== undefined && { broken }),
-    ...(hasSwitch('messages', 'one entry each') && { singleEntries: true }),
-    ...(hasSwitch('no-op', 'off') && { omitsNoop: true }),
+    ...(hasFlagHeader('messages', 'one entry each') && { singleEntries: true }),
+    ...(hasFlagHeader('no-op', 'off') && { omitsNoop: true }),
     ...(question !== undefined && { question }),
     name: createName(title),
     title,
     chapter: '',
     extensions: [...new Set(extensions)],
     text: getValues('text').join(' '),
-    why: getValues('why').join(' '),
-    rule: getValues('rule').join(' '),
+    explanation: getValues('why').join(' '),
+    paperSection: getValues('rule').join(' '),
     hints: getValues('hint'),
     tools: getLines('tools').flatMap(splitList).map(parseTool),
     goals: getLines('goal').map(validateGoal),
-    tries: getLines('try').map(parseWrongAttempt),
+    wrongAttempts: getLines('try').map(parseWrongAttempt),
     nearMisses: getLines('close').map(parseNearMiss),
-    before: getLines('before').map(validateCommand),
+    prelude: getLines('before').map(validateCommand),
     solution: getLines('solution').map(validateCommand),
     lineNumbers: {
       before: getLineNumbers('before'),
@@ -143,28 +153,32 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
   for (const [i, text] of lines.entries()) {
     // Indented lines are output of an earlier run as a script.
     if (i === 0 || !/^\S/.test(text)) continue;
-    const line = i + 1;
+    const lineNumber = i + 1;
     const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
     const commandPart = parts.has('you') ? 'solution' : 'before';
     const part = text.startsWith('#')
-      ? parseWord({ value: header ?? '', line }, 'header', HEADERS)
+      ? parseWord({ value: header ?? '', lineNumber }, 'header', HEADERS)
       : commandPart;
     const value = header === undefined ? text : rest.trim();
-    if (value === '' && part !== 'you') throw createSyntaxError(line, `${part}: …`);
-    parts.set(part, [...(parts.get(part) ?? []), { value, line }]);
+    if (value === '' && part !== 'you') throw createSyntaxError(lineNumber, `${part}: …`);
+    parts.set(part, [...(parts.get(part) ?? []), { value, lineNumber }]);
   }
   return parts;
 }
 
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
-function checkPrelude({ nodes, before }: Level, line: number): void {
-  if (nodes + before.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
-    throw new ScriptFailure(line, `At most ${NODES_MAX} nodes, with those that are added before "# you"`);
+function checkPrelude({ nodes, prelude }: Level, lineNumber: number): void {
+  if (nodes + prelude.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
+    throw new ScriptFailure(
+      lineNumber,
+      `At most ${NODES_MAX} nodes, with those that are added before "# you"`,
+    );
   // A `run until` counts with its full timeout, because its condition may never hold.
-  const beforeMs = before
+  const preludeMs = prelude
     .map(parseAction)
     .reduce((sum, action) => sum + (action.kind === 'runFor' ? action.ms : 0), 0);
-  if (beforeMs > PRELUDE_MS_MAX) throw new ScriptFailure(line, 'At most ten minutes may pass before "# you"');
+  if (preludeMs > PRELUDE_MS_MAX)
+    throw new ScriptFailure(lineNumber, 'At most ten minutes may pass before "# you"');
 }
 
 /** Converts a title to a name for links. For example, `Schroedinger's write` becomes `schroedingers-write`. */
@@ -191,26 +205,30 @@ export function countSolutionActions({ solution }: Pick<Level, 'solution'>): num
 }
 
 /** Parses `5 nodes, seed 27, n3 n1 first`. Only the number of nodes is required. */
-function parseCluster({ value, line }: Line): Pick<Level, 'nodes' | 'seed' | 'eager'> {
-  const [, count, number = '1', first = ''] =
+function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed' | 'eager'> {
+  const [, nodeCountText, seedText = '1', eagerNodesText = ''] =
     /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
-  const [nodes, seed] = [Number(count), Number(number)];
-  const eager = first.match(/\d/g)?.map(Number) ?? [];
-  if (count === undefined || seed > SEED_MAX || eager.some((id, i) => id > nodes || eager.indexOf(id) < i))
-    throw createSyntaxError(line, 'cluster: 5 nodes, seed 27, n3 n1 first');
+  const [nodes, seed] = [Number(nodeCountText), Number(seedText)];
+  const eager = eagerNodesText.match(/\d/g)?.map(Number) ?? [];
+  if (
+    nodeCountText === undefined ||
+    seed > SEED_MAX ||
+    eager.some((id, i) => id > nodes || eager.indexOf(id) < i)
+  )
+    throw createSyntaxError(lineNumber, 'cluster: 5 nodes, seed 27, n3 n1 first');
   return { nodes, seed, eager };
 }
 
 /** Parses the question of a level, if it has one. */
 function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Question | undefined {
-  const first = questions[0] ?? answers[0];
-  if (first === undefined) return undefined;
+  const firstLine = questions[0] ?? answers[0];
+  if (firstLine === undefined) return undefined;
   const choices = answers.map(({ value }) => value);
-  const hasParts = questions.length > 0 && choices.length >= 2 && choices.length <= ANSWERS_MAX;
-  if (hasParts && choices.filter((choice) => RIGHT_MARK.test(choice)).length === 1)
+  const isComplete = questions.length > 0 && choices.length >= 2 && choices.length <= ANSWERS_MAX;
+  if (isComplete && choices.filter((choice) => CORRECT_ANSWER_SUFFIX.test(choice)).length === 1)
     return createQuestion(questions.map(({ value }) => value).join(' '), ...choices);
   throw new ScriptFailure(
-    first.line,
+    firstLine.lineNumber,
     `A prediction needs "# question: …" and 2 to ${ANSWERS_MAX} lines "# answer: …", exactly one of which ends with "(right)"`,
   );
 }
@@ -221,54 +239,62 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
  */
 function parseTool(tool: Line): CommandDefinition {
   const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
-  return findCommand(tool.value) ?? rejectWord(tool, 'command', [...names]);
+  return findCommand(tool.value) ?? throwUnknownWord(tool, 'command', [...names]);
 }
 
 function validateGoal(goal: Line): string {
   const forms = CONDITIONS.map(({ form }) => form);
-  return parseCondition(goal.value) === undefined ? rejectWord(goal, 'condition', forms) : goal.value;
+  return parseCondition(goal.value) === undefined ? throwUnknownWord(goal, 'condition', forms) : goal.value;
 }
 
 /** Parses `crash n1; heal => What to say.` */
-function parseWrongAttempt({ value, line }: Line): WrongAttempt {
+function parseWrongAttempt({ value, lineNumber }: Line): WrongAttempt {
   const [actions = '', feedback = ''] = value.split(/\s*=>\s*/);
-  if (feedback === '') throw createSyntaxError(line, 'try: crash n1; heal => What to say then.');
+  if (feedback === '') throw createSyntaxError(lineNumber, 'try: crash n1; heal => What to say then.');
   return {
-    actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, line })),
+    actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, lineNumber })),
     feedback,
   };
 }
 
 /** Parses `leader n2; copies 2 => What is missing.` */
-function parseNearMiss({ value, line }: Line): NearMiss {
+function parseNearMiss({ value, lineNumber }: Line): NearMiss {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '') throw createSyntaxError(line, 'close: leader n2; copies 2 => What is still missing.');
-  return { conditions: conditions.split(/;\s*/).map((each) => validateGoal({ value: each, line })), text };
+  if (text === '')
+    throw createSyntaxError(lineNumber, 'close: leader n2; copies 2 => What is still missing.');
+  return {
+    conditions: conditions.split(/;\s*/).map((each) => validateGoal({ value: each, lineNumber })),
+    text,
+  };
 }
 
-function validateCommand({ value, line }: Line): string {
+function validateCommand({ value, lineNumber }: Line): string {
   const parsed = parseCommand(value);
-  if (parsed.kind === 'error') throw new ScriptFailure(line, parsed.why);
+  if (parsed.kind === 'error') throw new ScriptFailure(lineNumber, parsed.why);
   return value;
 }
 
-function splitList({ value, line }: Line): readonly Line[] {
-  return value.split(/,\s*/).map((item) => ({ value: item, line }));
+function splitList({ value, lineNumber }: Line): readonly Line[] {
+  return value.split(/,\s*/).map((item) => ({ value: item, lineNumber }));
 }
 
-function parseWord<Word extends string>(input: Line, what: string, knownWords: readonly Word[]): Word {
-  return knownWords.find((word) => word === input.value) ?? rejectWord(input, what, knownWords);
+function parseWord<Word extends string>(input: Line, category: string, knownWords: readonly Word[]): Word {
+  return knownWords.find((word) => word === input.value) ?? throwUnknownWord(input, category, knownWords);
 }
 
-function rejectWord({ value, line }: Line, what: string, knownWords: readonly string[]): never {
+function throwUnknownWord(
+  { value, lineNumber }: Line,
+  category: string,
+  knownWords: readonly string[],
+): never {
   const nearestWord = findNearestWord(value, knownWords);
   const hint =
     nearestWord === undefined
       ? `there are ${knownWords.slice(0, 20).join(', ')}`
       : `did you mean "${nearestWord}"?`;
-  throw new ScriptFailure(line, `There is no ${what} "${value.slice(0, 40)}": ${hint}`);
+  throw new ScriptFailure(lineNumber, `There is no ${category} "${value.slice(0, 40)}": ${hint}`);
 }
 
-function createSyntaxError(line: number, example: string): ScriptFailure {
-  return new ScriptFailure(line, `Write it like this: # ${example}`);
+function createSyntaxError(lineNumber: number, example: string): ScriptFailure {
+  return new ScriptFailure(lineNumber, `Write it like this: # ${example}`);
 }

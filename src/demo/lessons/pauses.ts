@@ -33,7 +33,9 @@ export const QUIET_REASON = 'Nothing more happens by itself.';
 /** This sentence is appended to the reason for a pause if the solution would make its next move now. */
 const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
-/** The reason for a pause after a request has ended, by the state of the latest request. The page shows the response beside it. */
+/**
+ * The reason for a pause after a request has ended, by the result of the latest request. The page shows the response beside it.
+ */
 const RESPONSE_REASONS: Readonly<Record<ConditionResult, string>> = {
   ok: 'The client has received a response.',
   refused: 'The request has failed, and has had no effect.',
@@ -47,27 +49,27 @@ const RESPONSE_REASONS: Readonly<Record<ConditionResult, string>> = {
  */
 export function watchForPause(level: Level, executor: Executor, moves: Moves): () => string | undefined {
   const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
-  const [startMs, responseCount] = [executor.clock.nowMs(), executor.responseCount];
-  const startTerms = new Set(
+  const [startMs, startResponseCount] = [executor.clock.nowMs(), executor.responseCount];
+  const startLeaderTerms = new Set(
     getServers()
       .filter(isLeader)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
   const startNearMiss = findNearMiss(level, executor);
-  const isSolutionWaiting = findNextStep(level, moves, executor) === 'wait';
+  const wasSolutionWaiting = findNextSolutionStep(level, moves, executor) === 'wait';
   let lastChange = { state: '', atMs: startMs };
   return () => {
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
     const newLeader = servers.find(
-      (each) => isLeader(each) && !startTerms.has(`${each.id} ${each.currentTerm}`),
+      (each) => isLeader(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`),
     );
-    const election =
+    const electionText =
       newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
     const eventText =
-      executor.responseCount === responseCount
-        ? election
+      executor.responseCount === startResponseCount
+        ? electionText
         : RESPONSE_REASONS[executor.lastVerdict ?? 'waiting'];
-    if (isSolutionWaiting && findNextStep(level, moves, executor) === 'move')
+    if (wasSolutionWaiting && findNextSolutionStep(level, moves, executor) === 'move')
       return `${eventText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     if (eventText !== undefined) return eventText;
     const nearMiss = findNearMiss(level, executor) ?? startNearMiss;
@@ -78,23 +80,25 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
       .join();
     if (state !== lastChange.state) lastChange = { state, atMs: nowMs };
     const isQuiet = nowMs - lastChange.atMs >= QUIET_MS && !executor.isWaiting;
-    return isQuiet || nowMs - startMs >= RUN_MS_MAX ? describeQuiet(servers) : undefined;
+    return isQuiet || nowMs - startMs >= RUN_MS_MAX ? describeQuietCluster(servers) : undefined;
   };
 }
 
 /** Returns the text to show at a pause. The level's feedback on the moves takes precedence over the generic `reason`. */
-export function commentOnPause(level: Level, executor: Executor, moves: Moves, reason: string): string {
+export function getPauseText(level: Level, executor: Executor, moves: Moves, reason: string): string {
   const feedback =
-    reason === '' ? undefined : level.tries.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
+    reason === ''
+      ? undefined
+      : level.wrongAttempts.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
   // A wrong attempt can have the same moves as the solution. In that case, its feedback is shown only once the cluster is quiet.
-  const earlyFeedback = findNextStep(level, moves, executor) === undefined ? feedback : undefined;
+  const earlyFeedback = findNextSolutionStep(level, moves, executor) === undefined ? feedback : undefined;
   const comment =
     (reason.endsWith(QUIET_REASON) ? feedback : undefined) ?? findNearMiss(level, executor) ?? earlyFeedback;
   if (comment === undefined) return reason;
   return reason.endsWith(GOOD_MOMENT_HINT) ? `${comment} ${GOOD_MOMENT_HINT}` : comment;
 }
 
-function describeQuiet(servers: readonly ServerState[]): string {
+function describeQuietCluster(servers: readonly ServerState[]): string {
   const names = servers
     .filter(({ role, status }) => role === 'candidate' && status === 'running')
     .map(({ id }) => `n${id}`);
@@ -114,26 +118,30 @@ export function findNearMiss({ nearMisses }: Level, executor: Executor): string 
 }
 
 /**
- * Whether the moves match the lines of a wrong attempt. Time must have run between the same moves in both, because otherwise
- * their effects may differ.
+ * Whether the student's moves match the lines of a wrong attempt. The student must also have let time run exactly where the
+ * attempt does, because the same actions can have different effects with different timing.
  */
 function matchesAttempt(lines: readonly string[], moves: Moves): boolean {
   const actions = lines.flatMap((line, i) =>
-    isAction(line) ? { line, isApart: !isAction(lines[i - 1] ?? line) } : [],
+    isAction(line) ? { line, isAfterWait: !isAction(lines[i - 1] ?? line) } : [],
   );
   return (
     actions.length === moves.length &&
-    actions.every(({ line, isApart }, i) => {
+    actions.every(({ line, isAfterWait }, i) => {
       const { atMs } = at(moves, i);
-      const passedMs = atMs - (moves[i - 1]?.atMs ?? atMs);
-      return matchesLine(moves, i, line) && (isApart ? passedMs > 0 : passedMs <= SIMULTANEOUS_MS);
+      const elapsedMs = atMs - (moves[i - 1]?.atMs ?? atMs);
+      return matchesLine(moves, i, line) && (isAfterWait ? elapsedMs > 0 : elapsedMs <= SIMULTANEOUS_MS);
     })
   );
 }
 
 /** Returns what the solution does after these moves, or undefined if they differ from it or complete it. */
-function findNextStep({ solution }: Level, moves: Moves, executor: Executor): 'move' | 'wait' | undefined {
-  const passedMs = executor.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
+function findNextSolutionStep(
+  { solution }: Level,
+  moves: Moves,
+  executor: Executor,
+): 'move' | 'wait' | undefined {
+  const elapsedMs = executor.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
   let index = 0;
   for (const line of solution) {
     const step = parseAction(line);
@@ -143,7 +151,7 @@ function findNextStep({ solution }: Level, moves: Moves, executor: Executor): 'm
       index += 1;
     } else if (
       index === moves.length &&
-      (step.until === undefined ? passedMs < step.ms : !executor.holds(step.until))
+      (step.until === undefined ? elapsedMs < step.ms : !executor.holds(step.until))
     )
       return 'wait';
   }
@@ -151,13 +159,14 @@ function findNextStep({ solution }: Level, moves: Moves, executor: Executor): 'm
 }
 
 /**
- * Whether a move matches a script line. A request whose line names no node matches any node that no earlier move has named. The
- * word `next` is ignored on both sides.
+ * Whether a move matches a script line. If the line is a request without `via`, the move may send it to any node that no earlier
+ * move has named. The word `next` is ignored in both the move and the line.
  */
 function matchesLine(moves: Moves, index: number, line: string): boolean {
   const { text = '' } = moves[index] ?? {};
-  const [via, node = ''] = / via (n\d)$/.exec(text) ?? [];
-  const isAnyNode = via !== undefined && !moves.slice(0, index).some((action) => action.text.includes(node));
-  const moveText = isAnyNode && !line.includes(' via ') ? text.slice(0, -via.length) : text;
+  const [viaSuffix, node = ''] = / via (n\d)$/.exec(text) ?? [];
+  const isUnmentionedNode =
+    viaSuffix !== undefined && !moves.slice(0, index).some((action) => action.text.includes(node));
+  const moveText = isUnmentionedNode && !line.includes(' via ') ? text.slice(0, -viaSuffix.length) : text;
   return moveText.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
 }

@@ -10,22 +10,25 @@ import type { Frame, Message, Reception, ServerState } from '../../sim/time-trav
 export interface ReceptionContext {
   /** The name of the rule that is switched off. */
   readonly broken?: string | undefined;
-  /** The extensions that are on. Undefined means all of them. */
+  /** The extensions that are enabled. If it is undefined, all of them are. */
   readonly extensions?: readonly string[] | undefined;
 }
 
 /**
- * The context in which the receiver checks one message. The functions that take it return what the receiver will do, such as
- * `grant its vote`.
+ * The context in which the receiver checks one message. The `predict…` functions take it, and return a phrase for what the
+ * receiver will do, such as `grant its vote`.
  */
-interface Delivery {
+interface DeliveryContext {
   readonly message: Message;
   readonly server: ServerState;
   readonly frame: Frame;
   readonly rules: Rules;
-  readonly isSticky: boolean;
-  /** Records a check, and returns whether the receiver continues. `passes` differs from `holds` if the rule is switched off. */
-  readonly check: (holds: boolean, passText: string, failText: string, passes?: boolean) => boolean;
+  readonly hasLeaderStickiness: boolean;
+  /**
+   * Records one check for display, and returns whether the receiver continues. `holds` says whether the condition of Figure 2 is
+   * met. `isAccepted` says whether the receiver treats it as met, which differs only if the rule is switched off.
+   */
+  readonly check: (holds: boolean, passText: string, failText: string, isAccepted?: boolean) => boolean;
 }
 
 /** Predicts the effect of a message if it were delivered in the state of `frame`. */
@@ -45,16 +48,16 @@ export function explainReception(message: Message, frame: Frame, context: Recept
       `It has not accepted the connection from n${from}`,
     );
   const checks: Reception['checks'][number][] = [];
-  const check: Delivery['check'] = (holds, passText, failText, passes = holds) => {
+  const check: DeliveryContext['check'] = (holds, passText, failText, isAccepted = holds) => {
     checks.push({
       holds,
-      text: `${holds ? passText : failText}${holds === passes ? '' : ', but this rule is off'}`,
+      text: `${holds ? passText : failText}${holds === isAccepted ? '' : ', but this rule is off'}`,
     });
-    return passes;
+    return isAccepted;
   };
   const rules = RULE_MUTANTS.find(({ name }) => name === context.broken)?.rules ?? RULES;
-  const isSticky = context.extensions?.includes('stickiness') ?? true;
-  const effect = predict({ message, server, frame, rules, isSticky, check });
+  const hasLeaderStickiness = context.extensions?.includes('stickiness') ?? true;
+  const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined)
     return createUndeliveredReception(
@@ -71,7 +74,7 @@ function createUndeliveredReception(summary: string, text: string): Reception {
   return { summary, checks: [{ holds: false, text }] };
 }
 
-function predict(delivery: Delivery): string {
+function predictEffect(delivery: DeliveryContext): string {
   const { rpc, kind } = delivery.message;
   switch (rpc) {
     case 'RequestVote':
@@ -79,15 +82,15 @@ function predict(delivery: Delivery): string {
       return kind === 'request' ? predictVote(delivery) : predictReply(delivery, predictVoteCount);
     case 'AppendEntries':
       return kind === 'request'
-        ? predictFromLeader(delivery, predictAppend)
+        ? predictLeaderRequest(delivery, predictAppend)
         : predictReply(delivery, predictFollowerReply);
     case 'heartbeat':
       return kind === 'request'
-        ? predictFromLeader(delivery, () => 'reset its election timer')
+        ? predictLeaderRequest(delivery, () => 'reset its election timer')
         : predictReply(delivery, predictFollowerReply);
     case 'InstallSnapshot':
       return kind === 'request'
-        ? predictFromLeader(delivery, predictInstall)
+        ? predictLeaderRequest(delivery, predictInstall)
         : 'note how much of the snapshot has arrived';
     case 'other':
       return 'handle this message, which is not part of Figure 2';
@@ -97,11 +100,11 @@ function predict(delivery: Delivery): string {
 }
 
 /** Predicts the response to a RequestVote or a PreVote (Figure 2, RequestVote RPC). */
-function predictVote({ message, server, frame, rules, isSticky, check }: Delivery): string {
+function predictVote({ message, server, frame, rules, hasLeaderStickiness, check }: DeliveryContext): string {
   const { term, from } = message;
   const { currentTerm, trustsLeaderUntilMs = -Infinity } = server;
   const isPreVote = message.rpc === 'PreVote';
-  const rejection = isPreVote ? 'refuse the pre-vote' : 'refuse its vote';
+  const rejectionText = isPreVote ? 'refuse the pre-vote' : 'refuse its vote';
   const isTermValid = isPreVote
     ? check(
         term > currentTerm,
@@ -109,10 +112,10 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
         `It is already in term ${currentTerm}`,
       )
     : checkTerm(message, server, check, 'candidate');
-  if (!isTermValid) return rejection;
+  if (!isTermValid) return rejectionText;
   // The receiver of a PreVote checks for a live leader even if leader stickiness is off (thesis §9.6).
   if (
-    (isSticky || isPreVote) &&
+    (hasLeaderStickiness || isPreVote) &&
     term > currentTerm &&
     !message.fields.some(({ name }) => name === 'transfer')
   ) {
@@ -124,40 +127,56 @@ function predictVote({ message, server, frame, rules, isSticky, check }: Deliver
         ? 'It is the leader itself'
         : 'It has heard from the leader within the minimum election timeout';
     if (!check(!hasLeader, noLeaderText, liveLeaderText, !hasLeader || !isRuleOn))
-      return isPreVote ? rejection : 'ignore the request';
+      return isPreVote ? rejectionText : 'ignore the request';
   }
   const prefix = isPreVote ? '' : describeNewTerm(message, server);
   if (
     server.isAbstaining === true &&
     !check(false, '', 'It may have lost entries, and does not vote until it has caught up')
   )
-    return prefix + rejection;
-  const vote = term > currentTerm ? 0 : (server.votedFor ?? 0);
-  const canVoteText = vote === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
-  const alreadyVotedText = `It has already voted for n${vote} in term ${term}`;
+    return prefix + rejectionText;
+  const votedFor = term > currentTerm ? 0 : (server.votedFor ?? 0);
+  const canVoteText =
+    votedFor === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
+  const alreadyVotedText = `It has already voted for n${votedFor} in term ${term}`;
   if (
     !isPreVote &&
-    !check(RULES.canGrantVote(vote, from), canVoteText, alreadyVotedText, rules.canGrantVote(vote, from))
+    !check(
+      RULES.canGrantVote(votedFor, from),
+      canVoteText,
+      alreadyVotedText,
+      rules.canGrantVote(votedFor, from),
+    )
   )
-    return prefix + rejection;
-  const candidateLast = {
+    return prefix + rejectionText;
+  const candidateLastEntry = {
     index: readField(message, 'lastLogIndex'),
     term: readField(message, 'lastLogTerm'),
   };
   const index = server.log.at(-1)?.index ?? server.snapshot?.lastIncludedIndex ?? 0;
-  const own = { index, term: findTerm(server, index) ?? 0 };
+  const ownLastEntry = { index, term: findTerm(server, index) ?? 0 };
   const comparisonText =
-    candidateLast.term === own.term
-      ? `the same last term, and last index ${candidateLast.index} against ${own.index}`
-      : `it ends in term ${candidateLast.term} against term ${own.term}`;
+    candidateLastEntry.term === ownLastEntry.term
+      ? `the same last term, and last index ${candidateLastEntry.index} against ${ownLastEntry.index}`
+      : `it ends in term ${candidateLastEntry.term} against term ${ownLastEntry.term}`;
   const passText = `The candidate’s log is at least as up-to-date: ${comparisonText}`;
   const failText = `The candidate’s log is less up-to-date: ${comparisonText}`;
-  if (!check(RULES.isUpToDate(candidateLast, own), passText, failText, rules.isUpToDate(candidateLast, own)))
-    return prefix + rejection;
+  if (
+    !check(
+      RULES.isUpToDate(candidateLastEntry, ownLastEntry),
+      passText,
+      failText,
+      rules.isUpToDate(candidateLastEntry, ownLastEntry),
+    )
+  )
+    return prefix + rejectionText;
   return isPreVote ? 'grant the pre-vote' : `${prefix}grant its vote`;
 }
 
-function predictFromLeader(delivery: Delivery, accept: (delivery: Delivery) => string): string {
+function predictLeaderRequest(
+  delivery: DeliveryContext,
+  predictIfAccepted: (delivery: DeliveryContext) => string,
+): string {
   const { message, server, check } = delivery;
   if (!checkTerm(message, server, check, 'leader')) return 'reject it';
   if (server.role === 'leader' && server.currentTerm === message.term) {
@@ -166,12 +185,12 @@ function predictFromLeader(delivery: Delivery, accept: (delivery: Delivery) => s
   }
   return (
     (describeNewTerm(message, server) || (server.role === 'follower' ? '' : 'become a follower and ')) +
-    accept(delivery)
+    predictIfAccepted(delivery)
   );
 }
 
 /** Predicts how a follower changes its log (Figure 2, AppendEntries RPC, steps 2 to 4). */
-function predictAppend({ message, server, rules, check }: Delivery): string {
+function predictAppend({ message, server, rules, check }: DeliveryContext): string {
   const [prevIndex, prevTerm] = [readField(message, 'prevLogIndex'), readField(message, 'prevLogTerm')];
   const baseIndex = server.snapshot?.lastIncludedIndex ?? 0;
   const entries = message.entries.filter(({ index }) => index > baseIndex);
@@ -194,30 +213,30 @@ function predictAppend({ message, server, rules, check }: Delivery): string {
   if (!check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm)))
     return 'reject it';
   const firstDeletedEntry = entries.find(({ index, term }) => {
-    const own = findTerm(server, index);
-    return own !== undefined && rules.mustTruncate({ index, term: own }, term);
+    const termAtIndex = findTerm(server, index);
+    return termAtIndex !== undefined && rules.mustTruncate({ index, term: termAtIndex }, term);
   });
-  const first = firstDeletedEntry ?? conflict;
-  if (first !== undefined) {
-    const own = `Its entry of term ${findTerm(server, first.index)} at index ${first.index}`;
-    const conflicts = `${own} conflicts with the new one and must be deleted`;
+  const affectedEntry = firstDeletedEntry ?? conflict;
+  if (affectedEntry !== undefined) {
+    const ownEntryText = `Its entry of term ${findTerm(server, affectedEntry.index)} at index ${affectedEntry.index}`;
+    const conflictText = `${ownEntryText} conflicts with the new one and must be deleted`;
     check(
-      first === conflict,
-      conflicts,
-      `${own} is no conflict and must stay`,
+      affectedEntry === conflict,
+      conflictText,
+      `${ownEntryText} is no conflict and must stay`,
       firstDeletedEntry !== undefined,
     );
     if (firstDeletedEntry !== undefined)
       return `replace its entries from index ${firstDeletedEntry.index} on`;
   }
-  const count = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
-  return count === 0
+  const newEntryCount = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
+  return newEntryCount === 0
     ? 'accept it and leave its log as it is'
-    : `append ${count === 1 ? 'the entry' : `${count} entries`}`;
+    : `append ${newEntryCount === 1 ? 'the entry' : `${newEntryCount} entries`}`;
 }
 
 /** Predicts whether a follower installs a snapshot (Figure 13, InstallSnapshot RPC). */
-function predictInstall({ message, server, rules, check }: Delivery): string {
+function predictInstall({ message, server, rules, check }: DeliveryContext): string {
   const index = readField(message, 'lastIncludedIndex');
   const { commitIndex } = server;
   const passText = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
@@ -229,8 +248,14 @@ function predictInstall({ message, server, rules, check }: Delivery): string {
     : 'wait for the rest of the snapshot';
 }
 
-/** Figure 2, Rules for Servers: a later term makes any server a follower, and a reply counts only in the term of its request. */
-function predictReply(delivery: Delivery, count: (delivery: Delivery) => string): string {
+/**
+ * Predicts how a server handles a reply. A later term makes any server a follower, and a reply counts only in the term of its
+ * request (Figure 2, Rules for Servers).
+ */
+function predictReply(
+  delivery: DeliveryContext,
+  predictIfAccepted: (delivery: DeliveryContext) => string,
+): string {
   const { message, server, rules, check } = delivery;
   const { term, rpc, kind } = message;
   // A granted pre-vote carries the term that was proposed, which is the next one.
@@ -244,39 +269,47 @@ function predictReply(delivery: Delivery, count: (delivery: Delivery) => string)
   if (!check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm)))
     return 'ignore the reply';
   const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
-  const name = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
-  return check(server.role === role, `It is still ${name}`, `It is no longer ${name}`)
-    ? count(delivery)
+  const roleText = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[
+    role
+  ];
+  return check(server.role === role, `It is still ${roleText}`, `It is no longer ${roleText}`)
+    ? predictIfAccepted(delivery)
     : 'ignore the reply';
 }
 
-function toVote(from: number): { readonly from: number; readonly granted: boolean } {
+function createGrantedVote(from: number): { readonly from: number; readonly granted: boolean } {
   return { from, granted: true };
 }
 
-function predictVoteCount({ message, server, frame, rules, check }: Delivery): string {
+function predictVoteCount({ message, server, frame, rules, check }: DeliveryContext): string {
   if (message.kind === 'rejected') return 'get no vote from this reply';
   const { from } = message;
-  const isNew = !server.votes.includes(from);
-  const countsTwice = rules.electionResult([[1, 2, 3]], [toVote(1), toVote(1)]) === 'won';
+  const isNewVoter = !server.votes.includes(from);
+  const isCountingDuplicates =
+    rules.electionResult([[1, 2, 3]], [createGrantedVote(1), createGrantedVote(1)]) === 'won';
   if (
-    !check(isNew, `It has not counted n${from} yet`, `It has counted n${from} already`, isNew || countsTwice)
+    !check(
+      isNewVoter,
+      `It has not counted n${from} yet`,
+      `It has counted n${from} already`,
+      isNewVoter || isCountingDuplicates,
+    )
   )
     return 'ignore the reply';
   const voters = listVoters(frame);
   // The frame does not show how often a vote was counted.
-  if (voters === undefined || countsTwice) return 'count the vote';
+  if (voters === undefined || isCountingDuplicates) return 'count the vote';
   const votes = [...server.votes, from];
-  const voteCount = `${votes.length} of ${voters.length} votes`;
-  const hasWon = rules.electionResult([voters], votes.map(toVote)) === 'won';
+  const voteCountText = `${votes.length} of ${voters.length} votes`;
+  const hasWon = rules.electionResult([voters], votes.map(createGrantedVote)) === 'won';
   const isMajority = votes.length >= majority(voters.length);
-  if (!check(isMajority, `${voteCount} are a majority`, `${voteCount} are no majority`, hasWon))
+  if (!check(isMajority, `${voteCountText} are a majority`, `${voteCountText} are no majority`, hasWon))
     return 'count the vote';
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }
 
 /** Predicts how a leader handles the reply of a follower (Figure 2, Rules for Servers, Leaders). */
-function predictFollowerReply({ message, server, frame, rules, check }: Delivery): string {
+function predictFollowerReply({ message, server, frame, rules, check }: DeliveryContext): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2))
@@ -285,31 +318,31 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
   if (kind === 'rejected')
     return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
   const matchIndex = readField(message, 'matchIndex');
-  const isBeyond = matchIndex > progress.matchIndex;
-  const beyondText = `Index ${matchIndex} is ${isBeyond ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
-  const isSet = rules.matchAfter(progress.matchIndex, matchIndex) !== progress.matchIndex;
-  if (!check(isBeyond, beyondText, beyondText, isSet)) return 'ignore the reply';
-  const update = `set matchIndex of n${from} to ${matchIndex}`;
+  const isBeyondMatchIndex = matchIndex > progress.matchIndex;
+  const beyondText = `Index ${matchIndex} is ${isBeyondMatchIndex ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
+  const isMatchIndexUpdated = rules.matchAfter(progress.matchIndex, matchIndex) !== progress.matchIndex;
+  if (!check(isBeyondMatchIndex, beyondText, beyondText, isMatchIndexUpdated)) return 'ignore the reply';
+  const updateText = `set matchIndex of n${from} to ${matchIndex}`;
   const voters = listVoters(frame);
-  if (voters === undefined || matchIndex <= server.commitIndex) return update;
-  const findMatch = (id: number): number =>
+  if (voters === undefined || matchIndex <= server.commitIndex) return updateText;
+  const getMatchIndex = (id: number): number =>
     id === from
       ? matchIndex
       : (server.progress.find((each) => each.id === id)?.matchIndex ?? server.log.at(-1)?.index ?? 0);
-  const replicatedIndex = rules.replicatedIndex([voters], findMatch);
+  const replicatedIndex = rules.replicatedIndex([voters], getMatchIndex);
   const index = replicatedIndex > server.commitIndex ? replicatedIndex : matchIndex;
-  const count = voters.filter((id) => findMatch(id) >= index).length;
-  const copies = `Index ${index} is known to be on ${count} of ${voters.length} servers`;
-  const isMajority = count >= majority(voters.length);
+  const copyCount = voters.filter((id) => getMatchIndex(id) >= index).length;
+  const copiesText = `Index ${index} is known to be on ${copyCount} of ${voters.length} servers`;
+  const isMajority = copyCount >= majority(voters.length);
   if (
     !check(
       isMajority,
-      `${copies}, a majority`,
-      `${copies}, no majority`,
+      `${copiesText}, a majority`,
+      `${copiesText}, no majority`,
       replicatedIndex > server.commitIndex,
     )
   )
-    return update;
+    return updateText;
   const term = findTerm(server, index) ?? 0;
   const passText = `That entry is of its current term ${term}`;
   const failText = `That entry is of term ${term}, not of its current term`;
@@ -320,20 +353,20 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
     rules.canCommitByCounting(term, server.currentTerm),
   )
     ? `commit index ${index}`
-    : update;
+    : updateText;
 }
 
 function checkTerm(
   { term }: Message,
   { currentTerm }: ServerState,
-  check: Delivery['check'],
+  check: DeliveryContext['check'],
   sender: string,
 ): boolean {
-  const start = `The ${sender}’s term ${term} is`;
+  const prefix = `The ${sender}’s term ${term} is`;
   return check(
     term >= currentTerm,
-    `${start} not older than its own`,
-    `${start} older than its own term ${currentTerm}`,
+    `${prefix} not older than its own`,
+    `${prefix} older than its own term ${currentTerm}`,
   );
 }
 

@@ -21,8 +21,8 @@ export interface RuleEffect {
 /** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
 const TIME_TOLERANCE_MS = 15;
 /**
- * This delay is shorter than the time between any two events, and makes a repeated move come just after the event that preceded
- * it.
+ * This delay is shorter than the time between any two events. Adding it makes a replayed move come just after the event that
+ * preceded the original move.
  */
 const EPSILON_MS = 1e-6;
 
@@ -46,36 +46,38 @@ export async function findRuleEffect(
   actions: readonly TimedCommand[],
   executor: Executor,
 ): Promise<RuleEffect | undefined> {
-  const { broken: _, ...correct } = level;
+  const { broken: _, ...levelWithRuleOn } = level;
   const { time } = executor;
-  const violatedMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
+  const violationAtMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
   const steps = listSteps(time.trace()).filter(
-    ({ atMs }) => atMs >= (actions[0]?.atMs ?? 0) && atMs <= violatedMs,
+    ({ atMs }) => atMs >= (actions[0]?.atMs ?? 0) && atMs <= violationAtMs,
   );
-  await startLesson(correct, executor);
+  await startLesson(levelWithRuleOn, executor);
   for (const { atMs, text } of actions) {
-    await runTo(atMs, executor);
+    await runUntilTime(atMs, executor);
     const action = parseAction(text);
     // With the rule on, a move may be impossible, for example because its message was never sent.
     await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
   }
-  await runTo((steps.at(-1)?.atMs ?? 0) + TIME_TOLERANCE_MS, executor);
+  await runUntilTime((steps.at(-1)?.atMs ?? 0) + TIME_TOLERANCE_MS, executor);
   return findPreventedStep(steps, time.trace());
 }
 
-async function runTo(atMs: number, { time }: Executor): Promise<void> {
+async function runUntilTime(atMs: number, { time }: Executor): Promise<void> {
   const ms = atMs + EPSILON_MS - time.nowMs();
   if (ms > 0) await time.runFor(ms, () => false);
 }
 
 /** Finds the first of `steps` that is missing from `trace` because a rule prevented it. */
 function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffect | undefined {
-  const ownSteps = listSteps(trace);
+  const replayedSteps = listSteps(trace);
   for (const { serverId, key, atMs: stepMs, explain } of steps) {
     if (
-      ownSteps.some(
-        (own) =>
-          own.serverId === serverId && own.key === key && Math.abs(own.atMs - stepMs) <= TIME_TOLERANCE_MS,
+      replayedSteps.some(
+        (replayedStep) =>
+          replayedStep.serverId === serverId &&
+          replayedStep.key === key &&
+          Math.abs(replayedStep.atMs - stepMs) <= TIME_TOLERANCE_MS,
       )
     )
       continue;
@@ -97,15 +99,15 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
 
 function listSteps(trace: Trace): readonly ServerStep[] {
   const steps: ServerStep[] = [];
-  const requests = new Map<number, string>();
+  const requestTextById = new Map<number, string>();
   for (const [i, { atMs, servers, occurrences }] of trace.entries()) {
     for (const server of servers)
       for (const [key, explain] of listChanges(findServer(trace[i - 1], server.id) ?? server, server))
         steps.push({ serverId: server.id, key, atMs, explain });
     for (const each of occurrences) {
-      if (each.kind === 'request') requests.set(each.id, each.text);
+      if (each.kind === 'request') requestTextById.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
-      const request = requests.get(each.id) ?? '';
+      const request = requestTextById.get(each.id) ?? '';
       const explain: ServerStep['explain'] = (server, _, pastFrames) =>
         explainResponse(request, server, pastFrames);
       steps.push({ serverId: each.server, key: `${request}: ${each.text}`, atMs, explain });
@@ -131,15 +133,22 @@ function* listChanges(
   const committedEntry = findEntry(after, commitIndex);
   if (role === 'leader' && commitIndex > before.commitIndex && committedEntry !== undefined)
     yield [`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committedEntry, frame)];
-  const last = before.log.at(-1);
-  if (last === undefined || after.log === before.log) return;
-  if (last.index > (after.log.at(-1)?.index ?? 0))
-    yield [`deletes ${last.index}`, (server) => explainKeptEntry(server, last, after)];
-  const appendedTerm = findTerm(after, last.index + 1);
-  if (role === 'follower' && appendedTerm !== undefined && findTerm(after, last.index) === last.term)
+  const previousLastEntry = before.log.at(-1);
+  if (previousLastEntry === undefined || after.log === before.log) return;
+  if (previousLastEntry.index > (after.log.at(-1)?.index ?? 0))
     yield [
-      `appends ${appendedTerm} after ${last.index} of ${last.term}`,
-      (_, frame) => explainRejection(id, last, frame),
+      `deletes ${previousLastEntry.index}`,
+      (server) => explainKeptEntry(server, previousLastEntry, after),
+    ];
+  const appendedTerm = findTerm(after, previousLastEntry.index + 1);
+  if (
+    role === 'follower' &&
+    appendedTerm !== undefined &&
+    findTerm(after, previousLastEntry.index) === previousLastEntry.term
+  )
+    yield [
+      `appends ${appendedTerm} after ${previousLastEntry.index} of ${previousLastEntry.term}`,
+      (_, frame) => explainRejection(id, previousLastEntry, frame),
     ];
 }
 
@@ -156,16 +165,17 @@ function explainVote(
   if (isWiped)
     return `n${voter.id} has lost its persistent state, so the others no longer accept it as a member. n${candidate.id} does not get its vote.`;
   if (voter.currentTerm !== term) return undefined;
-  const rejection = `n${voter.id} refuses to vote for n${candidate.id}`;
+  const rejectionText = `n${voter.id} refuses to vote for n${candidate.id}`;
   if (voter.votedFor !== undefined)
-    return `${rejection}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
-  const [own, theirs] = [voter.log.at(-1), candidate.log.at(-1)];
-  if (own === undefined || theirs === undefined) return undefined;
-  const reason = `${rejection}, because its own log is more up-to-date`;
-  if (own.term > theirs.term)
-    return `${reason}: it ends in term ${own.term}, and the candidate’s in term ${theirs.term}.`;
-  if (own.term < theirs.term || own.index <= theirs.index) return undefined;
-  return `${reason}: both end in term ${own.term}, but its own at index ${own.index} and the candidate’s at index ${theirs.index}.`;
+    return `${rejectionText}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
+  const [voterLastEntry, candidateLastEntry] = [voter.log.at(-1), candidate.log.at(-1)];
+  if (voterLastEntry === undefined || candidateLastEntry === undefined) return undefined;
+  const reason = `${rejectionText}, because its own log is more up-to-date`;
+  if (voterLastEntry.term > candidateLastEntry.term)
+    return `${reason}: it ends in term ${voterLastEntry.term}, and the candidate’s in term ${candidateLastEntry.term}.`;
+  if (voterLastEntry.term < candidateLastEntry.term || voterLastEntry.index <= candidateLastEntry.index)
+    return undefined;
+  return `${reason}: both end in term ${voterLastEntry.term}, but its own at index ${voterLastEntry.index} and the candidate’s at index ${candidateLastEntry.index}.`;
 }
 
 function explainElection(candidate: ServerState, term: number, { servers }: Frame): string | undefined {
@@ -178,31 +188,35 @@ function explainElection(candidate: ServerState, term: number, { servers }: Fram
 function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame): string | undefined {
   const { id, role, status, currentTerm, commitIndex } = leader;
   if (role !== 'leader' || status === 'crashed' || commitIndex >= entry.index) return undefined;
-  const count = servers.filter((server) => findTerm(server, entry.index) === entry.term).length;
-  const start = `n${id} does not commit ${describeEntry(entry)}`;
-  if (count < majority(servers.length))
-    return `${start}: only ${count} of ${servers.length} servers store it, and a majority is ${majority(servers.length)}.`;
+  const copyCount = servers.filter((server) => findTerm(server, entry.index) === entry.term).length;
+  const prefix = `n${id} does not commit ${describeEntry(entry)}`;
+  if (copyCount < majority(servers.length))
+    return `${prefix}: only ${copyCount} of ${servers.length} servers store it, and a majority is ${majority(servers.length)}.`;
   if (entry.term === currentTerm) return undefined;
-  return `${start}, although ${count} of ${servers.length} servers store it: the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}. An uncommitted entry may still be overwritten.`;
+  return `${prefix}, although ${copyCount} of ${servers.length} servers store it: the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}. An uncommitted entry may still be overwritten.`;
 }
 
-/** @param loser the same server in the other run, just after it has lost the entry */
-function explainKeptEntry(server: ServerState, entry: LogEntry, loser: ServerState): string | undefined {
+/** @param serverWithoutEntry the same server in the other run, just after it has lost the entry */
+function explainKeptEntry(
+  server: ServerState,
+  entry: LogEntry,
+  serverWithoutEntry: ServerState,
+): string | undefined {
   if (findTerm(server, entry.index) !== entry.term) return undefined;
-  const start = `n${server.id} keeps ${describeEntry(entry)}`;
-  return loser.status === 'crashed' || loser.commitIndex === 0
-    ? `${start}: it had synced the entry to stable storage before the entry could be committed.`
-    : `${start}: the AppendEntries is shorter than its log, but does not conflict with it.`;
+  const prefix = `n${server.id} keeps ${describeEntry(entry)}`;
+  return serverWithoutEntry.status === 'crashed' || serverWithoutEntry.commitIndex === 0
+    ? `${prefix}: it had synced the entry to stable storage before the entry could be committed.`
+    : `${prefix}: the AppendEntries is shorter than its log, but does not conflict with it.`;
 }
 
-/** @param previous the entry after which the follower appended in the other run */
-function explainRejection(id: number, previous: LogEntry, { servers }: Frame): string | undefined {
+/** @param previousEntry the entry after which the follower appended in the other run */
+function explainRejection(id: number, previousEntry: LogEntry, { servers }: Frame): string | undefined {
   const leader = servers
     .filter(({ role, status }) => role === 'leader' && status !== 'crashed')
     .toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
-  const term = leader && findTerm(leader, previous.index);
-  if (term === undefined || term === previous.term) return undefined;
-  return `n${id} rejects AppendEntries, because the consistency check fails: \`prevLogTerm\` is ${term}, but its entry at index ${previous.index} is of term ${previous.term}. The leader will lower nextIndex, and overwrite that entry.`;
+  const term = leader && findTerm(leader, previousEntry.index);
+  if (term === undefined || term === previousEntry.term) return undefined;
+  return `n${id} rejects AppendEntries, because the consistency check fails: \`prevLogTerm\` is ${term}, but its entry at index ${previousEntry.index} is of term ${previousEntry.term}. The leader will lower nextIndex, and overwrite that entry.`;
 }
 
 function explainResponse(request: string, server: ServerState, trace: Trace): string | undefined {

@@ -34,10 +34,10 @@ const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: string, tex
 };
 
 /**
- * Each rule takes two lines. The first is `the mutants that break it | name | section`, and the second says what the rule
- * demands.
+ * Each rule takes two lines. The first has the format `mutants that break the rule | name | section`, and the second says what
+ * the rule demands.
  */
-const TABLE = `
+const RULE_TABLE = `
 votes-for-everyone | one vote per term | §5.2
   A server votes for at most one candidate in a given term.
 half-is-a-majority | majority vote | §5.2
@@ -113,18 +113,21 @@ leads-without-its-disk flees-from-a-full-disk | disk step-down | not in the pape
 gives-up-without-a-descriptor | waiting for resources | not in the paper
   A server that has run out of file descriptors waits for one instead of stopping.`;
 
-const RULES: ReadonlyMap<string, Rule> = new Map(
-  Array.from(TABLE.matchAll(/^(.+) \| (.+) \| (.+)\n +(.+)$/gm)).flatMap(
+const RULES_BY_MUTANT: ReadonlyMap<string, Rule> = new Map(
+  Array.from(RULE_TABLE.matchAll(/^(.+) \| (.+) \| (.+)\n +(.+)$/gm)).flatMap(
     ([, mutants = '', name = '', section = '', text = '']) =>
       mutants.split(' ').map((mutant) => [mutant, { name, section, text }] as const),
   ),
 );
 
-/** Returns the rule that a mutant, such as `any-log-wins`, switches off. An unknown mutant keeps its own name. */
-export function describeRule(brokenName: string): Rule {
+/**
+ * Returns the rule that a mutant, such as `any-log-wins`, switches off. An unknown mutant gets a generic rule with the mutant's
+ * name.
+ */
+export function describeRule(mutantName: string): Rule {
   return (
-    RULES.get(brokenName) ?? {
-      name: brokenName,
+    RULES_BY_MUTANT.get(mutantName) ?? {
+      name: mutantName,
       section: 'not in the paper',
       text: 'This rule is switched off.',
     }

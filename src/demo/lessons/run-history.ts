@@ -3,22 +3,22 @@
  */
 import type { LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 
-/** A message that arrived, with the frames in which it was sent and received. */
+/** A message that arrived, with the indexes of the frames in which it was sent and received. */
 export interface Delivery {
   readonly message: Message;
-  readonly sentAt: number;
-  readonly receivedAt: number;
+  readonly sentFrame: number;
+  readonly receivedFrame: number;
 }
 
-/** The state of one server in the frame with the index `at`. */
+/** The state of one server in one frame. */
 export interface ServerAtFrame {
-  readonly at: number;
+  readonly frameIndex: number;
   readonly server: ServerState;
 }
 
 type RoleChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
 
-/** A change of one server. The state in the first frame counts as a change from nothing. */
+/** A change in the state of one server. The first frame is compared with an empty state, so its contents count as changes too. */
 export interface RunEvent extends ServerAtFrame {
   readonly kind: RoleChange | 'appended' | 'removed' | 'committed' | 'applied';
   readonly entry?: LogEntry;
@@ -35,59 +35,63 @@ export interface History {
 export function readHistory(trace: Trace): History {
   const events: RunEvent[] = [];
   const deliveries: Delivery[] = [];
-  const sendFrames = new Map<number, number>();
-  for (const [at, { servers, sent, received }] of trace.entries()) {
-    for (const { id } of sent) sendFrames.set(id, at);
+  const sentFrameById = new Map<number, number>();
+  for (const [frameIndex, { servers, sent, received }] of trace.entries()) {
+    for (const { id } of sent) sentFrameById.set(id, frameIndex);
     for (const message of received) {
       // A duplicate that the network created was never sent, so it gets the send time of its original.
-      const sentAt = sendFrames.get(message.id) ?? findSendFrame(trace, message, at);
-      if (sentAt >= 0) deliveries.push({ message, sentAt, receivedAt: at });
+      const sentFrame = sentFrameById.get(message.id) ?? findSendFrame(trace, message, frameIndex);
+      if (sentFrame >= 0) deliveries.push({ message, sentFrame, receivedFrame: frameIndex });
     }
     for (const server of servers) {
-      const before = findServer(trace, at - 1, server.id);
-      if (server !== before) events.push(...listChanges(before, server, at));
+      const before = findServer(trace, frameIndex - 1, server.id);
+      if (server !== before) events.push(...listChanges(before, server, frameIndex));
     }
   }
   return { trace, events, deliveries };
 }
 
-function findSendFrame(trace: Trace, { from, to, name, term }: Message, receivedAt: number): number {
+function findSendFrame(trace: Trace, { from, to, name, term }: Message, receivedFrame: number): number {
   const isOriginal = (other: Message): boolean =>
     other.from === from && other.to === to && other.name === name && other.term === term;
-  return trace.findLastIndex(({ sent }, at) => at <= receivedAt && sent.some(isOriginal));
+  return trace.findLastIndex(({ sent }, frameIndex) => frameIndex <= receivedFrame && sent.some(isOriginal));
 }
 
-function listChanges(before: ServerState | undefined, server: ServerState, at: number): readonly RunEvent[] {
+function listChanges(
+  before: ServerState | undefined,
+  server: ServerState,
+  frameIndex: number,
+): readonly RunEvent[] {
   const events: RunEvent[] = [];
-  const add = (kind: RunEvent['kind'], entries: readonly LogEntry[]): void => {
-    for (const entry of entries) events.push({ kind, at, server, entry });
+  const addEvents = (kind: RunEvent['kind'], entries: readonly LogEntry[]): void => {
+    for (const entry of entries) events.push({ kind, frameIndex, server, entry });
   };
   const listEntriesBetween = (from: number, to: number): readonly LogEntry[] =>
     from < to ? server.log.filter(({ index }) => index > from && index <= to) : [];
   const isNewRole = server.role !== before?.role || server.currentTerm !== before.currentTerm;
   const [isDown, wasDown] = [server.status === 'crashed', before?.status === 'crashed'];
-  if (isDown !== wasDown) events.push({ kind: isDown ? 'crashed' : 'restarted', at, server });
-  if (isNewRole && server.role === 'candidate') events.push({ kind: 'campaigned', at, server });
-  if (isNewRole && isLeading(server)) events.push({ kind: 'elected', at, server });
+  if (isDown !== wasDown) events.push({ kind: isDown ? 'crashed' : 'restarted', frameIndex, server });
+  if (isNewRole && server.role === 'candidate') events.push({ kind: 'campaigned', frameIndex, server });
+  if (isNewRole && isLeading(server)) events.push({ kind: 'elected', frameIndex, server });
   if (server.log !== before?.log) {
     const snapshotIndex = server.snapshot?.lastIncludedIndex ?? 0;
-    add(
+    addEvents(
       'removed',
       before?.log.filter((entry) => entry.index > snapshotIndex && !hasEntry(server, entry)) ?? [],
     );
-    add(
+    addEvents(
       'appended',
       server.log.filter((entry) => !hasEntry(before, entry)),
     );
   }
-  add('committed', listEntriesBetween(before?.commitIndex ?? 0, server.commitIndex));
-  add('applied', listEntriesBetween(before?.lastApplied ?? 0, server.lastApplied));
+  addEvents('committed', listEntriesBetween(before?.commitIndex ?? 0, server.commitIndex));
+  addEvents('applied', listEntriesBetween(before?.lastApplied ?? 0, server.lastApplied));
   return events;
 }
 
 /** Returns the state of a server in a frame. */
-export function findServer(trace: Trace, at: number, id: number): ServerState | undefined {
-  return trace[at]?.servers.find((server) => server.id === id);
+export function findServer(trace: Trace, frameIndex: number, id: number): ServerState | undefined {
+  return trace[frameIndex]?.servers.find((server) => server.id === id);
 }
 
 /** Returns the entry at an index, unless the log ends before it or a snapshot has replaced it. */
@@ -95,7 +99,10 @@ export function findEntry(server: ServerState | undefined, index: number): LogEn
   return server?.log[index - (server.log[0]?.index ?? 1)];
 }
 
-/** Compares the commands too, because index and term identify an entry only while Raft's rules hold. */
+/**
+ * Whether two entries are equal. The commands are compared too, because index and term identify an entry only while Raft's rules
+ * hold.
+ */
 export function isSameEntry(a: LogEntry | undefined, b: LogEntry | undefined): boolean {
   return a !== undefined && a.index === b?.index && a.term === b.term && a.command === b.command;
 }
@@ -126,40 +133,47 @@ export function findElection({ events }: History, { id, currentTerm }: ServerSta
   );
 }
 
-/** Returns the successful replies that the server of an event had received by then, in its current term. */
+/** Returns the successful replies of the server's current term that it had received up to the given frame. */
 export function listReplies(
   { deliveries }: History,
   rpc: Message['rpc'],
-  { at, server }: ServerAtFrame,
+  { frameIndex, server }: ServerAtFrame,
 ): readonly Delivery[] {
   return deliveries.filter(
-    ({ message, receivedAt }) =>
+    ({ message, receivedFrame }) =>
       message.rpc === rpc &&
       message.kind === 'accepted' &&
       message.to === server.id &&
       message.term === server.currentTerm &&
-      receivedAt <= at,
+      receivedFrame <= frameIndex,
   );
 }
 
-/** Returns a reply, preceded by the last request that its sender had received from its receiver. */
+/**
+ * Returns the request that a reply responds to, if the trace has it, followed by the reply. The request is taken to be the last
+ * one of the same RPC that the replying server had received from that peer.
+ */
 export function pairWithRequest({ deliveries }: History, reply: Delivery): readonly Delivery[] {
   const { rpc, from, to } = reply.message;
   const request = deliveries.findLast(
-    ({ message, receivedAt }) =>
+    ({ message, receivedFrame }) =>
       message.kind === 'request' &&
       message.rpc === rpc &&
       message.from === to &&
       message.to === from &&
-      receivedAt <= reply.sentAt,
+      receivedFrame <= reply.sentFrame,
   );
   return request === undefined ? [reply] : [request, reply];
 }
 
-/** Returns the AppendEntries requests that the server of an event received in that step or, if there are none, the heartbeats. */
-export function listCauses({ deliveries }: History, { at, server }: ServerAtFrame): readonly Delivery[] {
+/** Returns the AppendEntries requests that the server received in the given frame or, if there are none, the heartbeats. */
+export function listTriggeringRequests(
+  { deliveries }: History,
+  { frameIndex, server }: ServerAtFrame,
+): readonly Delivery[] {
   const requests = deliveries.filter(
-    ({ message, receivedAt }) => receivedAt === at && message.to === server.id && message.kind === 'request',
+    ({ message, receivedFrame }) =>
+      receivedFrame === frameIndex && message.to === server.id && message.kind === 'request',
   );
   const appends = requests.filter(({ message }) => message.rpc === 'AppendEntries');
   return appends.length > 0 ? appends : requests.filter(({ message }) => message.rpc === 'heartbeat');

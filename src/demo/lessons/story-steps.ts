@@ -15,7 +15,7 @@ import {
   findServer,
   hasEntry,
   isLeading,
-  listCauses,
+  listTriggeringRequests,
   listEvents,
   listReplies,
 } from './run-history.ts';
@@ -24,21 +24,21 @@ import {
 export interface Step extends ServerAtFrame {
   /** The entry that the step is about. */
   readonly entry?: LogEntry | undefined;
-  /** A few plain words for the diagram. */
+  /** The short plain-text label of the step in the diagram. */
   readonly label: string;
   /** The character that marks the step in the diagram. The default is the letter of the step. */
   readonly symbol?: string;
   /** The description of the step, in lesson markup. */
   readonly text: string;
   readonly deliveries?: readonly Delivery[];
-  /** Whether the trace shows that the server did here what Raft forbids. */
+  /** Whether the trace shows that the server broke a rule of Raft in this step. */
   readonly isFaulty?: boolean;
 }
 
 /**
  * Formats a text as inline code. Backticks are replaced, because the text may come from a student and must not break the markup.
  */
-export function quote(text: string): string {
+export function formatInlineCode(text: string): string {
   return `\`${text.replaceAll('`', "'")}\``;
 }
 
@@ -49,37 +49,44 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
 }
 
 /**
- * Adds the subject to the text of each step. The steps must be in time order. A step also mentions the election or crash of its
- * server, but only if that lies between the step and its neighbour, so that the story never goes back in time.
+ * Adds the subject to the text of each step. The steps must be in time order. A step also mentions its server's election if that
+ * happened after the previous step, and its server's crash if that happened before the next step. The story therefore never goes
+ * back in time.
  */
 export function addSubjects(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
-    const { at, server, deliveries = [] } = step;
+    const { frameIndex, server, deliveries = [] } = step;
     const [name, previous, next] = [`n${server.id}`, steps[i - 1], steps[i + 1]];
     const hasCrashed = history.events.some(
       (event) =>
         event.kind === 'crashed' &&
         event.server.id === server.id &&
-        event.at > at &&
-        event.at < (next?.at ?? 0),
+        event.frameIndex > frameIndex &&
+        event.frameIndex < (next?.frameIndex ?? 0),
     );
     const text =
       hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
     const election = findElection(history, server);
     // Within the frame of its election, a server counts as the leader only for a step that appends or commits an entry.
     const isElected =
-      election !== undefined && (election.at < at || (election.at === at && step.entry !== undefined));
+      election !== undefined &&
+      (election.frameIndex < frameIndex || (election.frameIndex === frameIndex && step.entry !== undefined));
     if (!isElected || !isLeading(server)) return { ...step, text: `${name} ${text}` };
-    const term = `term ${server.currentTerm}`;
-    if (election.at > (previous?.at ?? at - 1)) {
+    const termText = `term ${server.currentTerm}`;
+    if (election.frameIndex > (previous?.frameIndex ?? frameIndex - 1)) {
       const votes = listVotes(history, election);
-      return { ...step, text: `${name} wins ${term}. It ${text}`, deliveries: [...votes, ...deliveries] };
+      return { ...step, text: `${name} wins ${termText}. It ${text}`, deliveries: [...votes, ...deliveries] };
     }
     if (previous?.server.id === server.id) return { ...step, text: `${name} ${text}` };
     const isDeposed = history.events.some(
-      (event) => event.kind === 'elected' && event.at < at && event.server.currentTerm > server.currentTerm,
+      (event) =>
+        event.kind === 'elected' &&
+        event.frameIndex < frameIndex &&
+        event.server.currentTerm > server.currentTerm,
     );
-    const subject = isDeposed ? `${name} still acts as leader of ${term}. It` : `${name}, leader of ${term},`;
+    const subject = isDeposed
+      ? `${name} still acts as leader of ${termText}. It`
+      : `${name}, leader of ${termText},`;
     return { ...step, text: `${subject} ${text}` };
   });
 }
@@ -90,12 +97,12 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
  */
 function describeMinority({ trace }: History, count: number): string | undefined {
   const size = trace[0]?.servers.length ?? 0;
-  const isFixed = trace.every(
+  const isMembershipFixed = trace.every(
     ({ servers }) =>
       servers.length === size &&
       servers.every(({ membership, status }) => membership === 'voter' || status === 'crashed'),
   );
-  return isFixed && count * 2 <= size ? `only ${count} of ${size} servers` : undefined;
+  return isMembershipFixed && count * 2 <= size ? `only ${count} of ${size} servers` : undefined;
 }
 
 /** Returns the requests and replies that won an election. */
@@ -115,31 +122,35 @@ export function describeElection(history: History, leader: ServerState): readonl
   if (election === undefined) return [];
   const winText = `wins term ${leader.currentTerm}`;
   const step = { ...election, label: `n${leader.id} ${winText}`, deliveries: listVotes(history, election) };
-  const leaderLast = findLastPosition(findServer(history.trace, election.at - 1, leader.id));
-  const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentAt }) => ({
+  const leaderLastEntry = findLastPosition(findServer(history.trace, election.frameIndex - 1, leader.id));
+  const voters = listReplies(history, 'RequestVote', election).map(({ message: { from }, sentFrame }) => ({
     id: from,
-    ...findLastPosition(findServer(history.trace, sentAt, from)),
+    ...findLastPosition(findServer(history.trace, sentFrame, from)),
   }));
   const ids = [...new Set(voters.map(({ id }) => id))];
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
-  const votes = `${winText} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
-  const minority = describeMinority(history, ids.length + 1);
-  if (minority !== undefined) return [{ ...step, text: `${votes}: ${minority}.`, isFaulty: true }];
+  const votesText = `${winText} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
+  const minorityText = describeMinority(history, ids.length + 1);
+  if (minorityText !== undefined)
+    return [{ ...step, text: `${votesText}: ${minorityText}.`, isFaulty: true }];
   // The last terms decide which log is more up-to-date, and then the lengths (§5.4.1).
   const moreUpToDateVoter = voters.find(
-    ({ term, index }) => (term - leaderLast.term || index - leaderLast.index) > 0,
+    ({ term, index }) => (term - leaderLastEntry.term || index - leaderLastEntry.index) > 0,
   );
   if (moreUpToDateVoter !== undefined)
     return [
       {
         ...step,
-        text: `${votes}, although the log of n${moreUpToDateVoter.id} is more up-to-date.`,
+        text: `${votesText}, although the log of n${moreUpToDateVoter.id} is more up-to-date.`,
         isFaulty: true,
       },
     ];
   const laterTermText = `${winText}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
   return [
-    { ...step, text: voters.every(({ term }) => term < leaderLast.term) ? laterTermText : `${votes}.` },
+    {
+      ...step,
+      text: voters.every(({ term }) => term < leaderLastEntry.term) ? laterTermText : `${votesText}.`,
+    },
   ];
 }
 
@@ -147,14 +158,17 @@ export function describeElection(history: History, leader: ServerState): readonl
 export function describeOpenElection({ trace, events, deliveries }: History): readonly Step[] {
   const term = Math.max(0, ...(trace.at(-1)?.servers ?? []).map(({ currentTerm }) => currentTerm));
   if (events.some(({ kind, server }) => kind === 'elected' && server.currentTerm === term)) return [];
-  const [first, ...rivals] = events.filter(
+  const [firstCandidacy, ...otherCandidacies] = events.filter(
     ({ kind, server }) => kind === 'campaigned' && server.currentTerm === term,
   );
-  if (first === undefined) return [];
-  const others = rivals.length > 0 ? `, like ${formatServers(rivals.map(({ server }) => server.id))}` : '';
-  const text = `becomes a candidate in term ${term}${others}. Nobody has won this election.`;
+  if (firstCandidacy === undefined) return [];
+  const othersText =
+    otherCandidacies.length > 0
+      ? `, like ${formatServers(otherCandidacies.map(({ server }) => server.id))}`
+      : '';
+  const text = `becomes a candidate in term ${term}${othersText}. Nobody has won this election.`;
   const votes = deliveries.filter(({ message }) => message.rpc === 'RequestVote' && message.term === term);
-  return [{ ...first, label: `election of term ${term}`, text, deliveries: votes }];
+  return [{ ...firstCandidacy, label: `election of term ${term}`, text, deliveries: votes }];
 }
 
 /** Describes which server first appended an entry, and to which servers its leader replicated it. */
@@ -162,17 +176,17 @@ export function describeOrigin(history: History, entry: LogEntry): readonly Step
   const [origin, ...laterAppends] = listEvents(history, 'appended', entry);
   if (origin === undefined) return [];
   const step = { ...origin, label: `${entry.command} at index ${entry.index}` };
-  const entryText = `${quote(entry.command)} at index ${entry.index}`;
-  if (origin.at === 0 || !isLeading(origin.server))
+  const entryText = `${formatInlineCode(entry.command)} at index ${entry.index}`;
+  if (origin.frameIndex === 0 || !isLeading(origin.server))
     return [{ ...step, text: `has ${entryText}, from term ${entry.term}.` }];
   if (laterAppends.length === 0) return [{ ...step, text: `appends ${entryText}. No other server has it.` }];
   const copies = laterAppends.filter(
     ({ server }) => server.id !== origin.server.id && server.currentTerm === entry.term,
   );
   const ids = [...new Set(copies.map(({ server }) => server.id))];
-  const onlyText = ids.length + 1 < (history.trace[origin.at]?.servers.length ?? 0) ? ' only' : '';
+  const onlyText = ids.length + 1 < (history.trace[origin.frameIndex]?.servers.length ?? 0) ? ' only' : '';
   const text = `appends ${entryText}${ids.length > 0 ? ` and replicates it to ${formatServers(ids)}${onlyText}` : ''}.`;
-  return [{ ...step, text, deliveries: copies.flatMap((copy) => listCauses(history, copy)) }];
+  return [{ ...step, text, deliveries: copies.flatMap((copy) => listTriggeringRequests(history, copy)) }];
 }
 
 /** Describes how an entry was first committed. */
@@ -180,49 +194,61 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const [commit] = listEvents(history, 'committed', entry);
   if (commit === undefined) return [];
   const { server } = commit;
-  const [step, command] = [{ ...commit, label: `commits ${entry.command}` }, quote(entry.command)];
+  const [step, command] = [{ ...commit, label: `commits ${entry.command}` }, formatInlineCode(entry.command)];
   const followers = server.progress.filter(
     ({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index,
   );
   if (followers.length === 0)
-    return [{ ...step, text: `marks ${command} as **committed**.`, deliveries: listCauses(history, commit) }];
+    return [
+      {
+        ...step,
+        text: `marks ${command} as **committed**.`,
+        deliveries: listTriggeringRequests(history, commit),
+      },
+    ];
   const replies = listReplies(history, 'AppendEntries', commit);
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
     .flatMap((reply) => pairWithRequest(history, reply));
   // `describeOrigin` mentions only the copies that were made in the entry's own term, so this step mentions the later ones.
-  const copiers = listEvents(history, 'appended', entry)
-    .filter((copy) => copy.at <= commit.at && copy.server.currentTerm > entry.term)
+  const laterRecipientIds = listEvents(history, 'appended', entry)
+    .filter((copy) => copy.frameIndex <= commit.frameIndex && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
     .map((copy) => copy.server.id);
-  const copyText = copiers.length > 0 ? `copies ${command} to ${formatServers(copiers)}, ` : '';
-  const minority = describeMinority(history, followers.length + 1);
-  const count = minority === undefined ? `${followers.length + 1} replicas` : `replicas on ${minority}`;
+  const copyText =
+    laterRecipientIds.length > 0 ? `copies ${command} to ${formatServers(laterRecipientIds)}, ` : '';
+  const minorityText = describeMinority(history, followers.length + 1);
+  const replicasText =
+    minorityText === undefined ? `${followers.length + 1} replicas` : `replicas on ${minorityText}`;
   const isOldTerm = (findEntry(server, server.commitIndex)?.term ?? Infinity) < server.currentTerm;
-  const text = `${copyText}counts ${count} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
-  return [{ ...step, text, deliveries, isFaulty: minority !== undefined || isOldTerm }];
+  const text = `${copyText}counts ${replicasText} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
+  return [{ ...step, text, deliveries, isFaulty: minorityText !== undefined || isOldTerm }];
 }
 
 /** Describes how servers lost an entry although no other entry replaced it. */
 export function describeLoss(history: History, entry: LogEntry): readonly Step[] {
-  const [loss, ...others] = listEvents(history, 'removed', entry).filter(
+  const [loss, ...otherLosses] = listEvents(history, 'removed', entry).filter(
     ({ server }) => findEntry(server, entry.index) === undefined,
   );
   if (loss === undefined) return [];
-  const command = quote(entry.command);
-  const isFromDisk = ({ at, server }: ServerAtFrame): boolean =>
-    server.status === 'crashed' || findServer(history.trace, at - 1, server.id)?.status === 'crashed';
-  if (isFromDisk(loss)) {
-    const ids = others.filter(isFromDisk).map(({ server }) => server.id);
+  const command = formatInlineCode(entry.command);
+  const isLostInCrash = ({ frameIndex, server }: ServerAtFrame): boolean =>
+    server.status === 'crashed' || findServer(history.trace, frameIndex - 1, server.id)?.status === 'crashed';
+  if (isLostInCrash(loss)) {
+    const ids = otherLosses.filter(isLostInCrash).map(({ server }) => server.id);
     const othersText = ids.length > 0 ? ` The same happens to ${formatServers(ids)}.` : '';
     const text = `goes down, and ${command} is **missing** from its stable storage afterwards.${othersText}`;
     return [{ ...loss, label: `loses ${entry.command}`, text, isFaulty: true }];
   }
-  const step = { ...loss, label: `deletes ${entry.command}`, deliveries: listCauses(history, loss) };
+  const step = {
+    ...loss,
+    label: `deletes ${entry.command}`,
+    deliveries: listTriggeringRequests(history, loss),
+  };
   const cause = step.deliveries.at(-1);
   if (cause === undefined) return [{ ...step, text: `**deletes** ${command}.` }];
-  const before = findServer(history.trace, loss.at - 1, loss.server.id);
-  const isDelayed = cause.sentAt < (listEvents(history, 'appended', entry)[0]?.at ?? 0);
+  const before = findServer(history.trace, loss.frameIndex - 1, loss.server.id);
+  const isDelayed = cause.sentFrame < (listEvents(history, 'appended', entry)[0]?.frameIndex ?? 0);
   const isFaulty = cause.message.entries.every((each) => hasEntry(before, each));
   const text = `receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${cause.message.from} and **deletes** ${command}${isFaulty ? ', although no entry conflicts' : ''}.`;
   return [{ ...step, text, isFaulty }];
@@ -231,49 +257,49 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
 /** Creates a step at a frame in which the server need not have changed. */
 function createStepAt(
   { trace }: History,
-  at: number,
+  frameIndex: number,
   id: number,
   step: Omit<Step, keyof ServerAtFrame>,
 ): readonly Step[] {
-  const server = findServer(trace, at, id);
-  return server === undefined ? [] : [{ ...step, at, server }];
+  const server = findServer(trace, frameIndex, id);
+  return server === undefined ? [] : [{ ...step, frameIndex, server }];
 }
 
 /** Describes a server whose vote counted twice in one term, either once for each leader or twice for the same one. */
 export function describeDoubleVote(history: History, elections: readonly ServerAtFrame[]): readonly Step[] {
   const replies = elections
     .flatMap((election) => listReplies(history, 'RequestVote', election))
-    .toSorted((a, b) => a.sentAt - b.sentAt);
+    .toSorted((a, b) => a.sentFrame - b.sentFrame);
   const [first, second] =
     replies
       .map((reply) => replies.filter(({ message }) => message.from === reply.message.from))
       .find((votes) => votes.length > 1) ?? [];
   if (first === undefined || second === undefined) return [];
   const { from, to, term } = second.message;
-  const createFaultyStep = (at: number, id: number, label: string, text: string): readonly Step[] =>
-    createStepAt(history, at, id, { label, text, isFaulty: true });
+  const createFaultyStep = (frameIndex: number, id: number, label: string, text: string): readonly Step[] =>
+    createStepAt(history, frameIndex, id, { label, text, isFaulty: true });
   if (first.message.to === to)
     return createFaultyStep(
-      second.receivedAt,
+      second.receivedFrame,
       to,
       `the vote of n${from} again`,
       `receives the same vote from n${from} more than once.`,
     );
   const restartWithoutVote = history.events.find(
-    ({ kind, at, server }) =>
+    ({ kind, frameIndex, server }) =>
       kind === 'restarted' &&
       server.id === from &&
       server.votedFor === undefined &&
-      at > first.sentAt &&
-      at < second.sentAt,
+      frameIndex > first.sentFrame &&
+      frameIndex < second.sentFrame,
   );
   const lostVoteText = `restarts. Its \`votedFor\` is empty, although it has voted for n${first.message.to}.`;
   return [
     ...(restartWithoutVote === undefined
       ? []
-      : createFaultyStep(restartWithoutVote.at, from, `n${from} forgets its vote`, lostVoteText)),
+      : createFaultyStep(restartWithoutVote.frameIndex, from, `n${from} forgets its vote`, lostVoteText)),
     ...createFaultyStep(
-      second.sentAt,
+      second.sentFrame,
       from,
       `n${from} votes again`,
       `votes a second time in term ${term}, now for n${to}.`,
@@ -284,10 +310,15 @@ export function describeDoubleVote(history: History, elections: readonly ServerA
 export function describeApply(history: History, event: RunEvent | undefined): readonly Step[] {
   if (event?.entry === undefined) return [];
   const { server, entry } = event;
-  const text = `**applies** ${quote(entry.command)} at index ${entry.index} to its state machine.`;
+  const text = `**applies** ${formatInlineCode(entry.command)} at index ${entry.index} to its state machine.`;
   const commit = listEvents(history, 'committed', entry).find((each) => each.server.id === server.id);
   return [
-    { ...event, label: `applies ${entry.command}`, text, deliveries: listCauses(history, commit ?? event) },
+    {
+      ...event,
+      label: `applies ${entry.command}`,
+      text,
+      deliveries: listTriggeringRequests(history, commit ?? event),
+    },
   ];
 }
 
@@ -297,7 +328,11 @@ export function describeSnapshot(history: History): readonly Step[] {
     ({ message }) => message.rpc === 'InstallSnapshot' && message.kind === 'request',
   );
   if (delivery === undefined) return [];
-  const { message, receivedAt } = delivery;
+  const { message, receivedFrame } = delivery;
   const text = `receives a **snapshot** from n${message.from}.`;
-  return createStepAt(history, receivedAt, message.to, { label: 'snapshot', text, deliveries: [delivery] });
+  return createStepAt(history, receivedFrame, message.to, {
+    label: 'snapshot',
+    text,
+    deliveries: [delivery],
+  });
 }

@@ -13,7 +13,7 @@ import {
   hasEntry,
   isLeading,
   isSameEntry,
-  listCauses,
+  listTriggeringRequests,
   listEvents,
   listReplies,
   readHistory,
@@ -21,7 +21,7 @@ import {
 import {
   type Step,
   addSubjects,
-  quote,
+  formatInlineCode,
   describeApply,
   describeCommit,
   describeDoubleVote,
@@ -40,17 +40,19 @@ export interface Story {
   readonly title: string;
   /** The steps in time order. If a property is violated, the last step is the one that violates it. */
   readonly steps: readonly Step[];
-  /** `history` covers the run up to the end of the story. `startAt` is the index of the first relevant frame. */
+  /** The history of the run up to the end of the story. */
   readonly history: History;
-  readonly startAt: number;
+  /** The index of the first frame that is relevant to the story. */
+  readonly startFrame: number;
   /** The messages and the entries that are relevant to the story. */
   readonly deliveries: readonly Delivery[];
   readonly entries: readonly LogEntry[];
   /** The log indexes that show the violation. */
-  readonly conflicts: readonly number[];
-  /** The violated property, and the rule that was off. */
+  readonly conflictIndexes: readonly number[];
+  /** The violated property. */
   readonly property?: Rule;
-  readonly cause?: Rule | undefined;
+  /** The rule that was switched off. */
+  readonly disabledRule?: Rule | undefined;
 }
 
 /** The part of a story that depends on which property was violated. */
@@ -60,8 +62,9 @@ interface Analysis {
   readonly entries: readonly LogEntry[];
   /** The other steps, the least important first. */
   readonly steps: readonly Step[];
-  /** The sentence that ends the violating step, and a better label for that step. */
+  /** The sentence that is appended to the text of the violating step. */
   readonly conclusion: string;
+  /** Replaces the label of the violating step. */
   readonly label?: string;
 }
 
@@ -78,40 +81,43 @@ type Analyzer = (
 /**
  * Builds the story of how a run came to violate a property. Without a violation, the story describes the latest events.
  *
- * @param ruleOff the name of the mutant that ran, such as `any-log-wins`
+ * @param mutantName the name of the mutant that ran, such as `any-log-wins`
  */
-export function buildStory(trace: Trace, violation: Violation | undefined, ruleOff?: string): Story {
+export function buildStory(trace: Trace, violation: Violation | undefined, mutantName?: string): Story {
   if (violation === undefined) return buildRecentStory(readHistory(trace));
-  const { frameIndex: at, property, entry, text } = violation;
-  const history = readHistory(trace.slice(0, at + 1));
-  const servers = violation.servers.flatMap((id) => findServer(trace, at, id) ?? []);
+  const { frameIndex: frameIndex, property, entry, text } = violation;
+  const history = readHistory(trace.slice(0, frameIndex + 1));
+  const servers = violation.servers.flatMap((id) => findServer(trace, frameIndex, id) ?? []);
   const analysis = ANALYZERS[property](history, servers, violation);
   const entries = analysis?.entries ?? (entry === undefined ? [] : [entry]);
-  const last = analysis?.steps.findLast((step) => step.at === at);
+  const violatingStep = analysis?.steps.findLast((step) => step.frameIndex === frameIndex);
   let steps: readonly Step[] = servers
     .slice(0, 1)
-    .map((server) => ({ at, server, label: 'violation', text }));
-  if (analysis !== undefined && last !== undefined) {
+    .map((server) => ({ frameIndex, server, label: 'violation', text }));
+  if (analysis !== undefined && violatingStep !== undefined) {
     // The origin of an entry is left out if the analysis already has a step with the same label.
     const origins = entries.flatMap((each) => describeOrigin(history, each));
     const earlierSteps = [
       ...origins.filter(({ label }) => analysis.steps.every((step) => step.label !== label)),
       ...analysis.steps,
     ]
-      .filter((step) => step !== last)
+      .filter((step) => step !== violatingStep)
       .slice(1 - STEP_LETTERS.length);
-    const ending = {
-      ...last,
-      label: analysis.label ?? last.label,
-      text: `${last.text} ${analysis.conclusion}`,
+    const finalStep = {
+      ...violatingStep,
+      label: analysis.label ?? violatingStep.label,
+      text: `${violatingStep.text} ${analysis.conclusion}`,
     };
-    steps = addSubjects(history, [...earlierSteps.toSorted((a, b) => a.at - b.at), ending]);
+    steps = addSubjects(history, [
+      ...earlierSteps.toSorted((a, b) => a.frameIndex - b.frameIndex),
+      finalStep,
+    ]);
   }
   return {
     ...createStory(analysis?.title ?? `${property} is violated`, history, steps, entries),
-    conflicts: entries.map(({ index }) => index),
+    conflictIndexes: entries.map(({ index }) => index),
     property: describeProperty(property),
-    cause: ruleOff === undefined ? undefined : describeRule(ruleOff),
+    disabledRule: mutantName === undefined ? undefined : describeRule(mutantName),
   };
 }
 
@@ -122,20 +128,20 @@ function createStory(
   entries: readonly LogEntry[],
 ): Story {
   const stepDeliveries = steps.flatMap((step) => step.deliveries ?? []);
-  const startAt = Math.min(steps[0]?.at ?? 0, ...stepDeliveries.map(({ sentAt }) => sentAt));
+  const startFrame = Math.min(steps[0]?.frameIndex ?? 0, ...stepDeliveries.map(({ sentFrame }) => sentFrame));
   // Every copy of the entries is drawn, so the message that brought it is drawn too.
   const copyDeliveries = entries
     .flatMap((entry) => listEvents(history, 'appended', entry))
-    .flatMap((copy) => listCauses(history, copy))
-    .filter(({ sentAt }) => sentAt >= startAt);
+    .flatMap((copy) => listTriggeringRequests(history, copy))
+    .filter(({ sentFrame }) => sentFrame >= startFrame);
   return {
     title,
     steps,
     history,
-    startAt,
+    startFrame,
     deliveries: [...new Set([...stepDeliveries, ...copyDeliveries])],
     entries,
-    conflicts: [],
+    conflictIndexes: [],
   };
 }
 
@@ -148,20 +154,20 @@ function buildRecentStory(history: History): Story {
         : kind === 'elected' || kind === 'crashed',
     )
     .slice(-2 * STEP_LETTERS.length);
-  const steps = recentEvents.flatMap(({ kind, at, server, entry }) => {
+  const steps = recentEvents.flatMap(({ kind, frameIndex, server, entry }) => {
     if (entry !== undefined) return [...describeOrigin(history, entry), ...describeCommit(history, entry)];
     if (kind === 'elected') return describeElection(history, server);
-    return [{ at, server, label: `n${server.id} crashes`, text: 'crashes.' }];
+    return [{ frameIndex, server, label: `n${server.id} crashes`, text: 'crashes.' }];
   });
   const shownSteps = [...steps, ...describeOpenElection(history), ...describeSnapshot(history)]
-    .toSorted((a, b) => a.at - b.at)
+    .toSorted((a, b) => a.frameIndex - b.frameIndex)
     .slice(-STEP_LETTERS.length);
   const entries = recentEvents.flatMap(({ entry }) => entry ?? []);
   return createStory('The run so far', history, addSubjects(history, shownSteps), entries);
 }
 
-const analyzeTwoLeaders: Analyzer = (history, [second]) => {
-  const term = second?.currentTerm;
+const analyzeTwoLeaders: Analyzer = (history, [secondLeader]) => {
+  const term = secondLeader?.currentTerm;
   const elections = history.events.filter(
     ({ kind, server }) => kind === 'elected' && server.currentTerm === term,
   );
@@ -178,22 +184,22 @@ const analyzeTwoLeaders: Analyzer = (history, [second]) => {
   };
 };
 
-const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex: at }) => {
+const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex: frameIndex }) => {
   if (server === undefined || entry === undefined) return undefined;
-  const text = `**${findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites'}** ${quote(entry.command)} at index ${entry.index}`;
-  const deliveries = listCauses(history, { at, server });
+  const text = `**${findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites'}** ${formatInlineCode(entry.command)} at index ${entry.index}`;
+  const deliveries = listTriggeringRequests(history, { frameIndex, server });
   return {
     title: 'A leader changed its own log',
     entries: [entry],
     steps: [
       ...describeElection(history, server),
-      { at, server, label: `leader removes ${entry.command}`, text, deliveries },
+      { frameIndex, server, label: `leader removes ${entry.command}`, text, deliveries },
     ],
     conclusion: `while it leads term ${server.currentTerm}.`,
   };
 };
 
-const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: at }) => {
+const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: frameIndex }) => {
   if (server === undefined || other === undefined) return undefined;
   const sharedEntry = server.log.findLast(({ index, term }) => findEntry(other, index)?.term === term);
   const ownEntry = server.log.findLast(
@@ -201,15 +207,17 @@ const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: a
   );
   const otherEntry = ownEntry && findEntry(other, ownEntry.index);
   if (sharedEntry === undefined || ownEntry === undefined || otherEntry === undefined) return undefined;
-  const deliveries = listCauses(history, { at, server });
+  const deliveries = listTriggeringRequests(history, { frameIndex, server });
   const isFaulty = deliveries.length > 0;
   const cause = isFaulty ? `accepts an AppendEntries from n${deliveries[0]?.message.from}. It ` : '';
   const text = `${cause}now has an entry of term ${sharedEntry.term} at index ${sharedEntry.index}, like n${other.id}.`;
   return {
     title: 'Two logs differ before a shared entry',
     entries: [ownEntry, otherEntry],
-    steps: [{ at, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, isFaulty }],
-    conclusion: `**But their logs differ at index ${ownEntry.index}:** ${quote(ownEntry.command)} and ${quote(otherEntry.command)}.`,
+    steps: [
+      { frameIndex, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, isFaulty },
+    ],
+    conclusion: `**But their logs differ at index ${ownEntry.index}:** ${formatInlineCode(ownEntry.command)} and ${formatInlineCode(otherEntry.command)}.`,
   };
 };
 
@@ -217,26 +225,28 @@ const analyzeIncompleteLeader: Analyzer = (history, servers, { entry }) => {
   const leader = entry && servers.find((server) => isLeading(server) && !hasEntry(server, entry));
   if (entry === undefined || leader === undefined) return undefined;
   // An entry that the leader has appended in its new term is left out, because it did not contribute to the violation.
-  const rivals = leader.log.filter(({ index, term }) => index === entry.index && term < leader.currentTerm);
+  const conflictingEntries = leader.log.filter(
+    ({ index, term }) => index === entry.index && term < leader.currentTerm,
+  );
   return {
     title: 'A leader lacks a committed entry',
-    entries: [entry, ...rivals],
+    entries: [entry, ...conflictingEntries],
     steps: [
       ...describeLoss(history, entry),
       ...describeCommit(history, entry),
       ...describeElection(history, leader),
     ],
-    conclusion: `**n${leader.id} lacks the committed entry** ${quote(entry.command)}.`,
+    conclusion: `**n${leader.id} lacks the committed entry** ${formatInlineCode(entry.command)}.`,
     label: `leader without ${entry.command}`,
   };
 };
 
 const analyzeDivergedStates: Analyzer = (history, [server], { entry }) => {
-  const applied = history.events.filter(
+  const applyEvents = history.events.filter(
     (event) => event.kind === 'applied' && event.entry?.index === entry?.index,
   );
-  const second = applied.findLast((event) => event.server.id === server?.id);
-  const first = applied.find((event) => !isSameEntry(event.entry, second?.entry));
+  const second = applyEvents.findLast((event) => event.server.id === server?.id);
+  const first = applyEvents.find((event) => !isSameEntry(event.entry, second?.entry));
   if (first?.entry === undefined || second?.entry === undefined) return undefined;
   return {
     title: 'Two entries applied at one index',
@@ -251,24 +261,24 @@ interface Operation extends Step {
   readonly id: number;
   readonly command: string;
   /** The index of the frame in which the request was first sent. */
-  readonly sentAt: number;
+  readonly sentFrame: number;
 }
 
 function listOperations({ trace }: History): readonly Operation[] {
-  const requests = new Map<number, Pick<Operation, 'command' | 'sentAt'>>();
-  const firstAttempts = new Map<string, number>();
-  return trace.flatMap(({ occurrences }, at) =>
+  const requests = new Map<number, Pick<Operation, 'command' | 'sentFrame'>>();
+  const firstAttemptFrames = new Map<string, number>();
+  return trace.flatMap(({ occurrences }, frameIndex) =>
     occurrences.flatMap((each) => {
       if (each.kind === 'request') {
         const command = each.text.replace(/ \(retry\)$/, '');
-        if (command === each.text) firstAttempts.set(command, at);
-        requests.set(each.id, { command, sentAt: firstAttempts.get(command) ?? at });
+        if (command === each.text) firstAttemptFrames.set(command, frameIndex);
+        requests.set(each.id, { command, sentFrame: firstAttemptFrames.get(command) ?? frameIndex });
       }
       if (each.kind !== 'response') return [];
-      const [request, server] = [requests.get(each.id), findServer(trace, at, each.server)];
+      const [request, server] = [requests.get(each.id), findServer(trace, frameIndex, each.server)];
       if (request === undefined || server === undefined) return [];
-      const text = `answers a client’s ${quote(request.command)} with ${quote(each.text)}.`;
-      return [{ ...each, ...request, at, server, label: `${request.command}: ${each.text}`, text }];
+      const text = `answers a client’s ${formatInlineCode(request.command)} with ${formatInlineCode(each.text)}.`;
+      return [{ ...each, ...request, frameIndex, server, label: `${request.command}: ${each.text}`, text }];
     }),
   );
 }
@@ -276,12 +286,14 @@ function listOperations({ trace }: History): readonly Operation[] {
 const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
   const allOperations = listOperations(history);
   const operations = allOperations.filter(({ id }) => requests.includes(id));
-  const last = operations.at(-1);
-  if (last === undefined) return undefined;
+  const lastOperation = operations.at(-1);
+  if (lastOperation === undefined) return undefined;
   const [first, second] =
     allOperations.map((each) => listExecutions(history, each)).findLast(({ length }) => length > 1) ?? [];
   if (first !== undefined && second !== undefined) {
-    const applied = listEvents(history, 'applied', first).find(({ server }) => server.id === last.server.id);
+    const applyEvent = listEvents(history, 'applied', first).find(
+      ({ server }) => server.id === lastOperation.server.id,
+    );
     const repeatedSteps = describeOrigin(history, second).map((step) => ({
       ...step,
       text: `${step.text} It is the same request again.`,
@@ -290,36 +302,41 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
     return {
       title: 'A command was applied twice',
       entries: [first, second],
-      steps: [...describeApply(history, applied), ...repeatedSteps, last],
+      steps: [...describeApply(history, applyEvent), ...repeatedSteps, lastOperation],
       conclusion: `**One request was executed twice,** at index ${first.index} and at index ${second.index}.`,
     };
   }
   const write = operations.findLast(
-    (each) => each !== last && each.at <= last.sentAt && each.entry !== undefined,
+    (each) =>
+      each !== lastOperation && each.frameIndex <= lastOperation.sentFrame && each.entry !== undefined,
   );
-  if (write?.entry !== undefined) return analyzeMissedWrite(history, write, write.entry, last);
+  if (write?.entry !== undefined) return analyzeMissedWrite(history, write, write.entry, lastOperation);
   const conclusion = '**No order of the operations explains this response.**';
   return { title: 'The responses contradict each other', entries: [], steps: operations, conclusion };
 };
 
-/** Returns the applied entries of an operation, or none if another request with the same command could have caused them. */
+/**
+ * Returns the log entries that were applied for an operation. Returns none if another request with the same command could have
+ * created them.
+ */
 function listExecutions(
   history: History,
-  { command, sentAt, server, entry }: Operation,
+  { command, sentFrame, server, entry }: Operation,
 ): readonly LogEntry[] {
   const isAmbiguous = history.trace.some(
-    ({ occurrences }, at) =>
-      at !== sentAt && occurrences.some((each) => each.kind === 'request' && each.text === command),
+    ({ occurrences }, frameIndex) =>
+      frameIndex !== sentFrame &&
+      occurrences.some((each) => each.kind === 'request' && each.text === command),
   );
   if (isAmbiguous) return [];
   return server.log
     .filter((each) => each.command === entry?.command && each.index <= server.lastApplied)
-    .filter((each) => (listEvents(history, 'appended', each)[0]?.at ?? -1) >= sentAt);
+    .filter((each) => (listEvents(history, 'appended', each)[0]?.frameIndex ?? -1) >= sentFrame);
 }
 
 function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read: Operation): Analysis {
   const { server } = read;
-  const command = quote(entry.command);
+  const command = formatInlineCode(entry.command);
   const isDeposed = isLeading(server) && server.currentTerm < entry.term;
   const isBehind = hasEntry(server, entry) && server.commitIndex < entry.index;
   const isCompacted = entry.index <= (server.snapshot?.lastIncludedIndex ?? 0);
@@ -329,7 +346,7 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
     ? `has ${command} at index ${entry.index}, but its \`commitIndex\` is still ${server.commitIndex}. It `
     : '';
   const heartbeats = listReplies(history, 'heartbeat', read)
-    .filter(({ receivedAt }) => isFaulty && receivedAt > read.sentAt)
+    .filter(({ receivedFrame }) => isFaulty && receivedFrame > read.sentFrame)
     .slice(-server.progress.length - 1)
     .flatMap((reply) => pairWithRequest(history, reply));
   const acknowledgements = describeCommit(history, entry).flatMap(({ deliveries = [] }) => deliveries);

@@ -1,13 +1,13 @@
 /** The opening and the guided tour. A test plays each page, and compares what its texts say with the servers' state. */
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
-/** A page without goals only shows a state. */
-const NO_TASK = { goals: [], hints: [], why: '', solution: [] } as const;
-/** n1 has the shortest election timeout, and n2 the next. */
+/** The fields of a page that has no goals, and only shows a state. */
+const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } as const;
+/** The cluster that all pages use. n1 has the shortest election timeout, and n2 the second shortest. */
 const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, eager: [1, 2], extensions: [] } as const;
 const N1_LEADS = ['run until leader n1', 'run until equal'];
 const X_IS_APPLIED = [...N1_LEADS, 'set x 1 via n1', 'run until ok', 'run until equal'];
-const BOTH_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'run until equal'];
+const X_AND_Y_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'run until equal'];
 const X_IS_SENT = [...N1_LEADS, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set x 1 via n1', 'run until copies 1'];
 const N1_IS_REPLACED = ['run until leader n2', 'run until committed 3'];
 
@@ -15,23 +15,24 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
   {
     ...CLUSTER,
     title: 'Replicated state machines',
-    before: BOTH_ARE_APPLIED,
+    prelude: X_AND_Y_ARE_APPLIED,
     text: 'These five **servers** act as one key-value store. Each has a **log**, a sequence of commands such as `x=1`, and a **state machine**, which executes them in order. Equal logs give equal states.\n\nRaft makes all servers execute the same commands in the same order, even if some crash and messages are lost or late (§2).',
   },
   {
     ...CLUSTER,
     title: 'The election timeout',
-    before: [],
+    prelude: [],
     text: 'One server, the **leader**, decides the order of the log. All servers start as **followers**, which only respond.\n\nA follower that hears from no leader for its **election timeout** starts an election. Each timeout is random; the arc shows what is left of it.',
     question: createQuestion('Which server starts an election?', 'n1 (right)', 'n3', 'All five at once'),
     goals: ['candidate'],
-    why: 'The timeout of n1 elapsed first. n1 became a **candidate**, began term 1 and voted for itself.\n\nRaft divides time into **terms**, which are numbered consecutively. Each begins with an election (§5.1).',
+    explanation:
+      'The timeout of n1 elapsed first. n1 became a **candidate**, began term 1 and voted for itself.\n\nRaft divides time into **terms**, which are numbered consecutively. Each begins with an election (§5.1).',
     solution: ['run until candidate'],
   },
   {
     ...CLUSTER,
     title: 'RequestVote',
-    before: ['run until candidate'],
+    prelude: ['run until candidate'],
     text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.',
     question: createQuestion(
       'How many votes does n1 need, with its own?',
@@ -40,13 +41,14 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'All five',
     ),
     goals: ['leader n1'],
-    why: 'Three of five are a **majority**: more than half of all servers, whether they run or not. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
+    explanation:
+      'Three of five are a **majority**: more than half of all servers, whether they run or not. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
     solution: ['run until leader n1'],
   },
   {
     ...CLUSTER,
     title: 'One leader per term',
-    before: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
+    prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
     text: 'In this run, the timeout of n2 elapsed before the RequestVote of n1 arrived. Now n1 and n2 are both candidates in term 1, and compete for the other three votes.',
     question: createQuestion(
       'Can both become leader of term 1?',
@@ -54,13 +56,14 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'No, never (right)',
     ),
     goals: ['leader', 'equal'],
-    why: 'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader: this is **Election Safety**.\n\nThe loser became a follower when it heard from the winner (§5.2).',
+    explanation:
+      'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader: this is **Election Safety**.\n\nThe loser became a follower when it heard from the winner (§5.2).',
     solution: ['run until leader', 'run until equal'],
   },
   {
     ...CLUSTER,
     title: 'Heartbeats',
-    before: ['run until leader n1', 'run until committed 1', 'run 20ms'],
+    prelude: ['run until leader n1', 'run until committed 1', 'run 20ms'],
     text: 'n1 leads, and no client has anything to write. The election timers of the followers keep running.',
     question: createQuestion(
       'What prevents another election?',
@@ -68,22 +71,24 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'The leader keeps sending messages (right)',
     ),
     goals: ['equal'],
-    why: 'The leader sends **heartbeats**, and each restarts the election timer of a follower (§5.2).\n\nIn the paper, a heartbeat is an empty AppendEntries, the message that replicates the log. Our servers send a shorter one, which omits the position in the log (`prevLogIndex` and `prevLogTerm`).',
+    explanation:
+      'The leader sends **heartbeats**, and each restarts the election timer of a follower (§5.2).\n\nIn the paper, a heartbeat is an empty AppendEntries, the message that replicates the log. Our servers send a shorter one, which omits the position in the log (`prevLogIndex` and `prevLogTerm`).',
     solution: ['run until equal'],
   },
   {
     ...CLUSTER,
     title: 'Log entries',
-    before: N1_LEADS,
+    prelude: N1_LEADS,
     text: 'A log consists of **entries**. Each has an **index**, its position, and holds a command and the term in which a leader created it.\n\nIndex 1 is a **no-op**, an empty entry with which our leaders begin their term; Figure 2 omits it, and §8 adds it.\n\nNow you are a client: write `x=1`.',
     goals: ['copies 1'],
-    why: 'n1 appended `x=1` to its log, at index 2 with term 1. It sends the entry to each follower in an **AppendEntries** message. Entries only ever flow from the leader to the followers (§5.3).',
+    explanation:
+      'n1 appended `x=1` to its log, at index 2 with term 1. It sends the entry to each follower in an **AppendEntries** message. Entries only ever flow from the leader to the followers (§5.3).',
     solution: ['set x 1 via n1', 'run until copies 1'],
   },
   {
     ...CLUSTER,
     title: 'Committing an entry',
-    before: X_IS_SENT,
+    prelude: X_IS_SENT,
     text: 'Only n1 has `x=1`, so the entry could still be lost. The client waits for its response. The AppendEntries are on their way, and those to n4 and n5 are slow.',
     question: createQuestion(
       'When may n1 report success?',
@@ -92,23 +97,25 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'When all five store it',
     ),
     goals: ['ok'],
-    why: 'An entry is **committed** once the leader that created it has replicated it on a majority, here n1, n2 and n3. That also commits all entries before it.\n\nA committed entry is never lost, and a slow minority delays nothing (§5.3).',
+    explanation:
+      'An entry is **committed** once the leader that created it has replicated it on a majority, here n1, n2 and n3. That also commits all entries before it.\n\nA committed entry is never lost, and a slow minority delays nothing (§5.3).',
     solution: ['run until ok'],
   },
   {
     ...CLUSTER,
     title: 'Applying an entry',
-    before: [...X_IS_SENT, 'run until ok'],
+    prelude: [...X_IS_SENT, 'run until ok'],
     text: 'A server **applies** an entry by executing its command in the state machine. That cannot be undone.\n\nn1 has applied `x=1`: its `commitIndex`, the highest index that it knows to be committed, is 2. n2 stores the entry too.',
     question: createQuestion('Has n2 applied `x=1`?', 'Yes, when it stored the entry', 'Not yet (right)'),
     goals: ['x = 1 on n2'],
-    why: 'n2 did not know that the entry was committed. The leader includes its `commitIndex` in every AppendEntries and heartbeat. Only when that arrived did n2 apply `x=1`, and raise its `lastApplied` to 2 (§5.3).',
+    explanation:
+      'n2 did not know that the entry was committed. The leader includes its `commitIndex` in every AppendEntries and heartbeat. Only when that arrived did n2 apply `x=1`, and raise its `lastApplied` to 2 (§5.3).',
     solution: ['run until x = 1 on n2'],
   },
   {
     ...CLUSTER,
     title: 'When the leader crashes',
-    before: X_IS_APPLIED,
+    prelude: X_IS_APPLIED,
     text: 'Next, n1 crashes. It loses its memory, but keeps what Raft requires on stable storage: its current term, its vote and its log.',
     question: createQuestion(
       'How do the followers find out?',
@@ -117,13 +124,14 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'The heartbeats stop (right)',
     ),
     goals: ['leader n2'],
-    why: 'No heartbeat restarted the election timers. The timeout of n2 elapsed first, and n2 won the election for term 2.\n\nFive servers keep working with any two of them down, because three are still a majority.',
+    explanation:
+      'No heartbeat restarted the election timers. The timeout of n2 elapsed first, and n2 won the election for term 2.\n\nFive servers keep working with any two of them down, because three are still a majority.',
     solution: ['crash n1', 'run until leader n2'],
   },
   {
     ...CLUSTER,
     title: 'Up-to-date logs',
-    before: [
+    prelude: [
       ...N1_LEADS,
       'partition n1 n2 n3 | n4 n5',
       'set x 1 via n1',
@@ -135,23 +143,25 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     text: '`x=1` is committed, but only n1, n2 and n3 store it: n4 and n5 were unreachable. Then n1 crashed. Next, the election timeout of n5 elapses first.',
     question: createQuestion('Will n5 win this election?', 'Yes, it asks first', 'No (right)'),
     goals: ['leader n2'],
-    why: 'n2 and n3 refused, because their logs are more **up-to-date**: compare the terms of the last entries, and if equal, the lengths.\n\nEvery majority includes a server that refuses a candidate without the committed `x=1`. n2 won term 3 instead (§5.4.1).',
+    explanation:
+      'n2 and n3 refused, because their logs are more **up-to-date**: compare the terms of the last entries, and if equal, the lengths.\n\nEvery majority includes a server that refuses a candidate without the committed `x=1`. n2 won term 3 instead (§5.4.1).',
     solution: ['timeout n5', 'run until leader n2'],
   },
   {
     ...CLUSTER,
     title: 'A stale leader',
-    before: [...X_IS_APPLIED, 'isolate n1', ...N1_IS_REPLACED],
+    prelude: [...X_IS_APPLIED, 'isolate n1', ...N1_IS_REPLACED],
     text: 'In this run n1 did not crash, but was isolated by the network. It still acts as the leader of term 1, while the others have elected n2 in term 2. Next, the network heals.',
     question: createQuestion('Which leader steps down?', 'n1 (right)', 'n2', 'Both'),
     goals: ['equal'],
-    why: 'Every message carries the term of its sender. A server rejects requests with an older term, and when it sees a newer one, it adopts that term and becomes a follower. So n1 now follows n2 in term 2 (§5.1).',
+    explanation:
+      'Every message carries the term of its sender. A server rejects requests with an older term, and when it sees a newer one, it adopts that term and becomes a follower. So n1 now follows n2 in term 2 (§5.1).',
     solution: ['heal', 'run until equal'],
   },
   {
     ...CLUSTER,
     title: 'Overwriting an entry',
-    before: [...X_IS_APPLIED, 'isolate n1', 'set y 2 via n1', ...N1_IS_REPLACED],
+    prelude: [...X_IS_APPLIED, 'isolate n1', 'set y 2 via n1', ...N1_IS_REPLACED],
     text: 'The same again, but a client sent `y=2` to n1 while it was isolated. n1 has it at index 3, uncommitted. At that index, the new leader n2 has its no-op of term 2. Next, the network heals.',
     question: createQuestion(
       'What becomes of `y=2`?',
@@ -160,13 +170,14 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
       'It is overwritten (right)',
     ),
     goals: ['equal'],
-    why: 'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it: the log of the leader **overwrites** them (§5.3).\n\n`y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
+    explanation:
+      'Two entries **conflict** if they have the same index and different terms. The follower deletes its own, with all that follow it: the log of the leader **overwrites** them (§5.3).\n\n`y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
     solution: ['heal', 'run until equal'],
   },
   {
     ...CLUSTER,
     title: 'The safety properties',
-    before: BOTH_ARE_APPLIED,
+    prelude: X_AND_Y_ARE_APPLIED,
     text: 'With a few more rules, Raft guarantees the five **safety properties** of Figure 3. The last is the purpose of the others: no two servers ever apply different entries at the same index.\n\nThis page checks all five after every step. In the levels you put them to the test, and see what fails when a rule is switched off.',
   },
 ];
@@ -181,7 +192,7 @@ export const OPENING: LessonSetup = {
   title: 'Five servers, one log',
   eager: [3, 2],
   // A change of leader gives the logs entries of two terms.
-  before: [
+  prelude: [
     'run until leader n3',
     'set x 3 via n3',
     'run until ok',

@@ -1,20 +1,20 @@
 /** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
 import type { NodeSummary, Snapshot } from './snapshot.ts';
 
-/** An action may depend on the snapshot of the screen and on the selected node. */
-export type Target = Snapshot & { readonly node: NodeSummary };
+/** The input of an action, which consists of the snapshot of the screen and the selected node. */
+export type ActionContext = Snapshot & { readonly node: NodeSummary };
 
 export interface KeyAction {
   readonly key: string;
   readonly label: string;
   readonly help: string;
-  readonly toCommands: (target: Target) => readonly string[];
+  readonly toCommands: (context: ActionContext) => readonly string[];
 }
 
 /** The write load starts with the first of these rates, in writes per second. Its hotkey cycles through them. */
 export const LOAD_RATES = [2, 20, 0] as const;
 
-/** The faults that are always listed on the screen. */
+/** The actions whose keys are always listed on the screen. */
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
@@ -32,8 +32,8 @@ export const HOTKEYS: readonly KeyAction[] = [
   defineAction('p', 'partition', 'partition it into a minority', splitOffMinority),
   defineAction('h', 'heal', 'heal all links', 'heal'),
   defineAction('w', 'load', 'load of 2, 20 or 0 writes/s', ({ summary: { loadRate } }) => {
-    const next = LOAD_RATES[LOAD_RATES.findIndex((rate) => rate === loadRate) + 1] ?? LOAD_RATES[0];
-    return [next === 0 ? 'load off' : `load ${next}`];
+    const nextRate = LOAD_RATES[LOAD_RATES.findIndex((rate) => rate === loadRate) + 1] ?? LOAD_RATES[0];
+    return [nextRate === 0 ? 'load off' : `load ${nextRate}`];
   }),
 ];
 
@@ -74,22 +74,22 @@ function defineAction(
   return { key, label, help, toCommands: ({ node }) => [commands.replace('$node', `n${node.id}`)] };
 }
 
-/** Applies a fault to all links from the selected node. */
+/** Creates the commands that apply a fault to all links from the selected node. */
 function createLinkFault(fault: string, amount: string): KeyAction['toCommands'] {
   return ({ node, nodes }) =>
     nodes.filter(({ id }) => id !== node.id).map(({ id }) => `${fault} n${node.id}>n${id} ${amount}`);
 }
 
 /** Separates the largest minority that contains the selected node from the rest. */
-function splitOffMinority({ node, nodes }: Target): readonly string[] {
+function splitOffMinority({ node, nodes }: ActionContext): readonly string[] {
   const others = nodes.filter(({ id }) => id !== node.id);
   if (others.length === 0) return [];
   const voterCount = nodes.filter(({ role }) => role !== 'learner').length;
   // The leader stays with the majority, unless it is the selected node.
-  const companions = others
+  const minorityPeers = others
     .filter(({ role }) => role !== 'leader')
     .slice(0, Math.max(0, Math.ceil(voterCount / 2) - 2));
-  const majority = others.filter((other) => !companions.includes(other));
+  const majority = others.filter((other) => !minorityPeers.includes(other));
   const minority = nodes.filter((each) => !majority.includes(each));
   const sides = [minority, majority].map((side) => side.map(({ id }) => `n${id}`).join(' '));
   return [`partition ${sides.join(' | ')}`];

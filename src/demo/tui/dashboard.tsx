@@ -16,9 +16,12 @@ const ERASE_SCREEN = '\u001b[2J';
 
 export interface DashboardOptions {
   readonly cluster: ShownCluster;
-  /** The dashboard ends when this settles. */
+  /** The dashboard ends when this promise settles. */
   readonly stopped: Promise<void>;
-  /** Whether the run is a replay, which gets no write load because its recording has the writes. The default is false. */
+  /**
+   * Whether the run is a replay. A replay gets no write load, because its recording already contains the writes. The default is
+   * false.
+   */
   readonly isReplay?: boolean;
 }
 
@@ -54,7 +57,7 @@ function Dashboard({ session }: { readonly session: Session }): ReactNode {
   const terminal = useTerminalSize();
   const keyRowCount = countKeyRows({ snapshot, terminal });
   useEffect(() => session.setKeyRowCount(keyRowCount), [session, keyRowCount]);
-  useInput((input, key) => session.press(splitKeys(input, key)));
+  useInput((input, key) => session.handleKeys(splitKeys(input, key)));
   return <Screen snapshot={snapshot} terminal={terminal} />;
 }
 

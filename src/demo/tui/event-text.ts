@@ -4,7 +4,7 @@ import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRejection } from '../../raft/messages.ts';
 
-/** The kind of a text, which the theme turns into a colour. `createActionText` marks what the user did. */
+/** The kind of a text, which the theme turns into a colour. The tone `action` marks what the user did. */
 export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
 
 export interface EventText {
@@ -14,7 +14,7 @@ export interface EventText {
 
 type Detail<Kind extends EventDetail['kind']> = Extract<EventDetail, { readonly kind: Kind }>;
 
-const REJECTIONS: Readonly<Record<VoteRejection, string>> = {
+const REJECTION_TEXTS: Readonly<Record<VoteRejection, string>> = {
   alreadyVoted: 'already voted',
   logBehind: 'log not up-to-date',
   leaderAlive: 'the leader is alive',
@@ -38,7 +38,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
       return describeRoleChange(detail);
     case 'vote':
       if (detail.isPreVote || detail.rejection === undefined) return undefined;
-      return createPlainText(`refuses n${detail.candidate} its vote: ${REJECTIONS[detail.rejection]}`);
+      return createPlainText(`refuses n${detail.candidate} its vote: ${REJECTION_TEXTS[detail.rejection]}`);
     case 'noQuorum':
       return describeNoQuorum(detail);
     case 'truncate':
@@ -142,15 +142,15 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
 
 function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventText {
   const votersText = votes.length === 0 ? '' : `${formatNodes(votes)}: `;
-  const count =
+  const countText =
     needed.length === 1 ? `, ${votes.length} of ${needed[0]} votes` : ' in the joint configuration';
-  return createBadText(`${votersText}no quorum${count}`);
+  return createBadText(`${votersText}no quorum${countText}`);
 }
 
 function describeConfig({ voters, outgoing, learners }: Detail<'config'>): EventText {
   if (outgoing.length > 0) return createPlainText('commits the joint configuration');
-  const others = learners.length === 0 ? '' : `, learners ${formatNodes(learners)}`;
-  return createGoodText(`commits voters ${formatNodes(voters)}${others}`);
+  const learnersText = learners.length === 0 ? '' : `, learners ${formatNodes(learners)}`;
+  return createGoodText(`commits voters ${formatNodes(voters)}${learnersText}`);
 }
 
 function formatNodes(ids: readonly number[]): string {

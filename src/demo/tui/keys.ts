@@ -4,16 +4,16 @@
  */
 import type { Key as InkKey } from 'ink';
 import { at } from '../../lib/assert.ts';
-import { type KeyAction, HOTKEYS, MENU, type Target, TIME_KEYS } from './actions.ts';
+import { type KeyAction, HOTKEYS, MENU, type ActionContext, TIME_KEYS } from './actions.ts';
 import type { Controls, Snapshot } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
 
-/** The effect of a key, which consists of changes to the controls and of work for the session. */
+/** The effect of a key press: changes to the controls, and requests for the session to carry out. */
 export interface KeyResult extends Partial<Controls> {
   readonly commands?: readonly string[];
-  readonly tour?: 'open' | 'turnPage' | 'leave';
+  readonly tourAction?: 'open' | 'turnPage' | 'leave';
   readonly shouldQuit?: true;
 }
 
@@ -46,40 +46,40 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
     input.replaceAll('\r\n', '\r'),
     (character) => CONTROL_CHARACTERS[character] ?? character,
   );
-  // Escape and a quickly following key look like that key with Alt.
+  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key.
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
 }
 
 /** Returns the effect of one key of {@link splitKeys}. */
 export function handleKey(key: string, snapshot: Snapshot): KeyResult {
-  const { controls, nodes, selected } = snapshot;
-  const target = { ...snapshot, node: nodes.find(({ id }) => id === selected) ?? at(nodes, 0) };
+  const { controls, nodes, selectedNodeId } = snapshot;
+  const context = { ...snapshot, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
   if (key === 'ctrl+c') return { shouldQuit: true };
-  // terminal.ts suspends the process.
+  // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};
   if (controls.input !== undefined) return editInput(key, controls.input);
   const item = controls.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
-  if (item !== undefined) return { ...startAction(item, target), page: undefined };
-  return handleHotkey(key, target) ?? handleNavigation(key, target) ?? reportUnknownKey(key);
+  if (item !== undefined) return { ...startAction(item, context), page: undefined };
+  return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);
 }
 
 /** Returns the effect of a key on the line that is being typed. */
 export function editInput(key: string, { kind, text }: NonNullable<Controls['input']>): KeyResult {
-  const change = (next: string): KeyResult => ({
-    input: { kind, text: next },
-    ...(kind === 'filter' ? { filter: next, scroll: 0 } : {}),
+  const setText = (newText: string): KeyResult => ({
+    input: { kind, text: newText },
+    ...(kind === 'filter' ? { filter: newText, scrollOffset: 0 } : {}),
   });
   switch (key) {
     case 'return':
       return { input: undefined, ...(kind === 'command' ? submitCommand(text.trim()) : {}) };
     case 'escape':
-      return { ...change(''), input: undefined };
+      return { ...setText(''), input: undefined };
     case 'backspace':
-      return change(text.replace(/.$/su, ''));
+      return setText(text.replace(/.$/su, ''));
     case 'ctrl+u':
-      return change('');
+      return setText('');
     default:
-      return /^\P{Cc}$/u.test(key) && text.length < INPUT_CHARACTERS_MAX ? change(text + key) : {};
+      return /^\P{Cc}$/u.test(key) && text.length < INPUT_CHARACTERS_MAX ? setText(text + key) : {};
   }
 }
 
@@ -89,65 +89,72 @@ function submitCommand(command: string): KeyResult {
   return command === '' ? {} : { commands: [command] };
 }
 
-function handleHotkey(key: string, target: Target): KeyResult | undefined {
+function handleHotkey(key: string, context: ActionContext): KeyResult | undefined {
   const hotkey = HOTKEYS.find((each) => each.key === key);
-  if (hotkey !== undefined) return startAction(hotkey, target);
+  if (hotkey !== undefined) return startAction(hotkey, context);
   const timeKey = TIME_KEYS.find((each) => each.key === key);
   if (timeKey === undefined) return undefined;
-  if (target.summary.time === undefined)
-    return warn(`This cluster runs in real time. To ${timeKey.label}, start "oxide-kv demo --simulated".`);
-  return { commands: key === ' ' && target.summary.time.isRunning ? ['stop'] : timeKey.toCommands(target) };
+  if (context.summary.time === undefined)
+    return createWarningResult(
+      `This cluster runs in real time. To ${timeKey.label}, start "oxide-kv demo --simulated".`,
+    );
+  return { commands: key === ' ' && context.summary.time.isRunning ? ['stop'] : timeKey.toCommands(context) };
 }
 
-function startAction({ toCommands }: KeyAction, target: Target): KeyResult {
-  const commands = toCommands(target);
-  if (commands.length === 0) return warn('A single node has no links. Press m, then a, to add a member.');
+function startAction({ toCommands }: KeyAction, context: ActionContext): KeyResult {
+  const commands = toCommands(context);
+  if (commands.length === 0)
+    return createWarningResult('A single node has no links. Press m, then a, to add a member.');
   // The selection stays on a node that the action names, so that the next key can undo the action.
-  const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${target.node.id}`));
-  return { commands, ...(isAboutNode ? { chosen: target.node.id } : {}) };
+  const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${context.node.id}`));
+  return { commands, ...(isAboutNode ? { chosenNodeId: context.node.id } : {}) };
 }
 
-function handleNavigation(key: string, target: Target): KeyResult | undefined {
-  const { node, nodes, keyspace, controls, tour } = target;
-  const toggle = (page: Controls['page']): KeyResult => ({ page: controls.page === page ? undefined : page });
-  const select = (step: number): KeyResult => ({
-    chosen: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
+function handleNavigationKey(key: string, context: ActionContext): KeyResult | undefined {
+  const { node, nodes, keyspace, controls, tour } = context;
+  const togglePage = (page: Controls['page']): KeyResult => ({
+    page: controls.page === page ? undefined : page,
+  });
+  const moveSelection = (step: number): KeyResult => ({
+    chosenNodeId: nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id,
   });
   const pageSize = Math.max(1, keyspace.rows.length);
   const scrollTo = (position: number): KeyResult => ({
-    scroll: Math.max(0, Math.min(position, keyspace.matchCount - pageSize)),
+    scrollOffset: Math.max(0, Math.min(position, keyspace.matchCount - pageSize)),
   });
   switch (key) {
     case 'rightArrow':
     case 'downArrow':
     case 'tab':
-      return select(1);
+      return moveSelection(1);
     case 'leftArrow':
     case 'upArrow':
-      return select(-1);
+      return moveSelection(-1);
     case 'l':
-      return { chosen: undefined };
+      return { chosenNodeId: undefined };
     case 'pageDown':
-      return scrollTo(controls.scroll + pageSize);
+      return scrollTo(controls.scrollOffset + pageSize);
     case 'pageUp':
-      return scrollTo(controls.scroll - pageSize);
+      return scrollTo(controls.scrollOffset - pageSize);
     case 'home':
       return scrollTo(0);
     case 'end':
       return scrollTo(Infinity);
     case 'return':
-      return toggle('details');
+      return togglePage('details');
     case 't':
       return {
-        tour: tour !== undefined && controls.page === undefined ? 'turnPage' : 'open',
+        tourAction: tour !== undefined && controls.page === undefined ? 'turnPage' : 'open',
         page: undefined,
       };
     case 'm':
-      return toggle('menu');
+      return togglePage('menu');
     case '?':
-      return toggle('help');
+      return togglePage('help');
     case 'escape':
-      return controls.page === undefined ? { filter: '', scroll: 0, tour: 'leave' } : { page: undefined };
+      return controls.page === undefined
+        ? { filter: '', scrollOffset: 0, tourAction: 'leave' }
+        : { page: undefined };
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };
     case '/':
@@ -157,8 +164,8 @@ function handleNavigation(key: string, target: Target): KeyResult | undefined {
     default:
       if (!/^[1-9]$/.test(key)) return undefined;
       return nodes.some(({ id }) => id === Number(key))
-        ? { chosen: Number(key) }
-        : warn(`There is no n${key}. The arrow keys select a node.`);
+        ? { chosenNodeId: Number(key) }
+        : createWarningResult(`There is no n${key}. The arrow keys select a node.`);
   }
 }
 
@@ -168,9 +175,9 @@ function reportUnknownKey(key: string): KeyResult {
     : /^[A-Z]$/.test(key)
       ? 'Keys are lower case: is Caps Lock on?'
       : 'Press ? for the list of keys.';
-  return warn(`Unknown key "${makePrintable(key)}". ${remedy}`);
+  return createWarningResult(`Unknown key "${makePrintable(key)}". ${remedy}`);
 }
 
-function warn(text: string): KeyResult {
+function createWarningResult(text: string): KeyResult {
   return { notice: { text, tone: 'warning' } };
 }

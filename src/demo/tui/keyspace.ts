@@ -15,7 +15,10 @@ import { makePrintable } from './text.ts';
 /** A listing ends after this many bytes of keys, which is about 300,000 short keys. */
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 32;
-/** A listing of several pages is reused for this multiple of the time it took, which limits it to 5 % of a core. */
+/**
+ * A listing of several pages is reused for this multiple of the time that it took to read. Listing therefore uses at most 5 % of
+ * a CPU core.
+ */
 const LISTING_REUSE_FACTOR = 20;
 const KEY_BYTES_SHOWN_MAX = 256;
 
@@ -29,7 +32,7 @@ export interface KeyspaceWindow {
   readonly pinnedKey?: string | undefined;
 }
 
-/** Keys and values are shortened and printable. */
+/** One row of the keyspace panel. Its key and values are shortened and made printable. */
 export interface KeyRow {
   readonly key: string;
   /** The newest value; undefined if the key is deleted. */
@@ -42,14 +45,14 @@ export interface KeyRow {
 export interface KeyspaceView {
   readonly rows: readonly KeyRow[];
   /** The row of the pinned key, unless it is among the rows. */
-  readonly pinned?: KeyRow | undefined;
+  readonly pinnedRow?: KeyRow | undefined;
   /** The nodes whose state cannot be read. */
-  readonly unreadable: readonly number[];
+  readonly unreadableNodeIds: readonly number[];
   /** The position of the first row among the keys that match the filter. */
   readonly offset: number;
-  /** The number of matching keys, including those that only stale replicas have. It is a lower bound if `isCut` is true. */
+  /** The number of matching keys, including those that only stale replicas have. It is a lower bound if `isTruncated` is true. */
   readonly matchCount: number;
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 }
 
 interface Replica {
@@ -59,22 +62,25 @@ interface Replica {
   readonly isKeepingUp: boolean;
 }
 
-/** Reads windows of the keyspace. It starts no timer, and a node's failure does not make it reject. */
-export class Keyspace {
+/** Reads windows of the keyspace. It starts no timers, and `update` does not reject if a node fails. */
+export class KeyspaceWindowReader {
   /** The result of the last update. It stays as it is while no node can be read. */
-  current: KeyspaceView = { rows: [], unreadable: [], offset: 0, matchCount: 0, isCut: false };
+  current: KeyspaceView = { rows: [], unreadableNodeIds: [], offset: 0, matchCount: 0, isTruncated: false };
   readonly #cluster: ShownCluster;
-  /** The window and the replicas that `current` shows; empty if it must be read again. */
+  /** Identifies the window and the replica states that `current` shows. It is empty if the window must be read again. */
   #signature = '';
   /** The sorted keys that match a filter. */
-  #listing = { filter: '', keys: [] as readonly string[], isCut: false, reuseUntilMs: 0 };
+  #listing = { filter: '', keys: [] as readonly string[], isTruncated: false, reuseUntilMs: 0 };
   #isReading = false;
 
   constructor(cluster: ShownCluster) {
     this.#cluster = cluster;
   }
 
-  /** Reads the window, unless nothing has changed or a read is under way. In a large keyspace, new keys appear some calls later. */
+  /**
+   * Reads the window, unless nothing has changed or a read is in progress. A large keyspace is not listed again on every call, so
+   * new keys may appear with a delay.
+   */
   async update(window: KeyspaceWindow): Promise<void> {
     const view = this.#cluster.view();
     const replicas = view.nodes.map((node) => ({
@@ -91,13 +97,13 @@ export class Keyspace {
 
   async #readWindow(replicas: readonly Replica[], window: KeyspaceWindow): Promise<void> {
     await this.#updateListing(replicas, textToLatin1(window.filter));
-    const { keys: matches, isCut } = this.#listing;
-    const offset = Math.max(0, Math.min(window.offset, matches.length - window.count));
-    const windowKeys = matches.slice(offset, offset + window.count);
+    const { keys: matchingKeys, isTruncated } = this.#listing;
+    const offset = Math.max(0, Math.min(window.offset, matchingKeys.length - window.count));
+    const windowKeys = matchingKeys.slice(offset, offset + window.count);
     const pinnedKey = window.pinnedKey === undefined ? undefined : textToLatin1(window.pinnedKey);
     const keys =
       pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
-    const pages = await Promise.all(replicas.map((replica) => this.#read(replica, { keys })));
+    const pages = await Promise.all(replicas.map((replica) => this.#readReplica(replica, { keys })));
     const readableReplicas = replicas.flatMap((replica, i) =>
       pages[i] === undefined ? [] : { ...replica, ...pages[i] },
     );
@@ -114,12 +120,22 @@ export class Keyspace {
         .map(({ id, values }) => ({ node: id, value: formatValue(values[row]) })),
       isPinned: key === pinnedKey,
     }));
-    const pinned = keys === windowKeys ? undefined : rows.pop();
-    const unreadable = replicas.filter((_, i) => pages[i] === undefined).map(({ id }) => id);
-    this.current = { rows, pinned, unreadable, offset, matchCount: matches.length, isCut };
+    const pinnedRow = keys === windowKeys ? undefined : rows.pop();
+    const unreadableNodeIds = replicas.filter((_, i) => pages[i] === undefined).map(({ id }) => id);
+    this.current = {
+      rows,
+      pinnedRow,
+      unreadableNodeIds,
+      offset,
+      matchCount: matchingKeys.length,
+      isTruncated,
+    };
   }
 
-  /** Lists the keys of the newest replica and of the stale ones, which may have keys that are deleted by now. */
+  /**
+   * Lists the keys of the newest replica and of the stale replicas, because those may still have keys that have since been
+   * deleted.
+   */
   async #updateListing(replicas: readonly Replica[], filter: string): Promise<void> {
     const startedMs = performance.now();
     if (filter === this.#listing.filter && startedMs < this.#listing.reuseUntilMs) {
@@ -132,7 +148,7 @@ export class Keyspace {
       if (listedRevision > 0 && (replica.isKeepingUp || replica.revision === listedRevision)) continue;
       let start: string | undefined = '';
       while (start !== undefined && bytes < LISTING_BYTES_MAX) {
-        const page = await this.#read(replica, { keys: [], list: { start, filter } });
+        const page = await this.#readReplica(replica, { keys: [], list: { start, filter } });
         if (page === undefined) break;
         for (const key of page.keys) {
           if (!keys.has(key)) bytes += key.length + KEY_OVERHEAD_BYTES;
@@ -147,19 +163,24 @@ export class Keyspace {
     const reuseUntilMs = hasMorePages
       ? startedMs + LISTING_REUSE_FACTOR * (performance.now() - startedMs)
       : 0;
-    this.#listing = { filter, keys: [...keys].toSorted(), isCut: bytes >= LISTING_BYTES_MAX, reuseUntilMs };
+    this.#listing = {
+      filter,
+      keys: [...keys].toSorted(),
+      isTruncated: bytes >= LISTING_BYTES_MAX,
+      reuseUntilMs,
+    };
   }
 
   /** Reads the state of a replica from that replica, or else from the history of another one. */
-  async #read(
+  async #readReplica(
     { id, revision }: Replica,
     query: Omit<KeyspaceQuery, 'revision'>,
   ): Promise<KeyspacePage | undefined> {
     if (revision === 0) return undefined;
-    const others = this.#cluster.nodes.map((node) => node.id).filter((other) => other !== id);
-    for (const reader of [id, ...others]) {
+    const otherIds = this.#cluster.nodes.map((node) => node.id).filter((other) => other !== id);
+    for (const sourceNodeId of [id, ...otherIds]) {
       try {
-        const page = await this.#cluster.readKeyspace(reader, { ...query, revision });
+        const page = await this.#cluster.readKeyspace(sourceNodeId, { ...query, revision });
         if (page !== undefined) return page;
       } catch {
         // The node has crashed or stalled during the call, so the next update tries again.
@@ -187,9 +208,12 @@ function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolea
   return isStreaming && !hasLinkFault && status.raft.leader === leader.id;
 }
 
-/** Values that are too long to compare count as the same only if the same revision wrote them. */
+/**
+ * Whether two previews show the same value. If a preview is shortened or lossy, the values count as the same only if the same
+ * revision wrote them.
+ */
 function isSameValue(a: ValuePreview | undefined, b: ValuePreview | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;
-  const isWhole = textToLatin1(a.text).length === a.bytes && !/[…\uFFFD]/.test(a.text);
-  return a.text === b.text && a.bytes === b.bytes && (isWhole || a.revision === b.revision);
+  const isComplete = textToLatin1(a.text).length === a.bytes && !/[…\uFFFD]/.test(a.text);
+  return a.text === b.text && a.bytes === b.bytes && (isComplete || a.revision === b.revision);
 }

@@ -1,4 +1,4 @@
-/** Chooses the indexes of the logs that fit on the screen. */
+/** Chooses which log indexes to show when the logs do not fit on the screen. */
 import type { NodeSummary } from './snapshot.ts';
 
 /** A column shows one index of all logs. A `gap` stands for the indexes that are left out. */
@@ -15,16 +15,20 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
 
   const start = end - count + 2;
   const focusCount = Math.max(2, Math.floor(count * 0.35));
-  const slowestCommit = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
-  const termStart = Math.max(
+  const lowestCommitIndex = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
+  const termStartIndex = Math.max(
     ...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)),
   );
   // The change of term is shown only if that hides no node's commitIndex.
-  const focus = termStart > 1 && slowestCommit > start + focusCount ? termStart - 1 : slowestCommit;
-  if (focus >= start) return ['gap', ...newestIndexes.slice(1)];
+  const focusIndex =
+    termStartIndex > 1 && lowestCommitIndex > start + focusCount ? termStartIndex - 1 : lowestCommitIndex;
+  if (focusIndex >= start) return ['gap', ...newestIndexes.slice(1)];
 
-  const from = Math.max(1, focus - Math.floor(focusCount / 2) + 1);
-  const olderColumns: LogColumn[] = [...(from > 1 ? ['gap' as const] : []), ...listIndexes(from, focusCount)];
+  const focusStartIndex = Math.max(1, focusIndex - Math.floor(focusCount / 2) + 1);
+  const olderColumns: LogColumn[] = [
+    ...(focusStartIndex > 1 ? ['gap' as const] : []),
+    ...listIndexes(focusStartIndex, focusCount),
+  ];
   return [...olderColumns, 'gap', ...newestIndexes.slice(olderColumns.length + 1)];
 }
 

@@ -6,13 +6,18 @@ import { Executor } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { Tour } from './tour.ts';
 
-/** Commands do not wait for each other, because a write may need a later command, such as `heal`, to complete. */
+/**
+ * The limit on commands in progress. Commands run concurrently, because a write may need a later command, such as `heal`, in
+ * order to complete.
+ */
 const PENDING_COMMANDS_MAX = 20;
 
 /** The outcome of a command is either its action and response, which may be empty, or the reason why the command failed. */
-export type Outcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
+export type CommandOutcome =
+  | { readonly action: Action; readonly response: string }
+  | { readonly failure: string };
 
-export class Operator {
+export class CommandRunner {
   readonly executor: Executor;
   readonly tour: Tour;
   #pendingCount = 0;
@@ -23,7 +28,7 @@ export class Operator {
   }
 
   /** Executes a command, and never rejects. `onWait` is called first if the response has to wait for a commit. */
-  async run(command: string, onWait: (action: Action) => void): Promise<Outcome> {
+  async run(command: string, onWait: (action: Action) => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.why };
     const { action: parsedAction } = parsed;
@@ -40,10 +45,10 @@ export class Operator {
     try {
       return { action: parsedAction, response: (await this.executor.perform(parsedAction)).text };
     } catch (error) {
-      const isUnknown =
+      const isOutcomeUnknown =
         parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);
       return {
-        failure: `${command} ${isUnknown ? 'has an unknown outcome' : 'failed'}: ${getErrorMessage(error)}`,
+        failure: `${command} ${isOutcomeUnknown ? 'has an unknown outcome' : 'failed'}: ${getErrorMessage(error)}`,
       };
     } finally {
       this.#pendingCount -= 1;

@@ -11,7 +11,7 @@ const INDIRECT_EVENT_KINDS: ReadonlySet<string> = new Set(['ports', 'fork', 'beg
 
 /** The destination of lines, such as `process.stdout`. */
 export interface LineOutput {
-  /** @returns false if the stream's buffer is full; then `drain` follows */
+  /** @returns false if the stream's buffer is full, in which case a `drain` event follows */
   write(text: string): boolean;
   once(event: 'drain', listener: () => void): unknown;
 }
@@ -24,7 +24,10 @@ export interface PlainOptions {
   readonly level?: EventLevel;
 }
 
-/** Writes a line for every event from now on. @returns a function that stops it */
+/**
+ * Writes a line for every event from now on.
+ * @returns a function that stops the output
+ */
 export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainOptions): () => void {
   const { json, out } = options;
   const level = options.level ?? (json ? 3 : 1);
@@ -32,8 +35,8 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
   let droppedCount = 0;
   let isBlocked = false;
 
-  /** @returns whether another line may follow at once */
-  const send = (line: string): boolean => {
+  /** @returns whether another line can be written immediately */
+  const writeLine = (line: string): boolean => {
     isBlocked = !out.write(`${line}\n`);
     if (isBlocked) out.once('drain', drain);
     return !isBlocked;
@@ -41,16 +44,16 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
   const drain = (): void => {
     isBlocked = false;
     for (let line = queuedLines.shift(); line !== undefined; line = queuedLines.shift())
-      if (!send(line)) return;
+      if (!writeLine(line)) return;
     if (droppedCount === 0) return;
     const count = droppedCount;
     droppedCount = 0;
-    send(json ? JSON.stringify({ dropped: count }) : `${count} events dropped: the reader was too slow`);
+    writeLine(json ? JSON.stringify({ dropped: count }) : `${count} events dropped: the reader was too slow`);
   };
   return cluster.onEvent((event) => {
     if (event.level > level || !shouldPrintEvent(event)) return;
     const line = json ? formatJsonLine(event) : formatPlainLine(event);
-    if (!isBlocked) send(line);
+    if (!isBlocked) writeLine(line);
     else if (queuedLines.length < QUEUED_LINES_MAX) queuedLines.push(line);
     else droppedCount += 1;
   });

@@ -8,7 +8,10 @@ export function findNode(view: ClusterView, id: number): NodeView | undefined {
   return view.nodes.find((node) => node.id === id);
 }
 
-/** Returns the term of an index that a log contains, given the first entry of each term; undefined if it is older than those. */
+/**
+ * Returns the term of the entry at `index`. `terms` has the position of the first entry of each term. Returns undefined if the
+ * index precedes all of them.
+ */
 export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
   return terms.findLast((start) => start.index <= index)?.term;
 }

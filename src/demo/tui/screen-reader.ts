@@ -6,13 +6,13 @@ import { COMMANDS } from '../../sim/script/commands.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
-import { Operator } from './operator.ts';
+import { CommandRunner } from './operator.ts';
 import { findNode } from './queries.ts';
 import { summarizeNodes } from './snapshot.ts';
 import type { TourPage } from './tour.ts';
 
 const LINE_BYTES_MAX = 8192;
-const VERDICTS = {
+const VERDICT_TEXTS = {
   linearizable: 'linearizable',
   violated: 'not linearizable',
   unchecked: 'not fully checked',
@@ -24,73 +24,78 @@ export interface ScreenReaderOptions {
   /** The typed lines, as bytes. */
   readonly input: Readable;
   /** Prints one line. It must sanitize the text, which may quote what clients have written. */
-  readonly say: (text: string) => void;
+  readonly printLine: (text: string) => void;
   readonly stopped: Promise<void>;
 }
 
-/** Reports events and runs commands until the user types `quit`, the input ends, or `stopped` resolves. */
-export async function runScreenReader({ cluster, input, say, stopped }: ScreenReaderOptions): Promise<void> {
-  const operator = new Operator(cluster);
-  const { executor, tour } = operator;
+/** Reports events and runs commands until the user types `inputEnded`, the input ends, or `stopped` resolves. */
+export async function runScreenReader({
+  cluster,
+  input,
+  printLine,
+  stopped,
+}: ScreenReaderOptions): Promise<void> {
+  const commandRunner = new CommandRunner(cluster);
+  const { executor, tour } = commandRunner;
   let lastPage: string | undefined;
   let isClosed = false;
 
-  /** The final period makes a screen reader pause. */
-  const saySentence = (text: string): void => {
-    if (!isClosed) say(/[.?!]$/.test(text) ? text : `${text}.`);
+  /** Prints a text with a final period, which makes a screen reader pause. */
+  const printSentence = (text: string): void => {
+    if (!isClosed) printLine(/[.?!]$/.test(text) ? text : `${text}.`);
   };
-  const sayNewPage = (): void => {
+  const printPageIfChanged = (): void => {
     const page = describePage(tour.observe());
-    if (page !== lastPage) say(page ?? 'The tour has ended.');
+    if (page !== lastPage) printLine(page ?? 'The tour has ended.');
     lastPage = page;
   };
-  const run = async (command: string): Promise<void> => {
-    const outcome = await operator.run(command, () => {
+  const runCommand = async (command: string): Promise<void> => {
+    const outcome = await commandRunner.run(command, () => {
       if (cluster.view().time?.isRunning === false)
-        say('Time is paused, so there is no answer until you type run.');
+        printLine('Time is paused, so there is no answer until you type run.');
     });
-    if ('failure' in outcome) saySentence(outcome.failure);
-    else if (outcome.action.kind === 'share') say(`oxide-kv replay "${outcome.response}"`);
+    if ('failure' in outcome) printSentence(outcome.failure);
+    else if (outcome.action.kind === 'share') printLine(`oxide-kv replay "${outcome.response}"`);
     else if (outcome.action.kind !== 'tour')
-      saySentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
+      printSentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
   };
 
   const kind = cluster.time === undefined ? 'real' : 'simulated';
   const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
-  say(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
-  const stopViews = cluster.onView(sayNewPage);
-  const stopEvents = cluster.onEvent((event) => {
+  printLine(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
+  const unsubscribeFromViews = cluster.onView(printPageIfChanged);
+  const unsubscribeFromEvents = cluster.onEvent((event) => {
     const line = describeEvent(event);
-    // The user's own actions are skipped here, because `run` reports their results.
+    // The user's own actions are skipped here, because `runCommand` reports their results.
     if (line !== undefined && line.tone !== 'action')
-      saySentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
+      printSentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
   });
-  const quit = readLines(input, say, (line) => {
+  const inputEnded = readLines(input, printLine, (line) => {
     if (line === 'tour') lastPage = undefined;
     if (line === '') tour.turnPage();
     else if (line === 'end tour') tour.leave();
-    else if (line === 'status') describeStatus(executor).forEach(saySentence);
-    else if (line === 'help' || line === '?') listCommands(cluster).forEach(saySentence);
-    else void run(line);
-    sayNewPage();
+    else if (line === 'status') describeStatus(executor).forEach(printSentence);
+    else if (line === 'help' || line === '?') listCommands(cluster).forEach(printSentence);
+    else void runCommand(line);
+    printPageIfChanged();
   });
-  await Promise.race([quit, stopped]);
+  await Promise.race([inputEnded, stopped]);
   isClosed = true;
   input.pause();
-  stopViews();
-  stopEvents();
+  unsubscribeFromViews();
+  unsubscribeFromEvents();
   await executor.close();
 }
 
-/** Calls back for each line, and resolves at `quit` or at the end of the input. */
+/** Calls back for each line, and resolves at `inputEnded` or at the end of the input. */
 function readLines(
   input: Readable,
-  say: (text: string) => void,
+  printLine: (text: string) => void,
   onLine: (line: string) => void,
 ): Promise<void> {
   const lines = new LineSplitter(LINE_BYTES_MAX);
   return new Promise((resolve) => {
-    // `replay -` has read its run from the input.
+    // With `oxide-kv replay -`, the input has already been read to its end, because it contained the run.
     if (input.readableEnded) resolve();
     input.on('end', resolve).on('error', () => resolve());
     input.on('data', (bytes: Uint8Array) => {
@@ -101,7 +106,7 @@ function readLines(
         onLine(text);
       }
       if (!lines.overflowed) return undefined;
-      say(`The input has a line of more than ${LINE_BYTES_MAX} bytes, so the demo ends.`);
+      printLine(`The input has a line of more than ${LINE_BYTES_MAX} bytes, so the demo ends.`);
       return resolve();
     });
   });
@@ -109,7 +114,7 @@ function readLines(
 
 function describePage(page: TourPage | undefined): string | undefined {
   if (page === undefined) return undefined;
-  const hint = page.next === 'skip' ? '' : ' Press Enter to continue.';
+  const hint = page.nextAction === 'skip' ? '' : ' Press Enter to continue.';
   return `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
 }
 
@@ -130,7 +135,7 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
     ...(time === undefined ? [] : [`Simulated time is ${time.isRunning ? 'running' : 'paused'}`]),
     leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
     ...nodes,
-    `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICTS[summary.verdict]}`,
+    `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICT_TEXTS[summary.verdict]}`,
   ];
 }
 

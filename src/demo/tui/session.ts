@@ -1,19 +1,19 @@
-/** Connects the dashboard to a cluster: it turns keys into commands, carries them out, and publishes snapshots. */
+/** Connects the dashboard to a cluster: it turns keys into commands, executes them, and publishes snapshots. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { at } from '../../lib/assert.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent, type Tone } from './event-text.ts';
 import { handleKey } from './keys.ts';
-import { Keyspace } from './keyspace.ts';
-import { Operator } from './operator.ts';
+import { KeyspaceWindowReader } from './keyspace.ts';
+import { CommandRunner } from './operator.ts';
 import { findNode } from './queries.ts';
 import { type Controls, type Snapshot, summarizeCluster, summarizeNodes } from './snapshot.ts';
 import { makePrintable } from './text.ts';
 import { Timeline } from './timeline.ts';
 
 /** Drawing a frame with Ink is expensive, so changes in the cluster cause at most four frames per second. */
-const PUBLISH_EVERY_MS = 250;
+const PUBLISH_INTERVAL_MS = 250;
 /** After these events a simulated run continues from an earlier moment. */
 const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin']);
 
@@ -22,12 +22,12 @@ export class Session {
   /** The command that replays the run, once the user has shared it. */
   exitMessage = '';
   readonly #cluster: ShownCluster;
-  readonly #operator: Operator;
-  readonly #keyspace: Keyspace;
+  readonly #commandRunner: CommandRunner;
+  readonly #keyspaceReader: KeyspaceWindowReader;
   readonly #onQuit: () => void;
   readonly #timeline = new Timeline();
   readonly #cleanups: (() => void)[];
-  #controls: Controls = { filter: '', scroll: 0 };
+  #controls: Controls = { filter: '', scrollOffset: 0 };
   #snapshot: Snapshot;
   #listener: (() => void) | undefined;
   #keyRowCount = 1;
@@ -35,12 +35,12 @@ export class Session {
 
   constructor(cluster: ShownCluster, onQuit: () => void) {
     this.#cluster = cluster;
-    this.#operator = new Operator(cluster);
-    this.#keyspace = new Keyspace(cluster);
+    this.#commandRunner = new CommandRunner(cluster);
+    this.#keyspaceReader = new KeyspaceWindowReader(cluster);
     this.#onQuit = onQuit;
     // A replay has played its commands already, and may have left a load running.
-    if (cluster.time !== undefined) this.#operator.executor.resume();
-    const timer = setInterval(() => void this.#tick(timer), PUBLISH_EVERY_MS);
+    if (cluster.time !== undefined) this.#commandRunner.executor.resume();
+    const timer = setInterval(() => void this.#tick(timer), PUBLISH_INTERVAL_MS);
     this.#cleanups = [
       () => clearInterval(timer),
       cluster.onEvent((event) => this.#addEvent(event)),
@@ -49,7 +49,7 @@ export class Session {
     this.#snapshot = this.#takeSnapshot();
   }
 
-  /** With {@link getSnapshot}, this is the store of React's `useSyncExternalStore`. */
+  /** This function and {@link getSnapshot} form the store for React's `useSyncExternalStore`. */
   readonly subscribe = (listener: () => void): (() => void) => {
     this.#listener = listener;
     return () => (this.#listener = undefined);
@@ -58,35 +58,35 @@ export class Session {
   readonly getSnapshot = (): Snapshot => this.#snapshot;
 
   /** Handles keys in order. Each key sees what the keys before it have done. */
-  press(keys: readonly string[]): void {
+  handleKeys(keys: readonly string[]): void {
     for (const key of keys) {
       // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
       const snapshot =
         this.#controls.input === undefined
           ? this.#takeSnapshot()
           : { ...this.#snapshot, controls: this.#controls };
-      const { commands, tour, shouldQuit, ...changes } = handleKey(key, snapshot);
+      const { commands, tourAction, shouldQuit, ...changes } = handleKey(key, snapshot);
       this.#controls = { ...this.#controls, notice: undefined, ...changes };
       if (shouldQuit === true) return this.#onQuit();
-      if (tour !== undefined) this.#operator.tour[tour]();
+      if (tourAction !== undefined) this.#commandRunner.tour[tourAction]();
       for (const command of commands ?? []) void this.run(command);
     }
     void this.#publishNow();
   }
 
-  /** Carries out a command, and reports its result among the events. Never rejects. */
+  /** Executes a command, and reports its result in the list of events. It never rejects. */
   async run(command: string): Promise<void> {
-    const outcome = await this.#operator.run(command, (action) => {
+    const outcome = await this.#commandRunner.run(command, (action) => {
       if (action.kind === 'request' && action.request.kind !== 'get')
         this.#lastWrittenKey = action.request.key;
-      this.#notify(`${command} …`, 'muted');
+      this.#showNotice(`${command} …`, 'muted');
     });
     if ('failure' in outcome) {
       const remedy = this.#cluster.view().leader === 0 ? ' (No leader: press r to restart, h to heal.)' : '';
-      this.#notify(outcome.failure + remedy, 'bad');
+      this.#showNotice(outcome.failure + remedy, 'bad');
     } else if (outcome.action.kind === 'share') {
       this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
-      this.#notify('The command that replays the run up to now is printed when you quit.', 'good');
+      this.#showNotice('The command that replays the run up to now is printed when you quit.', 'good');
     } else if (
       (outcome.response !== '' && outcome.action.kind !== 'undo') ||
       outcome.action.kind === 'workload'
@@ -94,25 +94,26 @@ export class Session {
       // The cluster reports faults and changes as events of its own. Only responses and changes of the write load are added here.
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
-      if (outcome.action.kind === 'request' || outcome.action.kind === 'change') this.#notify(text, 'good');
+      if (outcome.action.kind === 'request' || outcome.action.kind === 'change')
+        this.#showNotice(text, 'good');
     }
     await this.#publishNow();
   }
 
-  /** Tells the session how many keys fit on the screen. */
+  /** Tells the session how many rows of the keyspace fit on the screen. */
   setKeyRowCount(count: number): void {
     this.#keyRowCount = count;
     void this.#publishNow();
   }
 
-  /** Ends the load, all pending requests and the snapshots. */
+  /** Stops the write load, ends all pending requests, and stops publishing snapshots. */
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     this.#listener = undefined;
-    await this.#operator.executor.close();
+    await this.#commandRunner.executor.close();
   }
 
-  #notify(text: string, tone: Tone): void {
+  #showNotice(text: string, tone: Tone): void {
     this.#controls = { ...this.#controls, notice: { text: makePrintable(text), tone } };
   }
 
@@ -123,7 +124,10 @@ export class Session {
     if (line !== undefined) this.#timeline.addEvent({ ...line, atMs, node });
   }
 
-  /** Reads the keys first, so that one frame shows a write in the logs and in the keyspace. A slow replica delays one frame only. */
+  /**
+   * Publishes the next frame. The keyspace is read first, so that a write appears in the logs and in the keyspace in the same
+   * frame. A slow replica delays only one frame.
+   */
   async #tick(timer: NodeJS.Timeout): Promise<void> {
     await this.#readKeyspace();
     this.#publish();
@@ -132,13 +136,13 @@ export class Session {
   }
 
   async #readKeyspace(): Promise<void> {
-    const { filter, scroll } = this.#controls;
+    const { filter, scrollOffset } = this.#controls;
     const pinnedKey = this.#lastWrittenKey;
-    const count = this.#keyRowCount - (this.#snapshot.keyspace.pinned === undefined ? 0 : 1);
-    await this.#keyspace.update({ filter, offset: scroll, count, pinnedKey });
+    const count = this.#keyRowCount - (this.#snapshot.keyspace.pinnedRow === undefined ? 0 : 1);
+    await this.#keyspaceReader.update({ filter, offset: scrollOffset, count, pinnedKey });
   }
 
-  /** Shows what the user has done at once, and its effect on the visible keys as soon as they are read. */
+  /** Shows the user's action immediately, and its effect on the keyspace as soon as that has been read. */
   async #publishNow(): Promise<void> {
     if (this.#listener === undefined) return;
     this.#publish();
@@ -159,19 +163,20 @@ export class Session {
     const view = this.#cluster.view();
     const controls = this.#controls;
     const nodes = summarizeNodes(view);
-    const selected =
-      [controls.chosen, view.leader].find((wanted) => nodes.some(({ id }) => id === wanted)) ??
-      at(nodes, 0).id;
+    const selectedNodeId =
+      [controls.chosenNodeId, view.leader].find((preferredId) =>
+        nodes.some(({ id }) => id === preferredId),
+      ) ?? at(nodes, 0).id;
     return {
       controls,
-      selected,
-      summary: summarizeCluster(view, this.#operator.executor),
+      selectedNodeId,
+      summary: summarizeCluster(view, this.#commandRunner.executor),
       nodes,
-      keyspace: this.#keyspace.current,
+      keyspace: this.#keyspaceReader.current,
       events: this.#timeline.listEvents(view.atMs),
       throughput: this.#timeline.listThroughput(view.atMs),
-      tour: this.#operator.tour.observe(),
-      inspected: controls.page === 'details' ? findNode(view, selected) : undefined,
+      tour: this.#commandRunner.tour.observe(),
+      inspectedNode: controls.page === 'details' ? findNode(view, selectedNodeId) : undefined,
     };
   }
 }

@@ -2,11 +2,14 @@
 import type { ClusterOptions } from '../../cluster/api.ts';
 import { Cluster } from '../../cluster/cluster.ts';
 
-/** A pre-vote, a vote and the commit of an entry each take one round trip: a second, or four frames of the dashboard. */
+/**
+ * The one-way delay of every link. A pre-vote, a vote and the commit of an entry each take one round trip, which is one second,
+ * or four frames of the dashboard.
+ */
 const DELAY_MS = 500;
 /**
- * A transfer of leadership must end within one election timeout, and takes up to four delays. A range that is wide compared with
- * the delay also keeps split votes rare (Raft §5.6).
+ * The election timeout. A leadership transfer must end within one election timeout, and takes up to four link delays. A range of
+ * timeouts that is wide compared with the delay also keeps split votes rare (Raft §5.6).
  */
 const ELECTION_MS = 6 * DELAY_MS;
 

@@ -9,34 +9,34 @@ import type { KeyspaceView } from './keyspace.ts';
 import { findNode, isInMinority } from './queries.ts';
 import type { TourPage } from './tour.ts';
 
-/** One frame of the dashboard. All texts in it are printable, except those of `inspected`. */
+/** One frame of the dashboard. All texts in it are printable, except those of `inspectedNode`. */
 export interface Snapshot {
   readonly controls: Controls;
   /** The id of the node that hotkeys act on. */
-  readonly selected: number;
+  readonly selectedNodeId: number;
   readonly summary: Summary;
   readonly nodes: readonly NodeSummary[];
   readonly keyspace: KeyspaceView;
   readonly events: readonly EventLine[];
-  /** The writes that were committed in each of the last seconds, oldest first. */
+  /** The number of writes that were committed in each recent second, oldest first. */
   readonly throughput: readonly number[];
   /** The selected node, while its details are open. */
-  readonly inspected: NodeView | undefined;
+  readonly inspectedNode: NodeView | undefined;
   /** The page of the guided tour, while it runs. */
   readonly tour: TourPage | undefined;
 }
 
 /** What the user has chosen, opened and typed. */
 export interface Controls {
-  /** The node that the user chose. Until then the selection follows the leader. */
-  readonly chosen?: number | undefined;
+  /** The node that the user chose. While it is undefined, the selection follows the leader. */
+  readonly chosenNodeId?: number | undefined;
   /** The page that covers the panels. */
   readonly page?: 'details' | 'menu' | 'help' | undefined;
   /** The line that is being typed. */
   readonly input?: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
-  /** The keyspace shows the keys that contain `filter`, from the position `scroll` on. */
+  /** The keyspace shows the keys that contain `filter`, starting at the position `scrollOffset`. */
   readonly filter: string;
-  readonly scroll: number;
+  readonly scrollOffset: number;
   /** A message that stays until the next key. */
   readonly notice?: EventText | undefined;
 }
@@ -73,7 +73,7 @@ export interface NodeSummary {
   readonly lastIndex: number;
   /** The first entry of each term in the log. */
   readonly terms: readonly LogPosition[];
-  /** What the leader knows of this node; undefined for the leader itself, and without one. */
+  /** The leader's replication progress for this node. It is undefined for the leader itself, and while there is no leader. */
   readonly progress: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
 }
 
@@ -109,10 +109,10 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
     const { id, state, threadId, status } = node;
     const raft = status?.raft;
     const peer = leader?.peers.find((each) => each.id === id);
-    // Nodes report at different moments. A report that is newer than the leader's is cut back to the leader's moment, or it
-    // would show a follower ahead of its leader.
-    const limit = leader !== undefined && raft?.last.term === leader.term ? leader : undefined;
-    const commitIndex = Math.min(raft?.commit ?? 0, limit?.commit ?? Infinity);
+    // Nodes report at different moments. A follower's indexes are capped at the leader's, because a newer report could otherwise
+    // show the follower ahead of its leader.
+    const cappingLeader = leader !== undefined && raft?.last.term === leader.term ? leader : undefined;
+    const commitIndex = Math.min(raft?.commit ?? 0, cappingLeader?.commit ?? Infinity);
     return {
       id,
       role: findRole(node),
@@ -124,7 +124,7 @@ export function summarizeNodes(view: ClusterView): readonly NodeSummary[] {
       commitIndex,
       lastApplied: Math.min(raft?.applied ?? 0, commitIndex),
       firstIndex: raft?.first ?? 1,
-      lastIndex: Math.min(raft?.last.index ?? 0, limit?.last.index ?? Infinity),
+      lastIndex: Math.min(raft?.last.index ?? 0, cappingLeader?.last.index ?? Infinity),
       terms: status?.local.terms ?? [],
       progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
     };
@@ -139,8 +139,8 @@ function findRole({ state, memberRole, status }: NodeView): NodeSummary['role'] 
 function listFaults(node: NodeView, view: ClusterView): readonly string[] {
   const { id, state, isIsolated, group, hardware, status } = node;
   const { nodes, links } = view;
-  const outgoing = links.filter(({ from }) => from === id);
-  const isLinkCut = outgoing.some(
+  const outgoingLinks = links.filter(({ from }) => from === id);
+  const isLinkCut = outgoingLinks.some(
     ({ to, blocked }) =>
       blocked && nodes.some((other) => other.id === to && other.group === group && !other.isIsolated),
   );
@@ -153,7 +153,7 @@ function listFaults(node: NodeView, view: ClusterView): readonly string[] {
       : `disk ${disk}`,
     clock !== 'normal' && `clock ${clock}`,
     !isIsolated && isLinkCut && 'link cut',
-    outgoing.some(({ loss }) => loss > 0) && 'lossy link',
-    outgoing.some(({ delayMs }) => delayMs > 0) && 'slow link',
+    outgoingLinks.some(({ loss }) => loss > 0) && 'lossy link',
+    outgoingLinks.some(({ delayMs }) => delayMs > 0) && 'slow link',
   ].filter((fault) => fault !== false);
 }

@@ -18,7 +18,7 @@ const HANG_UP_CHECK_MS = 500;
  * Ink reads these variables when it is loaded. With the first two it draws only its last frame, even in a terminal, and with the third
  * it looks for React's developer tools.
  */
-const INK_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
+const INK_ENVIRONMENT_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
 
 /**
  * Calls `run` on the alternate screen, which shows `placeholder` until Ink draws over it. Standard input and output must be a terminal,
@@ -30,7 +30,7 @@ const INK_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
  * await withAlternateScreen('Starting…', async () => console.log('This is erased afterwards'));
  */
 export async function withAlternateScreen<T>(placeholder: string, run: () => Promise<T>): Promise<T> {
-  for (const name of INK_VARIABLES) Reflect.deleteProperty(process.env, name);
+  for (const name of INK_ENVIRONMENT_VARIABLES) Reflect.deleteProperty(process.env, name);
   const screen = new AlternateScreen();
   try {
     // The carriage return leaves the cursor where Ink's first frame begins.
@@ -48,25 +48,26 @@ export async function withAlternateScreen<T>(placeholder: string, run: () => Pro
  * @returns a function that stops watching
  */
 export function watchHangUp(onHangUp: () => void): () => void {
-  const terminals = [1, 2].filter((descriptor) => isatty(descriptor));
+  const terminalDescriptors = [1, 2].filter((descriptor) => isatty(descriptor));
   const timer = setInterval(() => {
-    if (terminals.every((descriptor) => isatty(descriptor))) return;
+    if (terminalDescriptors.every((descriptor) => isatty(descriptor))) return;
     clearInterval(timer);
     onHangUp();
   }, HANG_UP_CHECK_MS);
   return () => clearInterval(timer);
 }
 
-/** Holds the terminal from its construction until {@link close}. */
+/** Keeps the terminal on the alternate screen from construction until {@link close} is called. */
 class AlternateScreen {
   readonly #cleanups: (() => void)[] = [];
 
   constructor() {
     const { stdin, stdout } = process;
-    // A terminal that is gone fails every read and every change of mode, also after `close`. `watchHangUp` reports that.
+    // Once the terminal is gone, every read and every change of mode fails, even after `close`. These errors are ignored, because
+    // `watchHangUp` reports the hang-up.
     stdin.on('error', () => undefined);
     this.#listen(process, 'exit', () => this.#restoreAndMuteOutput());
-    this.#listen(process, 'uncaughtException', (error: unknown) => this.#crash(error));
+    this.#listen(process, 'uncaughtException', (error: unknown) => this.#exitWithError(error));
     // Windows has no job control.
     if (process.platform !== 'win32') {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
@@ -85,10 +86,10 @@ class AlternateScreen {
   /** Restores the terminal, and removes all listeners. */
   close(): void {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
-    this.#leave();
+    this.#restoreTerminal();
   }
 
-  #leave(): void {
+  #restoreTerminal(): void {
     if (process.stdin.isRaw) process.stdin.setRawMode(false);
     process.stdout.write(LEAVE_SEQUENCE);
   }
@@ -107,14 +108,14 @@ class AlternateScreen {
   /** Stops the process, and returns when it is continued. The kernel ignores the signal if no shell could continue it. */
   #suspend(pid: number): void {
     const wasRaw = process.stdin.isRaw;
-    this.#leave();
+    this.#restoreTerminal();
     process.off('SIGTSTP', this.#onStopSignal);
     process.kill(pid, 'SIGTSTP');
     process.on('SIGTSTP', this.#onStopSignal);
     this.#reenter(wasRaw, ENTER_SEQUENCE);
   }
 
-  #crash(error: unknown): never {
+  #exitWithError(error: unknown): never {
     this.#restoreAndMuteOutput();
     process.stderr.write(`${error instanceof Error ? (error.stack ?? error.message) : String(error)}\n`);
     process.exit(EXIT_INTERNAL);

@@ -4,7 +4,7 @@
  */
 import { sanitize } from '../../lib/text.ts';
 
-/** Longer texts are cut, since they would not fit on the screen. */
+/** Longer texts are truncated, since they would not fit on the screen. */
 const CHARACTERS_MAX = 256;
 
 /** These characters are two cells wide in every terminal: Han, kana, Hangul syllables, Yi and full-width forms. */
@@ -25,11 +25,11 @@ const AMBIGUOUS_WIDTH_PATTERN = new RegExp(
 );
 const WIDE_CHARACTER = new RegExp(`[${WIDE_RANGES}]`, 'v');
 const ASCII = /^[\u0020-\u007e]*$/;
-const graphemes = new Intl.Segmenter();
+const graphemeSegmenter = new Intl.Segmenter();
 
 /**
- * Returns a text that is safe to show and to measure. Control characters become visible signs, and characters of disputed
- * width appear by number.
+ * Returns a text that is safe to show and to measure. Control characters become visible symbols, and characters of ambiguous
+ * width are shown as their code points.
  *
  * @example makePrintable('a\x1b🙂') // 'a␛⟨U+1F642⟩'
  */
@@ -38,7 +38,7 @@ export function makePrintable(text: string): string {
   if (ASCII.test(truncatedText)) return truncatedText;
   const safeText = sanitize(truncatedText.normalize('NFC')).replace(AMBIGUOUS_WIDTH_PATTERN, formatCodePoint);
   // Ink gives each grapheme one cell, but a terminal gives one to each of its letters.
-  return Array.from(graphemes.segment(safeText), ({ segment }) =>
+  return Array.from(graphemeSegmenter.segment(safeText), ({ segment }) =>
     segment.replace(/(?!^)\P{Mn}/gu, formatCodePoint),
   ).join('');
 }
@@ -48,7 +48,7 @@ function formatCodePoint(character: string): string {
 }
 
 /** Returns the width of a printable text in cells. */
-export function measure(text: string): number {
+export function measureWidth(text: string): number {
   if (ASCII.test(text)) return text.length;
   let cells = 0;
   for (const character of text)
@@ -58,11 +58,11 @@ export function measure(text: string): number {
 
 /** Cuts a text to `width` cells. An ellipsis in the last cell shows that something is missing. */
 export function clip(text: string, width: number): string {
-  if (measure(text) <= width) return text;
+  if (measureWidth(text) <= width) return text;
   let keptText = '';
   let usedCells = 0;
   for (const character of text) {
-    usedCells += measure(character);
+    usedCells += measureWidth(character);
     if (usedCells >= width) break;
     keptText += character;
   }
@@ -72,18 +72,18 @@ export function clip(text: string, width: number): string {
 /** Clips and pads a value to exactly `width` cells. */
 export function alignLeft(value: string | number, width: number): string {
   const text = clip(String(value), width);
-  return text + ' '.repeat(Math.max(0, width - measure(text)));
+  return text + ' '.repeat(Math.max(0, width - measureWidth(text)));
 }
 
 /** Like {@link alignLeft}, with the padding on the left. */
 export function alignRight(value: string | number, width: number): string {
   const text = clip(String(value), width);
-  return ' '.repeat(Math.max(0, width - measure(text))) + text;
+  return ' '.repeat(Math.max(0, width - measureWidth(text))) + text;
 }
 
 /** Like {@link alignLeft}, with the padding on both sides. */
 export function alignCenter(value: string | number, width: number): string {
-  return alignLeft(alignRight(value, Math.floor((width + measure(String(value))) / 2)), width);
+  return alignLeft(alignRight(value, Math.floor((width + measureWidth(String(value))) / 2)), width);
 }
 
 /** Breaks a text into at most `linesMax` lines of `width` cells, and clips the last one. */
@@ -91,7 +91,7 @@ export function wrap(text: string, width: number, linesMax: number): readonly st
   const lines: string[] = [];
   for (const word of text.split(' ')) {
     const last = lines.at(-1);
-    if (last === undefined || (measure(`${last} ${word}`) > width && lines.length < linesMax))
+    if (last === undefined || (measureWidth(`${last} ${word}`) > width && lines.length < linesMax))
       lines.push(word);
     else lines[lines.length - 1] = `${last} ${word}`;
   }

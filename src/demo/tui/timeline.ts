@@ -8,15 +8,15 @@ const SECONDS_MAX = 300;
 /** A snapshot has at most this many events, which is more than a screen shows. */
 const EVENTS_SHOWN_MAX = 100;
 
-/** A simulated cluster can show its past, so each query takes the moment that is shown. */
+/** A simulated cluster can be rewound, so each query takes the time that is currently shown. */
 export class Timeline {
   #events: readonly EventLine[] = [];
-  /** The revision of the store at the end of each second. It counts the writes of other programs too. */
-  readonly #revisions = new Map<number, number>();
+  /** The revision of the store at the end of each second. Revisions also count the writes of clients other than the dashboard. */
+  readonly #revisionBySecond = new Map<number, number>();
 
   addEvent(event: EventLine): void {
     const events = [...this.#events, { ...event, text: makePrintable(event.text) }];
-    // Nodes report their events with a delay.
+    // Nodes report their events with a delay, so events can arrive out of order.
     this.#events = events.toSorted((a, b) => a.atMs - b.atMs).slice(-EVENTS_MAX);
   }
 
@@ -24,30 +24,33 @@ export class Timeline {
     if (time?.isPast === true) return;
     const second = Math.floor(atMs / 1000);
     const revisions = nodes.flatMap(({ status }) => status?.revision ?? []);
-    if (revisions.length > 0) this.#revisions.set(second, Math.max(...revisions));
-    for (const old of this.#revisions.keys()) {
-      if (old >= second - SECONDS_MAX) break;
-      this.#revisions.delete(old);
+    if (revisions.length > 0) this.#revisionBySecond.set(second, Math.max(...revisions));
+    for (const recordedSecond of this.#revisionBySecond.keys()) {
+      if (recordedSecond >= second - SECONDS_MAX) break;
+      this.#revisionBySecond.delete(recordedSecond);
     }
   }
 
   /** Forgets what happened after `atMs`, because the run has branched off there. */
   rewind(atMs: number): void {
     this.#events = this.#events.filter((event) => event.atMs <= atMs);
-    for (const second of this.#revisions.keys()) if (second > atMs / 1000) this.#revisions.delete(second);
+    for (const second of this.#revisionBySecond.keys())
+      if (second > atMs / 1000) this.#revisionBySecond.delete(second);
   }
 
   listEvents(untilMs: number): readonly EventLine[] {
     return this.#events.filter(({ atMs }) => atMs <= untilMs).slice(-EVENTS_SHOWN_MAX);
   }
 
-  /** Returns the writes of each whole second. Where views are missing, the writes are spread evenly over the gap. */
+  /** Returns the number of writes in each complete second. Where views are missing, the writes are spread evenly over the gap. */
   listThroughput(untilMs: number): readonly number[] {
-    const samples = [...this.#revisions].filter(([second]) => second < Math.floor(untilMs / 1000));
+    const samples = [...this.#revisionBySecond].filter(([second]) => second < Math.floor(untilMs / 1000));
     return samples.flatMap(([second, revision], position) => {
       const [secondBefore, revisionBefore] = samples[position - 1] ?? [second, revision];
-      const length = second - secondBefore;
-      return Array.from({ length }, () => Math.max(0, Math.round((revision - revisionBefore) / length)));
+      const gapSeconds = second - secondBefore;
+      return Array.from({ length: gapSeconds }, () =>
+        Math.max(0, Math.round((revision - revisionBefore) / gapSeconds)),
+      );
     });
   }
 }

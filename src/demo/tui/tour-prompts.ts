@@ -1,4 +1,4 @@
-/** Provides the steps of the tour with queries on a view, and with prompts that lead the user back to a healthy cluster. */
+/** Helpers for the steps of the tour: queries on a view, and prompts that lead the user back to a healthy cluster. */
 import type { NodeView } from '../../cluster/view.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
@@ -53,10 +53,10 @@ export function createNodePrompt(text: string, command: string, id: number, key:
   return id > 9 ? { text, command } : { text, command, keys: `${id} to select n${id}, then ${key}` };
 }
 
-/** Asks the user to repair the first fault of a link or a voter; undefined if there is none. */
-export function checkFaults(
+/** Returns a prompt to repair the first fault of a link or a voter, or undefined if there is no fault. */
+export function findFaultPrompt(
   { view, executor }: TourInput,
-  mayBeDown: readonly NodeView[] = [],
+  nodesAllowedDown: readonly NodeView[] = [],
 ): Prompt | undefined {
   if (view.links.length > 0)
     return {
@@ -77,7 +77,7 @@ export function checkFaults(
       };
     if (state === 'frozen')
       return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
-    if ((state === 'crashed' || state === 'stopped') && !mayBeDown.some((node) => node.id === id))
+    if ((state === 'crashed' || state === 'stopped') && !nodesAllowedDown.some((node) => node.id === id))
       return createNodePrompt(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
   }
   return (
@@ -89,12 +89,16 @@ export function checkFaults(
 }
 
 /**
- * Works like {@link checkFaults}, and then requires at least three voters, of which all running ones follow one leader.
+ * Returns a prompt unless the cluster is healthy. A healthy cluster has no fault (see {@link findFaultPrompt}) and at least three
+ * voters, and all running voters follow the same leader.
  */
-export function checkHealth(input: TourInput, mayBeDown: readonly NodeView[] = []): Prompt | undefined {
+export function findHealthPrompt(
+  input: TourInput,
+  nodesAllowedDown: readonly NodeView[] = [],
+): Prompt | undefined {
   const { view } = input;
-  const fault = checkFaults(input, mayBeDown);
-  if (fault !== undefined) return fault;
+  const faultPrompt = findFaultPrompt(input, nodesAllowedDown);
+  if (faultPrompt !== undefined) return faultPrompt;
   const leader = findLeader(view)?.raft;
   if (leader === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
   const voters = listVoters(view);

@@ -8,8 +8,8 @@ import type { ShownView } from '../../sim/time-travel/view.ts';
 import { findNode, findTerm, isInMinority } from './queries.ts';
 import {
   createNodePrompt,
-  checkFaults,
-  checkHealth,
+  findFaultPrompt,
+  findHealthPrompt,
   findLeader,
   formatNodes,
   listRunningVoters,
@@ -18,75 +18,101 @@ import {
   type TourInput,
 } from './tour-prompts.ts';
 
-/** The explanation of an effect, in pages that fit into five lines of 75 columns, or a prompt while the effect is under way. */
-export type Progress = { readonly pages: readonly string[] } | Prompt;
+/**
+ * The state of a step. It is a prompt until the cluster shows the effect of the action, and then an explanation. Each page of the
+ * explanation fits into five lines of 75 columns.
+ */
+export type StepProgress = { readonly pages: readonly string[] } | Prompt;
 
 /** A step that starts from a healthy cluster. */
 interface ExperimentStep {
   readonly title: string;
   /** Returns what must happen before the action, or undefined when the cluster is ready. */
-  readonly prepare: (input: TourInput) => Prompt | undefined;
-  readonly ask: (input: TourInput) => Progress;
+  readonly findObstacle: (input: TourInput) => Prompt | undefined;
+  /** Returns what the step shows once the cluster is ready, which is usually a prompt for the user's action. */
+  readonly introduce: (input: TourInput) => StepProgress;
   /**
    * Compares the cluster with the last view before the action. Returns undefined while the comparison does not show the action.
    */
-  readonly watch: (before: ShownView, input: TourInput) => Progress | undefined;
+  readonly watchEffect: (previousView: ShownView, input: TourInput) => StepProgress | undefined;
 }
 
 /**
- * A step that undoes the fault of the previous step, for example by restarting a node. `before` is the view that the previous
- * step explained.
+ * A step that undoes the fault of the previous step, for example by restarting a node. `previousView` is the view that the
+ * previous step explained.
  */
 interface RecoveryStep {
   readonly title: string;
-  readonly repair: (before: ShownView, input: TourInput) => Progress;
+  readonly watchRepair: (previousView: ShownView, input: TourInput) => StepProgress;
 }
 
-/** A view has the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is applied. */
+/**
+ * A view contains the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is applied.
+ */
 const WRITES_PER_SECOND_MAX = 5;
 /** The clock is read separately for a view and for each of its nodes, so their times may differ by this much. */
 const CLOCK_SLACK_MS = 50;
 
 export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
-  { title: 'The leader', prepare: checkHealth, ask: explainLeader, watch: () => undefined },
-  { title: 'Write a key', prepare: checkHealth, ask: askToWrite, watch: watchWrite },
-  { title: 'Crash the leader', prepare: checkHealth, ask: askToCrashLeader, watch: watchElection },
-  { title: 'Restart a node', repair: watchRestart },
-  { title: 'Partition the network', prepare: checkHealth, ask: askToPartition, watch: watchPartition },
-  { title: 'Heal the network', repair: watchHeal },
-  { title: 'Lose the majority', prepare: checkMajority, ask: askToCrashMajority, watch: watchOutage },
-  { title: 'Recover', repair: watchRecovery },
+  {
+    title: 'The leader',
+    findObstacle: findHealthPrompt,
+    introduce: explainLeader,
+    watchEffect: () => undefined,
+  },
+  { title: 'Write a key', findObstacle: findHealthPrompt, introduce: promptToWrite, watchEffect: watchWrite },
+  {
+    title: 'Crash the leader',
+    findObstacle: findHealthPrompt,
+    introduce: promptToCrashLeader,
+    watchEffect: watchElection,
+  },
+  { title: 'Restart a node', watchRepair: watchRestart },
+  {
+    title: 'Partition the network',
+    findObstacle: findHealthPrompt,
+    introduce: promptToPartition,
+    watchEffect: watchPartition,
+  },
+  { title: 'Heal the network', watchRepair: watchHeal },
+  {
+    title: 'Lose the majority',
+    findObstacle: findHealthPromptAllowingCrashes,
+    introduce: promptToCrashMajority,
+    watchEffect: watchOutage,
+  },
+  { title: 'Recover', watchRepair: watchRecovery },
 ];
 
-function explainLeader({ view }: TourInput): Progress {
+function explainLeader({ view }: TourInput): StepProgress {
   const { id, term } = defined(findLeader(view), 'the leader of a healthy cluster').raft;
-  const count = listVoters(view).length;
-  const toleratedFailures = count - view.quorum;
+  const voterCount = listVoters(view).length;
+  const toleratedFailures = voterCount - view.quorum;
   const evenSizeText =
-    count % 2 === 0 ? ` An even number gains nothing: ${count - 1} nodes tolerate as many.` : '';
+    voterCount % 2 === 0 ? ` An even number gains nothing: ${voterCount - 1} nodes tolerate as many.` : '';
   return {
     pages: [
       `n${id} is the leader: it orders all writes. The other nodes are followers. Raft divides time into numbered terms; ` +
         `each begins with an election and has at most one leader (Raft paper, §5.1). This is term ${term}. The leader keeps ` +
         'sending heartbeats, messages that tell the followers that it is alive (§5.2).',
-      `Every decision needs a majority, or quorum: here ${view.quorum} of ${count} nodes. Any two majorities have a node in common. ` +
+      `Every decision needs a majority, or quorum: here ${view.quorum} of ${voterCount} nodes. Any two majorities have a node in common. ` +
         `So this cluster keeps working with ${toleratedFailures} ${toleratedFailures === 1 ? 'node' : 'nodes'} down.${evenSizeText}`,
     ],
   };
 }
 
-function askToWrite({ executor }: TourInput): Prompt {
+function promptToWrite({ executor }: TourInput): Prompt {
   if (executor.workload.rate > WRITES_PER_SECOND_MAX)
     return { text: 'At this load a single write is hard to follow. Lower it first.', command: 'load 2' };
   return { text: 'Write the value 1 to the key x, and watch the logs.', command: 'set x 1' };
 }
 
-function watchWrite(before: ShownView, { view }: TourInput): Progress | undefined {
-  const old = findLeader(before)?.raft;
+function watchWrite(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
+  const oldLeader = findLeader(previousView)?.raft;
   const leader = findLeader(view);
-  if (old === undefined || leader?.raft.term !== old.term) return undefined;
+  if (oldLeader === undefined || leader?.raft.term !== oldLeader.term) return undefined;
   const entry = leader.local.log.find(
-    ({ index, summary }) => index > old.last.index && summary.startsWith('x='),
+    ({ index, summary }) => index > oldLeader.last.index && summary.startsWith('x='),
   );
   if (entry === undefined) return undefined;
   const { index, term } = entry;
@@ -104,7 +130,7 @@ function watchWrite(before: ShownView, { view }: TourInput): Progress | undefine
   };
 }
 
-function askToCrashLeader({ view: { leader } }: TourInput): Prompt {
+function promptToCrashLeader({ view: { leader } }: TourInput): Prompt {
   return createNodePrompt(
     `Crash the leader, n${leader}, and watch the roles and terms.`,
     `crash n${leader}`,
@@ -113,15 +139,17 @@ function askToCrashLeader({ view: { leader } }: TourInput): Prompt {
   );
 }
 
-function watchElection(before: ShownView, input: TourInput): Progress | undefined {
-  const old = findNode(input.view, before.leader);
-  if (old?.state !== 'crashed') return undefined;
-  const obstacle = checkHealth(input, [old]);
+function watchElection(previousView: ShownView, input: TourInput): StepProgress | undefined {
+  const oldLeader = findNode(input.view, previousView.leader);
+  if (oldLeader?.state !== 'crashed') return undefined;
+  const obstacle = findHealthPrompt(input, [oldLeader]);
   if (obstacle !== undefined)
-    return { ...obstacle, text: `n${old.id} sends no more heartbeats. ${obstacle.text}` };
+    return { ...obstacle, text: `n${oldLeader.id} sends no more heartbeats. ${obstacle.text}` };
   const { id, term } = defined(findLeader(input.view), 'the leader of a healthy cluster').raft;
   const skippedTermText =
-    term > before.term + 1 ? ` The election of term ${before.term + 1} gave no lasting leader.` : '';
+    term > previousView.term + 1
+      ? ` The election of term ${previousView.term + 1} gave no lasting leader.`
+      : '';
   return {
     pages: [
       `A follower that hears no leader for its election timeout starts an election. The timeout is randomized, so that ties are rare ` +
@@ -135,8 +163,8 @@ function watchElection(before: ShownView, input: TourInput): Progress | undefine
   };
 }
 
-function watchRestart(before: ShownView, input: TourInput): Progress {
-  const { id, status } = at(listCrashed(before), 0);
+function watchRestart(previousView: ShownView, input: TourInput): StepProgress {
+  const { id, status } = at(listCrashed(previousView), 0);
   const node = findNode(input.view, id);
   if (node?.state === 'crashed')
     return createNodePrompt(
@@ -145,20 +173,20 @@ function watchRestart(before: ShownView, input: TourInput): Progress {
       id,
       'r',
     );
-  const obstacle = checkHealth(input);
-  const [old, raft] = [status?.raft, node?.status?.raft];
-  if (obstacle !== undefined || old === undefined || raft === undefined)
+  const obstacle = findHealthPrompt(input);
+  const [raftBeforeCrash, raft] = [status?.raft, node?.status?.raft];
+  if (obstacle !== undefined || raftBeforeCrash === undefined || raft === undefined)
     return obstacle ?? { text: `n${id} is gone.` };
   return {
     pages: [
       `n${id} started as a follower, and read its persistent state from disk: its term, its vote and its log (Figure 2). It had crashed in ` +
-        `term ${old.term}, and has learned of term ${raft.term}: a node adopts any later term that it sees (§5.1). Its log has reached ` +
+        `term ${raftBeforeCrash.term}, and has learned of term ${raft.term}: a node adopts any later term that it sees (§5.1). Its log has reached ` +
         `index ${raft.last.index}: a leader retries until a follower has every entry (§5.5).`,
     ],
   };
 }
 
-function askToPartition({ view, executor }: TourInput): Prompt {
+function promptToPartition({ view, executor }: TourInput): Prompt {
   // The leader steps down within about an election timeout. Only writes in that time become uncommitted entries.
   const timeoutMs = at(listFollowers(view), 0).status?.local.timerTotalMs ?? 0;
   if (executor.workload.rate < 20 && executor.workload.rate * timeoutMs < 3000) {
@@ -167,19 +195,20 @@ function askToPartition({ view, executor }: TourInput): Prompt {
     return { text, command: 'load 20', keys: 'w until the load is 20 writes a second' };
   }
   const names = listFollowers(view).map(({ id }) => `n${id}`);
-  const companions = names.splice(0, listVoters(view).length - view.quorum - 1);
-  const command = `partition ${[`n${view.leader}`, ...companions].join(' ')} | ${names.join(' ')}`;
+  const minorityPeers = names.splice(0, listVoters(view).length - view.quorum - 1);
+  const command = `partition ${[`n${view.leader}`, ...minorityPeers].join(' ')} | ${names.join(' ')}`;
   const text = `Split the network so that the leader, n${view.leader}, is in the minority.`;
   return createNodePrompt(text, command, view.leader, 'p');
 }
 
-function watchPartition(before: ShownView, { view }: TourInput): Progress | undefined {
-  const old = findNode(view, before.leader);
-  if (old?.status === undefined || !isInMinority(view, old)) return undefined;
+function watchPartition(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
+  const oldLeader = findNode(view, previousView.leader);
+  if (oldLeader?.status === undefined || !isInMinority(view, oldLeader)) return undefined;
   // A leader also loses its role by a restart, or by hearing of a later term. Neither is check-quorum.
-  const { role, term, commit, last } = old.status.raft;
-  const hasKeptRunning = old.state === 'running' && old.stateMs + CLOCK_SLACK_MS >= view.atMs - before.atMs;
-  if (!hasKeptRunning || term !== before.term) return undefined;
+  const { role, term, commit, last } = oldLeader.status.raft;
+  const hasKeptRunning =
+    oldLeader.state === 'running' && oldLeader.stateMs + CLOCK_SLACK_MS >= view.atMs - previousView.atMs;
+  if (!hasKeptRunning || term !== previousView.term) return undefined;
   if (listRunningVoters(view).filter((node) => !isInMinority(view, node)).length < view.quorum)
     return {
       text: `No side has a majority of ${view.quorum} nodes. Heal the network to try again.`,
@@ -188,29 +217,29 @@ function watchPartition(before: ShownView, { view }: TourInput): Progress | unde
     };
   const leader = findLeader(view)?.raft;
   if (role === 'leader' || leader === undefined)
-    return { text: `Waiting for n${old.id} to step down, and for the others to elect a leader.` };
-  const entries =
+    return { text: `Waiting for n${oldLeader.id} to step down, and for the others to elect a leader.` };
+  const entriesText =
     last.index > commit
-      ? `n${old.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has acknowledged no write there. ` +
+      ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has acknowledged no write there. ` +
         'An uncommitted entry may still be committed by a later leader, or be overwritten (§5.3).'
-      : `n${old.id} has no uncommitted entries: no write reached it between the cut and its stepping down.`;
+      : `n${oldLeader.id} has no uncommitted entries: no write reached it between the cut and its stepping down.`;
   return {
     pages: [
-      `n${old.id} heard from no majority for an election timeout, and stepped down. This is check-quorum, another extension ` +
+      `n${oldLeader.id} heard from no majority for an election timeout, and stepped down. This is check-quorum, another extension ` +
         `(thesis, §6.2): in the paper it would remain leader of term ${term}, unable to commit, until it saw a later term. ` +
         `The majority elected n${leader.id} in term ${leader.term}.`,
-      `${entries} The minority cannot elect a leader. Its pre-votes fail, so its term stays ${term}.`,
+      `${entriesText} The minority cannot elect a leader. Its pre-votes fail, so its term stays ${term}.`,
     ],
   };
 }
 
-function watchHeal(before: ShownView, input: TourInput): Progress {
+function watchHeal(previousView: ShownView, input: TourInput): StepProgress {
   const { view } = input;
   if (view.links.length > 0)
     return { text: 'Heal the network, and watch the logs of the minority.', command: 'heal', keys: 'h' };
-  const obstacle = checkHealth(input);
+  const obstacle = findHealthPrompt(input);
   if (obstacle !== undefined) return obstacle;
-  const rejoinedNodes = listRunningVoters(before).filter((node) => isInMinority(before, node));
+  const rejoinedNodes = listRunningVoters(previousView).filter((node) => isInMinority(previousView, node));
   const overwriteTexts = rejoinedNodes.flatMap(
     (node) => describeOverwritten(node, findNode(view, node.id)) ?? [],
   );
@@ -228,30 +257,34 @@ function watchHeal(before: ShownView, input: TourInput): Progress {
   };
 }
 
-/** Says which entries of a node have another term now; undefined if the two logs show no conflict. */
-function describeOverwritten(old: NodeView, now: NodeView | undefined): string | undefined {
-  if (old.status === undefined || now?.status === undefined) return undefined;
-  const { commit, last } = old.status.raft;
+/**
+ * Describes which entries of a node have been overwritten between two views. Returns undefined if the two logs show no conflict.
+ */
+function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefined): string | undefined {
+  if (nodeBefore.status === undefined || nodeAfter?.status === undefined) return undefined;
+  const { commit, last } = nodeBefore.status.raft;
   for (
-    let index = Math.max(commit + 1, now.status.raft.first);
-    index <= Math.min(last.index, now.status.raft.last.index);
+    let index = Math.max(commit + 1, nodeAfter.status.raft.first);
+    index <= Math.min(last.index, nodeAfter.status.raft.last.index);
     index++
   ) {
-    const [oldTerm, term] = [old.status, now.status].map(({ local }) => findTerm(local.terms, index));
+    const [oldTerm, term] = [nodeBefore.status, nodeAfter.status].map(({ local }) =>
+      findTerm(local.terms, index),
+    );
     if (oldTerm === undefined || term === undefined || oldTerm === term) continue;
     return (
-      `At index ${index}, n${old.id} had an entry of term ${oldTerm}, and the leader one of term ${term}. ` +
-      `So n${old.id} deleted its ${formatEntries(index, last.index)}, and took the leader's.`
+      `At index ${index}, n${nodeBefore.id} had an entry of term ${oldTerm}, and the leader one of term ${term}. ` +
+      `So n${nodeBefore.id} deleted its ${formatEntries(index, last.index)}, and took the leader's.`
     );
   }
   return undefined;
 }
 
-function checkMajority(input: TourInput): Prompt | undefined {
-  return checkHealth(input, hasMajority(input.view) ? input.view.nodes : []);
+function findHealthPromptAllowingCrashes(input: TourInput): Prompt | undefined {
+  return findHealthPrompt(input, hasMajority(input.view) ? input.view.nodes : []);
 }
 
-function askToCrashMajority({ view }: TourInput): Prompt {
+function promptToCrashMajority({ view }: TourInput): Prompt {
   const { id } = at(listFollowers(view), 0);
   return createNodePrompt(
     `${describeRunningNodes(view)} Crash nodes until no majority is left.`,
@@ -261,11 +294,11 @@ function askToCrashMajority({ view }: TourInput): Prompt {
   );
 }
 
-function watchOutage(_: ShownView, input: TourInput): Progress | undefined {
+function watchOutage(_: ShownView, input: TourInput): StepProgress | undefined {
   const { view } = input;
   if (hasMajority(view)) return undefined;
-  const fault = checkFaults(input, view.nodes);
-  if (fault !== undefined) return fault;
+  const faultPrompt = findFaultPrompt(input, view.nodes);
+  if (faultPrompt !== undefined) return faultPrompt;
   if (view.leader !== 0)
     return { text: `Waiting for n${view.leader} to notice that it has lost its majority.` };
   return {
@@ -277,7 +310,7 @@ function watchOutage(_: ShownView, input: TourInput): Progress | undefined {
   };
 }
 
-function watchRecovery(before: ShownView, input: TourInput): Progress {
+function watchRecovery(previousView: ShownView, input: TourInput): StepProgress {
   const { view } = input;
   const crashedNodes = listCrashed(view);
   if (listVoters(view).length - crashedNodes.length < view.quorum) {
@@ -289,10 +322,10 @@ function watchRecovery(before: ShownView, input: TourInput): Progress {
       'r',
     );
   }
-  const index = findCommitIndex(before);
+  const index = findCommitIndex(previousView);
   const leader = findLeader(view)?.raft;
   if (leader === undefined || leader.commit < index)
-    return checkFaults(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
+    return findFaultPrompt(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
   return {
     pages: [
       `A majority ran again, and n${leader.id} led it in term ${leader.term}. Everything up to index ${index} was committed before, and ` +

@@ -5,20 +5,20 @@ import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownView } from '../../sim/time-travel/view.ts';
 import type { Prompt } from './tour-prompts.ts';
-import { type Progress, STEPS } from './tour-steps.ts';
+import { type StepProgress, STEPS } from './tour-steps.ts';
 
 /** What a screen shows of the tour. A page without a command either explains, or waits for the cluster. */
 export interface TourPage extends Prompt {
   /** For example `Tour 3/8: Crash the leader`. */
   readonly title: string;
-  /** The effect of {@link Tour.turnPage}, which skips a step that has not reached its explanation. */
-  readonly next: 'skip' | 'next' | 'finish';
+  /** What {@link Tour.turnPage} will do on this page. It skips a step that has not yet reached its explanation. */
+  readonly nextAction: 'skip' | 'next' | 'finish';
 }
 
 /** Each step asks the user for an action, waits until the cluster shows its effect, and then explains what happened. */
 export class Tour {
   readonly #executor: Executor;
-  /** The index of the present step; undefined while the tour is closed. */
+  /** The index of the current step, or undefined while the tour is closed. */
   #stepIndex: number | undefined;
   /** The last view before the user's action; undefined while the cluster is not ready for it. */
   #viewBeforeAction: ShownView | undefined;
@@ -35,7 +35,7 @@ export class Tour {
   }
 
   leave(): void {
-    this.#goTo(STEPS.length);
+    this.#goToStep(STEPS.length);
   }
 
   /**
@@ -44,12 +44,15 @@ export class Tour {
    */
   turnPage(): void {
     if (this.#stepIndex === undefined) return;
-    const next = this.#stepIndex + 1;
+    const nextIndex = this.#stepIndex + 1;
     if (this.#pages.length > 1) this.#pages = this.#pages.slice(1);
-    else this.#goTo(this.#pages.length === 0 && isRecoveryStep(next) ? next + 1 : next);
+    else this.#goToStep(this.#pages.length === 0 && isRecoveryStep(nextIndex) ? nextIndex + 1 : nextIndex);
   }
 
-  /** Follows the cluster and returns the present page. Call it several times a second: a view has only the newest entries. */
+  /**
+   * Compares the cluster with earlier views, and returns the current page. Call it several times a second, because a view
+   * contains only the newest entries.
+   */
   observe(): TourPage | undefined {
     if (this.#stepIndex === undefined) return undefined;
     const view = this.#executor.cluster.view();
@@ -63,36 +66,42 @@ export class Tour {
     if ('pages' in progress) {
       this.#pages = progress.pages;
       const isLast = this.#stepIndex === STEPS.length - 1 && this.#pages.length === 1;
-      return { title, text: at(this.#pages, 0), next: isLast ? 'finish' : 'next' };
+      return { title, text: at(this.#pages, 0), nextAction: isLast ? 'finish' : 'next' };
     }
     if (progress.command !== undefined || view.time?.isRunning !== false)
-      return { ...progress, title, next: 'skip' };
-    return { title, text: `${progress.text} Time is paused.`, command: 'run', keys: 'Space', next: 'skip' };
+      return { ...progress, title, nextAction: 'skip' };
+    return {
+      title,
+      text: `${progress.text} Time is paused.`,
+      command: 'run',
+      keys: 'Space',
+      nextAction: 'skip',
+    };
   }
 
-  #advance(index: number, view: ShownView): Progress {
+  #advance(index: number, view: ShownView): StepProgress {
     const step = at(STEPS, index);
     const input = { view, executor: this.#executor };
-    if ('repair' in step) return step.repair(this.#viewBeforeAction ?? view, input);
-    const progress = this.#viewBeforeAction && step.watch(this.#viewBeforeAction, input);
+    if ('watchRepair' in step) return step.watchRepair(this.#viewBeforeAction ?? view, input);
+    const progress = this.#viewBeforeAction && step.watchEffect(this.#viewBeforeAction, input);
     if (progress !== undefined) {
-      // The repair step that follows compares the cluster with this view, even if the user repaired the fault while still
-      // reading.
+      // The recovery step that follows compares the cluster with this view, even if the user repairs the fault while still
+      // reading the explanation.
       if ('pages' in progress) this.#viewBeforeAction = view;
       return progress;
     }
-    const obstacle = step.prepare(input);
+    const obstacle = step.findObstacle(input);
     this.#viewBeforeAction = obstacle === undefined ? view : undefined;
-    return obstacle ?? step.ask(input);
+    return obstacle ?? step.introduce(input);
   }
 
-  #goTo(step: number): void {
-    this.#stepIndex = step < STEPS.length ? step : undefined;
+  #goToStep(stepIndex: number): void {
+    this.#stepIndex = stepIndex < STEPS.length ? stepIndex : undefined;
     this.#pages = [];
-    if (!isRecoveryStep(step)) this.#viewBeforeAction = undefined;
+    if (!isRecoveryStep(stepIndex)) this.#viewBeforeAction = undefined;
   }
 }
 
-function isRecoveryStep(step: number): boolean {
-  return 'repair' in (STEPS[step] ?? {});
+function isRecoveryStep(stepIndex: number): boolean {
+  return 'watchRepair' in (STEPS[stepIndex] ?? {});
 }

@@ -28,18 +28,18 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   );
   useClassroom(progress);
 
-  const [story, setDiagram] = useDiagram(player, view);
+  const [story, setDiagramShown] = useDiagram(player, view);
   // Moving through time closes the diagram, because the diagram is static.
   const playOrPause = (): void => {
-    setDiagram(false);
+    setDiagramShown(false);
     player.setPlaying(!isPlaying);
   };
   const step = (direction: -1 | 1): void => {
-    setDiagram(false);
+    setDiagramShown(false);
     void player.step(direction);
   };
   const seek = (atMs: number): void => {
-    setDiagram(false);
+    setDiagramShown(false);
     player.seek(atMs);
   };
   useKeys({
@@ -49,16 +49,23 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     '[': () => player.setSpeed(view.speed / 2),
     ']': () => player.setSpeed(view.speed * 2),
     u: () => void player.undo(),
-    v: () => setDiagram(story === undefined),
+    v: () => setDiagramShown(story === undefined),
     '?': () => setDialog('glossary'),
   });
 
   const frameIndex = findFrameIndex(trace, nowMs);
   const frame = trace[frameIndex];
   if (scene === undefined || frame === undefined) return <Placeholder failure={view.notice} />;
-  const panelProps = { player, view, scene, frame, solved: progress.solved, onDialog: setDialog };
+  const panelProps = {
+    player,
+    view,
+    scene,
+    frame,
+    solvedLevels: progress.solvedLessons,
+    onDialog: setDialog,
+  };
   const viewToggle = (
-    <button className="view-toggle" onClick={() => setDiagram(story === undefined)}>
+    <button className="view-toggle" onClick={() => setDiagramShown(story === undefined)}>
       {story === undefined ? 'Diagram' : 'Show cluster'}
     </button>
   );
@@ -91,23 +98,23 @@ export function App({ player }: { readonly player: Player }): ReactNode {
 function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isShown: boolean) => void] {
   const { scene, trace, violation, isPlaying } = view;
   // A violation opens the diagram. The student's own choice lasts until the scene or the violation changes.
-  const situation = `${scene?.address} ${violation?.text}`;
-  const [choice, setChoice] = useState({ situation, isShown: false });
-  const isWanted = choice.situation === situation ? choice.isShown : violation !== undefined;
-  const isVisible = isWanted && !isPlaying && trace.length > 0;
+  const situationKey = `${scene?.address} ${violation?.text}`;
+  const [choice, setChoice] = useState({ situation: situationKey, isShown: false });
+  const shouldShow = choice.situation === situationKey ? choice.isShown : violation !== undefined;
+  const isVisible = shouldShow && !isPlaying && trace.length > 0;
   const broken = scene?.lesson.broken;
   const story = useMemo(
     () => (isVisible ? buildStory(trace, violation, broken) : undefined),
     [isVisible, trace, violation, broken],
   );
-  const setDiagram = (isShown: boolean): void => {
+  const setDiagramShown = (isShown: boolean): void => {
     if (isShown) player.setPlaying(false);
-    setChoice({ situation, isShown });
+    setChoice({ situation: situationKey, isShown });
   };
-  return [story, setDiagram];
+  return [story, setDiagramShown];
 }
 
-/** Is shown instead of a scene while its setup commands run, or if the scene failed to open. */
+/** This component is shown instead of a scene while its setup commands run, or if the scene failed to open. */
 export function Placeholder({ failure }: { failure: string }): ReactNode {
   if (failure === '') return <main className="placeholder">Starting the servers…</main>;
   return (
@@ -126,10 +133,10 @@ function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
   const [selection, setSelection] = useState<Selection>({ kind: 'server', id: findLeader(frame)?.id ?? 1 });
-  const select = (next: Selection): void => {
+  const select = (newSelection: Selection): void => {
     // Time is paused, because the message would otherwise be delivered before the student has read its fields.
-    if (next?.kind === 'message') player.setPlaying(false);
-    setSelection(next);
+    if (newSelection?.kind === 'message') player.setPlaying(false);
+    setSelection(newSelection);
   };
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const messages = frame.pending.map(({ message }) => message);
@@ -138,11 +145,11 @@ function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode
     ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),
     ...(message === undefined ? [] : listMessageActions(frame, message.id)),
   ].filter(({ command }) => isAllowed(scene, view.isSolved, command));
-  const next = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
+  const nextMessage = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
   useKeys({
     ...Object.fromEntries(frame.servers.map(({ id }) => [id, () => select({ kind: 'server', id })])),
     ...Object.fromEntries(actions.map(({ key = '', command }) => [key, () => void player.move(command)])),
-    m: () => next && select({ kind: 'message', id: next.id }),
+    m: () => nextMessage && select({ kind: 'message', id: nextMessage.id }),
   });
   return (
     <>
@@ -173,18 +180,18 @@ export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
   const onKey = useEffectEvent((event: KeyboardEvent) => {
     const { key, target, ctrlKey, altKey, metaKey } = event;
     // Windows reports AltGr as Ctrl and Alt together, and macOS types brackets with Alt alone.
-    const isTyped = event.getModifierState('AltGraph') || (altKey && /^[^\w ]$/.test(key));
-    if (event.defaultPrevented || metaKey || ((ctrlKey || altKey) && !isTyped)) return;
+    const isModifierForTyping = event.getModifierState('AltGraph') || (altKey && /^[^\w ]$/.test(key));
+    if (event.defaultPrevented || metaKey || ((ctrlKey || altKey) && !isModifierForTyping)) return;
     const keyConsumerSelector = `dialog, select, input:not([type=range])${key === ' ' ? ', button, summary, [role=button]' : ''}`;
-    const handle = Object.hasOwn(handlers, key) ? handlers[key] : undefined;
+    const handler = Object.hasOwn(handlers, key) ? handlers[key] : undefined;
     if (
       key === '' ||
-      handle === undefined ||
+      handler === undefined ||
       (target instanceof Element && target.closest(keyConsumerSelector) !== null)
     )
       return;
     event.preventDefault();
-    handle();
+    handler();
   });
   useEffect(() => {
     const listener = (event: KeyboardEvent): void => onKey(event);

@@ -3,7 +3,7 @@ import { type ReactNode, useEffect, useState } from 'react';
 import { encode } from 'uqr';
 import { defined } from '../../lib/assert.ts';
 import { FREE_PLAY_NAME } from '../lessons/address.ts';
-import { type ClassSummary, type Report, encodeReport } from '../lessons/classroom.ts';
+import { type ClassSummary, type ProgressReport, encodeReport } from '../lessons/classroom.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { TOUR } from '../lessons/tour.ts';
 import { syncStoredValue } from './progress.ts';
@@ -15,13 +15,13 @@ const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" s
 const ACCESS_DENIED_TEXT =
   'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
-/** The steps of the tour and the levels, each with its name in links and its number in its lesson. */
+/** The steps of the tour and the levels, each with its kind and its number within that kind. */
 const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
   lessons.map((lesson, i) => ({ ...lesson, kind, number: i + 1 })),
 );
 type Step = (typeof STEPS)[number];
 
-/** Whether `oxide-kv learn` has served this page. A copy from anywhere else makes no request. */
+/** Whether this page was served by `oxide-kv learn`. A copy of the page from anywhere else makes no requests. */
 function hasServer(): boolean {
   return location.protocol !== 'file:' && document.documentElement.hasAttribute('data-classroom');
 }
@@ -33,12 +33,12 @@ function getStudentId(): string | undefined {
 }
 
 /** Reports the student's progress whenever it changes, which needs neither a timer nor an open connection. */
-export function useClassroom(report: Report): void {
-  const query = report.place === '' ? undefined : encodeReport(report);
+export function useClassroom(report: ProgressReport): void {
+  const query = report.currentLesson === '' ? undefined : encodeReport(report);
   useEffect(() => {
     if (!hasServer() || query === undefined) return undefined;
     const url = `report?learner=${getStudentId()}&${query}`;
-    // Every report is complete, so the next one makes up for one that is lost.
+    // Every report is complete, so the next report makes up for a lost one.
     const send = (): void => void fetch(url, { method: 'PUT', keepalive: true }).catch(() => undefined);
     const listenerController = new AbortController();
     for (const event of ['online', 'focus'])
@@ -57,10 +57,10 @@ export function isTeacherAddress(): boolean {
 export function TeacherView(): ReactNode {
   const [summary, setSummary] = useState(EMPTY_SUMMARY);
   const [problem, setProblem] = useState<string>();
-  const [chosenStep, setChosen] = useState<Step>();
+  const [chosenStep, setChosenStep] = useState<Step>();
   useEffect(() => {
     const token = syncStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
-    // In the address bar, the class could read the token on the projector.
+    // The token is removed from the address bar, where the class could read it on the projector.
     history.replaceState(null, '', '#teacher');
     const source = new EventSource(`class?token=${token}`);
     source.addEventListener('open', () => setProblem(undefined));
@@ -89,7 +89,7 @@ export function TeacherView(): ReactNode {
       <main>
         <select
           aria-label="Question"
-          onChange={({ target }) => setChosen(STEPS.find(({ name }) => name === target.value))}
+          onChange={({ target }) => setChosenStep(STEPS.find(({ name }) => name === target.value))}
         >
           <option value="">Progress of the class (or choose a question)</option>
           {STEPS.filter(({ question }) => question !== undefined).map(({ name, kind, number, title }) => (
@@ -119,7 +119,7 @@ function QrCode({ text }: { text: string }): ReactNode {
   );
 }
 
-/** A bar shows the share of the class that is at a step of the tour, or that has solved a level. */
+/** Shows a bar for each lesson, with the share of the class that is at that step of the tour, or that has solved that level. */
 function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSummary }): ReactNode {
   const { places, solved, learnerCount } = summary;
   const isTour = kind === 'Tour';
@@ -146,7 +146,7 @@ function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSum
 
 /** Shows the votes on one question. The right answer is not marked until the teacher reveals it. */
 function Poll({ step, summary }: { step: Step; summary: ClassSummary }): ReactNode {
-  const { text, choices, right } = defined(step.question, 'question');
+  const { text, choices, correctKey } = defined(step.question, 'question');
   const [isRevealed, setRevealed] = useState(false);
   const votes = summary.votes[step.name] ?? {};
   const total = Object.values(votes).reduce((sum, count) => sum + count, 0);
@@ -159,14 +159,14 @@ function Poll({ step, summary }: { step: Step; summary: ClassSummary }): ReactNo
         {[...choices].map(([key, choice]) => (
           <li key={key}>
             <span className="grow">
-              {formatText(choice)} {isRevealed && key === right && <strong>✓ Correct</strong>}
+              {formatText(choice)} {isRevealed && key === correctKey && <strong>✓ Correct</strong>}
             </span>
             <b>{votes[key] ?? 0}</b>
             <progress aria-hidden="true" value={votes[key] ?? 0} max={total} />
           </li>
         ))}
       </ul>
-      <p aria-live="polite">{isRevealed && formatText(step.why)}</p>
+      <p aria-live="polite">{isRevealed && formatText(step.explanation)}</p>
       <div className="actions">
         <button className="primary" onClick={() => setRevealed(!isRevealed)}>
           {isRevealed ? 'Hide the answer' : 'Reveal the answer'}

@@ -4,7 +4,7 @@ import { REQUEST_TIMEOUT_MS } from '../../sim/script/executor.ts';
 import type { Frame, Trace } from '../../sim/time-travel/trace.ts';
 import { PositionedGroup, Box } from './glyphs.tsx';
 
-/** Draws the request that was sent or answered last, up to a frame. */
+/** Draws the request that was most recently sent or responded to, as of `frame`. */
 export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {
   const events = useMemo(
     () =>
@@ -14,10 +14,10 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
         .filter((each) => each.kind !== 'command'),
     [frame],
   );
-  const last = events.at(-1);
-  const request = events.find(({ id }) => id === last?.id);
+  const lastEvent = events.at(-1);
+  const request = events.find(({ id }) => id === lastEvent?.id);
   if (request === undefined) return undefined;
-  const response = last?.kind === 'response' ? last : undefined;
+  const response = lastEvent?.kind === 'response' ? lastEvent : undefined;
   // The trace has only the responses of servers. The client may have timed out before the response was sent.
   const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
   const responseText = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');

@@ -30,14 +30,14 @@ export interface PlacedMessage extends PendingMessage {
   readonly countPoint: Point;
 }
 
-/** The distance between a message and its entries, and the least distance between two messages. */
+/** The distance between a message and its entries, which is also the minimum distance between two messages. */
 export const MESSAGE_SPACING = 22;
 export const LINE_HEIGHT = 15;
 const MESSAGES_PER_LINK_MAX = 4;
 
 /** The alternative positions of a message, nearest first, as offsets along its link and to the right of it. */
 const ALTERNATIVE_OFFSETS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -22, -44, -66]
-  .flatMap((aside) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, aside]))
+  .flatMap((sidewaysOffset) => Array.from({ length: 81 }, (_, i): Point => [(i - 40) * 4, sidewaysOffset]))
   .toSorted((a, b) => Math.abs(a[0]) + 4 * Math.abs(a[1]) - Math.abs(b[0]) - 4 * Math.abs(b[1]));
 
 /** Places the servers clockwise, with the first one at the top. */
@@ -82,7 +82,7 @@ export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount:
 }
 
 /**
- * Places each message where it is at `nowMs`, or at the nearest free place. If `nowMs` is undefined, messages rest in the
+ * Places each message where it is at `nowMs`, or at the nearest free position. If `nowMs` is undefined, messages are drawn in the
  * middle of their links.
  */
 export function placeMessages(
@@ -109,21 +109,22 @@ export function placeMessages(
     const clearance = ring.radius + 17;
     const entryCapacity = Math.max(0, Math.floor((length - 2 * clearance) / MESSAGE_SPACING) - 1);
     const drawnEntryCount = Math.min(each.message.entries.length, 3, entryCapacity);
-    const last = length - clearance - 4;
-    const first = Math.min(last, clearance + drawnEntryCount * MESSAGE_SPACING);
-    const preferredDistance = first + measureProgress(each, nowMs) * (last - first);
-    const locate = ([ahead, aside]: Point, slot = 0): Point => {
-      const [along, right] = [preferredDistance + ahead - slot * MESSAGE_SPACING, 8 + aside];
+    const maxDistance = length - clearance - 4;
+    const minDistance = Math.min(maxDistance, clearance + drawnEntryCount * MESSAGE_SPACING);
+    const preferredDistance = minDistance + measureProgress(each, nowMs) * (maxDistance - minDistance);
+    const locate = ([forwardOffset, sidewaysOffset]: Point, slot = 0): Point => {
+      const [along, right] = [preferredDistance + forwardOffset - slot * MESSAGE_SPACING, 8 + sidewaysOffset];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
-    // The first position keeps the arrowhead free, and the others are those of the message, its entries and its "+N".
+    // The slots are the positions that must be free. The first is for the arrowhead, and the others are for the message, its
+    // entries and its "+N" label.
     const slots = [
       -0.45,
       ...Array.from({ length: drawnEntryCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, slot) => slot),
     ];
     const fits = (offset: Point): boolean =>
-      preferredDistance + offset[0] >= first &&
-      preferredDistance + offset[0] <= last &&
+      preferredDistance + offset[0] >= minDistance &&
+      preferredDistance + offset[0] <= maxDistance &&
       slots.every((slot) => isFree(locate(offset, slot)));
     const offset = ALTERNATIVE_OFFSETS.find(fits) ?? [0, 0];
     occupiedPoints.push(...slots.map((slot) => locate(offset, slot)));
@@ -142,7 +143,7 @@ export function placeMessages(
   });
 }
 
-/** Returns how far a message has come, from 0 to 1. A lost message gets only halfway. */
+/** Returns the fraction of its link that a message has travelled, from 0 to 1. A lost message gets only halfway. */
 function measureProgress({ message, status }: PendingMessage, nowMs: number | undefined): number {
   const { sentMs, dueMs } = message;
   if (status === 'held' || nowMs === undefined || dueMs === undefined || dueMs <= sentMs) return 0.5;
@@ -163,14 +164,14 @@ function limitMessagesPerLink(
     const key = `${each.message.from}>${each.message.to}`;
     links.set(key, [...(links.get(key) ?? []), each]);
   }
-  const keptMessages = [...links.values()].flatMap((all) => {
-    const rest = all.slice(MESSAGES_PER_LINK_MAX - 1);
-    const ids = rest.map(({ message }) => message.id);
+  const keptMessages = [...links.values()].flatMap((linkMessages) => {
+    const overflowMessages = linkMessages.slice(MESSAGES_PER_LINK_MAX - 1);
+    const ids = overflowMessages.map(({ message }) => message.id);
     const shownIndex = Math.max(0, ids.indexOf(selectedId ?? -1));
     const hiddenIds = [...ids.slice(shownIndex + 1), ...ids.slice(0, shownIndex)];
     return [
-      ...all.slice(0, MESSAGES_PER_LINK_MAX - 1).map((each) => ({ ...each, hiddenIds: [] })),
-      ...rest.slice(shownIndex, shownIndex + 1).map((each) => ({ ...each, hiddenIds })),
+      ...linkMessages.slice(0, MESSAGES_PER_LINK_MAX - 1).map((each) => ({ ...each, hiddenIds: [] })),
+      ...overflowMessages.slice(shownIndex, shownIndex + 1).map((each) => ({ ...each, hiddenIds })),
     ];
   });
   return keptMessages.toSorted(
@@ -178,6 +179,7 @@ function limitMessagesPerLink(
   );
 }
 
+/** Returns the sort key of a message on a crowded link. Messages with a higher rank are hidden first. */
 function rankMessage({ message, status }: PendingMessage): number {
   return Number(message.rpc === 'heartbeat') + 2 * Number(status === 'lost');
 }

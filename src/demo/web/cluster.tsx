@@ -41,7 +41,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   const ids = frame.servers.map(({ id }) => id);
   const ring = layOutRing(ids, useIsPhone());
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
-  const labels = [
+  const labelAreas = [
     ...frame.servers.map((server) => layOutLabel(server, ring).area),
     ...frame.links
       .filter(({ fault }) => fault !== 'cut')
@@ -50,7 +50,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   const messages = placeMessages(
     frame.pending,
     ring,
-    labels,
+    labelAreas,
     prefersReducedMotion ? undefined : nowMs,
     messageId,
   );
@@ -99,7 +99,7 @@ function createButtonProps(
     // Screen readers send a click without a press.
     onClick: ({ detail }) => detail === 0 && onSelect(part),
     onKeyDown: (event) => {
-      // Once a part is selected, these keys are left to the page.
+      // Once a part is selected, the page's own shortcuts handle Enter and Space.
       if (isSelected || (event.key !== 'Enter' && event.key !== ' ')) return;
       event.preventDefault();
       onSelect(part);
@@ -107,7 +107,10 @@ function createButtonProps(
   };
 }
 
-/** A cut is marked near the server that has lost more links. If one direction still works, an arrowhead shows which. */
+/**
+ * Draws the link between two servers. A cut is marked near the server that has more faulty links. If one direction still works,
+ * an arrowhead shows which.
+ */
 function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring: Ring }): ReactNode {
   const listFaults = (id: number): Frame['links'] =>
     frame.links.filter(({ from, to }) => from === id || to === id);
@@ -116,26 +119,26 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
   const isDown = frame.servers.some(({ id, status }) => (id === a || id === b) && status === 'crashed');
   const [tail, head] = cuts[0]?.from === a ? [b, a] : [a, b];
   const { centre, length, degrees } = measureLink(ring, tail, head);
-  const half = length / 2 - ring.radius - 12;
-  const cutAt = Math.sign(listFaults(head).length - listFaults(tail).length) * Math.max(0, half - 24);
+  const halfLength = length / 2 - ring.radius - 12;
+  const cutX = Math.sign(listFaults(head).length - listFaults(tail).length) * Math.max(0, halfLength - 24);
   return (
     <PositionedGroup point={centre}>
       <g transform={`rotate(${degrees})`} strokeWidth={1.7}>
         <Stroke
-          d={`M${-half} 0${cuts.length > 0 ? `H${cutAt - 7}m14 0` : ''}H${half}`}
+          d={`M${-halfLength} 0${cuts.length > 0 ? `H${cutX - 7}m14 0` : ''}H${halfLength}`}
           stroke="var(--wire)"
           strokeWidth={1.2}
           strokeDasharray={isDown || cuts.length > 1 ? '2 6' : undefined}
         />
-        {cuts.length > 0 && <Stroke d={`M${cutAt - 1}-6l-4 12m6 0l4-12`} stroke="var(--bad)" />}
-        {cuts.length === 1 && <Stroke d={`M${half - 7}-5l7 5-7 5`} stroke="var(--muted)" />}
+        {cuts.length > 0 && <Stroke d={`M${cutX - 1}-6l-4 12m6 0l4-12`} stroke="var(--bad)" />}
+        {cuts.length === 1 && <Stroke d={`M${halfLength - 7}-5l7 5-7 5`} stroke="var(--muted)" />}
       </g>
       {cuts.length === 0 && faults[0] !== undefined && <text className="halo">{faults[0].fault}</text>}
     </PositionedGroup>
   );
 }
 
-/** Returns what a server is in one word, such as `leader` or `crashed`. */
+/** Returns the role or status of a server in one word, such as `leader` or `crashed`. */
 export function describeRole({ status, role, membership }: ServerState): string {
   if (status === 'crashed') return status;
   if (role === 'follower' && membership === 'learner') return 'learner';
@@ -149,29 +152,29 @@ export function findLeader({ servers }: Frame): ServerState | undefined {
   return leaders.toSorted((a, b) => b.currentTerm - a.currentTerm)[0];
 }
 
-/** Returns the icon that stands beside the name of a server, if it has one. */
+/** Returns the icon to show beside the name of a server, if there is one. */
 export function chooseBadge({ status, role }: ServerState): IconName | undefined {
   if (status !== 'running') return status === 'crashed' ? 'crash' : 'pause';
   return role === 'leader' ? 'leader' : undefined;
 }
 
-/** The label of a server has its role in the first line, and its faults below. */
-function layOutLabel(server: ServerState, ring: Ring): { word: string; notes: string[]; area: Area } {
+/** Lays out the label of a server, with its role in the first line and its faults below. */
+function layOutLabel(server: ServerState, ring: Ring): { roleText: string; notes: string[]; area: Area } {
   const { id, status, membership, faults } = server;
-  const word = status === 'frozen' ? status : describeRole(server);
+  const roleText = status === 'frozen' ? status : describeRole(server);
   const notes = membership === 'joining' || membership === 'leaving' ? [membership, ...faults] : [...faults];
   const halfWidth = Math.max(
-    word.length * 4.3 + (chooseBadge(server) === undefined ? 4 : 15),
+    roleText.length * 4.3 + (chooseBadge(server) === undefined ? 4 : 15),
     ...notes.map(({ length }) => length * 3.2),
   );
-  return { word, notes, area: placeLabel(ring, id, halfWidth, 1 + notes.length) };
+  return { roleText, notes, area: placeLabel(ring, id, halfWidth, 1 + notes.length) };
 }
 
 function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs: number }): ReactNode {
   const { server, ring, nowMs } = props;
   const { id, status, currentTerm, electionTimer: timer } = server;
   const [x, y] = ring.centers.get(id) ?? [0, 0];
-  const { word, notes, area } = layOutLabel(server, ring);
+  const { roleText, notes, area } = layOutLabel(server, ring);
   const badge = chooseBadge(server);
   const timeLeftFraction =
     timer && status === 'running' ? (timer.deadlineMs - nowMs) / (timer.deadlineMs - timer.startMs) : 0;
@@ -196,10 +199,10 @@ function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs
       <text y={12} className="in-color">{`term ${currentTerm}`}</text>
       <PositionedGroup point={[area.centre[0] - x, area.centre[1] - y - (notes.length * LINE_HEIGHT) / 2]}>
         <text x={badge === undefined ? 0 : 11} className="name role halo">
-          {word.charAt(0).toUpperCase() + word.slice(1)}
+          {roleText.charAt(0).toUpperCase() + roleText.slice(1)}
         </text>
         {badge !== undefined && (
-          <SvgIcon name={badge} at={[-word.length * 4.3 - 3, 0]} paint="var(--ink)" size={15} />
+          <SvgIcon name={badge} at={[-roleText.length * 4.3 - 3, 0]} color="var(--ink)" size={15} />
         )}
         {notes.map((note, i) => (
           <text key={note} className="note" y={LINE_HEIGHT * (i + 1)}>
@@ -211,23 +214,30 @@ function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs
   );
 }
 
-/** Draws a message on the right side of its link, pointing at its receiver, with its entries behind it. */
+/** Draws a message on the right-hand side of its link, pointing at its receiver, with its entries behind it. */
 function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): ReactNode {
   const { message, status, point, entryOffsets, degrees, hiddenIds, countPoint } = props.placed;
   const { id, name, from, to, term, rpc, kind, entries } = message;
-  const tail = MESSAGE_SPACING * entryOffsets.length;
+  const tailLength = MESSAGE_SPACING * entryOffsets.length;
   const arrowheadX = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
   return (
     <g className={`message is-${status}`}>
       <PositionedGroup point={point} term={term} {...createButtonProps({ kind: 'message', id }, props)}>
         <title>{`${name} from n${from} to n${to}, term ${term}${status === 'inFlight' ? '' : `, ${status}`}`}</title>
         <g transform={`rotate(${degrees})`}>
-          <rect className="outline" x={-14 - tail} y={-14} width={35 + tail} height={28} rx={14} />
-          <Stroke d={`M0 0H${-tail}`} stroke="var(--c)" strokeWidth={1.5} />
+          <rect
+            className="outline"
+            x={-14 - tailLength}
+            y={-14}
+            width={35 + tailLength}
+            height={28}
+            rx={14}
+          />
+          <Stroke d={`M0 0H${-tailLength}`} stroke="var(--c)" strokeWidth={1.5} />
           {status !== 'lost' && <path d={`M${arrowheadX} -4l6 4-6 4z`} fill="var(--c)" />}
           {status === 'held' && <Stroke d={`M${arrowheadX + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
           {status === 'lost' && (
-            <SvgIcon name="crash" at={[arrowheadX + 4, 0]} paint="var(--bad)" size={14} />
+            <SvgIcon name="crash" at={[arrowheadX + 4, 0]} color="var(--bad)" size={14} />
           )}
         </g>
         {entryOffsets.map((offset, i) => (
@@ -253,12 +263,12 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
   );
 }
 
-/** Explains the shapes that are in the picture now. */
+/** Explains the shapes that are currently in the picture. */
 function Legend({ frame }: { readonly frame: Frame }): ReactNode {
-  const shapes = new Map(frame.pending.map(({ message }) => [message.rpc + message.kind, message]));
+  const messagesByShape = new Map(frame.pending.map(({ message }) => [message.rpc + message.kind, message]));
   return (
     <div className="legend cluster-legend">
-      {[...shapes]
+      {[...messagesByShape]
         .toSorted(([a], [b]) => b.localeCompare(a))
         .map(([key, message]) => (
           <span key={key}>

@@ -19,7 +19,7 @@ export interface PanelProps {
   /** The frame that is shown. */
   readonly frame: Frame;
   /** The names of the solved levels. */
-  readonly solved: readonly string[];
+  readonly solvedLevels: readonly string[];
   readonly onDialog: (name: DialogName | undefined) => void;
 }
 
@@ -37,7 +37,7 @@ const PROPERTIES = [
   'State Machine Safety',
   'Linearizability',
 ] as const;
-const KEYS = {
+const KEYBOARD_SHORTCUTS = {
   Space: 'Play or pause.',
   '← →': 'Step back or forward.',
   '[ ]': 'Play slower or faster.',
@@ -56,7 +56,7 @@ function showModal(dialog: HTMLDialogElement | null): void {
   dialog?.showModal();
 }
 
-/** Shows one dialog. Escape, a click beside it and a link in it close it. */
+/** Shows one dialog. Pressing Escape, clicking outside the dialog or following a link in it closes it. */
 export function Dialogs({ name, ...props }: PanelProps & { readonly name: DialogName }): ReactNode {
   const [title, Content] = DIALOGS[name];
   return (
@@ -83,7 +83,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
   );
 }
 
-function LevelList({ scene, solved }: PanelProps): ReactNode {
+function LevelList({ scene, solvedLevels }: PanelProps): ReactNode {
   return CHAPTERS.map(({ title, levels }) => (
     <section key={title}>
       <h2>
@@ -94,7 +94,7 @@ function LevelList({ scene, solved }: PanelProps): ReactNode {
         <a key={level.name} className={level.name === scene.name ? 'here' : ''} href={`#${level.name}`}>
           <small>{LEVELS.indexOf(level) + 1}</small>
           <span className="grow">{level.title}</span>
-          {solved.includes(level.name) && (
+          {solvedLevels.includes(level.name) && (
             <b role="img" aria-label="solved">
               ✓
             </b>
@@ -118,12 +118,14 @@ function Safety({ scene: { lesson }, view: { violation } }: PanelProps): ReactNo
 }
 
 function Glossary(): ReactNode {
-  return [...GLOSSARY, { title: 'Keys', words: Object.entries(KEYS) }].map(({ title, words }) => (
-    <section key={title}>
-      <h2>{title}</h2>
-      <Paragraphs texts={[...words].map(([word, text]) => `**${word}**: ${text}`)} />
-    </section>
-  ));
+  return [...GLOSSARY, { title: 'Keys', definitions: Object.entries(KEYBOARD_SHORTCUTS) }].map(
+    ({ title, definitions }) => (
+      <section key={title}>
+        <h2>{title}</h2>
+        <Paragraphs texts={[...definitions].map(([word, text]) => `**${word}**: ${text}`)} />
+      </section>
+    ),
+  );
 }
 
 function Share({ player }: PanelProps): ReactNode {
@@ -139,7 +141,7 @@ function Share({ player }: PanelProps): ReactNode {
       await navigator.clipboard.writeText(url);
       setStatus('The link is copied.');
     };
-    // Browsers have no clipboard for pages that come over plain HTTP.
+    // The clipboard API is unavailable to pages that are served over plain HTTP.
     share().catch(() => setStatus('Select the link and copy it.'));
   }, [player]);
   return (

@@ -5,7 +5,7 @@
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
 
-/** What the student has selected, and the inspector shows. */
+/** The server or message that the student has selected. The inspector shows its details. */
 export type Selection = { readonly kind: 'server' | 'message'; readonly id: number } | undefined;
 
 /** A position in the coordinates of an SVG picture. */
@@ -16,21 +16,21 @@ export function createTermStyle(term: number): CSSProperties & { readonly '--c':
   return { '--c': term > 0 ? `var(--t${((term - 1) % 6) + 1})` : 'var(--muted)' };
 }
 
-/** Evaluates a media query, again whenever the window changes its size. Outside a browser, no query matches. */
+/** Evaluates a media query, and evaluates it again whenever the window is resized. Outside a browser, no query matches. */
 export function useMedia(query: string): boolean {
   return useSyncExternalStore(
-    watchSize,
+    subscribeToResize,
     () => matchMedia(query).matches,
     () => false,
   );
 }
 
-function watchSize(onChange: () => void): () => void {
+function subscribeToResize(onChange: () => void): () => void {
   addEventListener('resize', onChange);
   return () => removeEventListener('resize', onChange);
 }
 
-/** Whether the page has one column. */
+/** Whether the window is so narrow that the page uses its single-column layout. */
 export function useIsPhone(): boolean {
   return useMedia('(max-width: 900px)');
 }
@@ -61,11 +61,11 @@ export function Icon({ name }: { readonly name: IconName }): ReactNode {
 }
 
 /** An icon inside an SVG picture, centred on a point. */
-export function SvgIcon(props: { name: IconName; at?: Point; paint: string; size?: number }): ReactNode {
-  const { name, at: [x, y] = [0, 0], paint, size = 16 } = props;
+export function SvgIcon(props: { name: IconName; at?: Point; color: string; size?: number }): ReactNode {
+  const { name, at: [x, y] = [0, 0], color, size = 16 } = props;
   const transform = `translate(${x - size / 2} ${y - size / 2}) scale(${size / 16})`;
-  const fill = name === 'leader' ? paint : 'none';
-  return <Stroke d={ICONS[name]} stroke={paint} strokeWidth={1.7} transform={transform} fill={fill} />;
+  const fill = name === 'leader' ? color : 'none';
+  return <Stroke d={ICONS[name]} stroke={color} strokeWidth={1.7} transform={transform} fill={fill} />;
 }
 
 /** A line with round ends. */
@@ -94,12 +94,12 @@ export function EntryBox(props: {
   height: number;
 }): ReactNode {
   const { point, term, command, isCommitted, width, height } = props;
-  const paint = isCommitted
+  const colorProps = isCommitted
     ? { fill: 'var(--c)' }
     : { fill: 'var(--tint)', stroke: 'var(--c)', strokeWidth: 1.2, strokeDasharray: '3.5 2.5' };
   return (
     <PositionedGroup point={point} term={term}>
-      <Box width={width} height={height} rx={5} {...paint} />
+      <Box width={width} height={height} rx={5} {...colorProps} />
       <text y={-7.5} className={isCommitted ? 'name on-fill' : 'name in-color'}>
         {term}
       </text>
@@ -113,24 +113,24 @@ export function EntryBox(props: {
 /** Draws the shape that identifies an RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
 export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
   const isReply = kind !== 'request';
-  const paint = isReply
+  const colorProps = isReply
     ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 }
     : { fill: 'var(--c)' };
   const size = isReply ? 18 : 16;
   const smallSize = isReply ? 13 : 10;
   const shapes: Record<Message['rpc'], ReactNode> = {
-    RequestVote: <circle r={size / 2} {...paint} />,
-    PreVote: <path d="M0-10.5L10.5 0 0 10.5-10.5 0z" strokeLinejoin="round" {...paint} />,
-    AppendEntries: <Box width={size} height={size} rx={4} {...paint} />,
-    heartbeat: <Box width={smallSize} height={smallSize} rx={2} {...paint} />,
-    InstallSnapshot: <path d="M-5.5-9.5h11L11 0 5.5 9.5h-11L-11 0z" strokeLinejoin="round" {...paint} />,
-    other: <circle r={smallSize / 2} {...paint} />,
+    RequestVote: <circle r={size / 2} {...colorProps} />,
+    PreVote: <path d="M0-10.5L10.5 0 0 10.5-10.5 0z" strokeLinejoin="round" {...colorProps} />,
+    AppendEntries: <Box width={size} height={size} rx={4} {...colorProps} />,
+    heartbeat: <Box width={smallSize} height={smallSize} rx={2} {...colorProps} />,
+    InstallSnapshot: <path d="M-5.5-9.5h11L11 0 5.5 9.5h-11L-11 0z" strokeLinejoin="round" {...colorProps} />,
+    other: <circle r={smallSize / 2} {...colorProps} />,
   };
-  const signSize = rpc === 'RequestVote' || rpc === 'AppendEntries' ? 13 : 10;
+  const iconSize = rpc === 'RequestVote' || rpc === 'AppendEntries' ? 13 : 10;
   return (
     <>
       {shapes[rpc]}
-      {isReply && <SvgIcon name={kind === 'accepted' ? 'check' : 'crash'} paint="var(--c)" size={signSize} />}
+      {isReply && <SvgIcon name={kind === 'accepted' ? 'check' : 'crash'} color="var(--c)" size={iconSize} />}
     </>
   );
 }

@@ -8,11 +8,12 @@ import type { PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
 
 export function Header({ scene, view: { violation }, onDialog }: PanelProps): ReactNode {
-  const number = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
+  const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
   const { broken, extensions = EXTENSIONS } = scene.lesson;
   const showSafety = (): void => onDialog('safety');
-  const rule = broken === undefined ? undefined : describeRule(broken);
-  const verdict = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
+  const disabledRule = broken === undefined ? undefined : describeRule(broken);
+  const safetyStatus =
+    violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
   const getNavClassName = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (
     <header>
@@ -26,8 +27,8 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
           aria-haspopup="dialog"
           onClick={() => onDialog('levels')}
         >
-          {number === 0 ? 'Levels' : `Level ${number}`}
-          {number > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
+          {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
+          {levelNumber > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
           <Icon name="down" />
         </button>
         <a className={getNavClassName('free')} href={`#${FREE_PLAY_NAME}`}>
@@ -36,10 +37,10 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
       </nav>
       <div className="differences">
         <small>Simulated</small>
-        {rule !== undefined && (
+        {disabledRule !== undefined && (
           <button className="verdict off" onClick={showSafety}>
-            Rule off: {rule.name}
-            {rule.section !== '' && violation === undefined && ` (${rule.section})`}
+            Rule off: {disabledRule.name}
+            {disabledRule.section !== '' && violation === undefined && ` (${disabledRule.section})`}
           </button>
         )}
         {extensions.length > 0 && (
@@ -48,9 +49,13 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
           </button>
         )}
       </div>
-      <button className={`verdict ${violation ? 'bad' : 'good'}`} aria-label={verdict} onClick={showSafety}>
+      <button
+        className={`verdict ${violation ? 'bad' : 'good'}`}
+        aria-label={safetyStatus}
+        onClick={showSafety}
+      >
         <Icon name={violation ? 'crash' : 'check'} />
-        <span className="roomy">{verdict}</span>
+        <span className="roomy">{safetyStatus}</span>
       </button>
       <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialog('glossary')}>
         ?
@@ -60,7 +65,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
   );
 }
 
-/** The logo, which leads to the start page. */
+/** The logo, which links to the start page. */
 export function Brand({ caption }: { readonly caption: string }): ReactNode {
   return (
     <a className="brand" href="#opening">

@@ -14,25 +14,28 @@ export interface InspectorProps {
   readonly reception?: Reception | undefined;
   readonly actions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
-  /** Whether the servers run a student's code. Then nothing is said about what they will do, and `lastApplied` is unknown. */
-  readonly isLearnerCode?: boolean;
+  /**
+   * Whether the servers run a student's code. If so, the inspector does not predict their behaviour, and `lastApplied` is
+   * unknown.
+   */
+  readonly isStudentCode?: boolean;
 }
 
 /** Shows the selection, and the actions that are possible on it. */
 export function Inspector(props: InspectorProps): ReactNode {
-  const { frame, selection, reception, actions = [], onCommand, isLearnerCode = false } = props;
+  const { frame, selection, reception, actions = [], onCommand, isStudentCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   );
   return (
     <>
-      {server !== undefined && <ServerDetails {...{ server, frame, isLearnerCode }} />}
+      {server !== undefined && <ServerDetails {...{ server, frame, isStudentCode }} />}
       {pending !== undefined && <MessageDetails pending={pending} reception={reception} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
           {selection?.kind === 'message' && 'That message is no longer on its way. '}
-          Select a server or a message to see its fields{isLearnerCode ? '' : ' and to act on it'}.
+          Select a server or a message to see its fields{isStudentCode ? '' : ' and to act on it'}.
         </p>
       )}
       <div className="actions inspector-actions">
@@ -59,17 +62,17 @@ function Fields({ fields }: { fields: readonly (readonly [name: string, value: R
   );
 }
 
-function ServerDetails(props: { server: ServerState; frame: Frame; isLearnerCode: boolean }): ReactNode {
-  const { server, frame, isLearnerCode: isStudentCode } = props;
+function ServerDetails(props: { server: ServerState; frame: Frame; isStudentCode: boolean }): ReactNode {
+  const { server, frame, isStudentCode } = props;
   const { id, status, currentTerm, votedFor, commitIndex, lastApplied, snapshot, faults } = server;
-  const end = findLogEnd(server);
+  const logEnd = findLogEnd(server);
   const state = {
     currentTerm,
     votedFor: votedFor === undefined ? 'none' : `n${votedFor}`,
     commitIndex: status === 'crashed' ? 'lost' : commitIndex,
     ...(!isStudentCode && { lastApplied: status === 'crashed' ? 'lost' : lastApplied }),
-    lastLogIndex: end.index,
-    lastLogTerm: end.term,
+    lastLogIndex: logEnd.index,
+    lastLogTerm: logEnd.term,
     ...snapshot,
   };
   return (
@@ -92,7 +95,7 @@ function ServerDetails(props: { server: ServerState; frame: Frame; isLearnerCode
   );
 }
 
-/** Says what a server is waiting for. */
+/** Describes what a server is doing or waiting for. */
 function describeSituation(server: ServerState, frame: Frame): string {
   const { id, status, role, membership, votes, commitIndex, progress } = server;
   if (status === 'crashed')
@@ -109,18 +112,19 @@ function describeSituation(server: ServerState, frame: Frame): string {
   const { index, term } = findLogEnd(server);
   if (index <= commitIndex)
     return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
-  const count = 1 + progress.filter(({ matchIndex }) => matchIndex >= index).length;
-  return `As far as n${id} knows, index ${index} (term ${term}) is on ${count} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
+  const replicaCount = 1 + progress.filter(({ matchIndex }) => matchIndex >= index).length;
+  return `As far as n${id} knows, index ${index} (term ${term}) is on ${replicaCount} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
 }
 
 function MessageDetails(props: { pending: PendingMessage; reception: Reception | undefined }): ReactNode {
   const { message, status } = props.pending;
   const { term, from, to, entries, note } = message;
-  const [first] = entries;
+  const [firstEntry] = entries;
   const fields = message.fields.map(({ name, value }): [string, ReactNode] => [name, value]);
-  if (first !== undefined) {
-    const range = `index ${first.index} to ${entries.at(-1)?.index}`;
-    const text = entries.length > 1 ? range : <Prose text={`${first.command}, term ${first.term}`} />;
+  if (firstEntry !== undefined) {
+    const range = `index ${firstEntry.index} to ${entries.at(-1)?.index}`;
+    const text =
+      entries.length > 1 ? range : <Prose text={`${firstEntry.command}, term ${firstEntry.term}`} />;
     // Figure 2 lists the entries before leaderCommit, which is the last argument.
     fields.splice(-1, 0, ['entries', text]);
   }

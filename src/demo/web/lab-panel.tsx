@@ -1,4 +1,4 @@
-/** The text beside a run of the lab: what the lab has found, and what happens in the step that is shown. */
+/** The panel beside a failing run of the lab. It shows the lab's findings, and what happens in the current step. */
 import type { ReactNode } from 'react';
 import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';
@@ -13,13 +13,13 @@ import { Prose } from './prose.tsx';
 interface LabPanelProps {
   readonly failure: LinkedFailure;
 
-  /** The position that is shown and the last one, in steps. */
+  /** The position that is shown, counted in steps from the start of the run. */
   readonly position: number;
-  readonly last: number;
+  readonly lastPosition: number;
   readonly onGoTo: (position: number) => void;
 }
 
-/** Draws the findings, and the present step below them. */
+/** Draws the findings, and the current step below them. */
 export function LabPanel(props: LabPanelProps): ReactNode {
   const { stage, property, definition, text, cause, reread, error, steps } = props.failure;
   const causePosition = cause?.step !== undefined && steps[cause.step] ? cause.step + 1 : undefined;
@@ -82,7 +82,7 @@ function ErrorDetails({ error: { message, remedy, location, fields } }: { error:
   );
 }
 
-function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
+function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactNode {
   const { start, steps, stepCount, end } = failure;
   const step = steps[position - 1];
   const earlierSteps = [...start, ...steps.slice(0, position - 1)];
@@ -91,11 +91,11 @@ function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
   const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
   const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
   const printingSteps = position === 0 ? start : step === undefined ? [] : [step];
-  const printed = printingSteps.flatMap((each) =>
+  const printedLines = printingSteps.flatMap((each) =>
     each.printed.map((line) => `n${each.node} prints: ${line}`),
   );
-  const timers = end.map(({ node, isDown, timers: running }) => {
-    const texts = running.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
+  const timerLines = end.map(({ node, isDown, timers: runningTimers }) => {
+    const texts = runningTimers.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
     return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;
   });
   return (
@@ -120,11 +120,11 @@ function StepDetails({ failure, position, last }: LabPanelProps): ReactNode {
         </p>
       )}
       {step !== undefined && <p className="muted">{describeOutput(step)}</p>}
-      {printed.length > 0 && <pre>{printed.join('\n')}</pre>}
-      {position === last && (
+      {printedLines.length > 0 && <pre>{printedLines.join('\n')}</pre>}
+      {position === lastPosition && (
         <details open={step === undefined}>
           <summary>The timers at the end</summary>
-          <pre>{timers.join('\n')}</pre>
+          <pre>{timerLines.join('\n')}</pre>
         </details>
       )}
     </>

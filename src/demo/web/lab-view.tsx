@@ -26,25 +26,30 @@ const DIAGRAM_MESSAGES_MAX = 32;
 const DIAGRAM_EVENTS_MAX = 60;
 const DIAGRAM_ENTRIES_MAX = 12;
 
-/** Opens at the end of the run, with the diagram. A position counts steps: 0 is the start, and 1 is after the first step. */
+/**
+ * Opens at the end of the run and shows the space-time diagram. A position counts steps: 0 is the start, and 1 is after the first
+ * step.
+ */
 export function LabView({ failure }: { readonly failure: LinkedFailure }): ReactNode {
   const trace = useMemo(() => createTrace(failure), [failure]);
-  const last = useMemo(() => findLastPosition(failure), [failure]);
-  const [position, setPosition] = useState(last);
+  const lastPosition = useMemo(() => findLastPosition(failure), [failure]);
+  const [position, setPosition] = useState(lastPosition);
   const [isDiagram, setDiagram] = useState(true);
   const [wantsToPlay, setPlaying] = useState(false);
-  const isPlaying = wantsToPlay && position < last;
+  const isPlaying = wantsToPlay && position < lastPosition;
   useEffect(() => {
-    const timer = isPlaying ? setInterval(() => setPosition((now) => now + 1), PLAY_STEP_MS) : undefined;
+    const timer = isPlaying
+      ? setInterval(() => setPosition((current) => current + 1), PLAY_STEP_MS)
+      : undefined;
     return () => clearInterval(timer);
   }, [isPlaying]);
 
-  const goTo = (next: number): void => {
+  const goTo = (nextPosition: number): void => {
     setPlaying(false);
-    setPosition(Math.max(0, Math.min(last, Math.round(next))));
+    setPosition(Math.max(0, Math.min(lastPosition, Math.round(nextPosition))));
   };
   const playOrPause = (): void => {
-    if (position === last) setPosition(0);
+    if (position === lastPosition) setPosition(0);
     setPlaying(!isPlaying);
   };
   useKeys({
@@ -52,12 +57,12 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
     ArrowLeft: () => goTo(position - 1),
     ArrowRight: () => goTo(position + 1),
     Home: () => goTo(0),
-    End: () => goTo(last),
+    End: () => goTo(lastPosition),
     v: () => setDiagram(!isDiagram),
   });
 
   const frameIndex = findFrameIndex(trace, position * STEP_MS);
-  const toggle = (
+  const viewToggle = (
     <button className="view-toggle" onClick={() => setDiagram(!isDiagram)}>
       {isDiagram ? 'Show cluster' : 'Diagram'} <kbd aria-hidden="true">v</kbd>
     </button>
@@ -70,19 +75,22 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
         <b className="grow">A recorded run of your own node</b>
         <ThemeButton />
       </header>
-      <LabPanel {...{ failure, position, last }} onGoTo={goTo} />
+      <LabPanel {...{ failure, position, lastPosition }} onGoTo={goTo} />
       {isDiagram ? (
         <main className="stage wide">
-          {toggle}
+          {viewToggle}
           <SpaceTime story={createDiagram(failure, trace, position)} />
         </main>
       ) : (
-        <ClusterPane {...{ trace, frameIndex, toggle }} actor={failure.steps[position - 1]?.node ?? 1} />
+        <ClusterPane
+          {...{ trace, frameIndex, viewToggle }}
+          activeNodeId={failure.steps[position - 1]?.node ?? 1}
+        />
       )}
       <Timeline
         trace={trace}
         nowMs={position * STEP_MS}
-        endMs={last * STEP_MS}
+        endMs={lastPosition * STEP_MS}
         violation={{ frameIndex: trace.length - 1 }}
         isPlaying={isPlaying}
         formatTime={(ms) => formatPosition(failure, Math.round(ms / STEP_MS))}
@@ -105,27 +113,29 @@ function formatPosition({ steps }: LinkedFailure, position: number): string {
 function ClusterPane(props: {
   trace: Trace;
   frameIndex: number;
-  actor: number;
-  toggle: ReactNode;
+  activeNodeId: number;
+  viewToggle: ReactNode;
 }): ReactNode {
   const { trace, frameIndex } = props;
   const [userSelection, onSelect] = useState<Selection>();
-  const selection = userSelection ?? { kind: 'server', id: props.actor };
+  const selection = userSelection ?? { kind: 'server', id: props.activeNodeId };
   const frame = trace[frameIndex];
-  const ids = frame?.pending.map(({ message }) => message.id) ?? [];
-  const nextId =
-    ids[(ids.indexOf(userSelection?.kind === 'message' ? userSelection.id : -1) + 1) % ids.length];
+  const messageIds = frame?.pending.map(({ message }) => message.id) ?? [];
+  const nextMessageId =
+    messageIds[
+      (messageIds.indexOf(userSelection?.kind === 'message' ? userSelection.id : -1) + 1) % messageIds.length
+    ];
   useKeys({
     ...Object.fromEntries(
       (frame?.servers ?? []).map(({ id }) => [id, () => onSelect({ kind: 'server', id })]),
     ),
-    m: () => nextId !== undefined && onSelect({ kind: 'message', id: nextId }),
+    m: () => nextMessageId !== undefined && onSelect({ kind: 'message', id: nextMessageId }),
   });
   if (frame === undefined) return undefined;
   return (
     <>
       <main className="stage">
-        {props.toggle}
+        {props.viewToggle}
         <Cluster {...{ trace, frame, selection, onSelect }} nowMs={frame.atMs} />
       </main>
       <aside>
@@ -133,7 +143,7 @@ function ClusterPane(props: {
           <Logs {...{ trace, frameIndex, selection, onSelect }} />
         </section>
         <section aria-label="Selection">
-          <Inspector frame={frame} selection={selection} isLearnerCode />
+          <Inspector frame={frame} selection={selection} isStudentCode />
         </section>
       </aside>
     </>
@@ -149,14 +159,16 @@ function createDiagram(failure: LinkedFailure, trace: Trace, position: number): 
   const { property, definition, steps, cause, index, error } = failure;
   const history = readHistory(trace.slice(0, findFrameIndex(trace, position * STEP_MS) + 1));
   const { deliveries, events } = history;
-  const startAt = Math.max(
-    deliveries.at(-DIAGRAM_MESSAGES_MAX)?.receivedAt ?? 0,
-    events.at(-DIAGRAM_EVENTS_MAX)?.at ?? 0,
+  const startFrame = Math.max(
+    deliveries.at(-DIAGRAM_MESSAGES_MAX)?.receivedFrame ?? 0,
+    events.at(-DIAGRAM_EVENTS_MAX)?.frameIndex ?? 0,
   );
   const createMarker = (markedPosition: number, symbol: string, label: string): Story['steps'] => {
-    const at = findFrameIndex(trace, markedPosition * STEP_MS);
-    const server = findServer(trace, at, steps[markedPosition - 1]?.node ?? 0);
-    return server === undefined || at < startAt ? [] : [{ at, server, symbol, label, text: label }];
+    const frameIndex = findFrameIndex(trace, markedPosition * STEP_MS);
+    const server = findServer(trace, frameIndex, steps[markedPosition - 1]?.node ?? 0);
+    return server === undefined || frameIndex < startFrame
+      ? []
+      : [{ frameIndex, server, symbol, label, text: label }];
   };
   const isEnd = history.trace.length === trace.length;
   // A run that fails to make progress ends when its time is up, so its last step is not to blame.
@@ -172,10 +184,10 @@ function createDiagram(failure: LinkedFailure, trace: Trace, position: number): 
       ...createMarker(position, isFailingStep ? '×' : '•', `step ${position}`),
     ],
     history,
-    startAt,
-    deliveries: deliveries.filter(({ sentAt }) => sentAt >= startAt),
+    startFrame,
+    deliveries: deliveries.filter(({ sentFrame }) => sentFrame >= startFrame),
     entries: [...entries.values()].slice(-DIAGRAM_ENTRIES_MAX),
-    conflicts: isEnd && index !== undefined ? [index] : [],
+    conflictIndexes: isEnd && index !== undefined ? [index] : [],
     ...(isFailingStep && { property: { name: property, section: '', text: definition } }),
   };
 }

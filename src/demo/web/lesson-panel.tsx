@@ -14,27 +14,30 @@ import type { Scene } from './scene.ts';
 import { StorySteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
 
-/** Draws the lesson. With a story, its lettered steps take the place of the lesson's text. */
+/**
+ * Draws the lesson. If a `story` (the space-time diagram's account of the run) is given, its lettered steps replace the lesson's
+ * text.
+ */
 export function LessonPanel(props: PanelProps & { story: Story | undefined }): ReactNode {
-  const { view, scene, story, solved } = props;
+  const { view, scene, story, solvedLevels } = props;
   const { isSolved, notice, response, hintCount } = view;
   const hasStory = story !== undefined;
-  const feedback = useRef<HTMLDivElement>(null);
+  const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
     // On a wide screen the lesson has its own scrollbar, and new feedback must be scrolled into view.
     const isWide = matchMedia('(min-width: 901px)').matches;
     if (isWide && !hasStory && (notice !== '' || hintCount > 0 || isSolved))
-      feedback.current?.scrollIntoView({ block: 'nearest' });
+      feedbackRef.current?.scrollIntoView({ block: 'nearest' });
   }, [notice, hintCount, isSolved, hasStory]);
   const { kind, lesson } = scene;
-  const { question, hints, why } = lesson;
+  const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint =
     isDone || (notice !== '' && notice !== PAUSED_NOTICE)
       ? undefined
       : hints[Math.min(hintCount, hints.length) - 1];
-  const text = isDone && why !== '' ? why : lesson.text;
-  const showsQuestion = isSolved ? view.answer !== undefined : !hasStory && !isDone;
+  const text = isDone && explanation !== '' ? explanation : lesson.text;
+  const shouldShowQuestion = isSolved ? view.answer !== undefined : !hasStory && !isDone;
   const hasTools = !hasStory && (kind === 'free' || (kind === 'level' && !isDone));
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
@@ -51,8 +54,8 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
           </div>
         )}
         {!hasStory && isLevel(lesson) && !scene.isRuleRestored && <Goal {...props} level={lesson} />}
-        {question !== undefined && showsQuestion && <Prediction {...props} question={question} />}
-        <div className="feedback" role="status" ref={feedback}>
+        {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
+        <div className="feedback" role="status" ref={feedbackRef}>
           {!hasStory && <Paragraphs texts={[hint && `**Hint:** ${hint}`, notice, response]} />}
         </div>
         {kind === 'opening' && !hasStory && <Chapters {...props} />}
@@ -60,11 +63,11 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && (
         <div className="course roomy">
-          <small>{`${LEVELS.filter(({ name }) => solved.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
+          <small>{`${LEVELS.filter(({ name }) => solvedLevels.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
           <LevelProgressMarks {...props} levels={LEVELS} />
         </div>
       )}
-      <div className="actions">{listChoices(props).map(drawChoice)}</div>
+      <div className="actions">{listButtons(props).map(renderButton)}</div>
     </article>
   );
 }
@@ -74,7 +77,7 @@ function describeScene({ kind, lesson }: Scene, story: Story | undefined): strin
     return story.property === undefined
       ? 'Space-time diagram'
       : `Safety check failed · Raft ${story.property.section}`;
-  if (isLevel(lesson)) return [lesson.chapter, lesson.rule.split(':')[0]].filter(Boolean).join(' · ');
+  if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
   if (kind === 'tour') return `Tour · ${TOUR.indexOf(lesson) + 1} of ${TOUR.length}`;
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
 }
@@ -95,18 +98,24 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
   );
 }
 
-/** Offers all choices until the student picks one. Then it shows that choice, and at the end also the right one. */
+/**
+ * Offers all choices until the student picks one. It then shows only that choice, and also the correct one once the scene is
+ * solved.
+ */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
-  const { text, choices, right } = question;
-  const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === right));
-  const verdict = answer === right ? 'Your prediction was right.' : `The answer is: ${choices.get(right)}`;
+  const { text, choices, correctKey } = question;
+  const shownChoices = [...choices].filter(
+    ([key]) => (answer ?? key) === key || (isSolved && key === correctKey),
+  );
+  const verdict =
+    answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
   return (
     <div className="prediction" role="group" aria-label="Prediction">
       <b>{formatText(text)}</b>
       {shownChoices.map(([key, choice]) => (
         <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
-          {isSolved && <Icon name={key === right ? 'check' : 'crash'} />}
+          {isSolved && <Icon name={key === correctKey ? 'check' : 'crash'} />}
           <span>{formatText(choice)}</span>
         </button>
       ))}
@@ -117,19 +126,23 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
   );
 }
 
-function LevelProgressMarks({ scene, solved, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
+function LevelProgressMarks({
+  scene,
+  solvedLevels,
+  levels,
+}: PanelProps & { levels: readonly Level[] }): ReactNode {
   return (
     <span className="ticks">
       {levels.map(({ name }) => (
-        <i key={name} className={name === scene.name ? 'here' : solved.includes(name) ? 'done' : ''} />
+        <i key={name} className={name === scene.name ? 'here' : solvedLevels.includes(name) ? 'done' : ''} />
       ))}
     </span>
   );
 }
 
-/** Each chapter leads to its first unsolved level. */
+/** Lists the chapters. Each one links to its first unsolved level. */
 function Chapters(props: PanelProps): ReactNode {
-  const isUnsolved = ({ name }: Level): boolean => !props.solved.includes(name);
+  const isUnsolved = ({ name }: Level): boolean => !props.solvedLevels.includes(name);
   return (
     <nav className="chapters" aria-label="Chapters">
       {CHAPTERS.map(({ title, levels }, i) => (
@@ -143,48 +156,48 @@ function Chapters(props: PanelProps): ReactNode {
   );
 }
 
-/** A button of the lesson: its label, and what it does or the fragment to which it leads. */
-type Choice = readonly [label: string, target: string | (() => unknown)];
+/** A button below the lesson. Its target is the URL fragment to navigate to, or the function to call. */
+type LessonButton = readonly [label: string, target: string | (() => unknown)];
 
 /** Returns the buttons of a scene, the main one first. */
-function listChoices({ player, view, scene, onDialog }: PanelProps): readonly Choice[] {
+function listButtons({ player, view, scene, onDialog }: PanelProps): readonly LessonButton[] {
   const { isSolved, isPlaying, hintCount, moveCount } = view;
   const { kind, name, lesson } = scene;
   const names = (kind === 'tour' ? TOUR : LEVELS).map((each) => each.name);
   const index = names.indexOf(name);
   const [previous, next] = index === -1 ? [] : [names[index - 1], names[index + 1]];
-  const reset: Choice = ['Reset', () => player.reset()];
-  const undo: Choice = ['Undo', () => player.undo()];
-  const share: Choice = ['Share', () => onDialog('share')];
-  const play: Choice = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
-  const freePlayChoice: Choice = ['Free play', FREE_PLAY_NAME];
-  if (kind === 'opening') return [['Start the tour', 'tour-1'], freePlayChoice];
+  const reset: LessonButton = ['Reset', () => player.reset()];
+  const undo: LessonButton = ['Undo', () => player.undo()];
+  const share: LessonButton = ['Share', () => onDialog('share')];
+  const play: LessonButton = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
+  const freePlay: LessonButton = ['Free play', FREE_PLAY_NAME];
+  if (kind === 'opening') return [['Start the tour', 'tour-1'], freePlay];
   if (kind === 'free') return [share, undo, reset];
   if (kind === 'tour') {
-    const back: readonly Choice[] = previous === undefined ? [] : [['Back', previous]];
+    const back: readonly LessonButton[] = previous === undefined ? [] : [['Back', previous]];
     if (isSolved) {
-      const nextChoice: Choice =
+      const forwardButton: LessonButton =
         next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
-      return [nextChoice, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
+      return [forwardButton, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
     if (lesson.question !== undefined && view.answer === undefined)
       return [['Skip', next ?? FREE_PLAY_NAME], ...back];
     const command = !isPlaying && moveCount === 0 ? lesson.solution.find(isAction) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }
-  const nextChoice: Choice = next === undefined ? freePlayChoice : ['Next level', next];
-  if (scene.isRuleRestored === true) return [nextChoice, play, reset];
+  const nextButton: LessonButton = next === undefined ? freePlay : ['Next level', next];
+  if (scene.isRuleRestored === true) return [nextButton, play, reset];
   if (!isSolved) {
-    const hasMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
-    const hint: Choice = [hasMoves ? 'Reveal' : 'Hint', () => player.hint()];
+    const canRevealMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
+    const hint: LessonButton = [canRevealMoves ? 'Reveal' : 'Hint', () => player.hint()];
     return [play, hint, undo, reset, share];
   }
-  if (lesson.broken === undefined) return [nextChoice, reset, share];
-  return [['Replay with the rule on', () => player.replayWithRuleOn()], nextChoice, reset, share];
+  if (lesson.broken === undefined) return [nextButton, reset, share];
+  return [['Replay with the rule on', () => player.replayWithRuleOn()], nextButton, reset, share];
 }
 
 /** The buttons are keyed by position, so that the focus stays on the main one when its meaning changes. */
-function drawChoice([label, target]: Choice, i: number): ReactNode {
+function renderButton([label, target]: LessonButton, i: number): ReactNode {
   return (
     <button
       key={i}

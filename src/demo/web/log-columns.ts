@@ -9,10 +9,10 @@ export interface Column {
   readonly isFolded: boolean;
 }
 
-/** An entry that a server had a moment ago, and that is neither in its log nor in its snapshot now. */
+/** An entry that a server had a moment ago, and that is now neither in its log nor in its snapshot. */
 export interface RemovedEntry extends LogEntry {
   readonly server: number;
-  /** An entry is lost by a crash, and overwritten by a leader (§5.3). */
+  /** The cause is `lost` if a crash removed the entry, and `overwritten` if a leader did (§5.3). */
   readonly cause: 'overwritten' | 'lost';
 }
 
@@ -33,19 +33,20 @@ export function findCompactedEnd({ log, snapshot }: ServerState): number {
 export function findRemovedEntries(trace: Trace, frameIndex: number): readonly RemovedEntry[] {
   const { servers = [], atMs = 0 } = trace[frameIndex] ?? {};
   return servers.flatMap((server) => {
-    const removed = new Map<number, RemovedEntry>();
-    let after = server;
+    const removedByIndex = new Map<number, RemovedEntry>();
+    let laterState = server;
     for (let i = frameIndex; i > 0 && (trace[i]?.atMs ?? 0) >= atMs - REMOVED_ENTRY_VISIBLE_MS; i--) {
-      const before = trace[i - 1]?.servers.find(({ id }) => id === server.id);
-      if (before === undefined) break;
-      const cause = before.status === 'crashed' || after.status === 'crashed' ? 'lost' : 'overwritten';
-      for (const entry of before.log === after.log ? [] : before.log) {
-        if (lacksEntry(after, entry) && lacksEntry(server, entry) && !removed.has(entry.index))
-          removed.set(entry.index, { ...entry, server: server.id, cause });
+      const earlierState = trace[i - 1]?.servers.find(({ id }) => id === server.id);
+      if (earlierState === undefined) break;
+      const cause =
+        earlierState.status === 'crashed' || laterState.status === 'crashed' ? 'lost' : 'overwritten';
+      for (const entry of earlierState.log === laterState.log ? [] : earlierState.log) {
+        if (lacksEntry(laterState, entry) && lacksEntry(server, entry) && !removedByIndex.has(entry.index))
+          removedByIndex.set(entry.index, { ...entry, server: server.id, cause });
       }
-      after = before;
+      laterState = earlierState;
     }
-    return [...removed.values()];
+    return [...removedByIndex.values()];
   });
 }
 
@@ -54,27 +55,34 @@ function lacksEntry(server: ServerState, entry: LogEntry): boolean {
 }
 
 /**
- * Chooses about `capacity` columns. Some indexes are shown even if that takes more: the end of each log and snapshot, each
- * commitIndex, the first index at which any two logs conflict, and the `marked` ones. The newest indexes fill the rest.
+ * Chooses about `capacity` columns. Some indexes are always shown, even beyond that capacity: the end of each log and snapshot,
+ * each commitIndex, the first index at which any two logs conflict, and `markedIndexes`. The newest indexes fill the remaining
+ * columns.
  */
 export function chooseColumns(
   servers: readonly ServerState[],
-  marked: readonly number[],
+  markedIndexes: readonly number[],
   capacity: number,
 ): readonly Column[] {
-  const conflicts = servers.flatMap((a, i) =>
+  const conflictIndexes = servers.flatMap((a, i) =>
     servers
       .slice(i + 1)
       .map((b) => a.log.find((entry) => !isSameEntry(entry, findEntry(b, entry.index) ?? entry))?.index ?? 0),
   );
-  const ends = servers.flatMap((each) => [findLogEnd(each).index, findCompactedEnd(each), each.commitIndex]);
-  const end = Math.max(3, ...ends, ...marked);
-  const shownIndexes = new Set([end, ...ends, ...conflicts, ...marked].filter((index) => index > 0));
-  const oldestIndex = Math.min(end, ...servers.map(({ log }) => log[0]?.index ?? end));
+  const boundaries = servers.flatMap((each) => [
+    findLogEnd(each).index,
+    findCompactedEnd(each),
+    each.commitIndex,
+  ]);
+  const lastIndex = Math.max(3, ...boundaries, ...markedIndexes);
+  const shownIndexes = new Set(
+    [lastIndex, ...boundaries, ...conflictIndexes, ...markedIndexes].filter((index) => index > 0),
+  );
+  const oldestIndex = Math.min(lastIndex, ...servers.map(({ log }) => log[0]?.index ?? lastIndex));
   const countFolds = (): number =>
     [...shownIndexes].filter((index) => index > 1 && !shownIndexes.has(index - 1)).length;
-  for (let index = end; index >= (end <= capacity ? 1 : oldestIndex); index--) {
-    if (end > capacity && shownIndexes.size + 1 + countFolds() / 2 > capacity) break;
+  for (let index = lastIndex; index >= (lastIndex <= capacity ? 1 : oldestIndex); index--) {
+    if (lastIndex > capacity && shownIndexes.size + 1 + countFolds() / 2 > capacity) break;
     shownIndexes.add(index);
   }
   return [...shownIndexes]

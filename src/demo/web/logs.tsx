@@ -18,34 +18,36 @@ export interface LogsProps {
   readonly frameIndex: number;
   readonly selection: Selection;
   readonly onSelect: (selection: Selection) => void;
-  /** Whether long logs are shown in full at first. Default: they are folded. */
-  readonly startsUnfolded?: boolean;
+  /** Whether long logs are initially shown in full. By default they are folded. */
+  readonly isInitiallyUnfolded?: boolean;
 }
 
 /** Draws the logs, and the votes below them during a split vote. */
 export function Logs(props: LogsProps): ReactNode {
-  const { trace, frameIndex, selection, onSelect, startsUnfolded = false } = props;
-  const [isUnfolded, setUnfolded] = useState(startsUnfolded);
+  const { trace, frameIndex, selection, onSelect, isInitiallyUnfolded = false } = props;
+  const [isUnfolded, setUnfolded] = useState(isInitiallyUnfolded);
   const capacity = useIsPhone() ? 6 : 7;
   const frame = trace[frameIndex];
   // The frames before a frame never change, so `frame` is enough as the dependency.
-  const removed = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
+  const removedEntries = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;
   const { servers, pending } = frame;
   const selectedServer =
     selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
-  const source =
+  const leader =
     selectedServer !== undefined && selectedServer.progress.length > 0 ? selectedServer : findLeader(frame);
-  const arriving = pending.find(
+  const selectedMessage = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
   // Folded logs still show where the removed entries of each server begin.
   const markedEntries = isUnfolded
-    ? [...removed, ...servers.flatMap(({ log }) => log)]
-    : removed.filter(({ server }, i) => server !== removed[i - 1]?.server || i === removed.length - 1);
+    ? [...removedEntries, ...servers.flatMap(({ log }) => log)]
+    : removedEntries.filter(
+        ({ server }, i) => server !== removedEntries[i - 1]?.server || i === removedEntries.length - 1,
+      );
   const columns = chooseColumns(servers, [...new Set(markedEntries.map(({ index }) => index))], capacity);
-  const size = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
+  const sizeClass = ballots.length > 0 ? 'flat' : servers.length > 5 ? 'low' : '';
   return (
     <>
       <h2 className="logs-title">
@@ -56,7 +58,7 @@ export function Logs(props: LogsProps): ReactNode {
       </h2>
       <div className="logs-scroll">
         <table
-          className={`logs ${size} ${columns.length > 3 ? 'long' : ''} ${isUnfolded ? 'unfolded' : ''}`}
+          className={`logs ${sizeClass} ${columns.length > 3 ? 'long' : ''} ${isUnfolded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
           <Heading columns={columns} onUnfold={() => setUnfolded(true)} />
@@ -64,10 +66,10 @@ export function Logs(props: LogsProps): ReactNode {
             {servers.map((server) => (
               <Row
                 key={server.id}
-                {...{ server, columns, source, onSelect }}
+                {...{ server, columns, leader, onSelect }}
                 isSelected={server === selectedServer}
-                removed={removed.filter((entry) => entry.server === server.id)}
-                arriving={arriving?.to === server.id ? arriving.entries : []}
+                removedEntries={removedEntries.filter((entry) => entry.server === server.id)}
+                incomingEntries={selectedMessage?.to === server.id ? selectedMessage.entries : []}
               />
             ))}
           </tbody>
@@ -78,7 +80,7 @@ export function Logs(props: LogsProps): ReactNode {
           Fold the logs
         </button>
       )}
-      <RemovalNote removed={removed} />
+      <RemovalNote removedEntries={removedEntries} />
       {ballots.length > 0 && <Votes ballots={ballots} servers={servers} />}
     </>
   );
@@ -115,21 +117,21 @@ interface RowProps {
   readonly server: ServerState;
   readonly columns: readonly Column[];
   /** The leader whose nextIndex and matchIndex are shown. */
-  readonly source: ServerState | undefined;
-  readonly removed: readonly RemovedEntry[];
+  readonly leader: ServerState | undefined;
+  readonly removedEntries: readonly RemovedEntry[];
   /** The entries of the selected message, if it is on its way to this server. */
-  readonly arriving: readonly LogEntry[];
+  readonly incomingEntries: readonly LogEntry[];
   readonly isSelected: boolean;
   readonly onSelect: LogsProps['onSelect'];
 }
 
 function Row(props: RowProps): ReactNode {
-  const { server, columns, source, isSelected, onSelect } = props;
+  const { server, columns, leader, isSelected, onSelect } = props;
   const { id, status, commitIndex, snapshot } = server;
   const badge = chooseBadge(server);
   const compactedEnd = findCompactedEnd(server);
   const compactedCount = columns.filter(({ last }) => last <= compactedEnd).length;
-  const progress = source?.progress.find((each) => each.id === id);
+  const progress = leader?.progress.find((each) => each.id === id);
   const getCommitClass = (index: number): string =>
     index === commitIndex && status !== 'crashed' ? 'commit' : '';
   return (
@@ -148,7 +150,7 @@ function Row(props: RowProps): ReactNode {
         <td colSpan={compactedCount} className={getCommitClass(compactedEnd)} data-snapshot={compactedEnd}>
           <Entry
             entry={{ index: compactedEnd, term: snapshot?.lastIncludedTerm ?? 0, command: 'snapshot' }}
-            look="snapshot committed"
+            className="snapshot committed"
             remark="It replaces the log up to here."
           />
         </td>
@@ -167,39 +169,47 @@ function Row(props: RowProps): ReactNode {
   );
 }
 
-function Cell({ server, column, removed, arriving }: RowProps & { column: Column }): ReactNode {
+function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { column: Column }): ReactNode {
   const index = column.first;
   const entry = findEntry(server, index);
   if (column.isFolded) return entry && <div className="folded">⋯</div>;
-  const removedEntry = removed.find((each) => each.index === index);
-  const outline = arriving.some((each) => each.index === index) ? 'arriving' : '';
+  const removedEntry = removedEntries.find((each) => each.index === index);
+  const outlineClass = incomingEntries.some((each) => each.index === index) ? 'arriving' : '';
   const isCommitted = index <= server.commitIndex;
   if (entry === undefined && removedEntry === undefined)
-    return <div className={`cell ${outline}`}>{outline && <span>in flight</span>}</div>;
+    return <div className={`cell ${outlineClass}`}>{outlineClass && <span>in flight</span>}</div>;
   return (
     <>
       {entry !== undefined && (
         <Entry
           entry={entry}
-          look={`${isCommitted ? 'committed' : 'uncommitted'} ${outline}`}
+          className={`${isCommitted ? 'committed' : 'uncommitted'} ${outlineClass}`}
           remark={`n${server.id} ${isCommitted ? 'knows' : 'does not know'} it to be committed.`}
         />
       )}
       {removedEntry !== undefined && (
-        <Entry entry={removedEntry} look="removed" remark={`It was ${removedEntry.cause}.`} />
+        <Entry entry={removedEntry} className="removed" remark={`It was ${removedEntry.cause}.`} />
       )}
     </>
   );
 }
 
-/** A long command is written smaller, so that it fits the width of its cell. */
-function Entry({ entry, look, remark }: { entry: LogEntry; look: string; remark: string }): ReactNode {
+/** Draws one log entry. A long command gets a smaller font, so that it fits the width of its cell. */
+function Entry({
+  entry,
+  className,
+  remark,
+}: {
+  entry: LogEntry;
+  className: string;
+  remark: string;
+}): ReactNode {
   const { index, term, command } = entry;
-  const Tag = look === 'removed' ? 'del' : 'div';
+  const Tag = className === 'removed' ? 'del' : 'div';
   const fontSize = `clamp(0.5rem, ${Math.floor(155 / Math.max(5, command.length))}cqw, var(--command))`;
   return (
     <Tag
-      className={`cell ${look}`}
+      className={`cell ${className}`}
       style={createTermStyle(term)}
       title={`Index ${index}, term ${term}: ${command}. ${remark}`}
     >
@@ -209,12 +219,12 @@ function Entry({ entry, look, remark }: { entry: LogEntry; look: string; remark:
   );
 }
 
-/** Says in words what the struck-out entries mean. */
-function RemovalNote({ removed }: { readonly removed: readonly RemovedEntry[] }): ReactNode {
-  const entry = removed.find(({ command }) => command !== 'no-op') ?? removed[0];
+/** Explains why the struck-out entries were removed. */
+function RemovalNote({ removedEntries }: { readonly removedEntries: readonly RemovedEntry[] }): ReactNode {
+  const entry = removedEntries.find(({ command }) => command !== 'no-op') ?? removedEntries[0];
   if (entry === undefined) return undefined;
   const { index, term, command, cause } = entry;
-  const matchingEntries = removed.filter(
+  const matchingEntries = removedEntries.filter(
     (each) => each.index === index && each.term === term && each.cause === cause,
   );
   return (

@@ -1,23 +1,25 @@
-/** Starts the page, and connects the player to the address, the animation frames and the input of the browser. */
+/** Starts the page, and connects the player to the browser's URL, animation frames and input events. */
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
-import { isFailureAddress, parseFailureAddress } from '../lab/failure-link.ts';
+import { isFailureFragment, parseFailureFragment } from '../lab/failure-link.ts';
 import { App, Placeholder } from './app.tsx';
 import { isTeacherAddress, TeacherView } from './classroom.tsx';
 import { LabView } from './lab-view.tsx';
 import { Player } from './player.ts';
 
-const element = defined(document.querySelector('#root') ?? undefined, 'root element');
-const root = createRoot(element);
+const rootElement = defined(document.querySelector('#root') ?? undefined, 'root element');
+const root = createRoot(rootElement);
 const player = new Player();
 let isAnimating = false;
 
-/** Returns the fragment of the URL. In a page that the lab has written, the `data-address` attribute provides a default. */
+/**
+ * Returns the fragment of the URL. In an HTML file that the lab has generated, the `data-address` attribute provides a default.
+ */
 function readFragment(): string {
   // Some chat programs escape the characters of a fragment.
   const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');
-  return fragment || (element.getAttribute('data-address') ?? '');
+  return fragment || (rootElement.getAttribute('data-address') ?? '');
 }
 
 function openAddress(): void {
@@ -27,7 +29,7 @@ function openAddress(): void {
     return;
   }
   const fragment = readFragment();
-  if (isFailureAddress(fragment)) return void openFailure(fragment);
+  if (isFailureFragment(fragment)) return void openFailure(fragment);
   root.render(<App player={player} />);
   void player.open(fragment, !matchMedia('(prefers-reduced-motion: reduce)').matches);
   scrollTo(0, 0);
@@ -35,14 +37,14 @@ function openAddress(): void {
 
 async function openFailure(fragment: string): Promise<void> {
   player.setPlaying(false);
-  const content = await parseFailureAddress(fragment).then(
+  const content = await parseFailureFragment(fragment).then(
     (failure) => <LabView key={fragment} failure={failure} />,
     (error: unknown) => <Placeholder failure={getErrorMessage(error)} />,
   );
   if (fragment === readFragment()) root.render(content);
 }
 
-/** Asks for animation frames only while the player plays. */
+/** Requests animation frames for as long as the player is playing. */
 async function animate(): Promise<void> {
   isAnimating = true;
   for (let lastMs = performance.now(); player.view.isPlaying;) {
@@ -58,6 +60,6 @@ player.subscribe(() => {
   if (player.view.isPlaying && !isAnimating) void animate();
 });
 for (const event of ['pointerdown', 'pointermove', 'keydown', 'wheel'])
-  addEventListener(event, () => player.noteInput(), { passive: true });
+  addEventListener(event, () => player.resetIdleTimer(), { passive: true });
 addEventListener('hashchange', openAddress);
 openAddress();

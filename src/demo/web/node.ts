@@ -1,5 +1,7 @@
-/** Replaces the `node:` modules in the page: the build imports this file instead. Browsers have nearly all that the store needs. */
-import { crc32 as checksumOf } from '../../lib/crc32.ts';
+/**
+ * The browser build imports this file in place of the `node:` modules. Browsers provide nearly everything that the store needs.
+ */
+import { crc32 as computeCrc32 } from '../../lib/crc32.ts';
 
 /** These replace the exports of `node:perf_hooks`, `node:util` and `node:timers`. */
 export const { performance, TextDecoder, TextEncoder, setTimeout, clearTimeout, setInterval, clearInterval } =
@@ -7,7 +9,7 @@ export const { performance, TextDecoder, TextEncoder, setTimeout, clearTimeout, 
 
 const channel = new MessageChannel();
 const pendingCallbacks: (() => void)[] = [];
-/** The number of the present turn of the event loop. */
+/** The number of the current turn of the event loop. */
 let turn = 0;
 channel.port1.addEventListener('message', () => {
   turn += 1;
@@ -16,14 +18,14 @@ channel.port1.addEventListener('message', () => {
 channel.port1.start();
 
 /** Uses a message channel, since browsers delay timers by some milliseconds. */
-export function setImmediate(run: () => void): void {
-  pendingCallbacks.push(run);
+export function setImmediate(callback: () => void): void {
+  pendingCallbacks.push(callback);
   channel.port2.postMessage(undefined);
 }
 
 /** Replaces `crc32` of `node:zlib`. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
-  return checksumOf(bytes, 0, bytes.length, seed);
+  return computeCrc32(bytes, 0, bytes.length, seed);
 }
 
 /**
@@ -35,18 +37,18 @@ export class AsyncLocalStorage<T> {
   #turn = -1;
 
   /** Returns the function unchanged, because a stored value does not outlive its turn of the event loop. */
-  static bind<F>(run: F): F {
-    return run;
+  static bind<F>(callback: F): F {
+    return callback;
   }
 
   getStore(): T | undefined {
     return this.#turn === turn ? this.#store : undefined;
   }
 
-  run<R>(store: T, run: () => R): R {
+  run<R>(store: T, callback: () => R): R {
     this.#store = store;
     this.#turn = turn;
-    return run();
+    return callback();
   }
 }
 
@@ -54,5 +56,5 @@ export class AsyncLocalStorage<T> {
 export const [connect, isIP, types] = [undefined, undefined, undefined];
 export const [createSecureContext, createPrivateKey, X509Certificate] = [undefined, undefined, undefined];
 
-/** A page has no process, so every property that the store looks up is absent. */
+/** A page has no process, so every property of `process` that the store reads is undefined. */
 export const process = {};

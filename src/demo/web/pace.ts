@@ -2,18 +2,18 @@
 import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
 
 /**
- * Speeds are multiples of real time. The chosen speed applies while only heartbeats are in flight, and the other speeds are
- * relative to it.
+ * Speeds are multiples of real time. The speed that the student chooses applies while only heartbeats are in flight, and the
+ * other speeds are relative to it.
  */
 export const DEFAULT_SPEED = 0.02;
 const EMPTY_NETWORK_FACTOR = 6;
 const QUIET_FACTOR = 20;
-/** At the default speed, any message but a heartbeat takes this much real time to cross its link. */
+/** At the default speed, any message other than a heartbeat takes this much real time to cross its link. */
 const FLIGHT_MS = 700;
-/** Time speeds up after there have been only heartbeats for this long. */
+/** Playback speeds up once there have been only heartbeats for this much virtual time. */
 const QUIET_AFTER_MS = 120;
 
-/** Returns the position of the last frame at or before a moment, or 0 if there is none. */
+/** Returns the index of the last frame at or before `atMs`, or 0 if there is none. */
 export function findFrameIndex(trace: Trace, atMs: number): number {
   let [low, high] = [0, trace.length - 1];
   while (low < high) {
@@ -28,19 +28,19 @@ function isRoutine({ rpc, kind }: Message): boolean {
   return rpc === 'other' || (rpc === 'heartbeat' && kind !== 'rejected');
 }
 
-/** Whether more happens in a frame than routine heartbeats. */
+/** Whether anything other than routine heartbeats happens in a frame. */
 export function isNotable(
   { occurrences, received, sent, servers }: Frame,
-  before: Frame | undefined,
+  previousFrame: Frame | undefined,
 ): boolean {
   if (occurrences.length > 0 || !received.every(isRoutine) || !sent.every(isRoutine)) return true;
   return servers.some(({ role, status, currentTerm, commitIndex }, i) => {
-    const old = before?.servers[i];
+    const previousState = previousFrame?.servers[i];
     return (
-      role !== old?.role ||
-      status !== old.status ||
-      currentTerm !== old.currentTerm ||
-      commitIndex !== old.commitIndex
+      role !== previousState?.role ||
+      status !== previousState.status ||
+      currentTerm !== previousState.currentTerm ||
+      commitIndex !== previousState.commitIndex
     );
   });
 }
@@ -51,11 +51,13 @@ export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): nu
   const messagesInFlight = (trace[index]?.pending ?? []).filter(
     ({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) > atMs,
   );
-  const flightsMs = messagesInFlight.flatMap(({ message }) =>
+  const flightTimesMs = messagesInFlight.flatMap(({ message }) =>
     isRoutine(message) ? [] : [Math.max(2, (message.dueMs ?? 0) - message.sentMs)],
   );
-  if (flightsMs.length > 0)
-    return chosenSpeed * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightsMs) / FLIGHT_MS / DEFAULT_SPEED);
+  if (flightTimesMs.length > 0)
+    return (
+      chosenSpeed * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightTimesMs) / FLIGHT_MS / DEFAULT_SPEED)
+    );
   const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
   const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable(frame, recentFrames[i - 1]));
   if (messagesInFlight.length > 0) return isQuiet ? chosenSpeed * EMPTY_NETWORK_FACTOR : chosenSpeed;

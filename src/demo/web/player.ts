@@ -1,6 +1,6 @@
 /**
- * The state of the page and all that a student can do with it, without any DOM. The player owns no clock: its owner calls
- * `tick` for every animation frame while it plays, so a paused page does no work at all.
+ * Holds the state of the page and implements all of the student's actions, without using the DOM. The player has no clock of its
+ * own. Its owner calls `tick` for every animation frame during playback, so a paused page does no work at all.
  */
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
@@ -10,7 +10,7 @@ import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
-import { commentOnPause, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
+import { getPauseText, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
 import { parseMove, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
@@ -33,40 +33,41 @@ export interface PlayerView {
   readonly scene: Scene | undefined;
   readonly trace: Trace;
   readonly violation: Violation | undefined;
-  /** The moment that is shown, and the latest one that the run has reached. */
+  /** `nowMs` is the virtual time that is shown, and `endMs` is the latest time that the run has reached. */
   readonly nowMs: number;
   readonly endMs: number;
   readonly speed: number;
   readonly isPlaying: boolean;
   readonly isBusy: boolean;
   readonly isSolved: boolean;
-  /** Whether the student made the moves, instead of opening a link with them. */
+  /** Whether the student made the moves, as opposed to opening a link that contains them. */
   readonly isOwnRun: boolean;
   readonly moveCount: number;
-  /** The number of hints shown. Beyond the hints of the level, it counts the steps of the solution that were shown. */
+  /** The number of hints shown. Once the level's hints are used up, each revealed move of the solution counts as one more. */
   readonly hintCount: number;
   /** The key of the student's prediction. */
   readonly answer: string | undefined;
   /** Says why time has stopped or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
-  /** How the latest request or change of the student ended. */
+  /** The outcome of the student's latest client request or membership change. */
   readonly response: string;
 }
 
 /** The page pauses after this much real time without input. */
 export const IDLE_MS = 60_000;
 /**
- * This notice follows a move while time is paused, because a request, a restart or a delivery has no visible effect until time
- * runs.
+ * The notice for a move that is made while time is paused. A request, a restart or a delivery has no visible effect until time
+ * runs again.
  */
 export const PAUSED_NOTICE = 'Time is paused. Let it run to see what follows.';
 /** A replay that takes more real time than this is aborted. */
 const LOAD_MS_MAX = 30_000;
-/** A slow animation frame counts as no more real time than this. */
+/** A slow animation frame counts as at most this much real time. */
 const TICK_MS_MAX = 100;
-/** The speed is chosen again after this much virtual time, which is less than any message takes. */
+/** The speed is chosen again after this much virtual time, which is less than the delay of any message. */
 const SLICE_MS = 1.5;
 const SPEED_MIN = DEFAULT_SPEED / 8;
+/** A single step simulates at most this much virtual time while it looks for a notable frame. */
 const STEP_MS_MAX = 1000;
 const EMPTY_PLAYTHROUGH: Playthrough = { moves: [], endMs: 0 };
 const NO_SCENE = { scene: undefined, trace: [], violation: undefined } as const;
@@ -95,25 +96,25 @@ export class Player {
   #queue: Promise<unknown> = Promise.resolve();
   #loadController = new AbortController();
   #findPauseReason: ReturnType<typeof watchForPause> | undefined;
-  /** The steps of a tour page that are still to be played, and when the first of them began. */
-  #script: { readonly actions: readonly Action[]; readonly sinceMs: number } | undefined;
+  /** The actions of a tour page that are still to be played, and the time at which the first of them began. */
+  #script: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
   #idleMs = 0;
 
-  /** Calls the listener after each change of {@link view}. Returns a function that stops that. */
+  /** Calls the listener after each change of {@link view}. Returns a function that unsubscribes it. */
   readonly subscribe = (listener: () => void): (() => void) => {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   };
 
-  /** Opens what the fragment of an address names. Like all methods, it reports a failure in the view and does not reject. */
-  open(fragment: string, mayAutoplay = true): Promise<void> {
+  /** Opens the scene that a URL fragment names. Like all methods here, it reports a failure in the view and does not reject. */
+  open(fragment: string, canAutoplay = true): Promise<void> {
     this.#loadController.abort(new OxideError('closed', 'Another page was opened'));
     return this.#enqueue(async () => {
       try {
-        const { scene, shared } = await parseAddress(fragment);
-        const isPlaying = mayAutoplay && shared === undefined && scene.lesson.isRunning === true;
-        const isOwnRun = shared === undefined;
-        await this.#load(scene, shared ?? EMPTY_PLAYTHROUGH, {
+        const { scene, sharedPlaythrough } = await parseAddress(fragment);
+        const isPlaying = canAutoplay && sharedPlaythrough === undefined && scene.lesson.isRunning === true;
+        const isOwnRun = sharedPlaythrough === undefined;
+        await this.#load(scene, sharedPlaythrough ?? EMPTY_PLAYTHROUGH, {
           hintCount: 0,
           answer: undefined,
           isPlaying,
@@ -129,16 +130,16 @@ export class Player {
   /** Restarts the scene, with the level's rule switched off again. The hints and the prediction are kept. */
   reset(): Promise<void> {
     return this.#withRun(async (_, { address }) => {
-      const { scene, shared } = await parseAddress(address);
+      const { scene, sharedPlaythrough } = await parseAddress(address);
       await this.#load(
         scene,
-        shared ?? EMPTY_PLAYTHROUGH,
+        sharedPlaythrough ?? EMPTY_PLAYTHROUGH,
         scene.kind === 'tour' ? { answer: undefined } : {},
       );
     });
   }
 
-  /** Carries out a command at the moment that is shown. In the past, this discards what followed. */
+  /** Executes a command at the moment that is shown. If that moment is in the past, the rest of the run is discarded. */
   move(command: string): Promise<void> {
     return this.#withRun(async (currentRun, scene) => {
       const action = parseMove(command);
@@ -154,16 +155,16 @@ export class Player {
       const run = nowMs < currentRun.nowMs ? await this.#load(scene, { moves, endMs: nowMs }) : currentRun;
       this.#update({ response: '' });
       await this.#perform(run, action);
-      this.#showPresent(run, { isPlaying, notice: isPlaying ? '' : PAUSED_NOTICE });
+      this.#showLatestState(run, { isPlaying, notice: isPlaying ? '' : PAUSED_NOTICE });
     });
   }
 
   undo(): Promise<void> {
     return this.#withRun(async ({ moves }, scene) => {
-      const last = moves.at(-1);
-      if (last === undefined) throw new OxideError('bad_request', 'There is no move to undo');
-      const playthrough = { moves: moves.slice(0, -1), endMs: last.atMs };
-      await this.#load(scene, playthrough, { notice: `Undone: \`${last.text}\`` });
+      const lastMove = moves.at(-1);
+      if (lastMove === undefined) throw new OxideError('bad_request', 'There is no move to undo');
+      const playthrough = { moves: moves.slice(0, -1), endMs: lastMove.atMs };
+      await this.#load(scene, playthrough, { notice: `Undone: \`${lastMove.text}\`` });
     });
   }
 
@@ -172,12 +173,12 @@ export class Player {
     return this.#withRun((run, { kind, lesson }) => {
       if (this.view.answer !== undefined || this.view.isSolved || this.#script !== undefined) return;
       if (kind !== 'tour') return this.#update({ answer });
-      this.#script = { actions: lesson.solution.map(parseAction), sinceMs: run.nowMs };
-      this.#showPresent(run, { answer, isPlaying: true });
+      this.#script = { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
+      this.#showLatestState(run, { answer, isPlaying: true });
     });
   }
 
-  /** Shows the next hint. After the last one it starts again and plays the solution, one more move each time. */
+  /** Shows the next hint. After the last hint, each call restarts the scene and plays one more move of the solution. */
   hint(): Promise<void> {
     return this.#withRun(async (_, scene) => {
       const { hints, solution } = scene.lesson;
@@ -186,18 +187,19 @@ export class Player {
       const run = await this.#load((await parseAddress(scene.address)).scene, EMPTY_PLAYTHROUGH, {
         hintCount,
       });
-      const isOver = (): boolean => this.#meetsGoals(run, scene);
+      const hasMetGoals = (): boolean => this.#meetsGoals(run, scene);
       for (const action of [...solution, 'run 3s'].map(parseAction)) {
-        if (isOver() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
+        if (hasMetGoals() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length))
+          break;
         if (action.kind !== 'runFor') await this.#perform(run, action);
         else
           await run.advance(
             action.ms,
-            () => isOver() || (action.until !== undefined && run.executor.holds(action.until)),
+            () => hasMetGoals() || (action.until !== undefined && run.executor.holds(action.until)),
           );
       }
       const moves = run.moves.map(({ text }) => `\`${text}\``).join(', ');
-      this.#showPresent(run, { notice: `The solution begins: ${moves}.` });
+      this.#showLatestState(run, { notice: `The solution begins: ${moves}.` });
     });
   }
 
@@ -229,7 +231,7 @@ export class Player {
   setPlaying(isPlaying: boolean): void {
     if (this.view.scene === undefined) return;
     this.#findPauseReason = undefined;
-    this.noteInput();
+    this.resetIdleTimer();
     this.#update(isPlaying ? { isPlaying, notice: '' } : { isPlaying });
   }
 
@@ -237,18 +239,18 @@ export class Player {
     this.#update({ speed: Math.max(SPEED_MIN, Math.min(1, speed)) });
   };
 
-  /** Tells the player that the user is active, which postpones the pause after `IDLE_MS`. */
-  noteInput(): void {
+  /** Postpones the automatic pause that follows `IDLE_MS` without user input. */
+  resetIdleTimer(): void {
     this.#idleMs = 0;
   }
 
-  /** Pauses, and shows an earlier moment. That is only a lookup in the trace. */
+  /** Pauses, and shows an earlier moment. This only reads the trace and simulates nothing. */
   seek(atMs: number): void {
     const { trace, endMs } = this.view;
     this.#update({ isPlaying: false, nowMs: Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs)) });
   }
 
-  /** Goes to the next or the previous frame in which more happens than heartbeats. */
+  /** Goes to the next or the previous frame in which something other than heartbeats happens. */
   step(direction: -1 | 1): Promise<void> {
     return this.#withRun(async (run, scene) => {
       const { nowMs, endMs } = this.view;
@@ -256,8 +258,9 @@ export class Player {
         const trace = run.executor.time.trace();
         for (let i = findFrameIndex(trace, nowMs); i >= 0 && i < trace.length; i += direction) {
           const frame = at(trace, i);
-          const isBeyond = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * EVENT_MARGIN_MS;
-          if (isBeyond && isNotable(frame, trace[i - 1])) return frame.atMs + EVENT_MARGIN_MS;
+          const isInStepDirection =
+            direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * EVENT_MARGIN_MS;
+          if (isInStepDirection && isNotable(frame, trace[i - 1])) return frame.atMs + EVENT_MARGIN_MS;
         }
         return undefined;
       };
@@ -266,7 +269,7 @@ export class Player {
       this.#update({ nowMs: endMs, notice: '' });
       if (scene.kind === 'tour' && !this.view.isSolved) return this.#advance(run, scene, SLICE_MS);
       const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
-      this.#showPresent(run, {
+      this.#showLatestState(run, {
         isPlaying: false,
         notice: this.#describePause(run, scene, isFound ? '' : QUIET_REASON),
       });
@@ -280,10 +283,10 @@ export class Player {
       if (this.#idleMs >= IDLE_MS)
         return this.#update({ isPlaying: false, notice: 'Paused after a minute without input.' });
       const deadlineMs = performance.now() + TICK_MS_MAX / 4;
-      for (let leftMs = Math.min(elapsedMs, TICK_MS_MAX); leftMs > 0.01 && this.view.isPlaying;) {
+      for (let remainingMs = Math.min(elapsedMs, TICK_MS_MAX); remainingMs > 0.01 && this.view.isPlaying;) {
         const speed = chooseSpeed(this.view.trace, this.view.nowMs, this.view.speed);
-        const ms = Math.min(leftMs * speed, Math.max(SLICE_MS, speed * 10));
-        leftMs = performance.now() > deadlineMs ? 0 : leftMs - ms / speed;
+        const ms = Math.min(remainingMs * speed, Math.max(SLICE_MS, speed * 10));
+        remainingMs = performance.now() > deadlineMs ? 0 : remainingMs - ms / speed;
         await this.#advance(run, scene, ms);
       }
     }, false);
@@ -294,7 +297,7 @@ export class Player {
     await this.#enqueue(() => this.#closeRun());
   }
 
-  /** Moves on through the recorded past, or simulates a little more of the present. */
+  /** Advances by `ms`. In the recorded past this only moves the view, and at the end of the run it continues the simulation. */
   async #advance(run: Run, scene: Scene, ms: number): Promise<void> {
     const { nowMs, endMs, isSolved } = this.view;
     if (nowMs < endMs) return this.#update({ nowMs: Math.min(endMs, nowMs + ms) });
@@ -308,7 +311,7 @@ export class Player {
       reason ??= this.#findPauseReason?.();
       return reason !== undefined || (!isSolved && this.#meetsGoals(run, scene));
     });
-    this.#showPresent(
+    this.#showLatestState(
       run,
       reason === undefined ? {} : { isPlaying: false, notice: this.#describePause(run, scene, reason) },
     );
@@ -317,37 +320,37 @@ export class Player {
   async #advanceScript(run: Run, { lesson }: Scene, ms: number): Promise<void> {
     if (this.#script === undefined && lesson.question !== undefined)
       return this.#update({ isPlaying: false, notice: 'Choose an answer first.' });
-    this.#script ??= { actions: lesson.solution.map(parseAction), sinceMs: run.nowMs };
+    this.#script ??= { actions: lesson.solution.map(parseAction), startMs: run.nowMs };
     const [action, ...actions] = this.#script.actions;
     if (action?.kind === 'runFor') {
-      const leftMs = this.#script.sinceMs + action.ms - run.nowMs;
+      const remainingMs = this.#script.startMs + action.ms - run.nowMs;
       const isDone = await run.advance(
-        Math.min(ms, leftMs),
+        Math.min(ms, remainingMs),
         () => action.until !== undefined && run.executor.holds(action.until),
       );
-      if (!isDone && leftMs > ms) return this.#showPresent(run);
+      if (!isDone && remainingMs > ms) return this.#showLatestState(run);
     } else if (action !== undefined) await this.#perform(run, action);
-    this.#script = { actions, sinceMs: run.nowMs };
-    this.#showPresent(run);
+    this.#script = { actions, startMs: run.nowMs };
+    this.#showLatestState(run);
   }
 
   async #perform(run: Run, action: Action): Promise<void> {
     const { result } = await run.move(action);
     this.#findPauseReason = undefined;
     if (action.kind !== 'request' && action.kind !== 'change') return;
-    const report = (outcome: string): void => {
+    const showOutcome = (outcome: string): void => {
       if (this.#run === run) this.#update({ response: `\`${formatAction(action)}\` → ${outcome}` });
     };
-    report(action.kind === 'request' ? 'sent, no response yet' : 'waiting');
-    void describeOutcome(result).then((end) =>
-      report(end.startsWith('unknown') ? 'no response, so it may or may not take effect' : end),
+    showOutcome(action.kind === 'request' ? 'sent, no response yet' : 'waiting');
+    void describeOutcome(result).then((outcome) =>
+      showOutcome(outcome.startsWith('unknown') ? 'no response, so it may or may not take effect' : outcome),
     );
   }
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
   #describePause({ executor, moves }: Run, { lesson }: Scene, reason: string): string {
     if (!isLevel(lesson) || this.view.isSolved || moves.length === 0) return reason;
-    return commentOnPause(lesson, executor, moves, reason);
+    return getPauseText(lesson, executor, moves, reason);
   }
 
   #meetsGoals({ executor }: Run, { lesson }: Scene): boolean {
@@ -355,7 +358,7 @@ export class Player {
   }
 
   /** Publishes the newest state of the run. Time stops when the scene is solved or a safety property is violated. */
-  #showPresent(run: Run, changes: Partial<PlayerView> = {}): void {
+  #showLatestState(run: Run, changes: Partial<PlayerView> = {}): void {
     const view = { ...this.view, ...changes };
     const { scene } = view;
     if (scene === undefined) return;
@@ -367,9 +370,17 @@ export class Player {
     const hasEnded = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
     const isPlaying = view.isPlaying && !hasEnded;
     if (!isPlaying) this.#findPauseReason = undefined;
-    const times = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
+    const timeline = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
     const notice = hasEnded && changes.scene === undefined ? '' : view.notice;
-    this.#update({ ...view, ...times, violation, isSolved, isPlaying, notice, moveCount: run.moves.length });
+    this.#update({
+      ...view,
+      ...timeline,
+      violation,
+      isSolved,
+      isPlaying,
+      notice,
+      moveCount: run.moves.length,
+    });
   }
 
   /** Replaces the run. The old run stays if the new one cannot be played. */
@@ -378,21 +389,22 @@ export class Player {
     this.#loadController = loadController;
     const timeoutError = new OxideError('too_large', 'This run takes too long to play in a browser');
     const watchdog = setTimeout(() => loadController.abort(timeoutError), LOAD_MS_MAX);
-    // The first prelude is slow, since its code is not compiled yet. A visitor sees the new servers in the meantime.
-    const preview = (trace: Trace): void => {
+    // The first prelude is slow, since its code is not JIT-compiled yet. In the meantime, a visitor sees the servers as they
+    // start.
+    const showPreview = (trace: Trace): void => {
       if (scene.kind === 'opening' && this.view.scene === undefined)
         this.#update({ ...INITIAL_RUN_STATE, scene, trace });
     };
-    const run = await Run.start(scene, playthrough, loadController.signal, preview).finally(() =>
+    const run = await Run.start(scene, playthrough, loadController.signal, showPreview).finally(() =>
       clearTimeout(watchdog),
     );
     await this.#closeRun();
     this.#run = run;
-    this.noteInput();
+    this.resetIdleTimer();
     // In the tour, only the script of the page makes moves, so a run that has advanced has already finished that script.
     this.#script =
-      scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], sinceMs: 0 } : undefined;
-    this.#showPresent(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
+      scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], startMs: 0 } : undefined;
+    this.#showLatestState(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
     return run;
   }
 
@@ -403,25 +415,25 @@ export class Player {
     await run?.close();
   }
 
-  #withRun(work: (run: Run, scene: Scene) => Promise<void> | void, showsBusy = true): Promise<void> {
+  #withRun(task: (run: Run, scene: Scene) => Promise<void> | void, shouldShowBusy = true): Promise<void> {
     return this.#enqueue(async () => {
-      if (this.#run !== undefined && this.view.scene !== undefined) await work(this.#run, this.view.scene);
-    }, showsBusy);
+      if (this.#run !== undefined && this.view.scene !== undefined) await task(this.#run, this.view.scene);
+    }, shouldShowBusy);
   }
 
-  /** Runs one piece of work at a time, since each of them moves the clock of the run. */
-  #enqueue(work: () => Promise<void>, showsBusy = true): Promise<void> {
-    const done = this.#queue.then(async () => {
-      if (showsBusy) this.#update({ isBusy: true });
-      await work().catch((error: unknown) =>
+  /** Runs one task at a time, since every task may advance the clock of the run. */
+  #enqueue(task: () => Promise<void>, shouldShowBusy = true): Promise<void> {
+    const completion = this.#queue.then(async () => {
+      if (shouldShowBusy) this.#update({ isBusy: true });
+      await task().catch((error: unknown) =>
         this.#update({ isPlaying: false, notice: `${getErrorMessage(error)}.` }),
       );
-      if (showsBusy) this.#update({ isBusy: false });
+      if (shouldShowBusy) this.#update({ isBusy: false });
       for (const listener of this.#listeners) listener();
       return undefined;
     });
-    this.#queue = done;
-    return done;
+    this.#queue = completion;
+    return completion;
   }
 
   #update(changes: Partial<PlayerView>): void {

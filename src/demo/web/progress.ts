@@ -1,5 +1,5 @@
-/** Keeps what the student has solved and predicted in the browser. The page works without storage, too. */
-import { encodeReport, parseReport, type Report } from '../lessons/classroom.ts';
+/** Keeps the student's solved levels and predictions in the browser's storage. The page also works without storage. */
+import { encodeReport, parseReport, type ProgressReport } from '../lessons/classroom.ts';
 
 const fallbackStorage = new Map<string, string>();
 
@@ -18,14 +18,18 @@ export function syncStoredValue(
 }
 
 /** Adds the result of one lesson to the stored progress, and returns all progress. Damaged storage counts as no progress. */
-export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): Report {
+export function recordProgress(
+  lessonName: string,
+  isSolved: boolean,
+  answer: string | undefined,
+): ProgressReport {
   const storedReport = parseReport(new URLSearchParams(syncStoredValue('progress')));
-  const solved = new Set(storedReport?.solved);
+  const solved = new Set(storedReport?.solvedLessons);
   const answers = new Map(storedReport?.answers);
   if (isSolved) solved.add(lessonName);
-  // Only the first prediction counts, since afterwards the right one is known.
+  // Only the first prediction counts, since afterwards the student knows the correct answer.
   if (answer !== undefined && !answers.has(lessonName)) answers.set(lessonName, answer);
-  const report = { place: lessonName, solved: [...solved], answers };
+  const report = { currentLesson: lessonName, solvedLessons: [...solved], answers };
   syncStoredValue('progress', encodeReport(report));
   return report;
 }

@@ -1,4 +1,4 @@
-/** Draws the little markup that the texts of lessons have. Texts may come from a link, so they never become HTML. */
+/** Renders the minimal markup that lesson texts use. Texts may come from an untrusted link, so they are never treated as HTML. */
 import type { ReactNode } from 'react';
 import { createTermStyle } from './glyphs.tsx';
 

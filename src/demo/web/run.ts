@@ -1,6 +1,6 @@
 /**
- * One simulated cluster that plays a scene. Undo, acting in the past and shared links all start a new run and repeat the moves,
- * so that clients that were waiting for a response are waiting again.
+ * One simulated cluster that plays a scene. Undoing a move, making a move in the past and opening a shared link all start a new
+ * run and replay the moves, which also restores the clients that were waiting for a response.
  */
 import { OxideError } from '../../lib/errors.ts';
 import { mutantRegistry } from '../../sim/mutants/index.ts';
@@ -16,7 +16,7 @@ import type { Playthrough, Scene } from './scene.ts';
 
 /** A run stops this long after an event, so that rounding cannot put a repeated move before that event. */
 export const EVENT_MARGIN_MS = 0.001;
-/** A replay checks this often whether it is still wanted. */
+/** A replay checks whether it was aborted each time this much virtual time has passed. */
 const REPLAY_SLICE_MS = 250;
 
 /** Parses a command that changes the run. @throws OxideError for any other text */
@@ -31,7 +31,10 @@ export class Run {
   readonly executor: Executor;
   /** The moves that took effect, oldest first. */
   moves: readonly TimedCommand[] = [];
-  /** The time at which the prelude ended. The student can look at earlier moments, but not act in them. */
+  /**
+   * The time at which the prelude (the lesson's setup script) ended. The student can view earlier moments, but cannot make moves
+   * in them.
+   */
   startMs = 0;
   readonly #cluster: VirtualCluster;
 
@@ -41,8 +44,8 @@ export class Run {
   }
 
   /**
-   * Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason once that is aborted.
-   * `onPrelude` gets the trace so far before each line of the prelude.
+   * Plays the prelude of a scene, and then the given moves. Rejects with the signal's reason if the signal is aborted. Before
+   * each line of the prelude, `onPrelude` is called with the trace so far.
    */
   static async start(
     scene: Scene,
@@ -51,7 +54,7 @@ export class Run {
     onPrelude: (trace: Trace) => void,
   ): Promise<Run> {
     const setup = { engine: 'memory', ...scene.lesson } as const;
-    // Both a prelude and a recording start the servers themselves, so `isForReplay` saves starting them twice.
+    // Both a prelude and a recording start the servers themselves, so `isForReplay` avoids starting them twice.
     const run = new Run(
       await VirtualCluster.start({
         ...setup,
@@ -90,7 +93,7 @@ export class Run {
     return { result: pendingResult };
   }
 
-  /** Lets time pass for `ms`, or until `isDone` holds. Returns whether it does. */
+  /** Lets time pass for `ms`, or until `isDone` returns true. Returns whether `isDone` stopped it. */
   async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
     const hasStopped = await this.executor.time.runFor(ms, isDone);
     if (hasStopped) await this.executor.time.runFor(EVENT_MARGIN_MS, () => false);

@@ -1,4 +1,4 @@
-/** Resolves the fragment of the page's address to what it shows. The fragment may come from anywhere. */
+/** Resolves the fragment of the page's URL to the scene that it names. The fragment is untrusted input. */
 import { OxideError } from '../../lib/errors.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { decodeRun, type SharedRun } from '../../sim/time-travel/run-text.ts';
@@ -8,17 +8,17 @@ import { isLevelAddress, parseLevelAddress } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
 import { OPENING } from '../lessons/tour.ts';
 
-/** The opening, a page of the tour, a level or free play. */
+/** What the page shows: the start page (`opening`), a page of the tour, a level or free play. */
 export interface Scene {
   readonly kind: 'opening' | 'tour' | 'level' | 'free';
-  /** The name under which progress is kept. */
+  /** The name under which the student's progress is stored. */
   readonly name: string;
   /** The URL fragment that opens this scene. */
   readonly address: string;
   /** Whether this is the replay of a solved level, with its rule on again. */
   readonly isRuleRestored?: true;
   readonly lesson: LessonSetup;
-  /** A run that belongs to no lesson, such as one from the dashboard. It takes the place of the prelude. */
+  /** A run that belongs to no lesson, such as one from the dashboard. It is played instead of the prelude. */
   readonly recording?: SharedRun;
 }
 
@@ -42,17 +42,22 @@ const FREE_PLAY: LessonSetup = {
   seed: 27,
   eager: [],
   extensions: [],
-  before: ['run until leader', 'run 20ms'],
+  prelude: ['run until leader', 'run 20ms'],
   isRunning: true,
   text: 'Select a server or a message to act on it. Drag the timeline back to try something else from there.',
   goals: [],
   hints: [],
-  why: '',
+  explanation: '',
   solution: [],
 };
 
-/** Returns the scene of a fragment, and the run in it if it was shared. @throws OxideError that says what is wrong with the link */
-export async function parseAddress(fragment: string): Promise<{ scene: Scene; shared?: Playthrough }> {
+/**
+ * Returns the scene that a fragment names, and the shared run if the fragment contains one.
+ * @throws OxideError that says what is wrong with the link
+ */
+export async function parseAddress(
+  fragment: string,
+): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
   const isBareRun = /^okv\d+\./.test(fragment);
   const [address = '', runText] = isBareRun ? [FREE_PLAY_NAME, fragment] : fragment.split(RUN_SEPARATOR, 2);
   const scene = await findScene(address);
@@ -65,11 +70,17 @@ export async function parseAddress(fragment: string): Promise<{ scene: Scene; sh
   if (moves.length > MOVES_MAX || endMs > RUN_MS_MAX)
     throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
   if (!isBareRun)
-    return { scene: run.broken === undefined ? switchRuleOn(scene) : scene, shared: { moves, endMs } };
+    return {
+      scene: run.broken === undefined ? switchRuleOn(scene) : scene,
+      sharedPlaythrough: { moves, endMs },
+    };
   const { extensions: _, ...freePlay } = FREE_PLAY;
-  const { position: _end, ...beginning } = run;
-  const lesson = { ...freePlay, ...beginning, title: 'A shared run' };
-  return { scene: { ...scene, address: fragment, lesson, recording: run }, shared: { moves: [], endMs } };
+  const { position: _end, ...runSetup } = run;
+  const lesson = { ...freePlay, ...runSetup, title: 'A shared run' };
+  return {
+    scene: { ...scene, address: fragment, lesson, recording: run },
+    sharedPlaythrough: { moves: [], endMs },
+  };
 }
 
 /** Returns the same scene with all rules of Raft on. */

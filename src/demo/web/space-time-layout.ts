@@ -14,14 +14,15 @@ export interface Band {
   lastTerm: number;
 }
 
-/** What is drawn for one server in one frame. It begins at `start` with its band, and its last entry lies at `end`. */
+/** What is drawn for one server in one frame. On the time axis, its band begins at `start`, and its last entry lies at `end`. */
 export interface Mark {
-  readonly at: number;
+  readonly frameIndex: number;
   readonly serverId: number;
   band?: Band;
-  /** The servers to which this server's links are cut from here on. It is set only when that changes. */
-  cutFrom?: readonly number[];
-  readonly chips: { readonly entry: LogEntry; time: number }[];
+  /** The servers to which this server's links are cut from this frame on. It is set only in the frames in which they change. */
+  cutPeers?: readonly number[];
+  /** The entries that the server appends in this frame. Each is drawn as a small box whose centre is at `time` on the axis. */
+  readonly entryBoxes: { readonly entry: LogEntry; time: number }[];
   start: number;
   end: number;
 }
@@ -37,7 +38,7 @@ export interface Layout {
   readonly pins: readonly (Step & { readonly mark: Mark; readonly rail: number })[];
 }
 
-/** Shortens a command to what fits into an entry. It keeps the end, where the value is. */
+/** Shortens a command so that it fits into the box of an entry. It keeps the end of the command, where the value is. */
 export function shortenCommand(command: string, isNarrow = false): string {
   const lengthMax = isNarrow ? 7 : 9;
   return command.length > lengthMax ? `…${command.slice(2 - lengthMax)}` : command;
@@ -56,65 +57,72 @@ export function formatTerms({ term, lastTerm }: Band): string {
 /** A cut link is drawn on the lane of only one of its servers: the one that has lost more links, or else the first. */
 function listCuts({ links }: Frame, id: number): readonly number[] {
   const cuts = links.filter(({ fault }) => fault === 'cut');
-  const listPeers = (own: number): readonly number[] => [
-    ...new Set(cuts.flatMap(({ from, to }) => (from === own ? [to] : to === own ? [from] : []))),
+  const listPeers = (serverId: number): readonly number[] => [
+    ...new Set(cuts.flatMap(({ from, to }) => (from === serverId ? [to] : to === serverId ? [from] : []))),
   ];
   return listPeers(id).filter((peer, _, { length }) => (length - listPeers(peer).length || peer - id) > 0);
 }
 
-/** Finds everything that is drawn, without a position yet. */
+/** Collects everything that is to be drawn. `placeMarks` assigns the positions afterwards. */
 function collectMarks(
-  { history, startAt, steps, entries }: Story,
+  { history, startFrame, steps, entries }: Story,
   deliveries: readonly Delivery[],
 ): Omit<Layout, 'length'> {
   const marks = new Map<string, Mark>();
-  const getOrCreateMark = (at: number, serverId: number): Mark => {
-    const mark = marks.get(`${at} ${serverId}`) ?? { at, serverId, chips: [], start: 0, end: 0 };
-    marks.set(`${at} ${serverId}`, mark);
+  const getOrCreateMark = (frameIndex: number, serverId: number): Mark => {
+    const mark = marks.get(`${frameIndex} ${serverId}`) ?? {
+      frameIndex,
+      serverId,
+      entryBoxes: [],
+      start: 0,
+      end: 0,
+    };
+    marks.set(`${frameIndex} ${serverId}`, mark);
     return mark;
   };
   // The arrows come first, so that a sender precedes its receiver within a frame.
   const arrows = deliveries.map((each) => ({
     ...each,
-    from: getOrCreateMark(each.sentAt, each.message.from),
-    to: getOrCreateMark(each.receivedAt, each.message.to),
+    from: getOrCreateMark(each.sentFrame, each.message.from),
+    to: getOrCreateMark(each.receivedFrame, each.message.to),
   }));
   const busyTerms = new Set([
     ...deliveries.map(({ message }) => message.term),
     ...steps.map(({ server }) => server.currentTerm),
   ]);
   const [bands, cuts] = [new Map<number, Band>(), new Map<number, string>()];
-  for (const [at, frame] of [...history.trace.entries()].slice(Math.max(0, startAt - 1))) {
+  for (const [frameIndex, frame] of [...history.trace.entries()].slice(Math.max(0, startFrame - 1))) {
     for (const server of frame.servers) {
       const { id, currentTerm: term } = server;
-      const cutFrom = listCuts(frame, id);
-      if (cutFrom.join() !== (cuts.get(id) ?? '')) getOrCreateMark(at, id).cutFrom = cutFrom;
-      cuts.set(id, cutFrom.join());
+      const cutPeers = listCuts(frame, id);
+      if (cutPeers.join() !== (cuts.get(id) ?? '')) getOrCreateMark(frameIndex, id).cutPeers = cutPeers;
+      cuts.set(id, cutPeers.join());
       const kind = server.status === 'crashed' ? 'crashed' : isLeading(server) ? 'leader' : 'follower';
       const band = bands.get(id);
       if (band?.kind === kind && (kind === 'crashed' || band.lastTerm === term)) continue;
       const isIdle = band?.kind === 'follower' && !busyTerms.has(term) && !busyTerms.has(band.lastTerm);
       if (isIdle && kind === 'follower' && term > band.lastTerm) band.lastTerm = term;
-      else bands.set(id, (getOrCreateMark(at, id).band = { kind, term, lastTerm: term }));
+      else bands.set(id, (getOrCreateMark(frameIndex, id).band = { kind, term, lastTerm: term }));
     }
   }
   for (const entry of entries)
-    for (const { at, server } of listEvents(history, 'appended', entry))
-      if (at >= startAt) getOrCreateMark(at, server.id).chips.push({ entry, time: 0 });
+    for (const { frameIndex, server } of listEvents(history, 'appended', entry))
+      if (frameIndex >= startFrame)
+        getOrCreateMark(frameIndex, server.id).entryBoxes.push({ entry, time: 0 });
   const ids = [...bands.keys()].toSorted((a, b) => a - b);
   const pins = steps.map((step, i) => {
     const nearestRail = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
     // The steps of the middle lane alternate between the two rails. So do the steps of one frame, which may lie at the same
     // point.
-    const alternatesRails =
-      nearestRail === 0 || steps.some((other) => other !== step && other.at === step.at);
+    const shouldAlternate =
+      nearestRail === 0 || steps.some((other) => other !== step && other.frameIndex === step.frameIndex);
     return {
       ...step,
-      mark: getOrCreateMark(step.at, step.server.id),
-      rail: alternatesRails ? ((steps.length - i) % 2) * 2 - 1 : nearestRail,
+      mark: getOrCreateMark(step.frameIndex, step.server.id),
+      rail: shouldAlternate ? ((steps.length - i) % 2) * 2 - 1 : nearestRail,
     };
   });
-  return { ids, arrows, pins, marks: [...marks.values()].toSorted((a, b) => a.at - b.at) };
+  return { ids, arrows, pins, marks: [...marks.values()].toSorted((a, b) => a.frameIndex - b.frameIndex) };
 }
 
 function measureBandLabel(band: Band, isVertical: boolean): number {
@@ -129,40 +137,40 @@ function placeMarks(
   gap: number,
   isVertical: boolean,
 ): number {
-  // These are the positions from which each lane and each rail is free.
-  const [lanes, rails] = [new Map<number, number>(), new Map<number, number>()];
-  let now = 0;
+  // These maps hold the position on the axis from which each lane and each rail is free.
+  const [laneEnds, railEnds] = [new Map<number, number>(), new Map<number, number>()];
+  let latestEnd = 0;
   for (const mark of marks) {
-    const { at, serverId, band, chips } = mark;
+    const { frameIndex, serverId, band, entryBoxes } = mark;
     const ownPins = pins.filter((pin) => pin.mark === mark);
     // The label of the last step is placed before its letter, and every other label after its letter.
     const measureLabel = (pin: Layout['pins'][number], isBefore: boolean): number =>
       14 + (!isVertical && isBefore === (pin === pins.at(-1)) ? pin.label.length * 9 + 14 : 0);
     mark.start = Math.max(
-      at === marks[0]?.at ? 0 : now + gap / 2,
-      band === undefined ? 0 : (lanes.get(serverId) ?? 0),
+      frameIndex === marks[0]?.frameIndex ? 0 : latestEnd + gap / 2,
+      band === undefined ? 0 : (laneEnds.get(serverId) ?? 0),
       ...arrows.filter(({ to }) => to === mark).map(({ from }) => from.end + 6 + gap * 2),
-      ...ownPins.map((pin) => (rails.get(pin.rail) ?? -50) + measureLabel(pin, true)),
+      ...ownPins.map((pin) => (railEnds.get(pin.rail) ?? -50) + measureLabel(pin, true)),
     );
     mark.end = mark.start;
-    if (band !== undefined) lanes.set(serverId, mark.start + measureBandLabel(band, isVertical) + gap);
-    for (const chip of chips) {
-      const half = isVertical ? 12 : measureCommand(chip.entry.command) / 2 + 2;
-      chip.time = mark.end = Math.max(mark.end, (lanes.get(serverId) ?? 0) + half);
-      lanes.set(serverId, mark.end + half + 2);
+    if (band !== undefined) laneEnds.set(serverId, mark.start + measureBandLabel(band, isVertical) + gap);
+    for (const box of entryBoxes) {
+      const halfLength = isVertical ? 12 : measureCommand(box.entry.command) / 2 + 2;
+      box.time = mark.end = Math.max(mark.end, (laneEnds.get(serverId) ?? 0) + halfLength);
+      laneEnds.set(serverId, mark.end + halfLength + 2);
     }
-    for (const pin of ownPins) rails.set(pin.rail, mark.end + measureLabel(pin, false));
-    now = Math.max(now, mark.end);
+    for (const pin of ownPins) railEnds.set(pin.rail, mark.end + measureLabel(pin, false));
+    latestEnd = Math.max(latestEnd, mark.end);
   }
-  return Math.max(now + 30, ...lanes.values(), ...rails.values());
+  return Math.max(latestEnd + 30, ...laneEnds.values(), ...railEnds.values());
 }
 
 /**
- * Lays a story out on an axis of `length`, or on a longer one if its labels would overlap otherwise.
+ * Lays out a story on an axis of the given `length`, or on a longer one if its labels would otherwise overlap.
  *
- * @param isVertical whether time runs downwards, so that a label takes its height instead of its width
+ * @param isVertical whether time runs downwards, so that a label occupies its height on the axis instead of its width
  */
-export function layOut(
+export function layOutStory(
   story: Story,
   deliveries: readonly Delivery[],
   length: number,

@@ -1,4 +1,4 @@
-/** The timeline of a run: its terms and events, and the controls of time. */
+/** The timeline of a run: its terms and events, and the playback controls. */
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { Icon, type IconName, createTermStyle, useIsPhone } from './glyphs.tsx';
@@ -11,7 +11,10 @@ export interface TimelineProps {
   readonly endMs: number;
   readonly violation: Pick<Violation, 'frameIndex'> | undefined;
   readonly isPlaying: boolean;
-  /** Virtual time as a multiple of real time. A run without a clock has no speed, and names its moments with `formatTime`. */
+  /**
+   * Virtual time as a multiple of real time. A run that has only steps and no clock omits it, and labels its positions with
+   * `formatTime`.
+   */
   readonly speed?: number;
   readonly formatTime?: (ms: number) => string;
   readonly onSeek: (atMs: number) => void;
@@ -31,7 +34,7 @@ const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
 /** The track grows in steps of this size, so that it does not move under the pointer. */
 const GROWTH_MS = 250;
 
-/** Draws the controls of time around the track. */
+/** Draws the track and the playback controls around it. */
 export function Timeline(props: TimelineProps): ReactNode {
   const { nowMs, isPlaying, speed, onPlayPause, onStep, onSpeed, formatTime = formatSeconds } = props;
   return (
@@ -69,26 +72,29 @@ function formatSeconds(ms: number): string {
   return `${(ms / 1000).toFixed(3)} s`;
 }
 
-/** An invisible range input covers the track, and handles the pointer and the keys. */
+/**
+ * Draws the terms and events along the time axis. An invisible range input covers the track, and handles the pointer and the
+ * keys.
+ */
 function Track(props: TimelineProps): ReactNode {
   const { trace, nowMs, endMs, violation, onSeek, formatTime = formatSeconds } = props;
-  const { terms, marks } = useMemo(() => summarize(trace), [trace, trace.at(-1)]);
+  const { terms, marks } = useMemo(() => summarizeTrace(trace), [trace, trace.at(-1)]);
   // Nothing happens before the first election, so the track leaves out most of that time.
   const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
   const spanMs = (Math.floor((endMs - startMs) / GROWTH_MS) + 1) * GROWTH_MS;
-  const place = (fromMs: number, toMs?: number): CSSProperties => ({
+  const createPositionStyle = (fromMs: number, toMs?: number): CSSProperties => ({
     left: `${(100 * (fromMs - startMs)) / spanMs}%`,
     width: toMs && `${(100 * (toMs - fromMs)) / spanMs}%`,
   });
-  const violatedMs = violation && trace[violation.frameIndex]?.atMs;
-  const shownMarks = spreadOut(marks, spanMs / (useIsPhone() ? 14 : 42));
+  const violationMs = violation && trace[violation.frameIndex]?.atMs;
+  const shownMarks = spreadMarks(marks, spanMs / (useIsPhone() ? 14 : 42));
   return (
     <div className="track">
       {terms.map(({ term, atMs }, i) => (
         <div
           key={term}
           className="band"
-          style={{ ...createTermStyle(term), ...place(atMs, terms[i + 1]?.atMs ?? endMs) }}
+          style={{ ...createTermStyle(term), ...createPositionStyle(atMs, terms[i + 1]?.atMs ?? endMs) }}
         >
           <span>
             <span>term </span>
@@ -106,43 +112,47 @@ function Track(props: TimelineProps): ReactNode {
         value={nowMs}
         onChange={({ target }) => onSeek(Math.min(endMs, target.valueAsNumber))}
       />
-      {shownMarks.map(({ atMs, icon, text, placeMs }, i) => (
+      {shownMarks.map(({ atMs, icon, text, positionMs }, i) => (
         <span
           key={i}
           className="mark"
           role="img"
           title={text}
-          style={place(placeMs)}
+          style={createPositionStyle(positionMs)}
           onClick={() => onSeek(atMs)}
         >
           <Icon name={icon} />
         </span>
       ))}
-      {violatedMs !== undefined && <i className="head violated" style={place(violatedMs)} />}
-      <i className={nowMs >= (violatedMs ?? Infinity) ? 'head violated' : 'head'} style={place(nowMs)} />
+      {violationMs !== undefined && <i className="head violated" style={createPositionStyle(violationMs)} />}
+      <i
+        className={nowMs >= (violationMs ?? Infinity) ? 'head violated' : 'head'}
+        style={createPositionStyle(nowMs)}
+      />
     </div>
   );
 }
 
 /** Finds the moments at which the highest term grew, and the events that deserve a mark. */
-function summarize(trace: Trace): { terms: { term: number; atMs: number }[]; marks: Mark[] } {
+function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]; marks: Mark[] } {
   const terms: { term: number; atMs: number }[] = [];
   const marks: Mark[] = [];
   for (const [i, { atMs, servers, links }] of trace.entries()) {
-    const before = trace[i - 1];
-    const moreFaults = links.length - (before?.links ?? links).length;
-    if (moreFaults > 0) marks.push({ atMs, icon: 'cut', text: 'Links fail' });
-    if (moreFaults < 0) marks.push({ atMs, icon: 'check', text: 'Links are repaired' });
-    for (const server of servers === before?.servers ? [] : servers) {
+    const previousFrame = trace[i - 1];
+    const faultCountChange = links.length - (previousFrame?.links ?? links).length;
+    if (faultCountChange > 0) marks.push({ atMs, icon: 'cut', text: 'Links fail' });
+    if (faultCountChange < 0) marks.push({ atMs, icon: 'check', text: 'Links are repaired' });
+    for (const server of servers === previousFrame?.servers ? [] : servers) {
       const { id, role, status, currentTerm: term } = server;
-      const old = before?.servers.find((each) => each.id === id) ?? server;
+      const previousState = previousFrame?.servers.find((each) => each.id === id) ?? server;
       if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs });
-      if (role === 'leader' && old.role !== 'leader')
+      if (role === 'leader' && previousState.role !== 'leader')
         marks.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
-      if (status === old.status) continue;
+      if (status === previousState.status) continue;
       if (status === 'crashed') marks.push({ atMs, icon: 'crash', text: `n${id} crashes` });
       else if (status === 'frozen') marks.push({ atMs, icon: 'pause', text: `n${id} freezes` });
-      else if (old.currentTerm > 0) marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
+      else if (previousState.currentTerm > 0)
+        marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
     }
   }
   return { terms, marks };
@@ -151,13 +161,14 @@ function summarize(trace: Trace): { terms: { term: number; atMs: number }[]; mar
 /**
  * Moves a mark aside if it would cover the previous mark. A mark that would move too far is merged into the previous one instead.
  */
-function spreadOut(marks: readonly Mark[], gapMs: number): readonly (Mark & { placeMs: number })[] {
-  const placed: (Mark & { placeMs: number; text: string })[] = [];
+function spreadMarks(marks: readonly Mark[], gapMs: number): readonly (Mark & { positionMs: number })[] {
+  const placedMarks: (Mark & { positionMs: number; text: string })[] = [];
   for (const mark of marks) {
-    const last = placed.at(-1);
-    const placeMs = Math.max(mark.atMs, (last?.placeMs ?? -Infinity) + gapMs);
-    if (last === undefined || placeMs - mark.atMs <= gapMs * 1.01) placed.push({ ...mark, placeMs });
-    else placed[placed.length - 1] = { ...last, text: `${last.text}; ${mark.text}` };
+    const last = placedMarks.at(-1);
+    const positionMs = Math.max(mark.atMs, (last?.positionMs ?? -Infinity) + gapMs);
+    if (last === undefined || positionMs - mark.atMs <= gapMs * 1.01)
+      placedMarks.push({ ...mark, positionMs });
+    else placedMarks[placedMarks.length - 1] = { ...last, text: `${last.text}; ${mark.text}` };
   }
-  return placed;
+  return placedMarks;
 }

@@ -7,37 +7,46 @@ import { type ToolAction, createPartition, isAllowed, listClusterActions, listLi
 export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   const ids = frame.servers.map(({ id }) => id);
   // The order in which two servers are chosen gives the direction of their link.
-  const [clicked, setClicked] = useState<readonly number[]>([]);
-  const chosen = clicked.filter((id) => ids.includes(id));
+  const [clickedIds, setClickedIds] = useState<readonly number[]>([]);
+  const chosenIds = clickedIds.filter((id) => ids.includes(id));
   const toggle = (id: number): void =>
-    setClicked(chosen.includes(id) ? chosen.filter((each) => each !== id) : [...chosen, id]);
-  const allows = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
-  const drawButtons = (actions: readonly ToolAction[], isReady = true): ReactNode =>
-    actions.filter(allows).map(({ label, command }) => (
-      <button key={label} title={command} disabled={!isReady} onClick={() => void player.move(command)}>
+    setClickedIds(chosenIds.includes(id) ? chosenIds.filter((each) => each !== id) : [...chosenIds, id]);
+  const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, view.isSolved, command);
+  const drawButtons = (actions: readonly ToolAction[], isEnabled = true): ReactNode =>
+    actions.filter(isActionAllowed).map(({ label, command }) => (
+      <button key={label} title={command} disabled={!isEnabled} onClick={() => void player.move(command)}>
         {label}
       </button>
     ));
-  const [from = 1, to = 2] = chosen.length === 2 ? chosen : ids;
-  const isSplit = chosen.length > 0 && chosen.length < ids.length;
-  const partition = { label: 'Partition', command: createPartition(scene, ids, isSplit ? chosen : [from]) };
-  const uses = [
-    ...(allows(partition) ? ['one side of a partition'] : []),
-    ...(listLinkActions(from, to).some(allows) ? ['the sender and then the receiver of a link'] : []),
+  const [from = 1, to = 2] = chosenIds.length === 2 ? chosenIds : ids;
+  const isSplit = chosenIds.length > 0 && chosenIds.length < ids.length;
+  const partition = {
+    label: 'Partition',
+    command: createPartition(scene, ids, isSplit ? chosenIds : [from]),
+  };
+  const selectionPurposes = [
+    ...(isActionAllowed(partition) ? ['one side of a partition'] : []),
+    ...(listLinkActions(from, to).some(isActionAllowed)
+      ? ['the sender and then the receiver of a link']
+      : []),
   ];
   return (
     <div className="toolbox">
       <div role="group" aria-label="Clients and cluster">
         {drawButtons(listClusterActions(scene, view.moveCount))}
       </div>
-      {uses.length > 0 && (
+      {selectionPurposes.length > 0 && (
         <div role="group" aria-label="Network">
-          <small>Choose {uses.join(', or ')}</small>
+          <small>Choose {selectionPurposes.join(', or ')}</small>
           {ids.map((id) => (
-            <button key={id} aria-pressed={chosen.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
+            <button
+              key={id}
+              aria-pressed={chosenIds.includes(id)}
+              onClick={() => toggle(id)}
+            >{`n${id}`}</button>
           ))}
           {drawButtons([partition], isSplit)}
-          {drawButtons(listLinkActions(from, to), chosen.length === 2)}
+          {drawButtons(listLinkActions(from, to), chosenIds.length === 2)}
         </div>
       )}
       {scene.kind === 'free' && <CommandLine onCommand={(command) => void player.move(command)} />}

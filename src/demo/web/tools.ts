@@ -15,7 +15,9 @@ export interface ToolAction {
   readonly key?: string | undefined;
 }
 
-/** Whether a scene allows a command. A level offers only its tools, and the tour none until its page is done. */
+/**
+ * Whether a scene allows a command. A level allows only its listed tools, and a tour page allows nothing until it is finished.
+ */
 export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: string): boolean {
   if (isLevel(lesson)) return lesson.tools.some((tool) => matchesCommand(tool, command));
   return kind !== 'tour' || isSolved;
@@ -24,16 +26,23 @@ export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: s
 /** Returns the commands that a level mentions, sorted so that their order does not give the solution away. */
 function listKnownCommands({ lesson }: Scene): readonly string[] {
   if (!isLevel(lesson)) return [];
-  const lines = [...lesson.solution, ...lesson.tries.flatMap(({ actions }) => actions)];
+  const lines = [...lesson.solution, ...lesson.wrongAttempts.flatMap(({ actions }) => actions)];
   return [...new Set(lines.map((line) => formatAction(parseAction(line))))].toSorted();
 }
 
-/** Returns the level's own writes and reads. Elsewhere every write has a new value, so that entries can be told apart. */
+/**
+ * Returns the client requests to offer: the level's own writes and reads, and default ones. A default write has a new value each
+ * time, so that entries can be told apart.
+ */
 function listRequests(scene: Scene, moveCount: number): readonly ToolAction[] {
-  const known = listKnownCommands(scene).filter((command) => parseAction(command).kind === 'request');
+  const levelRequests = listKnownCommands(scene).filter((command) => parseAction(command).kind === 'request');
   const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.lesson) ? ['del x'] : [])];
-  const missing = defaults.filter((command) => !known.some((each) => each.startsWith(command.slice(0, 4))));
-  const commands = [...new Set([...known.map((command) => command.replace(/ via n\d$/, '')), ...missing])];
+  const missingDefaults = defaults.filter(
+    (command) => !levelRequests.some((each) => each.startsWith(command.slice(0, 4))),
+  );
+  const commands = [
+    ...new Set([...levelRequests.map((command) => command.replace(/ via n\d$/, '')), ...missingDefaults]),
+  ];
   const [write, read] = ['set', 'get'].map((name) => commands.find((each) => each.startsWith(name)));
   return commands.map((command) => ({
     label: command,
@@ -42,7 +51,9 @@ function listRequests(scene: Scene, moveCount: number): readonly ToolAction[] {
   }));
 }
 
-/** Returns what can be done to a server in its present state. The result is not yet filtered by {@link isAllowed}. */
+/**
+ * Returns the actions that are possible on a server in its current state. The result is not yet filtered by {@link isAllowed}.
+ */
 export function listServerActions(
   scene: Scene,
   frame: Frame,
@@ -53,8 +64,8 @@ export function listServerActions(
   const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
   const isIsolated = cuts.length > 0 && cuts.length === 2 * (frame.servers.length - 1);
   const [isUp, isRunning] = [status !== 'crashed', status === 'running'];
-  const hasAll = scene.kind === 'free' || scene.kind === 'level';
-  const rows: readonly (readonly [isPossible: boolean, label: string, key?: string])[] = [
+  const hasAllTools = scene.kind === 'free' || scene.kind === 'level';
+  const candidates: readonly (readonly [isPossible: boolean, label: string, key?: string])[] = [
     [isUp, 'Crash', 'c'],
     [!isUp || scene.kind === 'level', 'Restart', 'r'],
     [!isIsolated, 'Isolate', 'x'],
@@ -62,23 +73,23 @@ export function listServerActions(
     [isRunning, 'Freeze', 'z'],
     [status === 'frozen', 'Thaw', 'z'],
     [isRunning && role !== 'leader', 'Timeout', 't'],
-    [hasAll && isRunning, 'Snapshot'],
-    [hasAll && membership === 'learner', 'Promote'],
-    [hasAll && membership !== 'none', 'Remove'],
+    [hasAllTools && isRunning, 'Snapshot'],
+    [hasAllTools && membership === 'learner', 'Promote'],
+    [hasAllTools && membership !== 'none', 'Remove'],
     [scene.kind === 'level', 'Wipe'],
     [scene.kind === 'level', 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
-  const hardware = (isLevel(scene.lesson) ? scene.lesson.tools : [])
+  const hardwareFaults = (isLevel(scene.lesson) ? scene.lesson.tools : [])
     .filter(({ form }) => /^(?:disk|clock) /.test(form))
     .map(({ form }) => ({ label: form.replace(' n1', ''), command: form.replace('n1', `n${id}`) }));
-  const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAll || key === 'w'));
+  const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAllTools || key === 'w'));
   return [
-    ...rows.flatMap(([isPossible, label, key]) =>
+    ...candidates.flatMap(([isPossible, label, key]) =>
       isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
     ),
     ...requests.map((action) => ({ ...action, command: `${action.command} via n${id}` })),
-    ...hardware,
+    ...hardwareFaults,
   ];
 }
 
@@ -91,32 +102,32 @@ function dropOrdinal(text = ''): string {
 export function listMessageActions({ pending }: Frame, id: number): readonly ToolAction[] {
   const { selector, status } = pending.find(({ message }) => message.id === id) ?? {};
   if (selector === undefined) return [];
-  const all = dropOrdinal(selector);
-  const hasOthers = pending.filter((each) => dropOrdinal(each.selector) === all).length > 1;
-  const one = hasOthers ? selector.replace(/^1st/, 'next') : all;
+  const allSelector = dropOrdinal(selector);
+  const hasOthers = pending.filter((each) => dropOrdinal(each.selector) === allSelector).length > 1;
+  const singleSelector = hasOthers ? selector.replace(/^1st/, 'next') : allSelector;
   return [
-    { label: 'Deliver', command: `deliver ${one}`, key: 'e' },
-    { label: 'Drop', command: `drop ${one}`, key: 'd' },
+    { label: 'Deliver', command: `deliver ${singleSelector}`, key: 'e' },
+    { label: 'Drop', command: `drop ${singleSelector}`, key: 'd' },
     ...(status === 'held' ? [] : [{ label: 'Hold', command: `hold ${selector}`, key: 'l' }]),
-    { label: 'Duplicate', command: `duplicate ${one}`, key: 'p' },
+    { label: 'Duplicate', command: `duplicate ${singleSelector}`, key: 'p' },
     ...(hasOthers ? ['Deliver', 'Drop'] : []).map((label) => ({
       label: `${label} all`,
-      command: `${label.toLowerCase()} ${all}`,
+      command: `${label.toLowerCase()} ${allSelector}`,
     })),
   ];
 }
 
-/** Returns the actions that need no selection. A request among them finds the leader by itself, and is retried. */
+/** Returns the actions that need no selection. The client requests among them find the leader automatically, and are retried. */
 export function listClusterActions(scene: Scene, moveCount: number): readonly ToolAction[] {
   // These commands select messages that may not have been sent yet, or several types at once.
-  const broad = listKnownCommands(scene).filter((command) => {
+  const broadCommands = listKnownCommands(scene).filter((command) => {
     const action = parseAction(command);
     if (action.kind !== 'message' || action.action === 'release') return false;
     return action.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
   });
   return [
     ...listRequests(scene, moveCount),
-    ...broad.map((command) => ({ label: command, command })),
+    ...broadCommands.map((command) => ({ label: command, command })),
     { label: 'Heal links', command: 'heal' },
     { label: 'Release held', command: 'release' },
     { label: 'Restart all', command: 'restart all' },
@@ -137,11 +148,14 @@ export function listLinkActions(from: number, to: number): readonly ToolAction[]
   ];
 }
 
-/** Returns the command that separates some servers from the rest, in the level's own spelling if it has one. */
-export function createPartition(scene: Scene, ids: readonly number[], chosen: readonly number[]): string {
-  const groups = [ids.filter((id) => chosen.includes(id)), ids.filter((id) => !chosen.includes(id))];
+/**
+ * Returns the command that separates the chosen servers from the rest. If the level mentions this partition, its order of the two
+ * groups is used.
+ */
+export function createPartition(scene: Scene, ids: readonly number[], chosenIds: readonly number[]): string {
+  const groups = [ids.filter((id) => chosenIds.includes(id)), ids.filter((id) => !chosenIds.includes(id))];
   const commands = [groups, groups.toReversed()].map((each) =>
     formatAction({ kind: 'partition', groups: each }),
   );
-  return listKnownCommands(scene).find((known) => commands.includes(known)) ?? at(commands, 0);
+  return listKnownCommands(scene).find((command) => commands.includes(command)) ?? at(commands, 0);
 }

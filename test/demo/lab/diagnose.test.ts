@@ -9,7 +9,7 @@ import { checkLiveness } from '../../../src/demo/lab/liveness.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { findNotes } from '../../../src/demo/lab/notes.ts';
 import { Violation } from '../../../src/demo/lab/safety.ts';
-import { World } from '../../../src/demo/lab/world.ts';
+import { LabSimulation } from '../../../src/demo/lab/world.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
 
@@ -20,8 +20,8 @@ const RESET_ON_REJECTION: Edit = [
   "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {",
 ];
 
-function createWorld(path: string): World {
-  const world = new World(loadProgram(path), 3, 3);
+function createWorld(path: string): LabSimulation {
+  const world = new LabSimulation(loadProgram(path), 3, 3);
   world.start(new Random(1));
   return world;
 }
@@ -50,9 +50,9 @@ test.for<[string, Edit, RegExp, string]>([
     const world = createWorld(path);
     // The fault-free phase begins with a split vote, so that every node has voted and a second election is needed.
     for (const { id } of world.nodes)
-      world.take({ id, node: id, move: { kind: 'timer' }, randomValue: id / 4 });
+      world.execute({ id, node: id, move: { kind: 'timer' }, randomValue: id / 4 });
     try {
-      checkLiveness(world, { seed: 1, down: [] });
+      checkLiveness(world, { seed: 1, downNodeIds: [] });
     } catch (error) {
       if (error instanceof Violation) return diagnose(world, error);
       throw error;
@@ -73,7 +73,7 @@ test('waits longer for a node with slow timers', async () => {
     },
     (path) => {
       const world = createWorld(path);
-      checkLiveness(world, { seed: 1, down: [] });
+      checkLiveness(world, { seed: 1, downNodeIds: [] });
       expect(world.nodes.map(({ appliedCount }) => appliedCount)).toEqual([1, 1, 1]);
     },
   );

@@ -1,6 +1,6 @@
 /** The address that carries a failure to the page, and the trace that the page makes of it. */
 import { expect, test } from 'vitest';
-import { createFailureAddress, parseFailureAddress } from '../../../src/demo/lab/failure-link.ts';
+import { createFailureFragment, parseFailureFragment } from '../../../src/demo/lab/failure-link.ts';
 import { createTrace } from '../../../src/demo/lab/failure-trace.ts';
 import type { Failure, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -31,7 +31,7 @@ const FAILURE: Failure = {
 test('a run that is too long keeps its first steps, and ends in its final state', async () => {
   const step = { ...TICK, printed: ['x'.repeat(2000)] };
   const steps = Array.from({ length: 2000 }, () => step);
-  const linked = await parseFailureAddress(await createFailureAddress({ ...FAILURE, steps }));
+  const linked = await parseFailureFragment(await createFailureFragment({ ...FAILURE, steps }));
   expect(linked).toEqual({ ...FAILURE, steps: steps.slice(0, 1000), stepCount: 2000 });
   const frames = createTrace(linked).map(({ servers }) =>
     servers.map(({ status, currentTerm }) => `${status} ${currentTerm}`).join(', '),
@@ -53,5 +53,5 @@ test.each([
   ['has an unknown input', write({ steps: [{ ...TICK, input: { kind: 'constructor' } }] }), 'input is'],
   ['has an object for a text', write({ text: {} }), 'text is an object'],
 ])('rejects a URL fragment that %s', async (_, json, reason) => {
-  await expect(parseFailureAddress(`lab=${await packBytes(encodeUtf8(json))}`)).rejects.toThrow(reason);
+  await expect(parseFailureFragment(`lab=${await packBytes(encodeUtf8(json))}`)).rejects.toThrow(reason);
 });

@@ -6,7 +6,7 @@ import { createNode, writeFiles } from './learner-files.ts';
 
 type Source = Parameters<typeof writeFiles>[0];
 
-const START: NodeEvent = { kind: 'start', peers: [2, 3], saved: undefined };
+const START: NodeEvent = { kind: 'start', peers: [2, 3], savedState: undefined };
 const TIMER: NodeEvent = { kind: 'timer', name: 'election' };
 
 /** Starts node 1, and returns its reaction to an event, or to the start if that fails. */

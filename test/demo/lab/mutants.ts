@@ -15,7 +15,7 @@ const OPERATORS: Readonly<Record<string, readonly string[]>> = {
   '||': ['&&'],
 };
 
-/** Returns the mutants. A name such as `stepDown: delete this.save();` does not change when other methods do. */
+/** Returns the mutants. A name such as `stepDownStep: delete this.save();` does not change when other methods do. */
 export function createMutants(): readonly Fixture[] {
   const source = readSource({ name: 'reference' });
   const mutants: Fixture[] = [];

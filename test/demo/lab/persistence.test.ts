@@ -7,7 +7,7 @@ import { Adversary } from '../../../src/demo/lab/adversary.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { PersistenceChecker } from '../../../src/demo/lab/persistence.ts';
 import { type FailedRun, playRun } from '../../../src/demo/lab/shrink.ts';
-import { World } from '../../../src/demo/lab/world.ts';
+import { LabSimulation } from '../../../src/demo/lab/world.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, withFixture } from './fixtures.ts';
 
@@ -31,8 +31,8 @@ function attack(
     let run: FailedRun | undefined;
     for (let number = 0; number < runCount && run === undefined; number++) {
       const seed = String(number);
-      run = playRun({ program, stage: 4, size: 3, seed }, (world) => {
-        new Adversary(world, new Random(seed), persistence).attack(1 + (number % 6));
+      run = playRun({ program, stage: 4, clusterSize: 3, seed }, (world) => {
+        new Adversary(world, new Random(seed), persistence).runLeadershipPeriods(1 + (number % 6));
         return undefined;
       });
     }
@@ -104,15 +104,20 @@ test('a node that persists before it sends gets no note', async () => {
 
 test('a crash between two sends keeps the second message from being sent', () =>
   withFixture({ name: 'edited', edits: [FORGETS_CANDIDACY, SAVES_AFTER_EACH_REQUEST] }, (path) => {
-    const world = new World(loadProgram(path), 3, 4);
+    const world = new LabSimulation(loadProgram(path), 3, 4);
     world.start(new Random(1));
     const timeout =
-      world.take({ id: 0, node: 1, move: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
-    expect(new PersistenceChecker().findLoss(world, timeout)).toMatchObject({
+      world.execute({ id: 0, node: 1, move: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
+    expect(new PersistenceChecker().findStateLoss(world, timeout)).toMatchObject({
       message: { to: 2 },
       fields: ['currentTerm', 'votedFor'],
     });
-    const restart = world.take({ id: 1, node: 1, move: { kind: 'restart', sendCount: 1 }, randomValue: 0 });
+    const restart = world.execute({
+      id: 1,
+      node: 1,
+      move: { kind: 'restart', sendCount: 1 },
+      randomValue: 0,
+    });
     expect(restart).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });
-    expect([world.sent, timeout.sent]).toMatchObject([[{ to: 2 }], [{ to: 2 }]]);
+    expect([world.sentMessages, timeout.sent]).toMatchObject([[{ to: 2 }], [{ to: 2 }]]);
   }));

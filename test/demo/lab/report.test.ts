@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { formatReport } from '../../../src/demo/lab/report.ts';
-import { measure } from '../../../src/demo/tui/text.ts';
+import { measureWidth } from '../../../src/demo/tui/text.ts';
 
 const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
 const receive = (id: number): FailureStep['input'] => ({ kind: 'message', id, isRepeated: false });
@@ -154,7 +154,7 @@ test.each([80, 100])(
     ];
     const result = createResult(steps, { error, cause: { text: evil } }, 5);
     const lines = format({ ...result, notes: [{ text: evil, reread: evil }] }, width).split('\n');
-    expect(lines.filter((line) => measure(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
+    expect(lines.filter((line) => measureWidth(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
     expect(lines.join('')).toContain('xEND');
   },
 );

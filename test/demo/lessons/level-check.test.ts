@@ -40,7 +40,7 @@ afterAll(async () => {
 async function findProblems(text: string): Promise<readonly string[]> {
   const problems: string[] = [];
   for await (const finding of checkLevel(parseLevel(text), executor))
-    if (!finding.isGood) problems.push(finding.text);
+    if (!finding.hasPassed) problems.push(finding.text);
   return problems;
 }
 
@@ -51,7 +51,7 @@ test('parses the extensions and the question of a level, and does not require a 
       ['1', 'n1'],
       ['2', 'n2'],
     ]),
-    right: '2',
+    correctKey: '2',
   };
   expect(parseLevel(TEXT)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
   expect(parseLevel(`${TEXT}# extensions: pre-vote, stickiness`).extensions).toEqual([

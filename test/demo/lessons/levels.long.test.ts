@@ -25,9 +25,9 @@ test('every level passes its checks, and switching its rule back on prevents a s
   const ruleEffects: [string, string | undefined][] = [];
   let count = 0;
   for (const level of LEVELS)
-    for await (const { isGood, text } of checkLevel(level, executor)) {
+    for await (const { hasPassed, text } of checkLevel(level, executor)) {
       count += 1;
-      if (!isGood) bad.push(`${level.name}: ${text}`);
+      if (!hasPassed) bad.push(`${level.name}: ${text}`);
       // At this finding, the executor still holds the run of the solution, so the solution need not be played again.
       if (level.broken !== undefined && text.startsWith('The solution solves'))
         ruleEffects.push([

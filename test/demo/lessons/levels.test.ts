@@ -88,14 +88,14 @@ describe('parseLevel()', () => {
       text: 'Make two nodes lead.',
       goals: ['two leaders'],
       hints: ['Who does not notice how time goes by?'],
-      tries: [{ actions: ['cut n1', 'run 1s'], feedback: 'n1 gave up.' }],
+      wrongAttempts: [{ actions: ['cut n1', 'run 1s'], feedback: 'n1 gave up.' }],
       nearMisses: [],
       extensions: [],
       lineNumbers: { before: [12], solution: [15, 16], goals: [8], tries: [10] },
-      why: 'n1 sleeps.',
+      explanation: 'n1 sleeps.',
       chapter: '',
-      rule: '',
-      before: ['run until leader n1'],
+      paperSection: '',
+      prelude: ['run until leader n1'],
       solution: ['freeze n1', 'run until two leaders'],
     });
     expect(countSolutionActions(level)).toBe(1);
@@ -140,7 +140,9 @@ test('the handout lists every level with its number, its sections of the paper, 
     const [, heading, source] = /^(\d+\. \*\*.+?\*\*) \((.+?)\)\. _.+?\?_ \S/.exec(item) ?? [];
     return [heading, findSections(source)];
   });
-  expect(listed).toEqual(LEVELS.map(({ title, rule }, i) => [`${i + 1}. **${title}**`, findSections(rule)]));
+  expect(listed).toEqual(
+    LEVELS.map(({ title, paperSection }, i) => [`${i + 1}. **${title}**`, findSections(paperSection)]),
+  );
 });
 
 test('the example level in README.md passes all checks', async () => {
@@ -148,6 +150,6 @@ test('the example level in README.md passes all checks', async () => {
   const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
   const findings: LevelFinding[] = [];
   for await (const finding of checkLevel(level, executor)) findings.push(finding);
-  expect(findings.filter(({ isGood }) => !isGood)).toEqual([]);
+  expect(findings.filter(({ hasPassed }) => !hasPassed)).toEqual([]);
   expect(findings).toHaveLength(4);
 });

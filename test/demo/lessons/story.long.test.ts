@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { type Story, buildStory } from '../../../src/demo/lessons/story.ts';
-import { layOut, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
+import { layOutStory, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
@@ -15,17 +15,17 @@ function parseIds(text = ''): readonly number[] {
 
 /** Looks up what each step claims in the frames, without the help of the story's own history. */
 function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): void {
-  for (const { at, text, ...step } of steps) {
+  for (const { frameIndex, text, ...step } of steps) {
     const serverId = step.server.id;
     const server = defined(
-      trace[at]?.servers.find(({ id }) => id === serverId),
+      trace[frameIndex]?.servers.find(({ id }) => id === serverId),
       text,
     );
     expect(parseIds(text), text).toContain(serverId);
     const [, term] = /(?:wins|leader of) term (\d+)/.exec(text) ?? [];
     if (term !== undefined) expect(server, text).toMatchObject({ role: 'leader', currentTerm: Number(term) });
     const votes = trace
-      .slice(0, at + 1)
+      .slice(0, frameIndex + 1)
       .flatMap(({ received }) => received)
       .filter(
         ({ rpc, kind, to, term: sent }) =>
@@ -54,9 +54,9 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
         text,
       ).toBe(true);
   }
-  for (const { message, sentAt, receivedAt } of deliveries) {
-    expect(trace[receivedAt]?.received).toContain(message);
-    expect(trace[sentAt]?.sent.map(({ from, to, name }) => [from, to, name])).toContainEqual([
+  for (const { message, sentFrame, receivedFrame } of deliveries) {
+    expect(trace[receivedFrame]?.received).toContain(message);
+    expect(trace[sentFrame]?.sent.map(({ from, to, name }) => [from, to, name])).toContainEqual([
       message.from,
       message.to,
       message.name,
@@ -66,7 +66,7 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
 
 /** Finds the frame of every election, crash and step that the story mentions, in the order in which it is read. */
 function expectTimeOrder({ steps }: Story, trace: Trace): void {
-  const frames = steps.flatMap(({ at, server: { id }, text }) => {
+  const frames = steps.flatMap(({ frameIndex, server: { id }, text }) => {
     const find = (from: number, matches: (server: ServerState) => boolean): number =>
       trace.findIndex(
         ({ servers }, i) => i >= from && servers.some((each) => each.id === id && matches(each)),
@@ -76,8 +76,8 @@ function expectTimeOrder({ steps }: Story, trace: Trace): void {
       ...(term === undefined
         ? []
         : [find(0, (each) => each.role === 'leader' && each.currentTerm === Number(term))]),
-      at,
-      ...(text.includes('crashes') ? [find(at, ({ status }) => status === 'crashed')] : []),
+      frameIndex,
+      ...(text.includes('crashes') ? [find(frameIndex, ({ status }) => status === 'crashed')] : []),
     ];
   });
   expect(frames, steps.map(({ text }) => text).join('\n')).toEqual(frames.toSorted((a, b) => a - b));
@@ -88,13 +88,13 @@ function nameLink(a: number, b: number): string {
 }
 
 function expectOrderlyLayout(story: Story, trace: Trace): void {
-  const all = story.history.deliveries.filter(({ sentAt }) => sentAt >= story.startAt);
-  const { arrows, marks, pins, ids, length } = layOut(story, all, 650, false);
+  const all = story.history.deliveries.filter(({ sentFrame }) => sentFrame >= story.startFrame);
+  const { arrows, marks, pins, ids, length } = layOutStory(story, all, 650, false);
   expect(arrows.filter(({ from, to }) => from.end >= to.start || to.end > length)).toEqual([]);
   const times = pins.map(({ mark }) => mark.end);
   expect(times).toEqual(times.toSorted((a, b) => a - b));
   for (const id of ids) {
-    const chips = marks.flatMap((mark) => (mark.serverId === id ? mark.chips : []));
+    const chips = marks.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));
     for (const [i, next] of chips.slice(1).entries()) {
       const chip = defined(chips[i], 'the chip before');
       expect(next.time - chip.time).toBeGreaterThan(
@@ -103,12 +103,12 @@ function expectOrderlyLayout(story: Story, trace: Trace): void {
     }
   }
   // In every frame, the lanes show the links that are cut, and no others.
-  for (let at = story.startAt; at < story.history.trace.length; at++) {
+  for (let at = story.startFrame; at < story.history.trace.length; at++) {
     const drawn = ids.flatMap((id) => {
       const last = marks.findLast(
-        (mark) => mark.serverId === id && mark.at <= at && mark.cutFrom !== undefined,
+        (mark) => mark.serverId === id && mark.frameIndex <= at && mark.cutPeers !== undefined,
       );
-      return (last?.cutFrom ?? []).map((peer) => nameLink(id, peer));
+      return (last?.cutPeers ?? []).map((peer) => nameLink(id, peer));
     });
     const cuts = trace[at]?.links
       .filter(({ fault }) => fault === 'cut')
@@ -157,7 +157,7 @@ describe('the solution of a level', () => {
       expectOrderlyLayout(story, trace);
       if (level.broken === undefined) return expect(story.property).toBeUndefined();
       expect(story.steps.at(-1)).toMatchObject({
-        at: violation?.frameIndex,
+        frameIndex: violation?.frameIndex,
         server: { id: violation?.servers[0] },
       });
       expect(story.steps.find(({ isFaulty }) => isFaulty)?.text).toMatch(

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
 import { buildStory } from '../../../src/demo/lessons/story.ts';
-import { layOut } from '../../../src/demo/web/space-time-layout.ts';
+import { layOutStory } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type {
@@ -164,7 +164,7 @@ describe('a trace without a clock or messages', () => {
       ...RIVALS,
       ...Array.from({ length: 500 }, (_, i): Change => [3, { currentTerm: i + 3 }]),
     ]);
-    const { marks, length } = layOut(buildStory(trace, undefined), [], 650, false);
+    const { marks, length } = layOutStory(buildStory(trace, undefined), [], 650, false);
     expect(marks.at(-1)).toMatchObject({ serverId: 3, band: { term: 3, lastTerm: 502 } });
     expect(length).toBe(650);
   });

@@ -143,14 +143,14 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
     await waitForNextLine(action, executor.perform(action));
   expect(goals.flatMap((goal) => executor.mismatch(goal) ?? [])).toEqual([]);
   expectFacts(end, startIndex);
-  expect(page.question?.choices.get(page.question.right)).toBe(answer);
+  expect(page.question?.choices.get(page.question.correctKey)).toBe(answer);
   expect(executor.time.violation()).toBeUndefined();
-  expect(Math.max(page.text.length, page.why.length)).toBeLessThanOrEqual(320);
+  expect(Math.max(page.text.length, page.explanation.length)).toBeLessThanOrEqual(320);
   expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
 });
 
 test('the tour defines the terms of the paper', () => {
-  const texts = TOUR.map(({ text, why }) => `${text} ${why}`).join(' ');
+  const texts = TOUR.map(({ text, explanation }) => `${text} ${explanation}`).join(' ');
   const terms = ['server', 'state machine', 'log', 'entries', 'index', 'term', 'follower', 'candidate'];
   terms.push('leader', 'election timeout', 'RequestVote', 'majority', 'heartbeat', 'AppendEntries');
   terms.push('committed', 'applies', 'up-to-date', 'overwrites');

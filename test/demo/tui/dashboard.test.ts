@@ -4,7 +4,7 @@ import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
 import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { type NodeSummary, summarizeNodes } from '../../../src/demo/tui/snapshot.ts';
-import { makePrintable, measure } from '../../../src/demo/tui/text.ts';
+import { makePrintable, measureWidth } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { LONG, makeLongWhere } from '../../support/long.ts';
@@ -17,14 +17,14 @@ function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINA
   const lines = frame.split('\n');
   expect(lines.length, frame).toBe(height - 1);
   for (const line of lines) {
-    expect(measure(line), frame).toBeLessThan(width);
+    expect(measureWidth(line), frame).toBeLessThan(width);
     if (/^[│╭╰]/.test(line)) expect(line, frame).toMatch(/[│╮╯┃┓┛]$/);
   }
   const panels = lines.slice(
     lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)),
   );
   for (const line of panels.filter((each) => /^[│╭╰]/.test(each)))
-    expect(measure(line), frame).toBe(width - 1);
+    expect(measureWidth(line), frame).toBe(width - 1);
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
   for (const { key, label } of HOTKEYS) expect(frame).toContain(`${key} ${label}`);
 }
@@ -212,9 +212,9 @@ describe('the keyspace', () => {
     const shows = (pattern: RegExp): Promise<void> =>
       expect.poll(() => draw(SMALL_TERMINAL)).toMatch(pattern);
     await shows(/1–\d+ of 2001.*› mine +7.*key1000/s);
-    session.press(['pageDown']);
+    session.handleKeys(['pageDown']);
     await shows(/› mine[^\n]*\n│ key10(?!00)/);
-    session.press(['end']);
+    session.handleKeys(['end']);
     await shows(/–2001 of 2001.*key2999/s);
     await type('/y234\r', 0);
     await shows(/› mine[^\n]*\n│ key2340/);

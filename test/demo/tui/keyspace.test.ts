@@ -1,6 +1,10 @@
 /** The window of the keyspace, on real and simulated clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { Keyspace, type KeyspaceView, type KeyspaceWindow } from '../../../src/demo/tui/keyspace.ts';
+import {
+  KeyspaceWindowReader,
+  type KeyspaceView,
+  type KeyspaceWindow,
+} from '../../../src/demo/tui/keyspace.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
@@ -13,11 +17,11 @@ const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
  * Formats each row like `x=2 = = 1`. The newest value is followed by one sign for each of three replicas, which is `=` if it
  * agrees, `?` if it cannot be read, and otherwise its own value.
  */
-function formatRows({ rows, unreadable }: KeyspaceView): readonly string[] {
+function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[] {
   return rows.map(({ key, value, differences }) => {
     const replicas = [1, 2, 3].map((id) => {
       const own = differences.find(({ node }) => node === id);
-      return own === undefined ? (unreadable.includes(id) ? '?' : '=') : (own.value ?? '-');
+      return own === undefined ? (unreadableNodeIds.includes(id) ? '?' : '=') : (own.value ?? '-');
     });
     return [`${key}=${value ?? '-'}`, ...replicas].join(' ');
   });
@@ -26,7 +30,7 @@ function formatRows({ rows, unreadable }: KeyspaceView): readonly string[] {
 async function read(
   cluster: ShownCluster,
   window: Partial<KeyspaceWindow> = {},
-  keyspace = new Keyspace(cluster),
+  keyspace = new KeyspaceWindowReader(cluster),
 ): Promise<KeyspaceView> {
   await keyspace.update({ ...FIRST_WINDOW, ...window });
   return keyspace.current;
@@ -111,21 +115,21 @@ describe('a simulated cluster', () => {
     const { cluster, client, complete, settle } = await startSimulatedCluster();
     await complete(client.set('x', '1'));
     await settle();
-    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isCut: false });
+    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isTruncated: false });
     // The keys of this store never end.
     let count = 0;
     vi.spyOn(cluster, 'readKeyspace').mockImplementation(async () => {
       const key = `${count++}`.padEnd(1024 * 1024, 'x');
       return { values: [], keys: [key], next: key };
     });
-    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 16, isCut: true });
+    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 16, isTruncated: true });
   });
 
   test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
     const { cluster, client, complete, settle } = await startSimulatedCluster();
     await complete(client.set('x', '1'));
     await settle();
-    const keyspace = new Keyspace(cluster);
+    const keyspace = new KeyspaceWindowReader(cluster);
     const first = await read(cluster, {}, keyspace);
     const reads = vi.spyOn(cluster, 'readKeyspace');
     await settle();
@@ -151,10 +155,10 @@ describe('a real cluster', () => {
       await until('the view has all keys', () =>
         cluster.view().nodes.every(({ status }) => status?.keys === 2501),
       );
-      const keyspace = new Keyspace(cluster);
+      const keyspace = new KeyspaceWindowReader(cluster);
       const show = (window: Partial<KeyspaceWindow>) => read(cluster, { count: 2, ...window }, keyspace);
       const top = await show({ pinnedKey: 'k2000' });
-      expect(top).toMatchObject({ matchCount: 2501, pinned: { key: 'k2000', value: 'v' } });
+      expect(top).toMatchObject({ matchCount: 2501, pinnedRow: { key: 'k2000', value: 'v' } });
       expect(formatRows(top)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
       expect(await show({ offset: 1000 })).toMatchObject({ rows: [{ key: 'k0999' }, { key: 'k1000' }] });
       expect(await show({ offset: 9999 })).toMatchObject({ offset: 2499, rows: [{}, { key: 'k2499' }] });

@@ -57,10 +57,10 @@ export class Student {
   /** Does what the page says. */
   async followPage(): Promise<void> {
     const { step, page } = this;
-    const { next, text, command } = page;
+    const { nextAction, text, command } = page;
     expect(wrapPage(page, 79).length, text).toBeLessThanOrEqual(5);
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
-    if (next === 'skip')
+    if (nextAction === 'skip')
       return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
     this.read[step] = `${this.read[step] ?? ''}${text}\n`;
     this.tour.turnPage();

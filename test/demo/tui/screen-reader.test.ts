@@ -15,8 +15,8 @@ async function listen(): Promise<Listener> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   const input = new PassThrough();
   let heard = '';
-  const say = (text: string): void => void (heard += `${text}\n`);
-  const ended = runScreenReader({ cluster, input, say, stopped: new Promise(() => {}) });
+  const printLine = (text: string): void => void (heard += `${text}\n`);
+  const ended = runScreenReader({ cluster, input, printLine, stopped: new Promise(() => {}) });
   onTestFinished(async () => {
     input.end();
     await ended;

@@ -29,7 +29,7 @@ export async function openSession(nodes: number, engine: 'memory' | 'lsm' = 'mem
   });
   /** Sends text as one chunk, and then lets `ms` of virtual time pass. */
   const type = async (text: string, ms = 1500): Promise<void> => {
-    session.press(splitKeys(text, {}));
+    session.handleKeys(splitKeys(text, {}));
     if (ms > 0) await cluster.time.runFor(ms, () => false);
   };
   /** Returns the screen as the dashboard shows it once the keys are read. */

@@ -75,7 +75,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
     await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
     const right = poll.getByRole('listitem').filter({ hasText: 'Correct' });
-    expect(await right.innerText()).toContain(QUESTION.choices.get(QUESTION.right));
+    expect(await right.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
   });
 
   test('the teacher sees who is at a level, and who has solved it', async () => {

@@ -21,9 +21,9 @@ const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>',
 export function drawLogs(
   trace: Trace,
   frameIndex: number,
-  startsUnfolded = false,
+  isInitiallyUnfolded = false,
 ): ReadonlyMap<number, DrawnLog> {
-  const props = { trace, frameIndex, startsUnfolded, selection: undefined, onSelect: () => undefined };
+  const props = { trace, frameIndex, isInitiallyUnfolded, selection: undefined, onSelect: () => undefined };
   const html = renderToStaticMarkup(createElement(Logs, props));
   const headings = Array.from(html.matchAll(/class="(?:index|fold)">(\d*)/g), ([, text]) => Number(text));
   const rows = html.matchAll(/<tr data-log="(\d+)"(.*?)<\/tr>/g);

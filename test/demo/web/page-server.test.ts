@@ -88,7 +88,7 @@ test('tells the teacher of a new report', async () => {
 
 test('accepts the report of a student who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
-  const report = { place: LEVEL, solved: [...LESSONS_BY_NAME.keys()], answers };
+  const report = { currentLesson: LEVEL, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
   expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
   expect(await getStatus('PUT', `report?learner=${ANN}&${encodeReport(report)}`)).toBe(204);
 });
@@ -131,10 +131,10 @@ test('responds to the names of this machine and to the given one, and to no othe
 
 test('a machine that registers fake students evicts only its own', () => {
   const classroom = new Classroom();
-  const honest = { place: STEP, solved: [], answers: new Map() };
+  const honest = { currentLesson: STEP, solvedLessons: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honest);
   for (let i = 0; i < STUDENTS_MAX + 50; i++)
-    classroom.record(String(i), '10.0.0.66', { ...honest, place: 'free' });
+    classroom.record(String(i), '10.0.0.66', { ...honest, currentLesson: 'free' });
   classroom.record(BEN, '10.0.0.2', honest);
   expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [STEP]: 2 } });
 });

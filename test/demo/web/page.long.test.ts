@@ -3,7 +3,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { createFailureAddress } from '../../../src/demo/lab/failure-link.ts';
+import { createFailureFragment } from '../../../src/demo/lab/failure-link.ts';
 import { writeFailurePage } from '../../../src/demo/lab/failure-page.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
@@ -91,7 +91,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
       if (question !== undefined) {
         await page
           .locator('.prediction button')
-          .nth([...question.choices.keys()].indexOf(question.right))
+          .nth([...question.choices.keys()].indexOf(question.correctKey))
           .click();
         await page.getByText('Your prediction was right.').waitFor();
       } else if (solution.length > 0) await click(page, /^Run/);
@@ -205,7 +205,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     // A link may hold any numbers, and steps that refer to nothing.
     const state = { ...at(end, 0).state, commitIndex: 1e300, currentTerm: -0.5 };
     const odd = { ...at(steps, steps.length - 1), node: 9, state };
-    const address = await createFailureAddress({ ...failure, index: 1e300, start: [], steps: [odd] });
+    const address = await createFailureFragment({ ...failure, index: 1e300, start: [], steps: [odd] });
     await page.goto(`${PAGE.href}#${address}`);
     await click(page, 'Show cluster');
     await page.getByText('n9 receives a message').waitFor();

@@ -42,7 +42,7 @@ const dropNext = (command: string): string => command.replace(' next ', ' ');
 
 test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
   '$title is solved with the buttons, and its link reopens it',
-  async ({ name, solution, tries }) => {
+  async ({ name, solution, wrongAttempts }) => {
     const player = await openPlayer(name);
     player.setSpeed(0.1);
     const notices = new Set<string>();
@@ -68,7 +68,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
     }
     await playUntil(() => player.view.isSolved);
     expect(player.view.isSolved, player.view.notice).toBe(true);
-    for (const { feedback } of tries) expect([...notices].join('\n')).not.toContain(feedback);
+    for (const { feedback } of wrongAttempts) expect([...notices].join('\n')).not.toContain(feedback);
 
     const { view } = await openPlayer(defined(await player.share(), 'link'));
     const { scene, moveCount, violation } = player.view;
@@ -81,7 +81,7 @@ test.each(TOUR)('the tour plays "$title" to its end', async (lesson) => {
   const player = await openPlayer(lesson.name);
   player.setSpeed(0.1);
   const { endMs } = player.view;
-  if (!player.view.isSolved) await player.predict(lesson.question?.right);
+  if (!player.view.isSolved) await player.predict(lesson.question?.correctKey);
   while (player.view.isPlaying) await player.tick(100);
   expect(player.view).toMatchObject({ isSolved: true, notice: '', violation: undefined });
   if (lesson.solution.some((line) => !isAction(line))) expect(player.view.endMs).toBeGreaterThan(endMs);

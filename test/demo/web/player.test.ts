@@ -36,13 +36,13 @@ describe('a level', () => {
     );
     const player = await openPlayer(name);
     await revealSolution(player);
-    await player.predict(defined(question, 'question').right);
+    await player.predict(defined(question, 'question').correctKey);
     expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
   });
 
   test('gives feedback on a typical wrong attempt, and rejects commands that are not among its tools', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
-    const { actions, feedback } = at(FIRST_LEVEL.tries, 0);
+    const { actions, feedback } = at(FIRST_LEVEL.wrongAttempts, 0);
     for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.move(line);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ isSolved: false, notice: feedback });
@@ -91,7 +91,7 @@ test('a page of the tour waits for the prediction', async () => {
   const player = await openPlayer(`tour-${index + 1}`);
   await playUntilPaused(player);
   expect(player.view).toMatchObject({ isSolved: false, notice: 'Choose an answer first.' });
-  await player.predict(at(TOUR, index).question?.right);
+  await player.predict(at(TOUR, index).question?.correctKey);
   await playUntilPaused(player);
   expect(player.view.isSolved).toBe(true);
 });
@@ -121,7 +121,7 @@ describe('time', () => {
   test('stops after a minute without input', async () => {
     const player = await openPlayer('');
     await player.tick(IDLE_MS - 1);
-    player.noteInput();
+    player.resetIdleTimer();
     await player.tick(IDLE_MS - 1);
     expect(player.view.isPlaying).toBe(true);
     await player.tick(1);

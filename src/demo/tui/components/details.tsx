@@ -15,9 +15,9 @@ type Status = Required<NodeStatus>;
 type Row = string | readonly [name: string, value: string | number];
 
 /** Shows the details of a node. For a node that is not running, it shows the last status that the node reported. */
-export function Details({ snapshot: { inspected }, ...size }: AreaProps): ReactNode {
-  if (inspected === undefined) return undefined;
-  const { id, state, reason, threadId, client, status } = inspected;
+export function Details({ snapshot: { inspectedNode }, ...size }: AreaProps): ReactNode {
+  if (inspectedNode === undefined) return undefined;
+  const { id, state, reason, threadId, client, status } = inspectedNode;
   const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
     .filter(Boolean)
     .join(' · ');
@@ -80,11 +80,11 @@ function listRaftState({ raft, local }: Status): readonly Row[] {
     const timeout = `${Math.round(local.timerTotalMs)} ms`;
     return [...commonRows, ['leader', formatNode(leader)], ['timeout', timeout]];
   }
-  const progress = peers.map(({ id, next, match, mode }): Row => [
+  const progressRows = peers.map(({ id, next, match, mode }): Row => [
     `n${id}`,
     `${alignLeft(next, 10)}${match}${mode === 'replicate' ? '' : ` ${mode}`}`,
   ]);
-  return [...commonRows, `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`, ...progress];
+  return [...commonRows, `${alignLeft('As leader', NAME_COLUMNS)}nextIndex matchIndex`, ...progressRows];
 }
 
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
@@ -123,6 +123,6 @@ function listEntries({ local }: Status): readonly Row[] {
   return ['Newest entries', ...entries.toReversed()];
 }
 
-function drawBar(share: number): string {
-  return '█'.repeat(Math.min(BAR_COLUMNS, Math.ceil(share * BAR_COLUMNS))).padEnd(BAR_COLUMNS, '░');
+function drawBar(fraction: number): string {
+  return '█'.repeat(Math.min(BAR_COLUMNS, Math.ceil(fraction * BAR_COLUMNS))).padEnd(BAR_COLUMNS, '░');
 }

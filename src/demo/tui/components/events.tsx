@@ -7,10 +7,10 @@ import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
 /** The panel of events. A long event takes two lines. */
 export function Events({ snapshot, ...size }: AreaProps): ReactNode {
   const rowCount = size.height - 2;
-  const latest = snapshot.events.slice(-rowCount);
-  const timeWidth = Math.max(4, ...latest.map(({ atMs }) => formatSeconds(atMs).length));
-  const sourceWidth = latest.some(({ node }) => node > 9) ? 6 : 5;
-  const lines = latest.flatMap(({ atMs, node, text, tone }) => {
+  const latestEvents = snapshot.events.slice(-rowCount);
+  const timeWidth = Math.max(4, ...latestEvents.map(({ atMs }) => formatSeconds(atMs).length));
+  const sourceWidth = latestEvents.some(({ node }) => node > 9) ? 6 : 5;
+  const lines = latestEvents.flatMap(({ atMs, node, text, tone }) => {
     const source = ` ${tone === 'action' ? '›' : ' '}${node === 0 ? '' : `n${node}`}`;
     return wrap(text, size.width - 4 - timeWidth - sourceWidth, 2).map((line, row) =>
       row === 0 ? { time: formatSeconds(atMs), source, line, tone } : { time: '', source: '', line, tone },

@@ -3,7 +3,7 @@ import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, HOTKEYS, TIME_KEYS } from '../actions.ts';
 import type { Controls } from '../snapshot.ts';
-import { makePrintable, measure, wrap } from '../text.ts';
+import { makePrintable, measureWidth, wrap } from '../text.ts';
 import { Accent, Lines, Muted, type RowProps, Span, SpaceBetween } from './theme.tsx';
 
 type Hint = Pick<KeyAction, 'key' | 'label'>;
@@ -24,7 +24,7 @@ export function countFooterRows({ snapshot, width }: RowProps): number {
 }
 
 /** The footer. The hotkeys stay visible whatever else it shows. */
-export function Footer({ snapshot: { controls, selected, summary }, width }: RowProps): ReactNode {
+export function Footer({ snapshot: { controls, selectedNodeId, summary }, width }: RowProps): ReactNode {
   const { input, notice } = controls;
   const { time } = summary;
   const gap = width >= 100 ? '    ' : '  ';
@@ -38,7 +38,7 @@ export function Footer({ snapshot: { controls, selected, summary }, width }: Row
         {drawHints(HOTKEYS, gap)}
         <Span>
           <Muted>{width >= 100 ? 'target ' : 'on '}</Muted>
-          <Accent>n{selected}</Accent>
+          <Accent>n{selectedNodeId}</Accent>
         </Span>
       </SpaceBetween>
       {time !== undefined && drawHints(timeKeys, gap)}
@@ -64,13 +64,14 @@ function drawPrompt({ kind, text }: NonNullable<Controls['input']>, width: numbe
   const help = `Enter ${kind === 'command' ? 'run' : 'keep'} · Esc cancel`;
   const example = kind === 'command' ? 'set KEY VALUE · get KEY · del KEY · crash n1' : 'a part of a key';
   // A long line scrolls, so that its end stays visible.
-  let shown = makePrintable(text.slice(-width));
-  while (measure(shown) > width - help.length - 4) shown = shown.replace(/^.\p{Mn}*/su, '');
+  let visibleText = makePrintable(text.slice(-width));
+  while (measureWidth(visibleText) > width - help.length - 4)
+    visibleText = visibleText.replace(/^.\p{Mn}*/su, '');
   return (
     <SpaceBetween>
       <Span>
         <Accent>{kind === 'command' ? ': ' : '/ '}</Accent>
-        {shown}█{text === '' && <Muted> {example}</Muted>}
+        {visibleText}█{text === '' && <Muted> {example}</Muted>}
       </Span>
       <Muted>{help}</Muted>
     </SpaceBetween>

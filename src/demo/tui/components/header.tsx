@@ -9,7 +9,7 @@ import { Sparkline } from './throughput.tsx';
 export const HEADER_ROWS = 2;
 
 const HEALTH_TONES = { HEALTHY: 'good', DEGRADED: 'warning', 'NO LEADER': 'bad' } as const;
-const VERDICTS = {
+const VERDICT_LABELS = {
   linearizable: <Span tone="good">✓ linearizable</Span>,
   unchecked: <Span tone="warning">? partly checked</Span>,
   violated: <Span tone="bad">× NOT linearizable</Span>,
@@ -44,7 +44,7 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
           <Span bold>{acknowledgedCount}</Span>
           <Span>
             <Muted>{isWide ? 'writes acknowledged ' : 'acked '} </Muted>
-            {VERDICTS[verdict]}{' '}
+            {VERDICT_LABELS[verdict]}{' '}
           </Span>
           {!hasChart && <Sparkline snapshot={snapshot} width={isWide ? 16 : 6} />}
         </Box>

@@ -5,23 +5,23 @@ import { at } from '../../../lib/assert.ts';
 import { PANEL_CHROME_ROWS } from '../layout.ts';
 import type { KeyRow, KeyspaceView } from '../keyspace.ts';
 import type { Snapshot } from '../snapshot.ts';
-import { alignLeft, alignRight, clip, makePrintable, measure } from '../text.ts';
+import { alignLeft, alignRight, clip, makePrintable, measureWidth } from '../text.ts';
 import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
 
 /** Replica columns of this width have room for a value. */
 const REPLICA_COLUMNS_WIDE = 6;
-const KEY_AND_VALUE_COLUMNS_WANTED = 22;
+const KEY_AND_VALUE_COLUMNS_PREFERRED = 22;
 const KEY_AND_VALUE_COLUMNS_MIN = 15;
 
-/** Returns the least width of the panel. Each replica needs room for its id and a blank. */
+/** Returns the minimum width of the panel. Each replica needs a column for its id and a space. */
 export function measureKeyspace({ nodes }: Snapshot): number {
   return 4 + KEY_AND_VALUE_COLUMNS_MIN + nodes.reduce((sum, { id }) => sum + ` ${id}`.length, 0);
 }
 
 export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
   const { keyspace, nodes, controls } = snapshot;
-  const rows = [keyspace.pinned ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
-  const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_WANTED) / nodes.length);
+  const rows = [keyspace.pinnedRow ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
+  const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_PREFERRED) / nodes.length);
   const headings = nodes.map(({ id }) =>
     ` ${widthPerReplica >= 2 ? 'n' : ''}${id}`.padStart(
       widthPerReplica >= REPLICA_COLUMNS_WIDE ? REPLICA_COLUMNS_WIDE : 0,
@@ -30,7 +30,7 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
   const availableWidth = Math.max(2, width - 4 - headings.join('').length);
   const keyWidth = Math.min(
     Math.ceil(availableWidth * 0.6),
-    Math.max(8, ...rows.map(({ key }) => measure(key) + 3)),
+    Math.max(8, ...rows.map(({ key }) => measureWidth(key) + 3)),
   );
   const valueWidth = availableWidth - keyWidth;
   const filter = clip(makePrintable(controls.filter), 10);
@@ -60,16 +60,16 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
   );
 }
 
-function drawReplica(row: KeyRow, id: number, { unreadable }: KeyspaceView, width: number): ReactNode {
+function drawReplica(row: KeyRow, id: number, { unreadableNodeIds }: KeyspaceView, width: number): ReactNode {
   const difference = row.differences.find(({ node }) => node === id);
   if (difference === undefined)
-    return <Muted key={id}>{alignRight(unreadable.includes(id) ? '?' : '=', width)}</Muted>;
+    return <Muted key={id}>{alignRight(unreadableNodeIds.includes(id) ? '?' : '=', width)}</Muted>;
   const text = width < REPLICA_COLUMNS_WIDE ? '≠' : (difference.value ?? '–');
   return <Span key={id} tone="warning">{` ${alignRight(text, width - 1)}`}</Span>;
 }
 
-function describeRange({ rows, offset, matchCount, isCut }: KeyspaceView): string {
-  const count = `${matchCount}${isCut ? '+' : ''}`;
+function describeRange({ rows, offset, matchCount, isTruncated }: KeyspaceView): string {
+  const count = `${matchCount}${isTruncated ? '+' : ''}`;
   if (offset === 0 && rows.length >= matchCount) return count === '1' ? '1 key' : `${count} keys`;
   return rows.length === 0 ? `${count} keys` : `${offset + 1}–${offset + rows.length} of ${count}`;
 }

@@ -4,15 +4,15 @@ import { chooseColumns, type LogColumn } from '../log-window.ts';
 import { findTerm } from '../queries.ts';
 import type { NodeSummary } from '../snapshot.ts';
 import { alignCenter } from '../text.ts';
-import { Muted, type RowProps, Span, styleTerm } from './theme.tsx';
+import { Muted, type RowProps, Span, getTermStyle } from './theme.tsx';
 
 const COMMIT_BAR = '▌';
 
-/** The columns that all logs share. One blank or the commit bar follows each cell. */
+/** The columns that all logs share. Each cell is followed by a space, or by the bar that marks the commitIndex. */
 export interface LogPlan {
   readonly columns: readonly LogColumn[];
   readonly cellWidth: number;
-  /** The blanks that fill the row after the last column. */
+  /** The spaces that fill the row after the last column. */
   readonly padding: string;
 }
 
@@ -33,8 +33,8 @@ export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string 
 }
 
 /**
- * Draws the log of one node. Ink 6.8 caches every text that it has measured and never evicts it. This long text therefore
- * contains no counters, so that the same few rows recur.
+ * Draws the log of one node. Ink 6.8 caches every text that it has measured, and never evicts any. To keep that cache small, this
+ * long text contains no changing numbers such as indexes, so that the same few rows recur.
  */
 export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly logs: LogPlan }): ReactNode {
   const { columns, cellWidth, padding } = logs;
@@ -65,18 +65,18 @@ function drawCell(node: NodeSummary, index: LogColumn, width: number): ReactNode
   if (term === undefined) return <Muted>{alignCenter('?', width)}</Muted>;
   const isCommitted = index <= node.commitIndex;
   return (
-    <Span {...styleTerm(term, isCommitted)}>{alignCenter(isCommitted ? term : `(${term})`, width)}</Span>
+    <Span {...getTermStyle(term, isCommitted)}>{alignCenter(isCommitted ? term : `(${term})`, width)}</Span>
   );
 }
 
-/** Explains the signs in the logs. */
+/** Explains the symbols in the logs. */
 export function LogLegend({ snapshot, width }: RowProps): ReactNode {
   const hasSnapshot = snapshot.nodes.some(({ firstIndex }) => firstIndex > 1);
-  const signs = [
+  const legendItems = [
     ...(hasSnapshot ? ['░ snapshot'] : []),
     ...(hasSnapshot && width < 100 ? [] : ['cell = term']),
     `${COMMIT_BAR}commitIndex`,
     '(n) uncommitted',
   ];
-  return <Muted>{signs.join('  ')}</Muted>;
+  return <Muted>{legendItems.join('  ')}</Muted>;
 }

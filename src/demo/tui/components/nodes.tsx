@@ -6,7 +6,7 @@ import { CARD_ROWS, type Layout } from '../layout.ts';
 import type { NodeSummary } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, formatNode } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, planLogs } from './logs.tsx';
-import { Muted, Panel, ROLES, type RowProps, Span, SpaceBetween, styleTerm } from './theme.tsx';
+import { Muted, Panel, ROLE_STYLES, type RowProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
 
 const CARD_COLUMNS_MAX = 40;
 const PROGRESS_HEADING = ' matchIndex nextIndex';
@@ -24,8 +24,8 @@ export function NodeCards({ snapshot, width }: RowProps): ReactNode {
 }
 
 function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSummary }): ReactNode {
-  const isSelected = node.id === snapshot.selected;
-  const { sign, name, tone } = ROLES[node.role];
+  const isSelected = node.id === snapshot.selectedNodeId;
+  const { symbol, name, tone } = ROLE_STYLES[node.role];
   return (
     <Panel
       title={formatNode(node.id)}
@@ -36,8 +36,8 @@ function NodeCard({ node, snapshot, width }: RowProps & { readonly node: NodeSum
       flexGrow={width < CARD_COLUMNS_MAX ? 1 : 0}
     >
       <SpaceBetween>
-        <Span tone={tone} bold={node.role === 'leader'}>{`${sign} ${name}`}</Span>
-        <Span {...styleTerm(node.term, true)}>
+        <Span tone={tone} bold={node.role === 'leader'}>{`${symbol} ${name}`}</Span>
+        <Span {...getTermStyle(node.term, true)}>
           {width >= 23 && node.term < 10 ? ` term ${node.term} ` : `term ${node.term}`}
         </Span>
       </SpaceBetween>
@@ -62,7 +62,7 @@ function drawField(name: string, value: string | number): ReactNode {
 
 /** Draws the logs, aligned by index. If the layout has no cards, each row also shows the fields of the node's card. */
 export function NodeTable({ snapshot, width, layout }: RowProps & { readonly layout: Layout }): ReactNode {
-  const { nodes, selected } = snapshot;
+  const { nodes, selectedNodeId } = snapshot;
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
   const hasThreads = snapshot.summary.time === undefined;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
@@ -86,11 +86,11 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
       <Box flexDirection="column" rowGap={layout.logGap}>
         {nodes.map((node) => (
           <Box key={node.id}>
-            <Span tone={node.id === selected ? 'action' : 'plain'} bold={node.id === selected}>
-              {alignLeft(`${node.id === selected ? '▸' : ' '}n${node.id}`, nameWidth)}
+            <Span tone={node.id === selectedNodeId ? 'action' : 'plain'} bold={node.id === selectedNodeId}>
+              {alignLeft(`${node.id === selectedNodeId ? '▸' : ' '}n${node.id}`, nameWidth)}
             </Span>
-            <Span tone={ROLES[node.role].tone}>
-              {alignLeft(ROLES[node.role].sign, layout.hasCards ? 3 : 2)}
+            <Span tone={ROLE_STYLES[node.role].tone}>
+              {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
             </Span>
             {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
             <LogRow node={node} logs={logs} />
@@ -103,7 +103,7 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
 }
 
 function drawStateColumns(node: NodeSummary, hasThreads: boolean, stateWidth: number): ReactNode {
-  const { name, tone } = ROLES[node.role];
+  const { name, tone } = ROLE_STYLES[node.role];
   return (
     <>
       <Span tone={tone} bold={node.role === 'leader'}>
@@ -124,9 +124,9 @@ function formatProgress({ progress }: NodeSummary): string {
 /** Lists the faults if they all fit, and otherwise counts those after the first. */
 function formatFaults(faults: readonly string[], width: number): string {
   const [first = 'running', ...others] = faults;
-  const all = [first, ...others].join(', ');
-  return all.length <= width || others.length === 0
-    ? clip(all, width)
+  const allFaultsText = [first, ...others].join(', ');
+  return allFaultsText.length <= width || others.length === 0
+    ? clip(allFaultsText, width)
     : `${clip(first, width - 3)} +${others.length}`;
 }
 

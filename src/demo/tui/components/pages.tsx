@@ -13,7 +13,7 @@ export function Menu({ snapshot, ...size }: AreaProps): ReactNode {
   const rows = MENU.map(({ key, label, help }): HelpRow => [key, alignLeft(label, 22) + help]);
   return (
     <Panel
-      title={`Menu for n${snapshot.selected}`}
+      title={`Menu for n${snapshot.selectedNodeId}`}
       note={<Muted>←→ node · Esc close</Muted>}
       tone="action"
       {...size}

@@ -15,7 +15,7 @@ import { ThroughputChart } from './throughput.tsx';
 import { countTourRows, TourPanel } from './tour.tsx';
 
 /** The menu, the help and the details of a node need this many rows. */
-const PAGE_ROWS_WANTED = 17;
+const PAGE_ROWS_PREFERRED = 17;
 const PAGES = { details: Details, menu: Menu, help: Help };
 const EVENTS_COLUMNS_MIN = 24;
 
@@ -37,7 +37,7 @@ function planBody({ snapshot, terminal }: ScreenProps): BodyProps & { readonly t
   return { snapshot, width, height, tourRows, layout: planLayout({ width, height }, snapshot.nodes.length) };
 }
 
-/** Returns how many keys the keyspace can show. */
+/** Returns how many rows of keys fit into the keyspace panel. */
 export function countKeyRows(props: ScreenProps): number {
   const { lowerHeight, hasChart } = planBody(props).layout;
   return Math.max(1, lowerHeight - (hasChart ? CHART_ROWS : 0) - PANEL_CHROME_ROWS);
@@ -72,7 +72,7 @@ function Body(props: BodyProps): ReactNode {
     );
   }
   const Page = PAGES[snapshot.controls.page];
-  const hasCards = layout.hasCards && height - CARD_ROWS >= PAGE_ROWS_WANTED;
+  const hasCards = layout.hasCards && height - CARD_ROWS >= PAGE_ROWS_PREFERRED;
   return (
     <>
       {hasCards && <NodeCards {...props} />}

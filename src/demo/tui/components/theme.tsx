@@ -1,6 +1,6 @@
 /**
- * Colours, and the small components that all panels share. A sign or a word carries each meaning and colour only repeats it, so
- * nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
+ * Colours, and the small components that all panels share. Every meaning is shown by a symbol or a word, and colour only repeats
+ * it, so nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
  */
 import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import type { ReactNode } from 'react';
@@ -8,8 +8,9 @@ import type { Tone } from '../event-text.ts';
 import type { Size } from '../layout.ts';
 import type { NodeSummary, Snapshot } from '../snapshot.ts';
 
-/** The props of a part of the screen that has a width, and of one that has a height too. */
+/** The props of a component that is given a width and chooses its own height. */
 export type RowProps = Readonly<{ snapshot: Snapshot; width: number }>;
+/** The props of a component that is given both a width and a height. */
 export type AreaProps = RowProps & Size;
 
 const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
@@ -25,13 +26,15 @@ const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
 const TERM_BACKGROUND_COLORS = [25, 94, 29, 97, 24, 125];
 const TERM_TEXT_COLORS = [33, 172, 35, 135, 37, 169];
 
-export const ROLES: Readonly<Record<NodeSummary['role'], { sign: string; name: string; tone: Tone }>> = {
-  leader: { sign: '★', name: 'LEADER', tone: 'good' },
-  candidate: { sign: '◆', name: 'candidate', tone: 'warning' },
-  preCandidate: { sign: '◇', name: 'pre-vote', tone: 'warning' },
-  follower: { sign: '○', name: 'follower', tone: 'plain' },
-  learner: { sign: '△', name: 'learner', tone: 'plain' },
-  down: { sign: '×', name: 'down', tone: 'bad' },
+export const ROLE_STYLES: Readonly<
+  Record<NodeSummary['role'], { symbol: string; name: string; tone: Tone }>
+> = {
+  leader: { symbol: '★', name: 'LEADER', tone: 'good' },
+  candidate: { symbol: '◆', name: 'candidate', tone: 'warning' },
+  preCandidate: { symbol: '◇', name: 'pre-vote', tone: 'warning' },
+  follower: { symbol: '○', name: 'follower', tone: 'plain' },
+  learner: { symbol: '△', name: 'learner', tone: 'plain' },
+  down: { symbol: '×', name: 'down', tone: 'bad' },
 };
 
 type SpanProps = TextProps & { readonly tone?: Tone };
@@ -47,8 +50,10 @@ export function Muted({ children }: TextProps): ReactNode {
   return <Span tone="muted">{children}</Span>;
 }
 
-/** Returns the style of a term: text on its colour if `isFilled`, and otherwise text in its colour. */
-export function styleTerm(term: number, isFilled: boolean): TextProps {
+/**
+ * Returns the style of a term. The term's colour is the background colour if `isFilled` is true, and otherwise the text colour.
+ */
+export function getTermStyle(term: number, isFilled: boolean): TextProps {
   const color = `ansi256(${(isFilled ? TERM_BACKGROUND_COLORS : TERM_TEXT_COLORS).at((term - 1) % TERM_BACKGROUND_COLORS.length)})`;
   return isFilled ? { color: 'ansi256(231)', backgroundColor: color } : { color };
 }

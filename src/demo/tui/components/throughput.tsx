@@ -1,10 +1,10 @@
-/** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a hole. */
+/** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a gap. */
 import type { ReactNode } from 'react';
 import { CHART_ROWS } from '../layout.ts';
 import { Lines, Muted, Panel, type RowProps, Span } from './theme.tsx';
 
 const BLOCKS = ' ▁▂▃▄▅▆▇█';
-/** The scale is at least this many writes per second, so that a light load looks light. */
+/** The top of the scale is at least this many writes per second, so that a low load gives short bars. */
 const SCALE_MIN = 5;
 
 /** Draws the throughput chart in a panel of its own. */
@@ -34,7 +34,7 @@ function drawBars(rates: readonly number[], rowCount: number): readonly string[]
   const scale = Math.max(SCALE_MIN, ...rates);
   const heights = rates.map((rate) => Math.ceil((rate / scale) * rowCount * 8));
   return Array.from({ length: rowCount }, (_, row) => {
-    const below = (rowCount - 1 - row) * 8;
-    return heights.map((eighths) => BLOCKS[Math.max(0, Math.min(8, eighths - below))]).join('');
+    const eighthsBelowRow = (rowCount - 1 - row) * 8;
+    return heights.map((eighths) => BLOCKS[Math.max(0, Math.min(8, eighths - eighthsBelowRow))]).join('');
   });
 }

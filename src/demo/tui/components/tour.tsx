@@ -1,4 +1,4 @@
-/** The panel of the guided tour, which stands above the footer. */
+/** The panel of the guided tour, which is shown above the footer. */
 import type { ReactNode } from 'react';
 import { wrap } from '../text.ts';
 import type { TourPage } from '../tour.ts';
@@ -13,15 +13,15 @@ const PAGE_CELLS_MAX = 375;
  */
 export function countTourRows({ snapshot: { tour, controls }, width }: RowProps, spareRows: number): number {
   if (tour === undefined || controls.page !== undefined) return 0;
-  const steadyRows = 2 + Math.ceil(PAGE_CELLS_MAX / (width - 4));
-  return Math.max(2 + wrapPage(tour, width).length, Math.min(steadyRows, spareRows));
+  const longestPageRows = 2 + Math.ceil(PAGE_CELLS_MAX / (width - 4));
+  return Math.max(2 + wrapPage(tour, width).length, Math.min(longestPageRows, spareRows));
 }
 
 /** Draws a page of the tour. An instruction to the user is bold. */
 export function TourPanel({ snapshot: { tour }, ...size }: AreaProps): ReactNode {
   if (tour === undefined || size.height === 0) return undefined;
   return (
-    <Panel title={tour.title} note={`t ${tour.next} · Esc leave`} tone="action" {...size}>
+    <Panel title={tour.title} note={`t ${tour.nextAction} · Esc leave`} tone="action" {...size}>
       <Lines lines={wrapPage(tour, size.width)} bold={tour.command !== undefined} />
     </Panel>
   );
@@ -29,6 +29,6 @@ export function TourPanel({ snapshot: { tour }, ...size }: AreaProps): ReactNode
 
 /** Appends the keys to press to an instruction, and breaks the text into lines that fit into the frame. */
 export function wrapPage({ text, command, keys }: TourPage, width: number): readonly string[] {
-  const request = command === undefined ? '' : ` Press ${keys ?? `: and enter "${command}"`}.`;
-  return wrap(text + request, width - 4, Infinity);
+  const keyHint = command === undefined ? '' : ` Press ${keys ?? `: and enter "${command}"`}.`;
+  return wrap(text + keyHint, width - 4, Infinity);
 }

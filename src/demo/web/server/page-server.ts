@@ -19,7 +19,7 @@ import { Classroom, parseReport } from '../../lessons/classroom.ts';
 
 /** If the default port is in use, the server takes the next free one. */
 const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
-/** A connection without traffic is closed after `idleMs`, and one that trickles its request after `headersMs`. */
+/** A connection without traffic is closed after `idleMs`, and one that has not sent all of its headers after `headersMs`. */
 const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>> = {
   connectionsMax: 1000,
   idleMs: 20_000,
@@ -29,7 +29,10 @@ const KEEP_ALIVE_MS = 20_000;
 /** Reports that arrive within this time share one update of the teacher's view. */
 const UPDATE_DELAY_MS = 200;
 
-/** Sent with every response. No other site may read or embed the page, whose own policy forbids it to load anything. */
+/**
+ * These headers are sent with every response, so that no other site can read or embed the page. The page's own content security
+ * policy forbids it to load anything.
+ */
 const HEADERS: Readonly<Record<string, string>> = {
   'Cross-Origin-Resource-Policy': 'same-origin',
   'X-Content-Type-Options': 'nosniff',
@@ -40,7 +43,7 @@ const HEADERS: Readonly<Record<string, string>> = {
 export interface PageServerOptions {
   /** The host name or address to listen on. */
   readonly host: string;
-  /** 0 takes any free port, and undefined takes 9080 or one of the next. */
+  /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089. */
   readonly port: number | undefined;
   /** Another host name of the server, such as that of a proxy. */
   readonly name?: string | undefined;
@@ -77,7 +80,7 @@ export class PageServer {
   /** Starts to listen. @throws if the address cannot be used */
   static async start(options: PageServerOptions, limits: Partial<typeof LIMITS> = {}): Promise<PageServer> {
     const { connectionsMax, idleMs, headersMs } = { ...LIMITS, ...limits };
-    const http = {
+    const httpOptions = {
       maxHeaderSize: 8192,
       headersTimeout: headersMs,
       connectionsCheckingInterval: headersMs / 2,
@@ -85,7 +88,7 @@ export class PageServer {
     const html = readFileSync(resolvePackageFile('#page'), 'utf8');
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
-      const server = createServer(http).setTimeout(idleMs);
+      const server = createServer(httpOptions).setTimeout(idleMs);
       server.maxConnections = connectionsMax;
       try {
         // The error listener stays: later errors concern single connections, and must not end the process.
@@ -121,8 +124,8 @@ export class PageServer {
       return reject(response, 413, 'This server accepts only requests without a body');
     switch (`${method} ${path}`) {
       case 'GET /': {
-        const type = { 'Content-Type': 'text/html; charset=utf-8', 'Content-Encoding': 'gzip' };
-        return void response.writeHead(200, { ...HEADERS, ...type }).end(this.#gzippedPage);
+        const contentHeaders = { 'Content-Type': 'text/html; charset=utf-8', 'Content-Encoding': 'gzip' };
+        return void response.writeHead(200, { ...HEADERS, ...contentHeaders }).end(this.#gzippedPage);
       }
       case 'PUT /report':
         return this.#acceptReport(query, socket.remoteAddress ?? '', response);
@@ -133,12 +136,12 @@ export class PageServer {
     }
   }
 
-  #acceptReport(query: URLSearchParams, source: string, response: ServerResponse): void {
+  #acceptReport(query: URLSearchParams, remoteAddress: string, response: ServerResponse): void {
     const id = query.get('learner') ?? '';
     const report = parseReport(query);
     if (!/^[\da-f]{32}$/.test(id) || report === undefined)
       return reject(response, 400, 'This report is invalid. Reload the page');
-    this.#classroom.record(id, source, report);
+    this.#classroom.record(id, remoteAddress, report);
     this.#updateTimer ??= setTimeout(() => {
       this.#updateTimer = undefined;
       for (const teacher of this.#teacherStreams) this.#sendSummary(teacher);
@@ -147,8 +150,8 @@ export class PageServer {
   }
 
   #streamSummaries(query: URLSearchParams, response: ServerResponse): void {
-    const [givenToken, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
-    if (givenToken.length !== token.length || !timingSafeEqual(givenToken, token))
+    const [requestToken, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
+    if (requestToken.length !== token.length || !timingSafeEqual(requestToken, token))
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
     // The stream is silent while no student reports anything, so TCP keep-alive replaces the idle timeout.
     response.socket?.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS);
@@ -160,7 +163,7 @@ export class PageServer {
     return this.#sendSummary(response);
   }
 
-  /** A slow browser skips summaries, and gets the newest when its connection drains. */
+  /** Sends the current summary. A slow browser skips summaries, and gets the newest one when its connection drains. */
   #sendSummary(teacher: ServerResponse): void {
     if (!teacher.writableNeedDrain) teacher.write(`data: ${JSON.stringify(this.#classroom.summarize())}\n\n`);
   }
@@ -176,10 +179,10 @@ function isOwnHost(host: string | undefined, names: ReadonlySet<string>): boolea
   return name.startsWith('[') || isIPv4(name) || names.has(name);
 }
 
-/** Closes the connection without reading the body of the request. */
+/** Sends an error response, and closes the connection without reading the body of the request. */
 function reject(response: ServerResponse, status: number, reason: string): void {
-  const type = { 'Content-Type': 'text/plain; charset=utf-8', Connection: 'close' };
-  response.writeHead(status, { ...HEADERS, ...type }).end(`${reason}\n`);
+  const extraHeaders = { 'Content-Type': 'text/plain; charset=utf-8', Connection: 'close' };
+  response.writeHead(status, { ...HEADERS, ...extraHeaders }).end(`${reason}\n`);
 }
 
 function listAddresses(server: Server, host: string): readonly [string, ...string[]] {
