@@ -1,7 +1,7 @@
 /** Implements the methods that the real cluster (worker threads) and the simulated cluster (virtual time) have in common. */
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
-import { NEWEST_REVISION } from '../kv/operation.ts';
+import { NEWEST_REVISION_QUERY } from '../kv/operation.ts';
 import { OxideError, throwBadRequest } from '../lib/errors.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
@@ -67,7 +67,7 @@ export async function resetCluster(
  * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet
  */
 export async function compactHistory(client: StoreClient, revision?: number): Promise<number> {
-  const targetRevision = revision ?? (await client.query(NEWEST_REVISION)).revision;
+  const targetRevision = revision ?? (await client.query(NEWEST_REVISION_QUERY)).revision;
   const result = await client.executeOperation({ kind: 'compact', revision: targetRevision });
   if (result.kind !== 'refused') return targetRevision;
   if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;

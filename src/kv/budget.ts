@@ -14,13 +14,13 @@ import type { RejectionReason } from './operation.ts';
 import type { RangeSource } from './range.ts';
 
 export interface Budget {
-  /** The keys that compares, reads, puts and deletions may visit. A key counts each time that it is visited. */
+  /** The number of keys that compares, reads, puts and deletions may visit. A key counts each time that it is visited. */
   readonly keysVisitedMax: number;
-  /** The size of the visited keys and their values. */
+  /** The maximum total size of the visited keys and their values. */
   readonly bytesVisitedMax: number;
-  /** The keys that may be put or deleted. It also limits the keys of a lease, since a revocation is never rejected. */
+  /** The number of keys that may be put or deleted. It also limits the keys of a lease, since a revocation is never rejected. */
   readonly keysChangedMax: number;
-  /** The size of the changed keys and of their new values. It also limits the size of the keys of a lease. */
+  /** The maximum total size of the changed keys and their new values. It also limits the total size of the keys of a lease. */
   readonly bytesChangedMax: number;
 }
 
@@ -33,15 +33,16 @@ export const BUDGET: Budget = {
 };
 
 /**
- * Each revision at which ranges are read needs its own pass over their history, which cannot be counted. So every revision after
- * the first costs this share of the keys that may be visited. The value is part of the log's format.
+ * Reading ranges at another revision takes another pass over their history, and the cost of that pass cannot be measured
+ * deterministically. So every revision after the first is charged this fraction of `keysVisitedMax`. The value is part of the
+ * log's format.
  */
-const REVISION_SHARE = 1 / 16;
+const REVISION_COST_FRACTION = 1 / 16;
 
 const VISIT_LIMIT_TEXT = `${BUDGET.keysVisitedMax} keys or ${BUDGET.bytesVisitedMax / 2 ** 20} MiB`;
 const CHANGE_LIMIT_TEXT = `${BUDGET.keysChangedMax} keys or ${BUDGET.bytesChangedMax / 2 ** 20} MiB`;
 
-/** The limit and the remedy for each rejection, in the same words for all protocols. */
+/** The error message for each exceeded limit, which states the limit and the remedy. All protocols use the same text. */
 export const BUDGET_MESSAGES = {
   tooManyVisits: `the request visits more than ${VISIT_LIMIT_TEXT}, or ranges at too many revisions; split it into requests with fewer or smaller ranges`,
   tooManyChanges: `the request changes more than ${CHANGE_LIMIT_TEXT}; split it into smaller requests, as "oxide-kv del --prefix" does`,
@@ -51,17 +52,17 @@ export const BUDGET_MESSAGES = {
 /** Counts what an operation would visit and change, while it is checked and before anything is written. */
 export class BudgetMeter implements RangeSource {
   /** The first limit that was exceeded. Once it is set, scans end early, so their results must not be used. */
-  exceeded: Extract<RejectionReason, keyof typeof BUDGET_MESSAGES> | undefined;
+  exceededLimit: Extract<RejectionReason, keyof typeof BUDGET_MESSAGES> | undefined;
   readonly #source: RangeSource;
   readonly #budget: Budget;
   #keysVisited = 0;
   #bytesVisited = 0;
   #bytesChanged = 0;
   readonly #changedKeys = new Set<string>();
-  readonly #revisions: number[] = [];
+  readonly #scannedRevisions: number[] = [];
   /** The size that leases would have with the keys that were attached so far. */
   #leaseSizes: Map<Lease, { keys: number; bytes: number }> | undefined;
-  #grants = 0;
+  #grantCount = 0;
   /** The single-key leases that end with the operation, because their key gets a new lease. */
   #replacedLeases: Set<Lease> | undefined;
 
@@ -79,41 +80,42 @@ export class BudgetMeter implements RangeSource {
   }
 
   /** The maximum number of leases that the operation adds to the lease table. */
-  get addedLeases(): number {
-    return this.#grants - (this.#replacedLeases?.size ?? 0);
+  get addedLeaseCount(): number {
+    return this.#grantCount - (this.#replacedLeases?.size ?? 0);
   }
 
   *scan(range: KeyRange, revision: number): IterableIterator<Version> {
-    const isNewPass = getSingleKey(range) === undefined && !this.#revisions.includes(revision);
-    if (isNewPass && this.#revisions.push(revision) > 1)
-      this.visit(this.#budget.keysVisitedMax * REVISION_SHARE, 0);
-    if (this.exceeded !== undefined) return;
+    const isNewPass = getSingleKey(range) === undefined && !this.#scannedRevisions.includes(revision);
+    if (isNewPass && this.#scannedRevisions.push(revision) > 1)
+      this.countVisits(this.#budget.keysVisitedMax * REVISION_COST_FRACTION, 0);
+    if (this.exceededLimit !== undefined) return;
     for (const version of this.#source.scan(range, revision)) {
-      this.visit(1, version.key.length + version.value.length);
-      if (this.exceeded !== undefined) return;
+      this.countVisits(1, version.key.length + version.value.length);
+      if (this.exceededLimit !== undefined) return;
       yield version;
     }
   }
 
   /** Counts keys that are visited other than by {@link scan}. */
-  visit(keys: number, bytes: number): void {
+  countVisits(keys: number, bytes: number): void {
     this.#keysVisited += keys;
     this.#bytesVisited += bytes;
     const { keysVisitedMax, bytesVisitedMax } = this.#budget;
     if (this.#keysVisited > keysVisitedMax || this.#bytesVisited > bytesVisitedMax)
-      this.exceeded ??= 'tooManyVisits';
+      this.exceededLimit ??= 'tooManyVisits';
   }
 
   /** Counts a put or a deletion. A key that several deletions cover is changed only once. */
-  change(key: string, valueBytes: number): void {
+  countChange(key: string, valueBytes: number): void {
     if (this.#changedKeys.has(key)) return;
     this.#changedKeys.add(key);
     this.#bytesChanged += key.length + valueBytes;
-    if (!this.#canChange(this.#changedKeys.size, this.#bytesChanged)) this.exceeded ??= 'tooManyChanges';
+    if (!this.#isWithinChangeLimits(this.#changedKeys.size, this.#bytesChanged))
+      this.exceededLimit ??= 'tooManyChanges';
   }
 
   /** Counts a key that is put with a lease. Keys that the same operation detaches still count against the limit of the lease. */
-  attach(key: string, lease: Lease): void {
+  countAttachment(key: string, lease: Lease): void {
     if (lease.keys.has(key)) return;
     this.#replacedLeases?.delete(lease);
     this.#leaseSizes ??= new Map();
@@ -121,18 +123,21 @@ export class BudgetMeter implements RangeSource {
     this.#leaseSizes.set(lease, size);
     size.keys += 1;
     size.bytes += key.length;
-    if (!this.#canChange(size.keys, size.bytes)) this.exceeded ??= 'leaseFull';
+    if (!this.#isWithinChangeLimits(size.keys, size.bytes)) this.exceededLimit ??= 'leaseFull';
   }
 
-  /** Counts a key that gets a lease of its own. @param previous the single-key lease that the key had before, if any */
-  grant(previous: Lease | undefined): void {
-    this.#grants += 1;
-    if (previous?.keys.size !== 1 || this.#leaseSizes?.has(previous) === true) return;
+  /**
+   * Counts a key that gets a lease of its own.
+   * @param previousLease the single-key lease that the key had before, if any
+   */
+  countGrant(previousLease: Lease | undefined): void {
+    this.#grantCount += 1;
+    if (previousLease?.keys.size !== 1 || this.#leaseSizes?.has(previousLease) === true) return;
     this.#replacedLeases ??= new Set();
-    this.#replacedLeases.add(previous);
+    this.#replacedLeases.add(previousLease);
   }
 
-  #canChange(keys: number, bytes: number): boolean {
+  #isWithinChangeLimits(keys: number, bytes: number): boolean {
     return keys <= this.#budget.keysChangedMax && bytes <= this.#budget.bytesChangedMax;
   }
 }

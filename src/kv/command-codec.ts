@@ -1,15 +1,15 @@
 /**
- * The binary form of a command: the payload of a log entry, the same bytes on every replica and on disk.
+ * The binary encoding of a command, which is the payload of a log entry. The bytes are the same on every replica and on disk.
  *
  *   size  field
- *   1     version and kind: the high half is the version of the format
+ *   1     version and kind: the upper four bits are the version of the format
  *   1     flags: bit 0 has a session, bit 1 has an expected value, bit 2 expects the key to be absent, bit 3 has a budget
  *   24    session id, seq, ackedBelow
  *   ~16   the budget (budget.ts), only with 0x15: a plain put touches one key and attaches it to no lease
  *   rest  0x11: a put or a compare-and-set without other options, as most operations are: key, expected value, value
  *         0x15: any other operation, see operation-codec.ts
  *
- * The opening of a session is 0x14, a byte that says whether an id follows, and the id.
+ * A command that opens a session consists of 0x14, a byte that says whether an id follows, and the id.
  */
 import { assert } from '../lib/assert.ts';
 import type { BinaryReader } from '../lib/codec/reader-writer.ts';
@@ -42,7 +42,7 @@ const FLAG_BUDGET = 8;
 const HEADER_BYTES = 2;
 const SESSION_BYTES = 24;
 
-const sessionTag: Schema<CommandSession> = checked(
+const sessionSchema: Schema<CommandSession> = checked(
   struct({ id: integer, seq: integer, ackedBelow: integer }, ({ id, seq, ackedBelow }, reader) => ({
     id: id.read(reader),
     seq: seq.read(reader),
@@ -51,7 +51,7 @@ const sessionTag: Schema<CommandSession> = checked(
   ({ id, seq, ackedBelow }) =>
     id >= 1 && seq >= 1 && ackedBelow >= 0 ? undefined : 'session numbers out of range',
 );
-const openedIdSchema: Schema<number | undefined> = maybe(
+const sessionIdSchema: Schema<number | undefined> = maybe(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
 );
 const budgetSchema: Schema<Budget> = struct({
@@ -62,8 +62,8 @@ const budgetSchema: Schema<Budget> = struct({
 });
 const encodings = {
   budget: compileBinaryEncoding(budgetSchema),
-  sessionTag: compileBinaryEncoding(sessionTag),
-  openedId: compileBinaryEncoding(openedIdSchema),
+  session: compileBinaryEncoding(sessionSchema),
+  sessionId: compileBinaryEncoding(sessionIdSchema),
   operation: compileBinaryEncoding(operation),
 };
 
@@ -75,39 +75,42 @@ const commandEncoding: BinaryEncoding<Command> = {
   write(writer, command) {
     if (command.kind === 'openSession') {
       writer.byte(CODE_OPEN_SESSION);
-      return encodings.openedId.write(writer, command.id);
+      return encodings.sessionId.write(writer, command.id);
     }
-    const { session, operation: it } = command;
-    const put = it.kind === 'put' && isPlainPut(it) ? it : undefined;
+    const { session, operation: commandOperation } = command;
+    const put =
+      commandOperation.kind === 'put' && isPlainPut(commandOperation) ? commandOperation : undefined;
     const expected = put?.onlyIf?.value;
-    const condition = put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
+    const conditionFlag =
+      put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
     writer.byte(put === undefined ? CODE_OPERATION : CODE_PUT);
     const budget = put === undefined ? command.budget : undefined;
     writer.byte(
-      condition + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET),
+      conditionFlag + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET),
     );
-    if (session !== undefined) encodings.sessionTag.write(writer, session);
+    if (session !== undefined) encodings.session.write(writer, session);
     if (budget !== undefined) encodings.budget.write(writer, budget);
-    if (put === undefined) return encodings.operation.write(writer, it);
+    if (put === undefined) return encodings.operation.write(writer, commandOperation);
     writer.latin1(put.key);
     if (expected !== undefined) writer.latin1(expected);
     writer.characters(put.value);
   },
   read(reader) {
     const code = reader.byte();
-    if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: encodings.openedId.read(reader) };
+    if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: encodings.sessionId.read(reader) };
     if (code !== CODE_PUT && code !== CODE_OPERATION)
       throw reader.createError(`kind is 0x${code.toString(16)}`);
     const flags = reader.flags(
       FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET),
     );
-    const session = (flags & FLAG_SESSION) === 0 ? undefined : encodings.sessionTag.read(reader);
+    const session = (flags & FLAG_SESSION) === 0 ? undefined : encodings.session.read(reader);
     if (code === CODE_PUT) return { kind: 'operation', operation: readPut(reader, flags), session };
     const budget = (flags & FLAG_BUDGET) === 0 ? undefined : encodings.budget.read(reader);
-    const it = encodings.operation.read(reader);
-    if (it.kind === 'put' && isPlainPut(it)) throw reader.createError('a put is not in its shortest form');
-    if (budget === undefined) return { kind: 'operation', operation: it, session };
-    return { kind: 'operation', operation: it, session, budget };
+    const decodedOperation = encodings.operation.read(reader);
+    if (decodedOperation.kind === 'put' && isPlainPut(decodedOperation))
+      throw reader.createError('a put is not in its shortest form');
+    if (budget === undefined) return { kind: 'operation', operation: decodedOperation, session };
+    return { kind: 'operation', operation: decodedOperation, session, budget };
   },
 };
 const COMMAND: Codec<Command> = createCustomCodec('command', commandEncoding);
@@ -127,17 +130,17 @@ function readPut(reader: BinaryReader, flags: number): Put {
   }
 }
 
-/** A placeholder for a session, which {@link tagCommand} overwrites. */
-export const ANY_SESSION: CommandSession = { id: 1, seq: 1, ackedBelow: 0 };
+/** A placeholder for a session, which {@link writeSession} overwrites later. */
+export const PLACEHOLDER_SESSION: CommandSession = { id: 1, seq: 1, ackedBelow: 0 };
 
 /** Returns a copy of a command that was encoded without a session, with the session added. */
-export function addSession(bytes: Uint8Array, tag: CommandSession): Uint8Array {
+export function addSession(bytes: Uint8Array, session: CommandSession): Uint8Array {
   assert(!hasSession(bytes), 'The command already has a session');
   const commandWithSession = new Uint8Array(bytes.length + SESSION_BYTES);
   commandWithSession.set(bytes.subarray(0, HEADER_BYTES));
   commandWithSession.set(bytes.subarray(HEADER_BYTES), HEADER_BYTES + SESSION_BYTES);
   commandWithSession[1] = (bytes[1] ?? 0) | FLAG_SESSION;
-  tagCommand(commandWithSession, tag);
+  writeSession(commandWithSession, session);
   return commandWithSession;
 }
 
@@ -157,17 +160,17 @@ export function addBudget(bytes: Uint8Array): Uint8Array {
   return commandWithBudget;
 }
 
-/** Fills in the session of a command that was encoded with one. */
-export function tagCommand(bytes: Uint8Array, tag: CommandSession): void {
+/** Overwrites, in place, the session of a command that was encoded with one. */
+export function writeSession(bytes: Uint8Array, session: CommandSession): void {
   assert(hasSession(bytes), 'The command was encoded without a session');
   const view = new DataView(bytes.buffer, bytes.byteOffset + HEADER_BYTES);
-  writeUint64(view, 0, tag.id);
-  writeUint64(view, 8, tag.seq);
-  writeUint64(view, 16, tag.ackedBelow);
+  writeUint64(view, 0, session.id);
+  writeUint64(view, 8, session.seq);
+  writeUint64(view, 16, session.ackedBelow);
 }
 
 export function hasSession(bytes: Uint8Array): boolean {
-  return !opensSession(bytes) && ((bytes[1] ?? 0) & FLAG_SESSION) !== 0;
+  return !isOpenSessionCommand(bytes) && ((bytes[1] ?? 0) & FLAG_SESSION) !== 0;
 }
 
 /** Reads the session id from bytes that need not be a valid command. @returns undefined if they have no session */
@@ -177,11 +180,11 @@ export function readSessionId(bytes: Uint8Array): number | undefined {
 }
 
 /** Whether {@link addSession} accepts these bytes, which need not be a valid command. */
-export function lacksSession(bytes: Uint8Array): boolean {
-  return bytes.length >= HEADER_BYTES && !opensSession(bytes) && !hasSession(bytes);
+export function canAddSession(bytes: Uint8Array): boolean {
+  return bytes.length >= HEADER_BYTES && !isOpenSessionCommand(bytes) && !hasSession(bytes);
 }
 
-export function opensSession(bytes: Uint8Array): boolean {
+export function isOpenSessionCommand(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPEN_SESSION;
 }
 

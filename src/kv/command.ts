@@ -36,4 +36,4 @@ export type Result =
   /** The command was not applied, because its session was evicted or never opened, or has too many stored responses. */
   | { readonly kind: 'sessionExpired'; readonly id: number }
   /** The command was not applied, because the client has already acknowledged its response. */
-  | { readonly kind: 'sessionRefused'; readonly id: number; readonly why: string };
+  | { readonly kind: 'sessionRejected'; readonly id: number; readonly reason: string };

@@ -4,7 +4,7 @@ import type { Version } from '../storage/version-engine.ts';
 import { type Compare, type CompareResult, type Txn, type TxnStep } from './operation.ts';
 import type { RangeSource } from './range.ts';
 
-/** The branch that a transaction takes, with those of its nested transactions. */
+/** The branch that a transaction takes, including the branches that its nested transactions take. */
 export interface TxnPath {
   readonly kind: 'path';
   readonly succeeded: boolean;

@@ -7,7 +7,7 @@ import { bigInteger, latin1, natural, nearestInteger, struct } from '../lib/code
 import { throwBadRequest } from '../lib/errors.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
-import { KEY_LEASES_END } from './operation.ts';
+import { KEY_LEASE_IDS_END } from './operation.ts';
 
 /** A row of etcd's database. It may share its memory with other rows. */
 export interface EtcdRow {
@@ -57,7 +57,7 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
 export function encodeVersionRow(version: Version): EtcdRow {
   const { key, revision, sub, lease } = version;
   const isTombstone = version.version === 0;
-  const isSingleKeyLease = lease < KEY_LEASES_END;
+  const isSingleKeyLease = lease < KEY_LEASE_IDS_END;
   return {
     key: encodeRevisionKey(revision, sub, isTombstone),
     value: KEY_VALUE.encode(
@@ -71,9 +71,12 @@ export function encodeLeaseRow(lease: EtcdLease): EtcdRow {
   return { key: encodeBigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
-/** Returns the id of a lease in etcd. The negative ids of single-key leases are negated, since etcd drops them at startup. */
+/**
+ * Returns the id that a lease has in etcd. The negative id of a single-key lease is made positive, since etcd drops leases with
+ * negative ids at startup.
+ */
 export function toEtcdLeaseId(lease: bigint): bigint {
-  return lease < KEY_LEASES_END ? -lease : lease;
+  return lease < KEY_LEASE_IDS_END ? -lease : lease;
 }
 
 /** Encodes an integer as eight big-endian bytes. */
@@ -91,14 +94,14 @@ export function decodeVersionRow({ key, value }: EtcdRow): Version {
   const view = new DataView(key.buffer, key.byteOffset);
   const revision = Number(view.getBigUint64(0));
   const sub = Number(view.getBigUint64(9));
-  const row = KEY_VALUE.decode(value);
-  if ((row.version === 0) !== isTombstone)
+  const keyValue = KEY_VALUE.decode(value);
+  if ((keyValue.version === 0) !== isTombstone)
     throwBadRequest(
       `Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`,
     );
-  if (!isTombstone && row.revision !== revision)
-    throwBadRequest(`Cannot read row ${revision}: its value has the revision ${row.revision}`);
-  return { ...row, revision, sub };
+  if (!isTombstone && keyValue.revision !== revision)
+    throwBadRequest(`Cannot read row ${revision}: its value has the revision ${keyValue.revision}`);
+  return { ...keyValue, revision, sub };
 }
 
 /** The inverse of {@link encodeLeaseRow}. @throws OxideError `bad_request` */

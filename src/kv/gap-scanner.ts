@@ -1,5 +1,6 @@
 /**
- * Scans ranges for one operation, and skips each gap, a long run of tombstones and old versions, only once per revision.
+ * Scans ranges for one operation. A gap is a long run of tombstones and old versions. The scanner reads through each gap only
+ * once per revision, and jumps over it afterwards.
  *
  * The budget (budget.ts) cannot count those versions, since replicas drop them at different times. Without this class a
  * transaction could scan a range of deleted keys thousands of times at no charge. The gaps differ between replicas, but they
@@ -37,25 +38,25 @@ export class GapScanner implements RangeSource {
     this.#gaps ??= new Map();
     const gaps = this.#gaps.get(revision) ?? [];
     this.#gaps.set(revision, gaps);
-    return this.#scanAround(gaps, range, revision);
+    return this.#scanAroundGaps(gaps, range, revision);
   }
 
   /** Must be called after each put of the operation, because the key may be in a gap. */
   recordPut(key: string): void {
     const gaps = this.#gaps?.get(this.readRevision);
     if (gaps === undefined) return;
-    const next = `${key}\0`;
-    const position = findGap(gaps, next);
+    const nextKey = `${key}\0`;
+    const position = findGap(gaps, nextKey);
     const gap = gaps[position];
     if (gap !== undefined && gap.start <= key)
-      gaps.splice(position, 1, { start: gap.start, end: key }, { start: next, end: gap.end });
+      gaps.splice(position, 1, { start: gap.start, end: key }, { start: nextKey, end: gap.end });
   }
 
-  *#scanAround(gaps: KeyRange[], { start, end }: KeyRange, revision: number): IterableIterator<Version> {
+  *#scanAroundGaps(gaps: KeyRange[], { start, end }: KeyRange, revision: number): IterableIterator<Version> {
     const store = this.#store;
-    let skipped = 0;
+    let skippedCount = 0;
     const onSkip = (version: Version): void => {
-      skipped += 1;
+      skippedCount += 1;
       store.recordWork(version);
     };
     while (isBefore(start, end)) {
@@ -69,19 +70,19 @@ export class GapScanner implements RangeSource {
         start = `${gap.end}\0`;
         continue;
       }
-      const stop = gap !== undefined && isBefore(gap.start, end) ? gap.start : end;
-      for (const version of store.scan({ start, end: stop }, revision, onSkip)) {
-        if (skipped >= GAP_VERSIONS_MIN) gaps.splice(position++, 0, { start, end: version.key });
-        skipped = 0;
+      const scanEnd = gap !== undefined && isBefore(gap.start, end) ? gap.start : end;
+      for (const version of store.scan({ start, end: scanEnd }, revision, onSkip)) {
+        if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(position++, 0, { start, end: version.key });
+        skippedCount = 0;
         start = `${version.key}\0`;
         store.recordWork(version);
         yield version;
-        if (!isBefore(start, stop)) break;
+        if (!isBefore(start, scanEnd)) break;
       }
-      if (skipped >= GAP_VERSIONS_MIN) gaps.splice(position, 0, { start, end: stop });
-      skipped = 0;
-      if (stop === undefined) return;
-      start = stop;
+      if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(position, 0, { start, end: scanEnd });
+      skippedCount = 0;
+      if (scanEnd === undefined) return;
+      start = scanEnd;
     }
   }
 }

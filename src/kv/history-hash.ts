@@ -12,7 +12,7 @@ import type { Store } from './store.ts';
 /** The maximum size of the hashed keys and values. Hashing more would block a leader for so long that another one is elected. */
 const HASH_BYTES_MAX = 33_554_432;
 /** The fixed cost of hashing a row, counted in bytes. */
-const ROW_BYTES = 300;
+const ROW_OVERHEAD_BYTES = 300;
 
 /** Hashes the history up to a revision that is not compacted. @returns undefined if the history is too large */
 export function hashHistory(store: Store, revision: number): number | undefined {
@@ -20,7 +20,7 @@ export function hashHistory(store: Store, revision: number): number | undefined 
   const versions: Version[] = [];
   let bytes = 0;
   const addVersion = (version: Version): void => {
-    bytes += ROW_BYTES + version.key.length + version.value.length;
+    bytes += ROW_OVERHEAD_BYTES + version.key.length + version.value.length;
     if (bytes <= HASH_BYTES_MAX) versions.push(version);
   };
   for (const version of store.changes(ALL_KEYS, compactedRevision, revision)) addVersion(version);

@@ -85,19 +85,20 @@ export function canSortValues(
   isAfterWrites = false,
 ): boolean {
   if (query.sortTarget !== 'value' || query.countOnly || !(query.keysOnly || isAfterWrites)) return true;
-  let keysLeft = isAfterWrites ? Infinity : countKeysToSort(query);
+  let remainingKeys = isAfterWrites ? Infinity : countKeysToSort(query);
   let bytes = 0;
   for (const version of store.scan(query.range, query.revision <= 0 ? store.readRevision : query.revision)) {
     if (!matchesFilters(version, query)) continue;
     bytes += version.value.length;
-    if (bytes > bytesMax || --keysLeft === 0) break;
+    if (bytes > bytesMax || --remainingKeys === 0) break;
   }
   return bytes <= bytesMax;
 }
 
 /**
- * Returns the number of keys that are sorted before the limit applies. That is all of them, unless they are in order already.
- * With a sort target but neither an order nor a filter, etcd sorts only the first `limit + 1` keys, and so do we.
+ * Returns how many keys must be collected and sorted before the limit is applied. That is all of them, unless the scan already
+ * yields them in the requested order. With a sort target but neither an order nor a filter, etcd sorts only the first `limit + 1`
+ * keys, and so do we.
  */
 function countKeysToSort(query: RangeQuery): number {
   const { limit, sortTarget, sortOrder } = query;

@@ -14,14 +14,14 @@ export const SESSIONS_MAX = 10_000;
  * client opens another session.
  */
 export const SESSION_RESPONSES_MAX = 4_096;
-/** The maximum size of the unacknowledged responses in a session, with the same effect. */
+/** The maximum size of the unacknowledged responses in a session. At this limit, too, new commands fail with `sessionExpired`. */
 export const SESSION_RESPONSE_BYTES_MAX = 8_388_608;
 /** The maximum size of the responses in all sessions. Above it the least recently used sessions are evicted. */
 export const SESSIONS_BYTES_MAX = 67_108_864;
 
 /** The estimated memory overhead of a result, and of each key-value in it. The estimates must be the same on all replicas. */
-const RESULT_BYTES = 64;
-const KEY_VALUE_BYTES = 320;
+const RESULT_OVERHEAD_BYTES = 64;
+const KEY_VALUE_OVERHEAD_BYTES = 320;
 
 /** The result of an applied operation. A command that its session rejects changes nothing, so its result is not stored. */
 export type SessionResponse = Extract<Result, { kind: 'done' }>;
@@ -31,21 +31,21 @@ export interface SessionState {
   readonly id: number;
   readonly ackedBelow: number;
   /** The responses by the `seq` of their commands, in ascending order. */
-  readonly answers: Iterable<readonly [number, SessionResponse]>;
+  readonly responses: Iterable<readonly [number, SessionResponse]>;
 }
 
 interface Session {
   readonly id: number;
   ackedBelow: number;
-  readonly answers: InFlight<SessionResponse>;
+  readonly responses: InFlight<SessionResponse>;
   bytes: number;
 }
 
-/** The session table is deterministic, so equal calls in equal order give equal tables. */
+/** The session table is deterministic: the same calls in the same order produce the same table on every replica. */
 export class SessionTable {
   /** The least recently used session comes first. The order depends only on the log, and never on a clock. */
   readonly #sessions = new Map<number, Session>();
-  #newestSession: Session | undefined;
+  #lastUsedSession: Session | undefined;
   #bytes = 0;
 
   get count(): number {
@@ -56,44 +56,44 @@ export class SessionTable {
     return this.#sessions.has(id);
   }
 
-  /** Opens session `id`, unless it is open. Evicts the least recently used one when the table is full. */
+  /** Opens session `id`, unless it is already open. Evicts the least recently used session if the table is full. */
   open(id: number): void {
     const session = this.#sessions.get(id);
     if (session !== undefined) return this.#touch(session);
     if (this.#sessions.size >= SESSIONS_MAX) this.#evictOldest();
-    this.#add({ id, ackedBelow: 0, answers: new InFlight(), bytes: 0 });
+    this.#add({ id, ackedBelow: 0, responses: new InFlight(), bytes: 0 });
   }
 
   /**
    * Looks up a command, counts it as a use of its session, and drops the responses that it acknowledges.
    *
-   * @returns undefined for a new command, which the caller applies and then passes to {@link remember}. Otherwise it returns the
+   * @returns undefined for a new command, which the caller applies and then passes to {@link storeResponse}. Otherwise it returns the
    *   earlier response or a rejection, and the command must not be applied
    */
   admit(tag: CommandSession): Result | undefined {
-    const session = this.#newestSession?.id === tag.id ? this.#newestSession : this.#sessions.get(tag.id);
+    const session = this.#lastUsedSession?.id === tag.id ? this.#lastUsedSession : this.#sessions.get(tag.id);
     if (session === undefined) return { kind: 'sessionExpired', id: tag.id };
     this.#touch(session);
     if (tag.ackedBelow > session.ackedBelow) this.#acknowledge(session, tag.ackedBelow);
     if (tag.seq < session.ackedBelow) {
-      const why = `Answer ${tag.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
-      return { kind: 'sessionRefused', id: tag.id, why };
+      const reason = `Response ${tag.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
+      return { kind: 'sessionRejected', id: tag.id, reason };
     }
-    const response = session.answers.get(tag.seq);
+    const response = session.responses.get(tag.seq);
     if (response !== undefined) return response;
     const isFull =
-      session.answers.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
+      session.responses.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
     return isFull ? { kind: 'sessionExpired', id: tag.id } : undefined;
   }
 
   /** Stores the response to the command that was just admitted. The table owns the response from now on. */
-  remember(tag: CommandSession, response: SessionResponse): void {
-    // `admit` has made the command's session the newest.
-    const session = this.#newestSession;
+  storeResponse(tag: CommandSession, response: SessionResponse): void {
+    // `admit` has just made the command's session the most recently used one.
+    const session = this.#lastUsedSession;
     assert(session?.id === tag.id, 'Expected the command that was just admitted');
-    assert(!session.answers.has(tag.seq), 'The command was already applied');
+    assert(!session.responses.has(tag.seq), 'The command was already applied');
     const bytes = estimateResultBytes(response.result);
-    session.answers.set(tag.seq, response);
+    session.responses.set(tag.seq, response);
     session.bytes += bytes;
     this.#bytes += bytes;
     while (this.#bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();
@@ -110,12 +110,12 @@ export class SessionTable {
     const session: Session = {
       id: state.id,
       ackedBelow: state.ackedBelow,
-      answers: new InFlight(),
+      responses: new InFlight(),
       bytes: 0,
     };
-    for (const [seq, response] of state.answers) {
-      if (seq < state.ackedBelow || session.answers.size >= SESSION_RESPONSES_MAX) return false;
-      session.answers.set(seq, response);
+    for (const [seq, response] of state.responses) {
+      if (seq < state.ackedBelow || session.responses.size >= SESSION_RESPONSES_MAX) return false;
+      session.responses.set(seq, response);
       session.bytes += estimateResultBytes(response.result);
     }
     this.#bytes += session.bytes;
@@ -125,31 +125,31 @@ export class SessionTable {
 
   clear(): void {
     this.#sessions.clear();
-    this.#newestSession = undefined;
+    this.#lastUsedSession = undefined;
     this.#bytes = 0;
   }
 
   #add(session: Session): void {
     assert(!this.#sessions.has(session.id), 'The session is already open');
     this.#sessions.set(session.id, session);
-    this.#newestSession = session;
+    this.#lastUsedSession = session;
   }
 
   #touch(session: Session): void {
-    if (this.#newestSession === session) return;
+    if (this.#lastUsedSession === session) return;
     this.#sessions.delete(session.id);
     this.#sessions.set(session.id, session);
-    this.#newestSession = session;
+    this.#lastUsedSession = session;
   }
 
   #acknowledge(session: Session, ackedBelow: number): void {
     const bytesBefore = session.bytes;
-    // The client chooses the sequence numbers, so the loop must be bounded by the number of responses and not by the numbers'
-    // range.
-    if (ackedBelow - session.ackedBelow <= session.answers.size) {
+    // The client chooses the sequence numbers and may leave huge gaps, so the loop must be bounded by the number of stored
+    // responses.
+    if (ackedBelow - session.ackedBelow <= session.responses.size) {
       for (let seq = session.ackedBelow; seq < ackedBelow; seq++) dropResponse(session, seq);
     } else {
-      for (const [seq] of session.answers) if (seq < ackedBelow) dropResponse(session, seq);
+      for (const [seq] of session.responses) if (seq < ackedBelow) dropResponse(session, seq);
     }
     session.ackedBelow = ackedBelow;
     this.#bytes -= bytesBefore - session.bytes;
@@ -165,21 +165,29 @@ export class SessionTable {
 }
 
 function dropResponse(session: Session, seq: number): void {
-  const response = session.answers.get(seq);
+  const response = session.responses.get(seq);
   if (response === undefined) return;
-  session.answers.delete(seq);
+  session.responses.delete(seq);
   session.bytes -= estimateResultBytes(response.result);
 }
 
 function estimateResultBytes(result: OperationResult | TxnStepResult): number {
   if (result.kind === 'txn')
-    return result.responses.reduce((sum, response) => sum + estimateResultBytes(response), RESULT_BYTES);
+    return result.responses.reduce(
+      (sum, response) => sum + estimateResultBytes(response),
+      RESULT_OVERHEAD_BYTES,
+    );
   if (result.kind === 'put' && result.previous !== undefined)
-    return RESULT_BYTES + estimateKeyValueBytes([result.previous]);
-  if (result.kind === 'deleteRange') return RESULT_BYTES + estimateKeyValueBytes(result.previous);
-  return result.kind === 'range' ? RESULT_BYTES + estimateKeyValueBytes(result.rows) : RESULT_BYTES;
+    return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes([result.previous]);
+  if (result.kind === 'deleteRange') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.previous);
+  return result.kind === 'range'
+    ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.rows)
+    : RESULT_OVERHEAD_BYTES;
 }
 
 function estimateKeyValueBytes(keyValues: readonly KeyValue[]): number {
-  return keyValues.reduce((sum, { key, value }) => sum + KEY_VALUE_BYTES + key.length + value.length, 0);
+  return keyValues.reduce(
+    (sum, { key, value }) => sum + KEY_VALUE_OVERHEAD_BYTES + key.length + value.length,
+    0,
+  );
 }

@@ -6,8 +6,8 @@
 import type { Version } from '../storage/version-engine.ts';
 
 export class SetHash {
-  #a = 0;
-  #b = 0;
+  #sumA = 0;
+  #sumB = 0;
 
   /** Adds a version with all its fields. The version must not be in the set yet. */
   addVersion({ key, value, revision, sub, created, version, lease }: Version): void {
@@ -37,32 +37,35 @@ export class SetHash {
 
   /** Adds all elements of another set. */
   addAll(other: SetHash): void {
-    this.#a = (this.#a + other.#a) | 0;
-    this.#b = (this.#b + other.#b) | 0;
+    this.#sumA = (this.#sumA + other.#sumA) | 0;
+    this.#sumB = (this.#sumB + other.#sumB) | 0;
   }
 
   clear(): void {
-    this.#a = 0;
-    this.#b = 0;
+    this.#sumA = 0;
+    this.#sumB = 0;
   }
 
-  /** The inverse of {@link hex}. @returns false for an invalid text */
+  /**
+   * The inverse of {@link toHex}.
+   * @returns false if the text is invalid
+   */
   restore(hex: string): boolean {
     if (!/^[0-9a-f]{16}$/.test(hex)) return false;
-    this.#a = Number.parseInt(hex.slice(0, 8), 16) | 0;
-    this.#b = Number.parseInt(hex.slice(8), 16) | 0;
+    this.#sumA = Number.parseInt(hex.slice(0, 8), 16) | 0;
+    this.#sumB = Number.parseInt(hex.slice(8), 16) | 0;
     return true;
   }
 
   /** Returns the hash as sixteen hexadecimal digits, which are all zero for the empty set. */
-  hex(): string {
-    return formatHex32(this.#a) + formatHex32(this.#b);
+  toHex(): string {
+    return formatHex32(this.#sumA) + formatHex32(this.#sumB);
   }
 
   /** Adds or subtracts the element hash that was just computed in `laneA` and `laneB`. */
   #add(sign: 1 | -1): void {
-    this.#a = (this.#a + sign * laneA) | 0;
-    this.#b = (this.#b + sign * laneB) | 0;
+    this.#sumA = (this.#sumA + sign * laneA) | 0;
+    this.#sumB = (this.#sumB + sign * laneB) | 0;
   }
 }
 

@@ -8,10 +8,11 @@ import { SetHash } from './set-hash.ts';
 export const FIRST_REVISION = 1;
 
 /** The overhead that is counted for each version in the history. */
-export const OLD_VERSION_BYTES = 256;
+export const OLD_VERSION_OVERHEAD_BYTES = 256;
 
-/** Reading or writing this many versions takes some milliseconds. A large version counts as several. */
+/** Progress is reported after this many versions were read or written, which takes a few milliseconds. */
 const VERSIONS_PER_PROGRESS_CALL = 1024;
+/** For progress reports, a large version counts as one more version for each multiple of this size. */
 const BYTES_PER_VERSION = 4096;
 
 /** The state of a store besides the versions in its engine. */
@@ -33,8 +34,8 @@ export type StoreReader = Pick<
 >;
 
 /**
- * A write is a series of {@link put} and {@link delete}, ended by {@link commit}. All of them get the same revision, and reads at
- * {@link readRevision} see those made so far.
+ * A write is a series of calls to {@link put} and {@link delete}, ended by {@link commit}. All its changes get the same revision,
+ * and reads at {@link readRevision} see the changes made so far.
  */
 export class Store {
   /** The revision of the last write. */
@@ -70,14 +71,14 @@ export class Store {
   }
 
   /** An id for the next change. It is unique unless one write makes more than 4,096 changes. */
-  get nextChange(): bigint {
+  get nextChangeId(): bigint {
     return BigInt(this.revision) * 4096n + BigInt(this.#changes.length);
   }
 
   get counters(): StoreCounters {
     assert(this.#changes.length === 0, 'Expected no write in progress');
     const { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash } = this;
-    return { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash: hash.hex() };
+    return { revision, compactedRevision, isCompactedAtZero, count, bytes, historyBytes, hash: hash.toHex() };
   }
 
   /** Returns the current version of a key, or undefined if the key does not exist. */
@@ -91,7 +92,10 @@ export class Store {
     return version === undefined || version.version === 0 ? undefined : version;
   }
 
-  /** Iterates in key order over the keys that existed at `revision`. {@link VersionEngine} says how to end the iterator. */
+  /**
+   * Iterates in key order over the keys that existed at `revision`. See {@link VersionEngine} for how the iterator must be
+   * closed.
+   */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
     const key = getSingleKey(range);
     if (key === undefined) return this.#engine.scan(range, revision, onSkip);
@@ -172,8 +176,8 @@ export class Store {
   compact(revision: number): void {
     assert(revision > this.compactedRevision && revision <= this.revision, 'Revision out of range');
     // The estimate assumes that all revisions have the same size, because measuring each would take too long.
-    const share = (this.revision - revision) / (this.revision - this.compactedRevision);
-    this.historyBytes = Math.floor(this.historyBytes * share);
+    const retainedFraction = (this.revision - revision) / (this.revision - this.compactedRevision);
+    this.historyBytes = Math.floor(this.historyBytes * retainedFraction);
     this.compactedRevision = revision;
     this.#engine.compact(revision - 1);
   }
@@ -193,7 +197,7 @@ export class Store {
   }
 
   #addToHistoryBytes({ key, value }: Version): void {
-    this.historyBytes += OLD_VERSION_BYTES + key.length + value.length;
+    this.historyBytes += OLD_VERSION_OVERHEAD_BYTES + key.length + value.length;
   }
 
   #add(version: Version): void {

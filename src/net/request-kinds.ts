@@ -1,6 +1,12 @@
 /** Classifies requests by whether they have an effect, whether they may be retried, and how they may fail. */
 import { unreachable } from '../lib/assert.ts';
-import { decodeCommand, encodeCommand, hasSession, isDeletion, opensSession } from '../kv/command-codec.ts';
+import {
+  decodeCommand,
+  encodeCommand,
+  hasSession,
+  isDeletion,
+  isOpenSessionCommand,
+} from '../kv/command-codec.ts';
 import type { Command, CommandSession } from '../kv/command.ts';
 import type { Operation } from '../kv/operation.ts';
 import { CorruptionError } from '../lib/errors.ts';
@@ -46,7 +52,7 @@ export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer 
  * applies only once. A change of the cluster is not retried, because the first attempt would make the second one fail.
  */
 export function isRepeatable(request: Request): boolean {
-  if (request.kind === 'write') return hasSession(request.command) || opensSession(request.command);
+  if (request.kind === 'write') return hasSession(request.command) || isOpenSessionCommand(request.command);
   return getEffect(request) === undefined;
 }
 
@@ -68,7 +74,7 @@ export function isLeaderOnlyRead({ query }: ReadRequest): boolean {
 /** Whether a request may free space on disks that are almost full, or opens a session, which such a request may need. */
 export function canFreeSpace(request: LeaderRequest): boolean {
   if (request.kind !== 'write') return false;
-  return isDeletion(request.command) || opensSession(request.command);
+  return isDeletion(request.command) || isOpenSessionCommand(request.command);
 }
 
 /** Returns the noun that error messages use for the effect of a request, or undefined if the request has no effect. */

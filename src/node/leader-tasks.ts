@@ -7,7 +7,7 @@ import { encodeCommand } from '../kv/command-codec.ts';
 import { LeaseClock } from '../kv/lease-clock.ts';
 import type { Operation } from '../kv/operation.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import { OLD_VERSION_BYTES } from '../kv/store.ts';
+import { OLD_VERSION_OVERHEAD_BYTES } from '../kv/store.ts';
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { LogIndex, Term } from '../raft/entry.ts';
 import type { RequestOutcome, Proposal } from '../raft/messages.ts';
@@ -86,7 +86,7 @@ export class LeaderTasks {
     const leaderTerm = raft.log.term(machine.applied) === term ? term : undefined;
     // This runs even if nothing can be written, because this node must know when another node leads and runs the lease clock.
     if (leaderTerm !== this.#term) this.#setLeaderTerm(leaderTerm, nowMs);
-    this.#clock.follow(nowMs);
+    this.#clock.syncToCheckpoint(nowMs);
     if (leaderTerm === undefined || !quota.isWriting) return false;
     const proposals = this.#collectLeaseOperations(nowMs).map((operation) => this.#createProposal(operation));
     const revision = this.#findCompactionRevision(nowMs);
@@ -176,7 +176,7 @@ export class LeaderTasks {
     if (options.historyBytesMax !== undefined) return options.historyBytesMax;
     if (raft.lacksWriteQuorum && (quota.writeObstacle ?? 'space') === 'space') return 0;
     const { revision, compactedRevision, bytes } = machine.store;
-    const overheadBytes = (revision - compactedRevision) * OLD_VERSION_BYTES;
+    const overheadBytes = (revision - compactedRevision) * OLD_VERSION_OVERHEAD_BYTES;
     const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, bytes * HISTORY_RATIO_MAX);
     return Math.max(0, Math.min(usualBytesMax, quota.spareBytes / 4));
   }

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { Dispatcher } from '../../src/client/dispatcher.ts';
 import { PortTransport } from '../../src/client/port-transport.ts';
-import { NEWEST_REVISION } from '../../src/kv/operation.ts';
+import { NEWEST_REVISION_QUERY } from '../../src/kv/operation.ts';
 
 test("abandoning an owner's requests does not visit other requests, so thousands of watches can end at once", async () => {
   const OWNERS = 100;
@@ -18,7 +18,7 @@ test("abandoning an owner's requests does not visit other requests, so thousands
       },
     };
     return dispatcher.sendRequest(
-      () => ({ kind: 'query', query: NEWEST_REVISION }),
+      () => ({ kind: 'query', query: NEWEST_REVISION_QUERY }),
       () => undefined,
       options,
     );

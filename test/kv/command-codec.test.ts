@@ -1,7 +1,12 @@
 import { createLogCommand } from '../support/requests.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
-import { ANY_SESSION, decodeCommand, encodeCommand, tagCommand } from '../../src/kv/command-codec.ts';
+import {
+  PLACEHOLDER_SESSION,
+  decodeCommand,
+  encodeCommand,
+  writeSession,
+} from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { concatBytes, equalBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
@@ -76,8 +81,8 @@ describe('encodeCommand(), decodeCommand()', () => {
     for (const command of COMMANDS) {
       if (command.kind === 'openSession') continue;
       const { session = SESSION, operation } = command;
-      const encoded = encodeCommand(createLogCommand(operation, ANY_SESSION));
-      tagCommand(encoded, session);
+      const encoded = encodeCommand(createLogCommand(operation, PLACEHOLDER_SESSION));
+      writeSession(encoded, session);
       const whole = concatBytes([encodeUtf8('before'), encoded, encodeUtf8('after')]);
       expect(decodeCommand(whole, 6, whole.length - 5)).toEqual(createLogCommand(operation, session));
     }

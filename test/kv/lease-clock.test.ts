@@ -92,7 +92,7 @@ class LeaseCluster {
     // A deposed leader may apply entries of the next leader, including checkpoints, before it is demoted.
     if (replica.leads && !isLeader) replica.clock.demote();
     replica.leads = isLeader;
-    replica.clock.follow(replica.timeAt(this.nowMs));
+    replica.clock.syncToCheckpoint(replica.timeAt(this.nowMs));
   }
 
   #promise({ id, ttlMs }: Lease): void {
@@ -159,7 +159,7 @@ function createLeaderClock(): {
   const lease = table.grant(1n, 1000, 1);
   if (typeof lease === 'string') throw new Error(lease);
   table.applyCheckpoint(clock.takeDueCheckpoint(10_000, true) ?? 0, 1);
-  clock.follow(10_000);
+  clock.syncToCheckpoint(10_000);
   return { table, clock, lease };
 }
 
@@ -177,7 +177,7 @@ describe('LeaseClock', () => {
   it('keeps running when its node is no longer the leader', () => {
     const { clock, lease } = createLeaderClock();
     clock.demote();
-    clock.follow(200_000);
+    clock.syncToCheckpoint(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(810_000);
   });
 
@@ -186,7 +186,7 @@ describe('LeaseClock', () => {
     // The next leader was restarted, and continued from the last checkpoint.
     table.applyCheckpoint(50_000, 2);
     clock.demote();
-    clock.follow(200_000);
+    clock.syncToCheckpoint(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(960_000);
   });
 

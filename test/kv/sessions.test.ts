@@ -57,7 +57,7 @@ function createSessionTag(seq: number, ackedBelow = 0): CommandSession {
 
 describe('a session', () => {
   it('uses the index of its entry as its id by default', () => {
-    machine.noop(1);
+    machine.applyNoop(1);
     expect(open()).toBe(2);
     expect(open()).toBe(3);
     expect(machine.sessionCount).toBe(2);
@@ -124,15 +124,15 @@ describe('a session', () => {
     const id = open();
     set(id, 1, 'a');
     set(id, 2, 'b', 2);
-    const why = 'Answer 1 was already acknowledged: ackedBelow is 2';
-    expect(set(id, 1, 'a')).toEqual({ kind: 'sessionRefused', id, why });
+    const reason = 'Answer 1 was already acknowledged: ackedBelow is 2';
+    expect(set(id, 1, 'a')).toEqual({ kind: 'sessionRejected', id, reason });
     expect(readStoredValue()).toBe('b');
   });
 
   it('never lowers ackedBelow', () => {
     const id = open();
     set(id, 10, 'a', 10);
-    expect(set(id, 9, 'b', 0).kind).toBe('sessionRefused');
+    expect(set(id, 9, 'b', 0).kind).toBe('sessionRejected');
     expect(set(id, 10, 'c', 0)).toEqual(createPutResponse(2, 2));
   });
 
@@ -180,7 +180,7 @@ describe('a session', () => {
     const copy = new StateMachine(engine);
     copy.restore(machine.applied, machine.formatStateLines());
     machine = copy;
-    expect(set(id, 1, 'v1').kind).toBe('sessionRefused');
+    expect(set(id, 1, 'v1').kind).toBe('sessionRejected');
     expect(set(id, 2, 'v2')).toEqual(answers[1]);
     expect(set(id, 3, 'v3')).toEqual(answers[2]);
     expect(apply(cas)).toEqual(mismatch);
@@ -208,7 +208,7 @@ describe('the session table', () => {
     set(second, 2, 'b', 2);
     for (const id of ids.slice(3)) set(id, 1, 'c');
     expect(set(first, 1, 'a').kind).toBe('done');
-    expect(set(second, 1, 'b').kind).toBe('sessionRefused');
+    expect(set(second, 1, 'b').kind).toBe('sessionRejected');
     open();
     open();
     expect(set(first, 1, 'a').kind).toBe('done');
@@ -234,7 +234,7 @@ function fill(table: SessionTable, id: number): void {
   table.open(id);
   const tag = { id, seq: 1, ackedBelow: 0 };
   expect(table.admit(tag)).toBeUndefined();
-  table.remember(tag, createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
+  table.storeResponse(tag, createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
 }
 
 describe('SessionTable', () => {
@@ -242,7 +242,7 @@ describe('SessionTable', () => {
     const table = new SessionTable();
     table.open(1);
     expect(table.admit(createSessionTag(1))).toBeUndefined();
-    table.remember(createSessionTag(1), createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
+    table.storeResponse(createSessionTag(1), createResponseWithSize(SESSION_RESPONSE_BYTES_MAX));
     expect(table.admit(createSessionTag(2))).toMatchObject({ kind: 'sessionExpired' });
     expect(table.admit(createSessionTag(1))).toMatchObject({ kind: 'done' });
     expect(table.admit(createSessionTag(2, 2))).toBeUndefined();

@@ -19,7 +19,7 @@ function createVersion(key: string, value: string): Version {
 function hashValue(value: string): string {
   const hash = new SetHash();
   hash.addVersion(createVersion(KEY, value));
-  return hash.hex();
+  return hash.toHex();
 }
 
 describe('SetHash', () => {
@@ -53,6 +53,6 @@ describe('SetHash', () => {
     const lists = [[3], [512, 2 ** 40], [-(2n ** 63n), 4099]];
     for (const list of lists) hash.addIntegers(list);
     for (const list of lists) hash.removeIntegers(list);
-    expect(hash.hex()).toBe('0000000000000000');
+    expect(hash.toHex()).toBe('0000000000000000');
   });
 });

@@ -119,7 +119,7 @@ describe('Requests on a leader', () => {
     { result: applied(1), code: 'done' },
     { result: { kind: 'session', id: 1 }, code: 'session' },
     { result: { kind: 'sessionExpired', id: 1 }, code: 'session_expired' },
-    { result: { kind: 'sessionRefused', id: 1, why: 'because' }, code: 'bad_request' },
+    { result: { kind: 'sessionRejected', id: 1, reason: 'because' }, code: 'bad_request' },
   ])('reports the result $result.kind as $code', ({ result, code }) => {
     const desk = new RequestFixture();
     const id = desk.ask(SET);

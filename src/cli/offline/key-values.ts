@@ -102,6 +102,6 @@ function applyAll(machine: Readonly<StateMachine>, { entries, damage }: LogEntri
     if (index !== machine.applied + 1)
       throw new StorageError(`Cannot read keys: the log has no entry ${machine.applied + 1}`);
     if (kind === 'command') machine.apply(index, payload);
-    else machine.noop(index);
+    else machine.applyNoop(index);
   }
 }

@@ -207,7 +207,7 @@ class StateCounters {
    */
   buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#snapshot;
-    const counters = { count: this.#keyCount, bytes: this.#bytes, historyBytes: 0, hash: this.hash.hex() };
+    const counters = { count: this.#keyCount, bytes: this.#bytes, historyBytes: 0, hash: this.hash.toHex() };
     // No older revision can be read.
     const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
     const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));

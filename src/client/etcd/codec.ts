@@ -16,7 +16,7 @@ import {
   type TxnResult,
   type TxnStep,
   type TxnStepResult,
-  NEWEST_REVISION,
+  NEWEST_REVISION_QUERY,
   compareValue,
   createRangeQuery,
   createTxn,
@@ -126,7 +126,7 @@ export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<
         ({ revision, rows: [keyValue] }) => createReadResponse({ kind: 'row', revision, row: keyValue }),
       );
     case 'range':
-      return query === NEWEST_REVISION
+      return query === NEWEST_REVISION_QUERY
         ? buildTxnCall(createTxn([], []), createReadResponse)
         : buildRangeCall(query, createReadResponse);
     case 'page':

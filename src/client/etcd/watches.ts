@@ -3,7 +3,7 @@
  * are buffered here. When the buffer is full, the watch is cancelled at the member, and reopened once the listener has drained
  * the buffer.
  */
-import { type Change, type HistoryPosition, NEWEST_REVISION } from '../../kv/operation.ts';
+import { type Change, type HistoryPosition, NEWEST_REVISION_QUERY } from '../../kv/operation.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { Http2Code } from '../../net/http2/frames.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
@@ -206,7 +206,7 @@ export class EtcdWatches {
    */
   async #handlePermissionDenied(watch: WatchState, cancelEvent: WatchEvent): Promise<void> {
     const calls = this.#getCalls();
-    await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION }));
+    await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION_QUERY }));
     if (calls?.token !== this.#token)
       this.endAll(createErrorReply('unavailable', 'The token of the user has expired'));
     else if (this.#watches.delete(watch)) watch.onEvent(cancelEvent);

@@ -1,5 +1,11 @@
 /** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
-import { KEY_LEASES_END, createDelete, compareLockToken, createPut, createTxn } from '../../kv/operation.ts';
+import {
+  KEY_LEASE_IDS_END,
+  createDelete,
+  compareLockToken,
+  createPut,
+  createTxn,
+} from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
 import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
@@ -52,7 +58,7 @@ export const Election = {
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
-    if (lease < KEY_LEASES_END) throw toLockServiceError(REJECTIONS.leaseNotFound);
+    if (lease < KEY_LEASE_IDS_END) throw toLockServiceError(REJECTIONS.leaseNotFound);
     const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
     context.write(
       createTxn([compareLockToken(key, rev)], [put]),

@@ -4,7 +4,7 @@
  * same queue.
  */
 import {
-  KEY_LEASES_END,
+  KEY_LEASE_IDS_END,
   createDelete,
   compareModRevision,
   compareEmpty,
@@ -100,7 +100,7 @@ export class QueueWaiter implements Input<Candidate> {
    * Puts the client's key into the queue. A lease has only one key there, which keeps its position when the client asks again.
    */
   #enter(name: string, lease: bigint, value: string): void {
-    if (lease < KEY_LEASES_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
+    if (lease < KEY_LEASE_IDS_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
     const put = createPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];

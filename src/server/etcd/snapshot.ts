@@ -3,7 +3,7 @@
  * node pauses while the client leaves too many parts unread, so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
-import { NEWEST_REVISION } from '../../kv/operation.ts';
+import { NEWEST_REVISION_QUERY } from '../../kv/operation.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
 import type { SnapshotResponse } from '../../net/etcd-messages.ts';
@@ -50,7 +50,7 @@ export class Snapshot implements Input<unknown> {
     this.#hasRequest = true;
     // Without a leader, the client gets this node's local state, as it would from etcd.
     const caller: Caller = { timeoutMs: LEADER_TIMEOUT_MS, fail: () => this.#begin() };
-    this.#context.read(NEWEST_REVISION, false, caller, () => this.#begin());
+    this.#context.read(NEWEST_REVISION_QUERY, false, caller, () => this.#begin());
   }
 
   close(): void {

@@ -2,7 +2,7 @@
 import { sleepFor } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import { compactHistory } from '../../cluster/calls.ts';
-import { NEWEST_REVISION, createDelete, createPut } from '../../kv/operation.ts';
+import { NEWEST_REVISION_QUERY, createDelete, createPut } from '../../kv/operation.ts';
 import { ignoreExpectedError } from '../../lib/errors.ts';
 import type { NodeService } from '../../net/protocol.ts';
 import { type WatchFault, WatchFaults } from '../../net/watch-faults.ts';
@@ -189,7 +189,7 @@ export class TestExecutor implements TestServerContext {
     // With the same seed, new sessions would get the ids that clients still use.
     await this.#cluster.time.restart({ nodes, seed: seed + this.#rebuildCount, eager: [] });
     for (;;) {
-      const { revision } = await this.#client.query(NEWEST_REVISION);
+      const { revision } = await this.#client.query(NEWEST_REVISION_QUERY);
       if (revision > lastRevision) break;
       const length = Math.min(BATCH_WRITES, lastRevision + 1 - revision);
       await Promise.all(Array.from({ length }, () => this.#client.executeOperation(createPut('', ''))));

@@ -2,7 +2,7 @@
  * One service in front of a whole cluster in virtual time. It sends requests and watches to the leader, and moves them to the next
  * leader, so that its clients notice no fault for as long as a majority works.
  */
-import { lacksSession, tagCommand } from '../../kv/command-codec.ts';
+import { canAddSession, writeSession } from '../../kv/command-codec.ts';
 import type { HistoryPosition } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import {
@@ -122,7 +122,7 @@ export class ClusterProxy implements NodeService {
       recordReply(reply);
       done(this.#maskIds(reply));
     };
-    if (request.kind === 'write' && lacksSession(request.command))
+    if (request.kind === 'write' && canAddSession(request.command))
       this.#session.submit(request, options, onReply);
     else this.#enqueue(request, options, onReply);
   }
@@ -285,11 +285,11 @@ export class ClusterProxy implements NodeService {
   }
 
   #unmaskSession(request: Request): Request {
-    if (request.kind !== 'write' || lacksSession(request.command)) return request;
+    if (request.kind !== 'write' || canAddSession(request.command)) return request;
     const tag = decodeWriteOperation(request)?.session;
     if (tag === undefined) return request;
     const command = Uint8Array.from(request.command);
-    tagCommand(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionShift) });
+    writeSession(command, { ...tag, id: shiftSessionId(tag.id, -this.#sessionShift) });
     return { kind: 'write', command };
   }
 }
