@@ -2,7 +2,7 @@
  * The client's end of the stream to one node, over any transport. It assigns ids to watches, tracks requests in flight, and
  * dispatches responses and events. The other end is in server/native/handler.ts.
  */
-import { InFlight } from '../lib/in-flight.ts';
+import { InFlightMap } from '../lib/in-flight.ts';
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
 import type { ErrorReply, Request, WatchEvent, WatchRequest } from '../net/protocol.ts';
 import type { NodeResponse, Attempt, AttemptOutcome, TransportWatch } from './transport.ts';
@@ -14,7 +14,7 @@ export class StreamMultiplexer {
   #queuedItems: ClientItem[] = [];
   #isFlushScheduled = false;
   /** The requests that were sent and have no response yet. */
-  readonly #sentRequests: InFlight<Request> = new InFlight();
+  readonly #sentRequests: InFlightMap<Request> = new InFlightMap();
   /** The listeners of the watches, by watch id. */
   readonly #watches: Map<number, (event: WatchEvent) => void> = new Map();
   #nextWatchId = 1;

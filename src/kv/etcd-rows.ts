@@ -3,7 +3,7 @@
  * which consists of `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. Its value is the message
  * `mvccpb.KeyValue`. A lease's key is its id, and its value is the message `leasepb.Lease`.
  */
-import { bigInteger, latin1, natural, nearestInteger, struct } from '../lib/codec/schema.ts';
+import { bigInteger, latin1, natural, clampedInteger, struct } from '../lib/codec/schema.ts';
 import { throwBadRequest } from '../lib/errors.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import type { Version } from '../storage/version-engine.ts';
@@ -33,7 +33,7 @@ const KEY_VALUE = createProtobufCodec(
   }),
 );
 const LEASE = createProtobufCodec(
-  struct({ id: bigInteger, ttlSeconds: nearestInteger, remainingSeconds: nearestInteger }),
+  struct({ id: bigInteger, ttlSeconds: clampedInteger, remainingSeconds: clampedInteger }),
 );
 
 const UNDERSCORE = 0x5f;

@@ -3,7 +3,7 @@
  * applied commands change it, so every replica has the same sessions in the same order.
  */
 import { assert } from '../lib/assert.ts';
-import { InFlight } from '../lib/in-flight.ts';
+import { InFlightMap } from '../lib/in-flight.ts';
 import type { CommandSession, Result } from './command.ts';
 import type { KeyValue, OperationResult, TxnStepResult } from './operation.ts';
 
@@ -37,7 +37,7 @@ export interface SessionState {
 interface Session {
   readonly id: number;
   ackedBelow: number;
-  readonly responses: InFlight<SessionResponse>;
+  readonly responses: InFlightMap<SessionResponse>;
   bytes: number;
 }
 
@@ -61,7 +61,7 @@ export class SessionTable {
     const session = this.#sessions.get(id);
     if (session !== undefined) return this.#touch(session);
     if (this.#sessions.size >= SESSIONS_MAX) this.#evictOldest();
-    this.#add({ id, ackedBelow: 0, responses: new InFlight(), bytes: 0 });
+    this.#add({ id, ackedBelow: 0, responses: new InFlightMap(), bytes: 0 });
   }
 
   /**
@@ -110,7 +110,7 @@ export class SessionTable {
     const session: Session = {
       id: state.id,
       ackedBelow: state.ackedBelow,
-      responses: new InFlight(),
+      responses: new InFlightMap(),
       bytes: 0,
     };
     for (const [seq, response] of state.responses) {

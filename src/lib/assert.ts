@@ -22,8 +22,8 @@ export function at<T>(list: ArrayLike<T>, index: number): T {
   return value;
 }
 
-/** Returns `value`, and asserts that it is defined. `what` names the value in the error message. */
-export function defined<T>(value: T | undefined, what: string): T {
-  assert(value !== undefined, `Missing ${what}`);
+/** Returns `value`, and asserts that it is defined. `name` names the value in the error message. */
+export function defined<T>(value: T | undefined, name: string): T {
+  assert(value !== undefined, `Missing ${name}`);
   return value;
 }

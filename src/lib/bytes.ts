@@ -4,7 +4,7 @@
  * Keys and values are bytes. The store holds both as *latin-1 strings*, with one character per byte. JavaScript compares such
  * strings in byte order, a Map finds them by value, and a short one needs a fifth of the memory of a typed array.
  */
-// oxlint-disable-next-line no-restricted-imports -- UTF-8, which the globals of jsdom lack
+// oxlint-disable-next-line no-restricted-imports -- jsdom does not provide these classes as globals
 import { TextDecoder, TextEncoder } from 'node:util';
 import { assert } from './assert.ts';
 
@@ -87,8 +87,11 @@ export function latin1ToOwnedBuffer(text: string): Buffer {
 
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
-/** V8 rejects this pattern at once for a one-byte string. The inverse pattern would scan the string, at 0.4 ms per megabyte. */
-// oxlint-disable-next-line no-control-regex -- every byte is one of these
+/**
+ * V8 knows without scanning that this pattern cannot match a one-byte string. The inverse pattern would scan the string, at 0.4
+ * ms per megabyte.
+ */
+// oxlint-disable-next-line no-control-regex -- latin-1 includes the control characters
 const NON_LATIN1_CHARACTER = /[^\0-\xff]/;
 
 /** Writes the bytes of a latin-1 string to `bytes`, starting at `offset`. */

@@ -4,7 +4,7 @@ import { at } from './assert.ts';
 /** Computes the checksum of `bytes[start..end)`. To continue a checksum, pass that of the preceding bytes as `seed`. */
 export type Checksum = (bytes: Uint8Array, start?: number, end?: number, seed?: number) => number;
 
-/** @param polynomial is bit-reversed, with its highest power in the lowest bit */
+/** @param polynomial the generator polynomial, bit-reversed so that its highest power is in the lowest bit */
 function createChecksum(polynomial: number): Checksum {
   const [t0, t1, t2, t3, t4, t5, t6, t7] = buildTables(polynomial);
   return (bytes, start = 0, end = bytes.length, seed = 0) => {
@@ -40,14 +40,14 @@ function createChecksum(polynomial: number): Checksum {
 export function crc32Combine(first: number, second: number, secondBytes: number): number {
   let shift = ONE;
   let power = 3; // x^(2^3) shifts by one byte.
-  for (let left = secondBytes; left > 0; left = Math.floor(left / 2)) {
-    if (left % 2 === 1) shift = multiply(getWord(POWERS, power % 32), shift);
+  for (let remaining = secondBytes; remaining > 0; remaining = Math.floor(remaining / 2)) {
+    if (remaining % 2 === 1) shift = multiply(getWord(POWERS, power % 32), shift);
     power += 1;
   }
   return (multiply(shift, first) ^ second) >>> 0;
 }
 
-/** The polynomials 1 and x, highest bit first. */
+/** The polynomials 1 and x, in the bit-reversed representation. */
 const ONE = 0x80000000;
 const X = 0x40000000;
 

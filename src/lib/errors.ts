@@ -1,5 +1,6 @@
 /**
- * The error classes. A bug fails an assertion (assert.ts), an expected failure has a code, and any other error stops the node.
+ * The error classes. A bug causes an assertion to fail (assert.ts), an expected failure is an `OxideError` with a code, and any
+ * other error stops the node.
  */
 
 /**
@@ -64,8 +65,8 @@ export function hadNoEffect(error: unknown): boolean {
 }
 
 /** @throws OxideError `bad_request` */
-export function throwBadRequest(why: string): never {
-  throw new OxideError('bad_request', why);
+export function throwBadRequest(message: string): never {
+  throw new OxideError('bad_request', message);
 }
 
 /** Ignores an expected failure, and rethrows any other error, which indicates a bug. */
@@ -126,14 +127,14 @@ export class StorageError extends Error {
 }
 
 /**
- * A change failed midway, and can be neither undone nor repeated. The data on disk are intact, so if an exhausted resource was
- * the cause, the node continues after a restart.
+ * A change to the files failed midway, and can be neither undone nor repeated. The data on disk are intact, so if an exhausted
+ * resource was the cause, the node can continue after a restart.
  */
 export class InterruptedError extends StorageError {}
 
 /** Another replica has committed different entries, so acknowledged writes are lost. This replica stops, and keeps its data. */
-export class ContradictionError extends Error {
-  override readonly name = 'ContradictionError';
+export class CorruptionAlarmError extends Error {
+  override readonly name = 'CorruptionAlarmError';
 }
 
 /**

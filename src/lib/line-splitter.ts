@@ -5,7 +5,7 @@ const LF = 0x0a;
 const CR = 0x0d;
 const EMPTY = new Uint8Array(0);
 /** A buffer larger than this is released when its line is complete. */
-const KEEP_BYTES_MAX = 65_536;
+const RETAINED_BYTES_MAX = 65_536;
 
 /** Call {@link push} with each chunk, then {@link next} until it returns undefined. */
 export class LineSplitter {
@@ -15,7 +15,7 @@ export class LineSplitter {
   /** The first `#partialBytes` bytes of this buffer hold the unfinished line. */
   #partialLine: Uint8Array = EMPTY;
   #partialBytes = 0;
-  #overflowed = false;
+  #hasOverflowed = false;
 
   /** @param lineBytesMax the maximum length of a line, excluding its terminator */
   constructor(lineBytesMax: number) {
@@ -24,25 +24,25 @@ export class LineSplitter {
   }
 
   /** Whether a line has exceeded the limit. After that, no more lines are returned. */
-  get overflowed(): boolean {
-    return this.#overflowed;
+  get hasOverflowed(): boolean {
+    return this.#hasOverflowed;
   }
 
   /** The unfinished line, once {@link next} has returned undefined. The view is valid until the next call. */
-  get unfinished(): Uint8Array {
+  get unfinishedLine(): Uint8Array {
     return this.#partialLine.subarray(0, this.#partialBytes);
   }
 
   /** Appends bytes, which must not change until {@link next} has returned undefined. */
   push(bytes: Uint8Array): void {
-    if (this.#overflowed) return;
+    if (this.#hasOverflowed) return;
     if (this.#offset === this.#chunk.length) {
       this.#chunk = bytes;
     } else {
-      const left = this.#chunk.subarray(this.#offset);
-      this.#chunk = new Uint8Array(left.length + bytes.length);
-      this.#chunk.set(left);
-      this.#chunk.set(bytes, left.length);
+      const unreadBytes = this.#chunk.subarray(this.#offset);
+      this.#chunk = new Uint8Array(unreadBytes.length + bytes.length);
+      this.#chunk.set(unreadBytes);
+      this.#chunk.set(bytes, unreadBytes.length);
     }
     this.#offset = 0;
   }
@@ -58,11 +58,11 @@ export class LineSplitter {
       return stripCarriageReturn(line);
     }
     this.#appendToPartialLine(end < 0 ? this.#chunk.length : end);
-    if (end < 0 || this.#overflowed) return undefined;
+    if (end < 0 || this.#hasOverflowed) return undefined;
     this.#offset += 1;
-    const line = this.unfinished;
+    const line = this.unfinishedLine;
     this.#partialBytes = 0;
-    if (this.#partialLine.length > KEEP_BYTES_MAX) this.#partialLine = EMPTY;
+    if (this.#partialLine.length > RETAINED_BYTES_MAX) this.#partialLine = EMPTY;
     return stripCarriageReturn(line);
   }
 
@@ -71,29 +71,29 @@ export class LineSplitter {
     const bytes = this.#chunk.subarray(this.#offset, end);
     const total = this.#partialBytes + bytes.length;
     this.#offset = end;
-    if (total > this.#lineBytesMax) return this.#overflow();
+    if (total > this.#lineBytesMax) return this.#handleOverflow();
     if (total > this.#partialLine.length) this.#grow(total);
     this.#partialLine.set(bytes, this.#partialBytes);
     this.#partialBytes = total;
-    if (end === this.#chunk.length) this.#forgetChunk();
+    if (end === this.#chunk.length) this.#releaseChunk();
   }
 
-  #grow(needed: number): void {
-    const larger = new Uint8Array(
-      Math.min(this.#lineBytesMax, Math.max(needed, 2 * this.#partialLine.length, 256)),
+  #grow(requiredBytes: number): void {
+    const newBuffer = new Uint8Array(
+      Math.min(this.#lineBytesMax, Math.max(requiredBytes, 2 * this.#partialLine.length, 256)),
     );
-    larger.set(this.unfinished);
-    this.#partialLine = larger;
+    newBuffer.set(this.unfinishedLine);
+    this.#partialLine = newBuffer;
   }
 
-  #overflow(): void {
-    this.#overflowed = true;
+  #handleOverflow(): void {
+    this.#hasOverflowed = true;
     this.#partialLine = EMPTY;
     this.#partialBytes = 0;
-    this.#forgetChunk();
+    this.#releaseChunk();
   }
 
-  #forgetChunk(): void {
+  #releaseChunk(): void {
     this.#chunk = EMPTY;
     this.#offset = 0;
   }

@@ -2,19 +2,19 @@
 import { at } from './assert.ts';
 
 /**
- * Returns the only known word that starts with `typed`. Otherwise returns the nearest word whose edit distance is at most a third
+ * Returns the only known word that starts with `input`. Otherwise returns the nearest word whose edit distance is at most a third
  * of its length, or undefined if there is none.
  */
-export function findNearestWord(typed: string, known: readonly string[]): string | undefined {
-  const completions = known.filter((word) => typed.length > 0 && word.startsWith(typed));
+export function findNearestWord(input: string, knownWords: readonly string[]): string | undefined {
+  const completions = knownWords.filter((word) => input.length > 0 && word.startsWith(input));
   if (completions.length === 1) return completions[0];
   let best: string | undefined;
   let bestDistance = Number.POSITIVE_INFINITY;
-  for (const word of known) {
+  for (const word of knownWords) {
     const distanceMax = Math.max(1, Math.floor(word.length / 3));
     // Skips the slow comparison for long input.
-    if (Math.abs(typed.length - word.length) > distanceMax) continue;
-    const distance = computeEditDistance(typed, word);
+    if (Math.abs(input.length - word.length) > distanceMax) continue;
+    const distance = computeEditDistance(input, word);
     if (distance > distanceMax || distance >= bestDistance) continue;
     best = word;
     bestDistance = distance;
@@ -24,19 +24,19 @@ export function findNearestWord(typed: string, known: readonly string[]): string
 
 /** Counts the edits between two words. Swapping two adjacent letters is one edit (optimal string alignment). */
 export function computeEditDistance(a: string, b: string): number {
-  let beforePrevious: number[] = [];
-  let previous = Array.from({ length: b.length + 1 }, (_, j) => j);
+  let secondPreviousRow: number[] = [];
+  let previousRow = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (let i = 1; i <= a.length; i++) {
     const row = [i];
     for (let j = 1; j <= b.length; j++) {
       const cost = a[i - 1] === b[j - 1] ? 0 : 1;
-      let edits = Math.min(at(previous, j) + 1, at(row, j - 1) + 1, at(previous, j - 1) + cost);
-      const swapped = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1];
-      if (swapped) edits = Math.min(edits, at(beforePrevious, j - 2) + 1);
+      let edits = Math.min(at(previousRow, j) + 1, at(row, j - 1) + 1, at(previousRow, j - 1) + cost);
+      const isSwap = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1];
+      if (isSwap) edits = Math.min(edits, at(secondPreviousRow, j - 2) + 1);
       row.push(edits);
     }
-    beforePrevious = previous;
-    previous = row;
+    secondPreviousRow = previousRow;
+    previousRow = row;
   }
-  return at(previous, b.length);
+  return at(previousRow, b.length);
 }

@@ -3,7 +3,7 @@ import { OxideError, getErrorMessage } from './errors.ts';
 import { findNearestWord } from './nearest.ts';
 import { type Validator, describeValue } from './validate.ts';
 
-/** A validator for each option of `TOMBSTONE_MARKER`. The compiler requires all of them. */
+/** A validator for each option of `T`. The compiler requires all of them. */
 export type OptionValidators<T> = { readonly [Name in keyof T]-?: Validator<Exclude<T[Name], undefined>> };
 
 /** Returns a copy of the options without those that are undefined. */
@@ -15,11 +15,11 @@ export function omitUndefined(options: object): object {
 }
 
 /** Checks one argument of a call. @throws OxideError `bad_request` */
-export function checkArgument<T>(call: string, name: string, value: unknown, validator: Validator<T>): T {
+export function checkArgument<T>(callName: string, name: string, value: unknown, validator: Validator<T>): T {
   try {
     return validator(value, name);
   } catch (error) {
-    throw new OxideError('bad_request', `${call}: ${getErrorMessage(error)}`);
+    throw new OxideError('bad_request', `${callName}: ${getErrorMessage(error)}`);
   }
 }
 
@@ -27,12 +27,12 @@ export function checkArgument<T>(call: string, name: string, value: unknown, val
 export type NoOptions = Readonly<Record<string, never>>;
 
 /** @throws OxideError `bad_request` if any option is passed */
-export function checkNoOptions(call: string, options: NoOptions | undefined): void {
-  if (options !== undefined) checkOptions(call, options, {});
+export function checkNoOptions(callName: string, options: NoOptions | undefined): void {
+  if (options !== undefined) checkOptions(callName, options, {});
 }
 
 /**
- * Runs the argument checks of a call, and makes the stack of an error begin at the caller. V8 keeps only ten frames, which the
+ * Runs the argument checks of a call, and makes an error's stack trace begin at the caller. V8 keeps only ten frames, which the
  * checks themselves could fill.
  */
 export function runArgumentChecks<T>(check: () => T): T {
@@ -45,9 +45,9 @@ export function runArgumentChecks<T>(check: () => T): T {
 }
 
 /** @throws OxideError `bad_request` if `run` is not a function */
-export function checkFunction(call: string, run: unknown): void {
+export function checkFunction(callName: string, run: unknown): void {
   if (typeof run !== 'function')
-    throw new OxideError('bad_request', `${call} takes a function, and got ${describeValue(run)}`);
+    throw new OxideError('bad_request', `${callName} takes a function, and got ${describeValue(run)}`);
 }
 
 /**
@@ -55,16 +55,20 @@ export function checkFunction(call: string, run: unknown): void {
  *
  * @throws OxideError `bad_request` for the first option that is invalid or unknown
  */
-export function checkOptions<T extends object>(call: string, options: T, validators: OptionValidators<T>): T;
+export function checkOptions<T extends object>(
+  callName: string,
+  options: T,
+  validators: OptionValidators<T>,
+): T;
 export function checkOptions(
-  call: string,
+  callName: string,
   options: object,
   validators: Readonly<Record<string, Validator<unknown>>>,
 ): object {
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw new OxideError(
       'bad_request',
-      `${call} takes its options as an object, and got ${describeValue(options)}`,
+      `${callName} takes its options as an object, and got ${describeValue(options)}`,
     );
   const knownNames = Object.keys(validators);
   const checkedOptions: Record<string, unknown> = {};
@@ -79,9 +83,9 @@ export function checkOptions(
         nearestName === undefined
           ? `it knows ${knownNames.join(', ') || 'none'}`
           : `did you mean ${nearestName}?`;
-      throw new OxideError('bad_request', `${call} has no option ${name}: ${hint}`);
+      throw new OxideError('bad_request', `${callName} has no option ${name}: ${hint}`);
     }
-    checkedOptions[name] = checkArgument(call, name, value, validator);
+    checkedOptions[name] = checkArgument(callName, name, value, validator);
   }
   return checkedOptions;
 }

@@ -11,7 +11,7 @@ export type DelaySource = Pick<Random, 'ratio'>;
  * Randomness for boot ids and request ids, which must never repeat. It does not depend on a user's seed, except in virtual time,
  * where it is derived from the seed of the simulation and the number of times that the node has started.
  */
-export type IdSource = Pick<Random, 'uint32' | 'next32'>;
+export type IdSource = Pick<Random, 'uint32' | 'nextUint32'>;
 
 /** A stream of pseudo-random numbers. It is not cryptographically secure. */
 export class Random {
@@ -37,19 +37,19 @@ export class Random {
   }
 
   /** The next result of {@link uint32}, without advancing the stream. */
-  get next32(): number {
-    return Math.imul(rotate(Math.imul(this.#b, 5), 7), 9) >>> 0;
+  get nextUint32(): number {
+    return Math.imul(rotateLeft(Math.imul(this.#b, 5), 7), 9) >>> 0;
   }
 
   uint32(): number {
-    const result = this.next32;
+    const result = this.nextUint32;
     const t = this.#b << 9;
     this.#c ^= this.#a;
     this.#d ^= this.#b;
     this.#b ^= this.#c;
     this.#a ^= this.#d;
     this.#c ^= t;
-    this.#d = rotate(this.#d, 11);
+    this.#d = rotateLeft(this.#d, 11);
     return result;
   }
 
@@ -63,8 +63,9 @@ export class Random {
     return min + Math.floor(this.ratio() * (max - min + 1));
   }
 
-  chance(p: number): boolean {
-    return this.ratio() < p;
+  /** Returns true with the given probability. */
+  chance(probability: number): boolean {
+    return this.ratio() < probability;
   }
 
   /** Returns a random element of a non-empty list. */
@@ -76,9 +77,9 @@ export class Random {
     const result = [...list];
     for (let i = result.length - 1; i > 0; i--) {
       const j = this.int(0, i);
-      const kept = at(result, i);
+      const element = at(result, i);
       result[i] = at(result, j);
-      result[j] = kept;
+      result[j] = element;
     }
     return result;
   }
@@ -89,8 +90,8 @@ export class Random {
   }
 }
 
-function rotate(x: number, by: number): number {
-  return (x << by) | (x >>> (32 - by));
+function rotateLeft(x: number, bits: number): number {
+  return (x << bits) | (x >>> (32 - bits));
 }
 
 /** Computes FNV-1a over UTF-16 code units, which is good enough to spread seeds. */

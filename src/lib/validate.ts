@@ -62,7 +62,7 @@ export function expectEnum<const T extends string>(...names: readonly T[]): Vali
 }
 
 export function expectList<T>(
-  item: Validator<T>,
+  itemValidator: Validator<T>,
   max: number = Number.MAX_SAFE_INTEGER,
 ): Validator<readonly T[]> {
   return (value, name) => {
@@ -72,7 +72,7 @@ export function expectList<T>(
         name,
         max === Number.MAX_SAFE_INTEGER ? 'a list' : `a list of at most ${max}`,
       );
-    return value.map((each: unknown, i) => item(each, `${name}[${i}]`));
+    return value.map((each: unknown, i) => itemValidator(each, `${name}[${i}]`));
   };
 }
 
@@ -108,20 +108,20 @@ export function expectFields<F extends Fields>(fields: F): Validator<RecordOf<F>
 export function expectFields(fields: Fields): Validator<object> {
   const validators = Object.entries(fields).map(([name, field]) => {
     const isOptional = typeof field !== 'function';
-    return { name, isOptional, shape: isOptional ? field.optional : field };
+    return { name, isOptional, validator: isOptional ? field.optional : field };
   });
-  return (value, what) => {
-    const object = expectObject(value, what);
+  return (value, objectName) => {
+    const object = expectObject(value, objectName);
     const result: Record<string, unknown> = {};
-    let count = 0;
-    for (const { name, isOptional, shape } of validators) {
+    let validatedCount = 0;
+    for (const { name, isOptional, validator } of validators) {
       const fieldValue = object[name];
       if (isOptional && fieldValue === undefined) continue;
-      result[name] = shape(fieldValue, name);
-      count += 1;
+      result[name] = validator(fieldValue, name);
+      validatedCount += 1;
     }
     const names = Object.keys(object);
-    if (names.length === count) return result;
+    if (names.length === validatedCount) return result;
     const unknownField = names.find((name) => !Object.hasOwn(fields, name));
     if (unknownField === undefined) return result;
     throw new CorruptionError(`field ${unknownField.slice(0, SHOWN_CHARS_MAX)} is unknown`);

@@ -2,7 +2,16 @@
  * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them between
  * threads, and client-stream.ts between processes. Client-only programs load this file, so it must not import Raft.
  */
-import { type Schema, bytes, array, mark, natural, optional, text, variants } from '../lib/codec/schema.ts';
+import {
+  type Schema,
+  bytes,
+  array,
+  presenceFlag,
+  natural,
+  optional,
+  text,
+  variants,
+} from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import {
@@ -43,7 +52,7 @@ const change: Schema<MemberChange> = variants({
 export const request: Schema<Request> = variants(
   {
     write: [1, { command: bytes(COMMAND_BYTES_MAX) }],
-    query: [3, { query, serializable: optional(mark) }],
+    query: [3, { query, serializable: optional(presenceFlag) }],
     status: [4, {}],
     compact: [5, {}],
     changeMembers: [6, { changes: array(change, LIMITS.memberChangesMax) }],

@@ -5,7 +5,7 @@
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';
-import { type Schema, natural, extendVariants, text, via } from '../lib/codec/schema.ts';
+import { type Schema, natural, extendVariants, text, converted } from '../lib/codec/schema.ts';
 import { type ProtobufListCodec, createProtobufListCodec } from '../lib/codec/protobuf.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
 import {
@@ -49,10 +49,14 @@ export interface DocumentReply {
 /** A reply as a client in another process receives it. */
 export type RemoteReply = Exclude<Reply, { readonly kind: 'status' }> | DocumentReply;
 
-const document: Schema<DocumentReply['document']> = via(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
-  const parsed = parseJson(json);
-  return isObject(parsed) ? parsed : undefined;
-});
+const document: Schema<DocumentReply['document']> = converted(
+  text(STATUS_CHARS_MAX),
+  JSON.stringify,
+  (json) => {
+    const parsed = parseJson(json);
+    return isObject(parsed) ? parsed : undefined;
+  },
+);
 const reply: Schema<RemoteReply> = extendVariants(replyWithoutStatus, { document: [10, { document }] });
 const CLIENT_ITEMS = createProtobufListCodec(clientItem, ITEMS_MAX);
 const NODE_ITEMS = createProtobufListCodec(

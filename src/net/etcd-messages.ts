@@ -13,7 +13,7 @@ import {
   latin1,
   array,
   natural,
-  nearestInteger as int64,
+  clampedInteger as int64,
   nested,
   numbered,
   struct,

@@ -10,7 +10,7 @@ import {
   orUndefined,
   text,
   variants,
-  via,
+  converted,
 } from '../lib/codec/schema.ts';
 import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
 import { changes, range } from '../kv/operation-codec.ts';
@@ -21,14 +21,14 @@ const TEXT_CHARS_MAX = 1_024;
 /** Machine-readable text, which is never truncated. */
 export const line: Schema<string> = text(TEXT_CHARS_MAX);
 /** Human-readable text, which is truncated if it is too long. */
-export const truncatedText: Schema<string> = via(
+export const truncatedText: Schema<string> = converted(
   line,
   (fullText) => fullText.slice(0, TEXT_CHARS_MAX),
   (decodedText) => decodedText,
 );
 export const leader: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: line }));
 /** In Protobuf, an error code from a later version is decoded as `unknown`, because it may not mean "certainly no effect". */
-export const errorCode: Schema<ErrorCode> = via(
+export const errorCode: Schema<ErrorCode> = converted(
   openEnumeration(...ERROR_CODES),
   (code) => code,
   (code) => (typeof code === 'number' ? 'unknown' : code),
@@ -39,7 +39,7 @@ export const watch: Schema<WatchRequest> = struct({
   skip: optional(natural()),
   prevKv: flag,
 });
-export const event: Schema<WatchEvent> = via(
+export const event: Schema<WatchEvent> = converted(
   variants({
     begun: [1, { revision: natural() }],
     read: [2, { changes }],

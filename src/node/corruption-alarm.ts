@@ -5,7 +5,7 @@
  *
  *   contradiction.json   {why}
  */
-import { ContradictionError } from '../lib/errors.ts';
+import { CorruptionAlarmError } from '../lib/errors.ts';
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
@@ -23,11 +23,11 @@ export function readCorruptionAlarm(fs: FileSystem, directory: string): string |
   return fs.exists(path) ? readSealedJson(fs, path, expectFields({ why: expectText() })).why : undefined;
 }
 
-/** @throws ContradictionError if an alarm is recorded; the message names the remedy */
+/** @throws CorruptionAlarmError if an alarm is recorded; the message names the remedy */
 export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
   const why = readCorruptionAlarm(fs, directory);
   if (why === undefined) return;
-  throw new ContradictionError(
+  throw new CorruptionAlarmError(
     `Cannot open "${directory}", whose data contradict those of other nodes: ${why}. To keep their data, save the keys that only this node has ` +
       `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
       `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`,

@@ -33,7 +33,7 @@ export interface OpenedDirectory {
  * Opens the directory of a node, which the caller has locked.
  *
  * @throws CorruptionError when it is inconsistent, or damaged and peers cannot restore it; StorageError when it cannot be read;
- *   ContradictionError when its data contradict those of other nodes
+ *   CorruptionAlarmError when its data contradict those of other nodes
  */
 export function openDirectory(options: RecoveryOptions): OpenedDirectory {
   checkCorruptionAlarm(options.fs, options.directory);

@@ -3,7 +3,7 @@
  * arrive together share one request, which is repeated until the leader replies. When the leader changes, all waiting reads are
  * rejected.
  */
-import { InFlight } from '../lib/in-flight.ts';
+import { InFlightMap } from '../lib/in-flight.ts';
 import type { Core, MessageOf } from './core.ts';
 import type { NodeId, Term } from './entry.ts';
 
@@ -22,7 +22,7 @@ interface ReadRequest {
 export class FollowerReads {
   readonly #core: Core;
   /** The requests in flight by their id, oldest first. */
-  #requests: InFlight<ReadRequest> = new InFlight();
+  #requests: InFlightMap<ReadRequest> = new InFlightMap();
   /** Reads that are not part of a request yet. */
   #queuedReadIds: number[] = [];
   /** The number of waiting reads. */
@@ -84,7 +84,7 @@ export class FollowerReads {
     const { leader, term } = this.#core;
     if (this.waiting === 0 || (leader === this.#leader && term === this.#term)) return;
     const ids = [...this.#requests].flatMap(([, request]) => request.ids).concat(this.#queuedReadIds);
-    this.#requests = new InFlight();
+    this.#requests = new InFlightMap();
     this.#queuedReadIds = [];
     this.waiting = 0;
     this.#core.reject(ids, { kind: 'notLeader', leader });

@@ -240,13 +240,16 @@ function formatHistogram(
   series: readonly (readonly [Labels, Histogram])[],
 ): readonly string[] {
   const lines = [...formatHeader(name, 'histogram', help)];
-  for (const [labels, { counts, seconds }] of series) {
+  for (const [labels, { counts, sumSeconds }] of series) {
     let sum = 0;
     counts.forEach((count, bucket) => {
       sum += count;
       lines.push(formatSample(`${name}_bucket`, [{ ...labels, le: BUCKET_SECONDS[bucket] ?? '+Inf' }, sum]));
     });
-    lines.push(formatSample(`${name}_sum`, [labels, seconds]), formatSample(`${name}_count`, [labels, sum]));
+    lines.push(
+      formatSample(`${name}_sum`, [labels, sumSeconds]),
+      formatSample(`${name}_count`, [labels, sum]),
+    );
   }
   return lines;
 }

@@ -13,5 +13,5 @@ test('a histogram counts each time in the first bucket whose limit it does not e
     [18, 1],
   ]);
   expect(BUCKET_SECONDS[4]).toBe(0.0016);
-  expect(histogram.seconds).toBeCloseTo(33.10901);
+  expect(histogram.sumSeconds).toBeCloseTo(33.10901);
 });

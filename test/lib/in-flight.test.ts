@@ -1,8 +1,8 @@
-/** Checks that InFlight behaves like a Map, but does not keep deleted items alive. */
+/** Checks that InFlightMap behaves like a Map, but does not keep deleted items alive. */
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
-import { InFlight } from '../../src/lib/in-flight.ts';
+import { InFlightMap } from '../../src/lib/in-flight.ts';
 import { Random } from '../../src/lib/random.ts';
 
 describe('InFlight', () => {
@@ -12,7 +12,7 @@ describe('InFlight', () => {
       const random = new Random(seed);
       const first = random.pick([0, 1, 2 ** 31 - 50, 2 ** 52]);
       const stays = random.int(1, 100);
-      const inFlight = new InFlight<string>();
+      const inFlight = new InFlightMap<string>();
       const model = new Map<number, string>();
       let next = first;
       for (let i = 0; i < 1000; i++) {
@@ -40,7 +40,7 @@ describe('InFlight', () => {
   });
 
   test('skips items that are deleted during an iteration', () => {
-    const inFlight = new InFlight<string>();
+    const inFlight = new InFlightMap<string>();
     for (let i = 0; i < 40; i++) inFlight.set(i, `${i}`);
     const seen: number[] = [];
     for (const [number] of inFlight) {
@@ -57,7 +57,7 @@ describe('InFlight', () => {
     setFlagsFromString('--expose-gc');
     const collect: unknown = runInNewContext('gc');
     if (typeof collect !== 'function') throw new Error('There is no collector');
-    const inFlight = new InFlight<number[]>();
+    const inFlight = new InFlightMap<number[]>();
     inFlight.set(0, []);
     // After these collections a Map would be in the old generation, and would retain many of the items that pass through it.
     for (let i = 0; i < 3; i++) collect();

@@ -18,12 +18,12 @@ describe('LineSplitter', () => {
     const splitter = new LineSplitter(100);
     splitter.push(bytes('a\r\n\nb\r\r\nc\rd'));
     expect(drain(splitter)).toEqual(['a', '', 'b\r']);
-    expect(Buffer.from(splitter.unfinished).toString()).toBe('c\rd');
+    expect(Buffer.from(splitter.unfinishedLine).toString()).toBe('c\rd');
     splitter.push(bytes('\r'));
     expect(drain(splitter)).toEqual([]);
     splitter.push(bytes('\ne\n'));
     expect(drain(splitter)).toEqual(['c\rd', 'e']);
-    expect(splitter.unfinished.length).toBe(0);
+    expect(splitter.unfinishedLine.length).toBe(0);
   });
 
   test('returns the same lines however the stream is chunked', () => {
@@ -48,7 +48,7 @@ describe('LineSplitter', () => {
       }
       found.push(...drain(splitter));
       expect(found, `seed ${seed}`).toEqual(lines);
-      expect(splitter.overflowed).toBe(false);
+      expect(splitter.hasOverflowed).toBe(false);
     }
   });
 
@@ -63,8 +63,8 @@ describe('LineSplitter', () => {
         found.push(...drain(splitter));
       }
       expect(found).toEqual(['a'.repeat(100)]);
-      expect(splitter.overflowed).toBe(true);
-      expect(splitter.unfinished.length).toBe(0);
+      expect(splitter.hasOverflowed).toBe(true);
+      expect(splitter.unfinishedLine.length).toBe(0);
     },
   );
 
@@ -76,10 +76,10 @@ describe('LineSplitter', () => {
       splitter.push(one);
       splitter.next();
     }
-    expect(splitter.overflowed).toBe(false);
+    expect(splitter.hasOverflowed).toBe(false);
     splitter.push(one);
     splitter.next();
-    expect(splitter.overflowed).toBe(true);
+    expect(splitter.hasOverflowed).toBe(true);
     expect(performance.now() - started).toBeLessThan(10_000);
   });
 });

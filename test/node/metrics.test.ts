@@ -17,7 +17,7 @@ const reply = (round: number, term = 1): Message => ({ kind: 'heartbeatReply', f
 function summarizeRoundTrips(metrics: Metrics): readonly [count: number, ms: number] {
   const trips = metrics.roundTrips.get(2);
   const count = trips?.counts.reduce((sum, each) => sum + each, 0) ?? 0;
-  return [count, Math.round((trips?.seconds ?? 0) * 1000)];
+  return [count, Math.round((trips?.sumSeconds ?? 0) * 1000)];
 }
 
 describe('round trips', () => {

@@ -85,56 +85,56 @@ const compileGenerator: (schema: Declaration) => Generate = createCompiler({
   latin1: () => latin1,
   flag: () => flag,
   bit: () => flag,
-  mark: () => () => true,
-  oneOf:
+  presenceFlag: () => () => true,
+  enumeration:
     ({ names }) =>
     (random) =>
       random.pick(names.filter((name) => name !== undefined)),
-  possible:
+  maybe:
     ({ value }) =>
     (random, depth) =>
       isNone(random, depth) ? undefined : compileGenerator(value)(random, depth),
-  listOf:
+  array:
     ({ item }) =>
     (random, depth) =>
       isNone(random, depth)
         ? []
         : Array.from({ length: random.int(1, 3) }, () => compileGenerator(item)(random, depth + 1)),
-  objectOf:
+  struct:
     ({ fields, variant }) =>
     (random, depth) => ({
       ...(variant === undefined ? {} : { kind: variant }),
       ...generateObject(fields, random, depth),
     }),
   variants:
-    ({ of }) =>
+    ({ inner }) =>
     (random, depth) =>
-      compileGenerator(random.pick(Object.values(of)).value)(random, depth),
+      compileGenerator(random.pick(Object.values(inner)).value)(random, depth),
   checked: (schema) => (random, depth) =>
     generateFitting(
-      () => compileGenerator(schema.of)(random, depth),
-      (value) => schema.problem(value) === undefined,
+      () => compileGenerator(schema.inner)(random, depth),
+      (value) => schema.findProblem(value) === undefined,
       random,
     ),
-  via: (schema) => (random, depth) =>
+  converted: (schema) => (random, depth) =>
     generateFitting(
-      () => schema.back(compileGenerator(schema.of)(random, depth)),
-      (value) => value !== undefined && schema.back(schema.to(value)) !== undefined,
+      () => schema.fromInner(compileGenerator(schema.inner)(random, depth)),
+      (value) => value !== undefined && schema.fromInner(schema.toInner(value)) !== undefined,
       random,
     ),
   nested:
-    ({ of }) =>
+    ({ inner }) =>
     (random, depth) =>
-      compileGenerator(of())(random, depth + 1),
-  prefixed: ({ of }) => compileGenerator(of),
-  custom: ({ of }) => compileGenerator(of),
+      compileGenerator(inner())(random, depth + 1),
+  prefixed: ({ inner }) => compileGenerator(inner),
+  custom: ({ inner }) => compileGenerator(inner),
 });
 
 function generateObject(fields: Fields, random: Random, depth: number): object {
   const generatedFields = Object.entries(fields).flatMap(([name, field]) => {
     if (field.kind !== 'optional') return [[name, compileGenerator(field)(random, depth)]];
     if (!isNone(random, depth)) return [[name, compileGenerator(field.value)(random, depth + 1)]];
-    return field.missing === 'absent' ? [] : [[name, undefined]];
+    return field.missingAs === 'absent' ? [] : [[name, undefined]];
   });
   return Object.fromEntries(generatedFields);
 }

@@ -4,7 +4,7 @@
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
-import { InFlight } from '../../src/lib/in-flight.ts';
+import { InFlightMap } from '../../src/lib/in-flight.ts';
 import type { Reply, Request, SubmitOptions } from '../../src/net/protocol.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../../src/node/safety-hooks.ts';
 import type { Node } from '../../src/node/node.ts';
@@ -108,7 +108,7 @@ export class NodeNetwork {
   #checksInvariants = true;
   #count: number;
   /** The requests that have no response yet. */
-  readonly #pendingRequests: InFlight<Submission> = new InFlight();
+  readonly #pendingRequests: InFlightMap<Submission> = new InFlightMap();
   #isStarting = false;
   #down: Extract<HostResult, { readonly kind: 'down' }> | undefined;
   /** Called after every turn that left the node running. */

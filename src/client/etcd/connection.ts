@@ -1,6 +1,6 @@
 /** One connection to an etcd member, which makes a gRPC call for each request. It never retries. */
 import { OxideError } from '../../lib/errors.ts';
-import { InFlight } from '../../lib/in-flight.ts';
+import { InFlightMap } from '../../lib/in-flight.ts';
 import { CODES } from '../../net/etcd-errors.ts';
 import type { Failure } from '../../net/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
@@ -30,7 +30,7 @@ export class EtcdConnection implements NodeConnection {
   /** The attempts that are waiting for the handshake to complete. */
   #queuedAttempts: Attempt[] = [];
   /** The requests that were sent and have no response yet. */
-  readonly #sentRequests: InFlight<true> = new InFlight();
+  readonly #sentRequests: InFlightMap<true> = new InFlightMap();
   #failure: Error | undefined;
   #watchError: ErrorReply = NODE_UNREACHABLE;
 

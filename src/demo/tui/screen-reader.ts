@@ -105,7 +105,7 @@ function readLines(
         if (text === 'quit' || text === 'q') return resolve();
         onLine(text);
       }
-      if (!lines.overflowed) return undefined;
+      if (!lines.hasOverflowed) return undefined;
       printLine(`The input has a line of more than ${LINE_BYTES_MAX} bytes, so the demo ends.`);
       return resolve();
     });

@@ -19,8 +19,8 @@ export function compileBinaryEncoding(schema: Declaration): AnyBinaryEncoding {
 
 const flag: AnyBinaryEncoding = {
   bytesMin: 1,
-  write: (to, value) => to.byte(value === true ? 1 : 0),
-  read: (from) => from.flags(1) !== 0,
+  write: (writer, value) => writer.byte(value === true ? 1 : 0),
+  read: (reader) => reader.flags(1) !== 0,
 };
 
 /** Avoids the spread operator, because V8 is faster when all encodings have the same hidden class. */
@@ -36,59 +36,59 @@ const withBytesMin = (
 const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
   natural: ({ min, max }) => ({
     bytesMin: 1,
-    write: (to, value: number) => to.natural(value),
-    read: (from) => from.natural(min, max),
+    write: (writer, value: number) => writer.natural(value),
+    read: (reader) => reader.natural(min, max),
   }),
   integer: () => ({
     bytesMin: 8,
-    write: (to, value: number) => to.integer(value),
-    read: (from) => from.integer(),
+    write: (writer, value: number) => writer.integer(value),
+    read: (reader) => reader.integer(),
   }),
   bigInteger: ({ isSigned }) => ({
     bytesMin: 8,
-    write: (to, value: bigint) => to.bigInteger(isSigned ? value : BigInt.asIntN(64, value)),
-    read: (from) => (isSigned ? from.bigInteger() : BigInt.asUintN(64, from.bigInteger())),
+    write: (writer, value: bigint) => writer.bigInteger(isSigned ? value : BigInt.asIntN(64, value)),
+    read: (reader) => (isSigned ? reader.bigInteger() : BigInt.asUintN(64, reader.bigInteger())),
   }),
   float: ({ min }) => ({
     bytesMin: 8,
-    write: (to, value: number) => to.float(value),
-    read: (from) => from.float(min),
+    write: (writer, value: number) => writer.float(value),
+    read: (reader) => reader.float(min),
   }),
   bytes: ({ max }) => ({
     bytesMin: 4,
-    write: (to, value: Uint8Array) => to.bytes(value),
-    read: (from) => from.bytes(max),
+    write: (writer, value: Uint8Array) => writer.bytes(value),
+    read: (reader) => reader.bytes(max),
   }),
   text: ({ charsMax }) => ({
     bytesMin: 4,
-    write: (to, value: string) => to.text(value),
-    read: (from) => from.text(charsMax),
+    write: (writer, value: string) => writer.text(value),
+    read: (reader) => reader.text(charsMax),
   }),
   latin1: () => ({
     bytesMin: 4,
-    write: (to, value: string) => to.latin1(value),
-    read: (from) => from.latin1(),
+    write: (writer, value: string) => writer.latin1(value),
+    read: (reader) => reader.latin1(),
   }),
   flag: () => flag,
   bit: () => flag,
-  mark: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),
-  oneOf: ({ names }) => ({
+  presenceFlag: () => ({ bytesMin: 0, write: () => undefined, read: () => true }),
+  enumeration: ({ names }) => ({
     bytesMin: 1,
-    write: (to, value: string) => to.byte(names.indexOf(value)),
-    read: (from) => from.enumName(names),
+    write: (writer, value: string) => writer.byte(names.indexOf(value)),
+    read: (reader) => reader.enumName(names),
   }),
-  possible({ value }) {
+  maybe({ value }) {
     const encoding = compile(value);
     return {
       bytesMin: 1,
-      write(writer, of) {
-        writer.byte(of === undefined ? 0 : 1);
-        if (of !== undefined) encoding.write(writer, of);
+      write(writer, item) {
+        writer.byte(item === undefined ? 0 : 1);
+        if (item !== undefined) encoding.write(writer, item);
       },
       read: (reader) => (reader.flags(1) === 0 ? undefined : encoding.read(reader)),
     };
   },
-  listOf({ item, max }) {
+  array({ item, max }) {
     const encoding = compile(item);
     return {
       bytesMin: 4,
@@ -98,21 +98,21 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
       },
       read(reader) {
         const values: unknown[] = [];
-        for (let left = reader.count(max, encoding.bytesMin); left > 0; left--)
+        for (let remaining = reader.count(max, encoding.bytesMin); remaining > 0; remaining--)
           values.push(encoding.read(reader));
         return values;
       },
     };
   },
-  objectOf: createRecordEncoding,
+  struct: createRecordEncoding,
   variants: createUnionEncoding,
   checked: (schema) =>
-    withBytesMin(compile(schema.of).bytesMin, createCheckedEncoding(schema, compile(schema.of))),
-  via: (schema) =>
-    withBytesMin(compile(schema.of).bytesMin, createConvertingEncoding(schema, compile(schema.of))),
+    withBytesMin(compile(schema.inner).bytesMin, createCheckedEncoding(schema, compile(schema.inner))),
+  converted: (schema) =>
+    withBytesMin(compile(schema.inner).bytesMin, createConvertingEncoding(schema, compile(schema.inner))),
   nested: (schema) => withBytesMin(schema.bytesMin, createNestedEncoding(schema, compile)),
-  prefixed({ of, constant }) {
-    const encoding = compile(of);
+  prefixed({ inner, constant }) {
+    const encoding = compile(inner);
     return {
       bytesMin: 1 + encoding.bytesMin,
       write(writer, value) {
@@ -125,12 +125,16 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
       },
     };
   },
-  custom: ({ form }) => form,
+  custom: ({ encoding }) => encoding,
 });
 
-function createRecordEncoding({ fields, make, variant }: DeclarationOfKind<'objectOf'>): AnyBinaryEncoding {
+function createRecordEncoding({
+  fields,
+  customDecoder,
+  variant,
+}: DeclarationOfKind<'struct'>): AnyBinaryEncoding {
   const bitFieldNames: string[] = [];
-  const valueFields: { name: string; form: AnyBinaryEncoding; mask: number; isKept: boolean }[] = [];
+  const valueFields: { name: string; encoding: AnyBinaryEncoding; mask: number; isAlwaysSet: boolean }[] = [];
   const readers: Record<string, AnyBinaryEncoding & { readonly value: AnyBinaryEncoding }> = {};
   let nextPresenceBit = 1;
   for (const [name, field] of Object.entries(fields)) {
@@ -141,29 +145,29 @@ function createRecordEncoding({ fields, make, variant }: DeclarationOfKind<'obje
     else
       valueFields.push({
         name,
-        form: value,
+        encoding: value,
         mask: isOptional ? nextPresenceBit : 0,
-        isKept: !isOptional || field.missing === 'undefined',
+        isAlwaysSet: !isOptional || field.missingAs === 'undefined',
       });
     if (isOptional) nextPresenceBit *= 2;
   }
-  const optionals = valueFields.filter(({ mask }) => mask > 0);
+  const optionalFields = valueFields.filter(({ mask }) => mask > 0);
   const presenceMask = nextPresenceBit - 1;
   const bitFieldMask = 2 ** bitFieldNames.length - 1;
   const maskBytes = Math.min(1, presenceMask) + Math.min(1, bitFieldMask);
   return {
     bytesMin: valueFields.reduce(
-      (sum, { form: { bytesMin }, mask }) => sum + (mask === 0 ? bytesMin : 0),
+      (sum, { encoding: { bytesMin }, mask }) => sum + (mask === 0 ? bytesMin : 0),
       maskBytes,
     ),
     write(writer, value: Readonly<Record<string, unknown>>) {
       let presentBits = 0;
       if (presenceMask > 0) {
-        for (const { name, mask } of optionals) if (value[name] !== undefined) presentBits |= mask;
+        for (const { name, mask } of optionalFields) if (value[name] !== undefined) presentBits |= mask;
         writer.byte(presentBits);
       }
-      for (const { name, form, mask } of valueFields)
-        if ((presentBits & mask) === mask) form.write(writer, value[name]);
+      for (const { name, encoding, mask } of valueFields)
+        if ((presentBits & mask) === mask) encoding.write(writer, value[name]);
       if (bitFieldMask === 0) return;
       let setBits = 0;
       for (let i = 0; i < bitFieldNames.length; i++)
@@ -172,11 +176,11 @@ function createRecordEncoding({ fields, make, variant }: DeclarationOfKind<'obje
     },
     read(reader) {
       const presentBits = presenceMask === 0 ? 0 : reader.flags(presenceMask);
-      if (make !== undefined) return make(readers, reader, presentBits);
+      if (customDecoder !== undefined) return customDecoder(readers, reader, presentBits);
       const value: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
-      for (const { name, form, mask, isKept } of valueFields) {
-        if ((presentBits & mask) === mask) value[name] = form.read(reader);
-        else if (isKept) value[name] = undefined;
+      for (const { name, encoding, mask, isAlwaysSet } of valueFields) {
+        if ((presentBits & mask) === mask) value[name] = encoding.read(reader);
+        else if (isAlwaysSet) value[name] = undefined;
       }
       if (bitFieldMask === 0) return value;
       const setBits = reader.flags(bitFieldMask);
@@ -186,10 +190,10 @@ function createRecordEncoding({ fields, make, variant }: DeclarationOfKind<'obje
   };
 }
 
-function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): AnyBinaryEncoding {
+function createUnionEncoding({ inner }: DeclarationOfKind<'variants'>): AnyBinaryEncoding {
   const byCode: AnyBinaryEncoding[] = [];
   const byKind: Record<string, { readonly code: number; readonly record: AnyBinaryEncoding }> = {};
-  for (const [kind, { number, value }] of Object.entries(of)) {
+  for (const [kind, { number, value }] of Object.entries(inner)) {
     const code = number - 1;
     assert(byCode[code] === undefined, 'Two variants have one code');
     const record = compile(value);

@@ -2,10 +2,10 @@
 import { assert } from '../assert.ts';
 import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
 
-/** The kinds of declarations, each with its parameters. */
+/** The kinds of declarations, each with its parameters. schema.ts documents them where it creates them. */
 interface Kinds {
   readonly natural: { readonly min: number; readonly max: number };
-  readonly integer: { readonly isNearest: boolean };
+  readonly integer: { readonly isClamped: boolean };
   readonly bigInteger: { readonly isSigned: boolean };
   readonly float: { readonly min: number };
   readonly bytes: { readonly max: number };
@@ -13,68 +13,78 @@ interface Kinds {
   readonly latin1: object;
   readonly flag: object;
   readonly bit: object;
-  readonly mark: object;
-  readonly oneOf: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
-  readonly possible: { readonly value: Declaration };
-  readonly listOf: { readonly item: Declaration; readonly max: number };
+  readonly presenceFlag: object;
+  readonly enumeration: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
+  readonly maybe: { readonly value: Declaration };
+  readonly array: { readonly item: Declaration; readonly max: number };
   /** `variant` is the object's `kind` if it belongs to a union. `name` is the name of its Protobuf message (see `named`). */
-  readonly objectOf: {
+  readonly struct: {
     readonly fields: Fields;
     readonly name?: string;
     readonly variant?: string;
-    readonly make?: RecordDecoder<Fields, object> | undefined;
+    readonly customDecoder?: RecordDecoder<Fields, object> | undefined;
   };
-  /** Protobuf and JSON encode a union as an object whose only field is the variant. */
+  /** A union, whose variants are in `inner` by kind. Protobuf and JSON encode it as an object whose only field is the variant. */
   readonly variants: {
-    readonly of: Readonly<Record<string, Optional & { readonly number: number }>>;
+    readonly inner: Readonly<Record<string, Optional & { readonly number: number }>>;
     readonly name?: string;
   };
-  readonly checked: { readonly of: Declaration; problem(this: void, value: unknown): string | undefined };
-  readonly via: {
-    readonly of: Declaration;
-    to(this: void, value: unknown): unknown;
-    back(this: void, encoding: unknown): unknown;
+  readonly checked: {
+    readonly inner: Declaration;
+    findProblem(this: void, value: unknown): string | undefined;
   };
-  readonly nested: { readonly of: () => Declaration; readonly bytesMin: number; readonly depthMax: number };
-  readonly prefixed: { readonly of: Declaration; readonly constant: number };
-  readonly custom: { readonly of: Declaration; readonly form: AnyBinaryEncoding };
+  readonly converted: {
+    readonly inner: Declaration;
+    toInner(this: void, value: unknown): unknown;
+    fromInner(this: void, innerValue: unknown): unknown;
+  };
+  readonly nested: {
+    readonly inner: () => Declaration;
+    readonly bytesMin: number;
+    readonly depthMax: number;
+  };
+  readonly prefixed: { readonly inner: Declaration; readonly constant: number };
+  readonly custom: { readonly inner: Declaration; readonly encoding: AnyBinaryEncoding };
 }
 
-/** A declaration of one of these kinds. `zero` is its default value, which Protobuf and JSON leave out. */
+/** A declaration of one of these kinds. Protobuf and JSON leave out a value that equals `defaultValue`. */
 export type DeclarationOfKind<K extends keyof Kinds> = {
-  [P in K]: { readonly kind: P; readonly zero?: unknown } & Kinds[P];
+  [P in K]: { readonly kind: P; readonly defaultValue?: unknown } & Kinds[P];
 }[K];
 export type Declaration = DeclarationOfKind<keyof Kinds>;
 
-/** An optional property. `missing` says how an object represents a missing value: the property is absent, or undefined. */
+/** An optional property. `missingAs` says how an object represents a missing value: the property is absent, or undefined. */
 export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
   readonly kind: 'optional';
   readonly value: L;
-  readonly missing: Missing;
+  readonly missingAs: Missing;
 }
 /** A property of an object. `number` is its Protobuf field number, which defaults to its position. */
 export type Field = (Declaration | Optional) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
 
-/** The schema of a `TOMBSTONE_MARKER`. The type checker requires it to declare exactly the variants and fields of `TOMBSTONE_MARKER`. */
-export type Schema<T, Whole = Required<T>> = Declaration & {
-  /** This exists only at compile time. `whole` requires the optional fields too, whose values would otherwise be lost. */
-  readonly type?: { readonly takes: (value: T) => void; readonly gives: T; readonly whole: Whole };
+/** The schema of values of type `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
+export type Schema<T, AllFields = Required<T>> = Declaration & {
+  /**
+   * This phantom property exists only at compile time. `input` and `output` make the schema invariant in `T`. `allFields` forces
+   * it to declare the optional fields too, whose values would otherwise be lost.
+   */
+  readonly type?: { readonly input: (value: T) => void; readonly output: T; readonly allFields: AllFields };
 };
 
 /** The type that a schema describes. */
-export type TypeOf<L> = [L] extends [{ readonly type?: { readonly gives: infer T } }] ? T : unknown;
+export type TypeOf<L> = [L] extends [{ readonly type?: { readonly output: infer T } }] ? T : unknown;
 
 /**
  * A hand-written decoder that reads the fields of a record in order. The generic loop takes twice as long, which matters for
  * records that arrive by the hundreds.
  *
- * @param present has a bit set for each optional field with a value; the first such field has the lowest bit
+ * @param presentBits has a bit set for each optional field with a value; the first such field has the lowest bit
  */
 export type RecordDecoder<F extends Fields, T> = (
   fields: Readers<F>,
   reader: BinaryReader,
-  present: number,
+  presentBits: number,
 ) => T;
 
 type Reader<L> = Pick<BinaryEncoding<TypeOf<L>>, 'read'>;
@@ -83,7 +93,7 @@ type Readers<F extends Fields> = {
   readonly [K in keyof F]: [F[K]] extends [Optional<infer L>] ? { readonly value: Reader<L> } : Reader<F[K]>;
 };
 
-/** Encodes a `TOMBSTONE_MARKER`, and decodes it with every check that untrusted bytes need. */
+/** Encodes values of type `T`, and decodes them with every check that untrusted bytes need. */
 export interface BinaryEncoding<T> {
   /** The length of the shortest possible encoding. */
   readonly bytesMin: number;
@@ -98,12 +108,16 @@ export interface AnyBinaryEncoding {
   read(this: void, reader: BinaryReader): unknown;
 }
 
-/** Creates a compiler that caches its result for each declaration. @param make has a function for each kind of declaration */
-export function createCompiler<F>(make: {
+/**
+ * Creates a compiler that caches its result for each declaration.
+ * @param compilersByKind a function for each kind of declaration
+ */
+export function createCompiler<F>(compilersByKind: {
   readonly [K in keyof Kinds]: (schema: DeclarationOfKind<K>) => F;
 }): (schema: Declaration) => F {
   const cache = new WeakMap<Declaration, F>();
-  const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F => make[schema.kind](schema);
+  const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F =>
+    compilersByKind[schema.kind](schema);
   return (schema) => {
     const cachedEncoding = cache.get(schema);
     if (cachedEncoding !== undefined) return cachedEncoding;
@@ -121,18 +135,18 @@ interface Encoding {
 
 /** Wraps an encoding so that values are checked when they are written and when they are read. */
 export function createCheckedEncoding(
-  { problem }: DeclarationOfKind<'checked'>,
+  { findProblem }: DeclarationOfKind<'checked'>,
   { write, read }: Encoding,
 ): Encoding {
   return {
     write(writer, value) {
-      const problemText = problem(value);
+      const problemText = findProblem(value);
       assert(problemText === undefined, problemText ?? '');
       write(writer, value);
     },
     read(reader, length) {
       const value = read(reader, length);
-      const problemText = problem(value);
+      const problemText = findProblem(value);
       if (problemText !== undefined) throw reader.createError(problemText);
       return value;
     },
@@ -141,13 +155,13 @@ export function createCheckedEncoding(
 
 /** Wraps an encoding so that values are converted before they are written and after they are read. */
 export function createConvertingEncoding(
-  { to, back }: DeclarationOfKind<'via'>,
+  { toInner, fromInner }: DeclarationOfKind<'converted'>,
   { write, read }: Encoding,
 ): Encoding {
   return {
-    write: (writer, value) => write(writer, to(value)),
+    write: (writer, value) => write(writer, toInner(value)),
     read(reader, length) {
-      const value = back(read(reader, length));
+      const value = fromInner(read(reader, length));
       if (value === undefined) throw reader.createError('a field has an impossible value');
       return value;
     },
@@ -156,20 +170,20 @@ export function createConvertingEncoding(
 
 /** Creates the encoding of a recursive schema. The inner schema is compiled on first use. */
 export function createNestedEncoding(
-  { of, depthMax }: DeclarationOfKind<'nested'>,
+  { inner, depthMax }: DeclarationOfKind<'nested'>,
   compile: (schema: Declaration) => Encoding,
 ): Encoding {
   return {
     write(writer, value) {
       assert(writer.depth < depthMax, 'Nested too deeply');
       writer.depth += 1;
-      compile(of()).write(writer, value);
+      compile(inner()).write(writer, value);
       writer.depth -= 1;
     },
     read(reader, length) {
       if (reader.depth >= depthMax) throw reader.createError(`nested deeper than ${depthMax}`);
       reader.depth += 1;
-      const value = compile(of()).read(reader, length);
+      const value = compile(inner()).read(reader, length);
       reader.depth -= 1;
       return value;
     },

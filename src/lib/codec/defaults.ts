@@ -8,58 +8,60 @@ export interface Property {
   readonly number: number;
   readonly value: Declaration;
   /** The list declaration, if this is a repeated field in Protobuf. An empty list is then the same as a missing one. */
-  readonly list: DeclarationOfKind<'listOf'> | undefined;
+  readonly list: DeclarationOfKind<'array'> | undefined;
   /** The default value, which is omitted from the encoding. It is undefined if the field has no default. */
-  readonly zero: unknown;
+  readonly defaultValue: unknown;
   /** A field is required if it is not optional and has no default value. */
   readonly isRequired: boolean;
 }
 
 /** Returns the fields of an object, and the value that an empty message decodes to. */
-export function listProperties({ fields, variant }: DeclarationOfKind<'objectOf'>): {
+export function listProperties({ fields, variant }: DeclarationOfKind<'struct'>): {
   readonly properties: readonly Property[];
-  readonly empty: Readonly<Record<string, unknown>>;
+  readonly emptyValue: Readonly<Record<string, unknown>>;
 } {
-  const empty: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
+  const emptyValue: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
   const properties = Object.entries(fields).map(([name, field], position) => {
-    const isOptional = field.kind === 'optional' || field.kind === 'possible';
-    const zero = isOptional ? undefined : getDefaultValue(field);
-    if (field.kind !== 'optional' || field.missing === 'undefined') empty[name] = zero;
+    const isOptional = field.kind === 'optional' || field.kind === 'maybe';
+    const defaultValue = isOptional ? undefined : getDefaultValue(field);
+    if (field.kind !== 'optional' || field.missingAs === 'undefined') emptyValue[name] = defaultValue;
     return {
       name,
       number: field.number ?? position + 1,
       value: isOptional ? field.value : field,
-      list: field.kind === 'listOf' ? field : undefined,
-      zero,
-      isRequired: !isOptional && zero === undefined,
+      list: field.kind === 'array' ? field : undefined,
+      defaultValue,
+      isRequired: !isOptional && defaultValue === undefined,
     };
   });
-  return { properties, empty };
+  return { properties, emptyValue };
 }
 
 function getDefaultValue(schema: Declaration): unknown {
   const { kind } = schema;
-  if (kind === 'checked' || kind === 'prefixed' || kind === 'custom') return getDefaultValue(schema.of);
-  if (kind !== 'via') return schema.zero;
-  const zero = getDefaultValue(schema.of);
-  return zero === undefined ? undefined : schema.back(zero);
+  if (kind === 'checked' || kind === 'prefixed' || kind === 'custom') return getDefaultValue(schema.inner);
+  if (kind !== 'converted') return schema.defaultValue;
+  const defaultValue = getDefaultValue(schema.inner);
+  return defaultValue === undefined ? undefined : schema.fromInner(defaultValue);
 }
 
 /** Wraps a union, or a list that is not a field, in an object with one field. */
-export function wrapInObject(schema: DeclarationOfKind<'variants' | 'listOf'>): DeclarationOfKind<'via'> {
+export function wrapInObject(
+  schema: DeclarationOfKind<'variants' | 'array'>,
+): DeclarationOfKind<'converted'> {
   const isUnion = schema.kind === 'variants';
   return {
-    kind: 'via',
-    of: { kind: 'objectOf', fields: isUnion ? schema.of : { items: schema } },
-    to: (value: { readonly kind: string }) => ({ [isUnion ? value.kind : 'items']: value }),
-    back: (object: object) => Object.values(object)[0],
+    kind: 'converted',
+    inner: { kind: 'struct', fields: isUnion ? schema.inner : { items: schema } },
+    toInner: (value: { readonly kind: string }) => ({ [isUnion ? value.kind : 'items']: value }),
+    fromInner: (object: object) => Object.values(object)[0],
   };
 }
 
 /** Returns whether a value is omitted from the encoding, because it is undefined or the default. */
-export function isOmitted({ zero }: Property, value: unknown): boolean {
-  if (value === undefined || value === zero) return true;
-  return typeof zero === 'object' && (isBytes(value) || Array.isArray(value)) && value.length === 0;
+export function isOmitted({ defaultValue }: Property, value: unknown): boolean {
+  if (value === undefined || value === defaultValue) return true;
+  return typeof defaultValue === 'object' && (isBytes(value) || Array.isArray(value)) && value.length === 0;
 }
 
 /**
@@ -69,17 +71,17 @@ export function isOmitted({ zero }: Property, value: unknown): boolean {
  * @returns undefined if the schema does not allow the integer
  */
 export function convertInteger(
-  schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'oneOf'>,
+  schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>,
   integer: number | bigint,
 ): unknown {
   if (schema.kind === 'natural') return integer >= schema.min && integer <= schema.max ? integer : undefined;
   if (schema.kind === 'bigInteger')
     return schema.isSigned ? BigInt.asIntN(64, BigInt(integer)) : BigInt.asUintN(64, BigInt(integer));
-  if (schema.kind === 'oneOf') {
+  if (schema.kind === 'enumeration') {
     const number = typeof integer === 'number' ? integer | 0 : Number(BigInt.asIntN(32, integer));
     return schema.names[number] ?? (schema.isOpen ? number : undefined);
   }
   const value = typeof integer === 'number' ? integer : Number(BigInt.asIntN(64, integer));
   if (Number.isSafeInteger(value)) return value;
-  return schema.isNearest ? Math.sign(value) * Number.MAX_SAFE_INTEGER : undefined;
+  return schema.isClamped ? Math.sign(value) * Number.MAX_SAFE_INTEGER : undefined;
 }

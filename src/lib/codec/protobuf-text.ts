@@ -4,9 +4,9 @@ import { wrapInObject, listProperties } from './defaults.ts';
 
 /** The declarations of one scope, which is either the file or a message. */
 interface Scope {
-  readonly texts: string[];
+  readonly declarations: string[];
   /** The texts of the file's top-level messages, by name. */
-  readonly file: Map<string, string>;
+  readonly topLevelMessages: Map<string, string>;
 }
 
 /** Adds the declarations that a type needs to the scope, and returns the type's name. `name` is the field that has this type. */
@@ -33,63 +33,69 @@ const compileType: (schema: Declaration) => TypeDeclarer = createCompiler({
   latin1: declareScalar('bytes'),
   flag: declareScalar('bool'),
   bit: declareScalar('bool'),
-  mark: declareScalar('bool'),
-  oneOf({ names }) {
-    return (name, { texts }) => {
+  presenceFlag: declareScalar('bool'),
+  enumeration({ names }) {
+    return (name, { declarations }) => {
       const values = names.map((value, number) => `${name}_${value ?? `unused${number}`}`);
       const lines = values.map((value, number) => `${toSnakeCase(value).toUpperCase()} = ${number};`);
-      texts.push(formatBlock(`enum ${toPascalCase(name)}`, lines));
+      declarations.push(formatBlock(`enum ${toPascalCase(name)}`, lines));
       return toPascalCase(name);
     };
   },
-  possible: ({ value }) => compileType(value),
-  listOf: (schema) => compileType(wrapInObject(schema)),
-  objectOf: (schema) => declareMessage(schema, (scope) => formatFields(schema, scope)),
+  maybe: ({ value }) => compileType(value),
+  array: (schema) => compileType(wrapInObject(schema)),
+  struct: (schema) => declareMessage(schema, (scope) => formatFields(schema, scope)),
   variants: (schema) =>
     declareMessage(schema, (scope) => {
-      const fields = formatFields({ kind: 'objectOf', fields: schema.of }, scope).join('\n');
+      const fields = formatFields({ kind: 'struct', fields: schema.inner }, scope).join('\n');
       return [formatBlock('oneof kind', fields.replaceAll('optional ', '').split('\n'))];
     }),
-  checked: ({ of }) => compileType(of),
-  via: ({ of }) => compileType(of),
-  nested({ of }) {
-    return (name, scope) => compileType(of())(name, scope);
+  checked: ({ inner }) => compileType(inner),
+  converted: ({ inner }) => compileType(inner),
+  nested({ inner }) {
+    return (name, scope) => compileType(inner())(name, scope);
   },
-  prefixed: ({ of }) => compileType(of),
-  custom: ({ of }) => compileType(of),
+  prefixed: ({ inner }) => compileType(inner),
+  custom: ({ inner }) => compileType(inner),
 });
 
-function formatFields(schema: DeclarationOfKind<'objectOf'>, scope: Scope): readonly string[] {
-  return listProperties(schema).properties.map(({ name, number, value, list, zero, isRequired }) => {
-    const end = ` ${toSnakeCase(name)} = ${number};`;
-    if (list !== undefined) return `repeated ${compileType(list.item)(name.replace(/s$/, ''), scope)}${end}`;
-    const label = zero === undefined && !isRequired ? 'optional ' : '';
-    return `${label}${compileType(value)(name, scope)}${end}`;
+function formatFields(schema: DeclarationOfKind<'struct'>, scope: Scope): readonly string[] {
+  return listProperties(schema).properties.map(({ name, number, value, list, defaultValue, isRequired }) => {
+    const suffix = ` ${toSnakeCase(name)} = ${number};`;
+    if (list !== undefined)
+      return `repeated ${compileType(list.item)(name.replace(/s$/, ''), scope)}${suffix}`;
+    const label = defaultValue === undefined && !isRequired ? 'optional ' : '';
+    return `${label}${compileType(value)(name, scope)}${suffix}`;
   });
 }
 
 /** A named message is declared at the top level. An anonymous one is declared inside the message that uses it. */
 function declareMessage(
-  schema: DeclarationOfKind<'objectOf' | 'variants'>,
+  schema: DeclarationOfKind<'struct' | 'variants'>,
   formatLines: (scope: Scope) => readonly string[],
 ): TypeDeclarer {
-  return (field, { texts, file }) => {
+  return (field, { declarations, topLevelMessages }) => {
     const name = schema.name ?? toPascalCase(field);
-    if (schema.name !== undefined && file.has(name)) return name;
-    if (schema.name !== undefined) file.set(name, ''); // The message may be recursive.
-    const inner: Scope = { texts: [], file };
+    if (schema.name !== undefined && topLevelMessages.has(name)) return name;
+    if (schema.name !== undefined) topLevelMessages.set(name, ''); // The message may be recursive.
+    const inner: Scope = { declarations: [], topLevelMessages };
     const lines = formatLines(inner);
-    const text = formatBlock(`message ${name}`, [...lines, ...inner.texts]);
-    if (schema.name === undefined) texts.push(text);
-    else file.set(name, text);
+    const text = formatBlock(`message ${name}`, [...lines, ...inner.declarations]);
+    if (schema.name === undefined) declarations.push(text);
+    else topLevelMessages.set(name, text);
     return name;
   };
 }
 
 /** Generates the `.proto` file for a message and all messages that it contains. */
 export function generateProtoFile(packageName: string, messageName: string, schema: Declaration): string {
-  const scope: Scope = { texts: [], file: new Map() };
+  const scope: Scope = { declarations: [], topLevelMessages: new Map() };
   compileType(schema)(messageName, scope);
-  const parts = ['syntax = "proto3";', `package ${packageName};`, ...scope.texts, ...scope.file.values()];
+  const parts = [
+    'syntax = "proto3";',
+    `package ${packageName};`,
+    ...scope.declarations,
+    ...scope.topLevelMessages.values(),
+  ];
   return `${parts.join('\n\n')}\n`;
 }

@@ -12,7 +12,7 @@ export class ProtobufWriter {
   /** The current nesting depth of recursive schemas. */
   depth = 0;
   #bytes: Uint8Array = new Uint8Array(CAPACITY_BYTES);
-  /** The message is `#bytes[#start..#end)`. The bytes after it were returned by {@link cut}, and belong to its callers. */
+  /** The message is `#bytes[#start..#end)`. The bytes after it were returned by {@link takeMessage}, and belong to its callers. */
   #start = CAPACITY_BYTES;
   #end = CAPACITY_BYTES;
 
@@ -29,9 +29,9 @@ export class ProtobufWriter {
       this.#bytes[offset] = value;
       return;
     }
-    let bytes = 1;
-    for (let limit = 0x80; value >= limit; limit *= 0x80) bytes += 1;
-    this.#writeGroups(value, bytes, 0);
+    let byteCount = 1;
+    for (let limit = 0x80; value >= limit; limit *= 0x80) byteCount += 1;
+    this.#writeGroups(value, byteCount, 0);
   }
 
   /** Writes a 64-bit integer as two's complement, so a negative value takes ten bytes. */
@@ -59,8 +59,8 @@ export class ProtobufWriter {
     writeLatin1(value, this.#bytes, offset);
   }
 
-  /** Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share their memory. */
-  cut(headroom: number): Uint8Array {
+  /** Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share one buffer. */
+  takeMessage(headroom: number): Uint8Array {
     const start = this.#reserve(headroom);
     const message = this.#bytes.subarray(start, this.#end);
     this.#end = start;
@@ -69,29 +69,32 @@ export class ProtobufWriter {
     return message;
   }
 
-  /** Writes the lowest `count` groups of seven bits. @param last is 0x80 if more groups follow */
-  #writeGroups(value: number, count: number, last: 0 | 0x80): void {
+  /**
+   * Writes the lowest `count` groups of seven bits.
+   * @param continuationBit 0x80 if more groups follow, and otherwise 0
+   */
+  #writeGroups(value: number, count: number, continuationBit: 0 | 0x80): void {
     let offset = this.#reserve(count);
     const bytes = this.#bytes;
     let rest = value;
-    for (let left = count; left > 1; left--) {
+    for (let remaining = count; remaining > 1; remaining--) {
       bytes[offset++] = (rest % 0x80) | 0x80;
       rest = Math.floor(rest / 0x80);
     }
-    bytes[offset] = rest | last;
+    bytes[offset] = rest | continuationBit;
   }
 
   /** Reserves space before the message, and returns the offset of that space. */
-  #reserve(bytes: number): number {
-    if (bytes > this.#start) this.#reallocate(bytes);
-    this.#start -= bytes;
+  #reserve(byteCount: number): number {
+    if (byteCount > this.#start) this.#reallocate(byteCount);
+    this.#start -= byteCount;
     return this.#start;
   }
 
-  /** Moves the message to a new buffer that has space for `bytes` more bytes. */
-  #reallocate(bytes: number): void {
+  /** Moves the message to a new buffer that has space for `extraBytes` more bytes. */
+  #reallocate(extraBytes: number): void {
     const { length } = this;
-    const newBuffer = new Uint8Array(length + bytes + Math.max(length, CAPACITY_BYTES));
+    const newBuffer = new Uint8Array(length + extraBytes + Math.max(length, CAPACITY_BYTES));
     newBuffer.set(this.#bytes.subarray(this.#start, this.#end), newBuffer.length - length);
     this.#bytes = newBuffer;
     this.#start = newBuffer.length - length;

@@ -25,80 +25,81 @@ const FIXED32 = 5;
 const UINT32_MAX = 0xffff_ffff;
 
 interface Encoding {
-  readonly wire: typeof VARINT | typeof FIXED64 | typeof DELIMITED;
+  readonly wireType: typeof VARINT | typeof FIXED64 | typeof DELIMITED;
   /** Writes the value without its tag and length. */
   write(this: void, writer: ProtobufWriter, value: unknown): void;
   /** @param length the length of the value, if its wire type is `DELIMITED` */
   read(this: void, reader: BinaryReader, length: number): unknown;
 }
 
-const integer = (schema: DeclarationOfKind<'integer' | 'bigInteger' | 'oneOf'>): Encoding => ({
-  wire: VARINT,
-  write: (to, it: number | bigint) => to.integer(it),
-  read: (from) =>
-    convertInteger(schema, from.varint()) ?? reject(from, 'an integer or enum value is out of range'),
+const integer = (schema: DeclarationOfKind<'integer' | 'bigInteger' | 'enumeration'>): Encoding => ({
+  wireType: VARINT,
+  write: (writer, value: number | bigint) => writer.integer(value),
+  read: (reader) =>
+    convertInteger(schema, reader.varint()) ?? reject(reader, 'an integer or enum value is out of range'),
 });
 const flag: Encoding = {
-  wire: VARINT,
-  write: (to, it) => to.natural(it === true ? 1 : 0),
-  read: (from) => from.varint() !== 0,
+  wireType: VARINT,
+  write: (writer, value) => writer.natural(value === true ? 1 : 0),
+  read: (reader) => reader.varint() !== 0,
 };
 const latin1: Encoding = {
-  wire: DELIMITED,
-  write: (to, it: string) => to.latin1(it),
-  read: (from, length) => from.characters(length),
+  wireType: DELIMITED,
+  write: (writer, value: string) => writer.latin1(value),
+  read: (reader, length) => reader.characters(length),
 };
 
 const compile: (schema: Declaration) => Encoding = createCompiler({
   // Natural numbers are by far the most frequent kind, so their decoder avoids the cost of `convertInteger`.
   natural: ({ min, max }) => ({
-    wire: VARINT,
-    write: (to, it: number) => to.natural(it),
-    read(from) {
-      const value = from.varint();
-      return value >= min && value <= max ? value : reject(from, `${value} is out of range`);
+    wireType: VARINT,
+    write: (writer, value: number) => writer.natural(value),
+    read(reader) {
+      const value = reader.varint();
+      return value >= min && value <= max ? value : reject(reader, `${value} is out of range`);
     },
   }),
   integer,
   bigInteger: integer,
   float: ({ min }) => ({
-    wire: FIXED64,
-    write: (to, it: number) => to.float(it),
-    read: (from) => from.float(min),
+    wireType: FIXED64,
+    write: (writer, value: number) => writer.float(value),
+    read: (reader) => reader.float(min),
   }),
   bytes: ({ max }) => ({
-    wire: DELIMITED,
-    write: (to, it: Uint8Array) => to.bytes(it),
-    read: (from, length) => from.bytes(max, length),
+    wireType: DELIMITED,
+    write: (writer, value: Uint8Array) => writer.bytes(value),
+    read: (reader, length) => reader.bytes(max, length),
   }),
   text: ({ charsMax }) => ({
-    wire: DELIMITED,
-    write: (to, it: string) => to.bytes(encodeUtf8(it)),
-    read: (from, length) => from.text(charsMax, length),
+    wireType: DELIMITED,
+    write: (writer, value: string) => writer.bytes(encodeUtf8(value)),
+    read: (reader, length) => reader.text(charsMax, length),
   }),
   latin1: () => latin1,
   flag: () => flag,
   bit: () => flag,
-  mark: () => flag,
-  oneOf: (schema) => ({
+  presenceFlag: () => flag,
+  enumeration: (schema) => ({
     ...integer(schema),
-    write: (to, it: string | number) => to.integer(typeof it === 'number' ? it : schema.names.indexOf(it)),
+    write: (writer, value: string | number) =>
+      writer.integer(typeof value === 'number' ? value : schema.names.indexOf(value)),
   }),
-  possible: ({ value }) => compile(value),
-  listOf: (schema) => compile(wrapInObject(schema)),
-  objectOf: createRecordEncoding,
+  maybe: ({ value }) => compile(value),
+  array: (schema) => compile(wrapInObject(schema)),
+  struct: createRecordEncoding,
   variants: createUnionEncoding,
   checked: (schema) => ({
-    wire: compile(schema.of).wire,
-    ...createCheckedEncoding(schema, compile(schema.of)),
+    wireType: compile(schema.inner).wireType,
+    ...createCheckedEncoding(schema, compile(schema.inner)),
   }),
-  via: (schema) => ({
-    wire: compile(schema.of).wire,
-    ...createConvertingEncoding(schema, compile(schema.of)),
+  converted: (schema) => ({
+    wireType: compile(schema.inner).wireType,
+    ...createConvertingEncoding(schema, compile(schema.inner)),
   }),
-  nested: (schema) => ({ wire: DELIMITED, ...createNestedEncoding(schema, compile) }),
-  prefixed: ({ of }) => compile(of),
-  custom: ({ of }) => compile(of),
+  nested: (schema) => ({ wireType: DELIMITED, ...createNestedEncoding(schema, compile) }),
+  prefixed: ({ inner }) => compile(inner),
+  custom: ({ inner }) => compile(inner),
 });
 
 function reject(reader: BinaryReader, problem: string): never {
@@ -106,16 +107,17 @@ function reject(reader: BinaryReader, problem: string): never {
 }
 
 function writeField(writer: ProtobufWriter, number: number, encoding: Encoding, value: unknown): void {
-  const { wire } = encoding;
-  const before = writer.length;
+  const { wireType } = encoding;
+  const lengthBefore = writer.length;
   encoding.write(writer, value);
-  if (wire === DELIMITED) writer.natural(writer.length - before);
-  writer.natural(number * 8 + wire);
+  if (wireType === DELIMITED) writer.natural(writer.length - lengthBefore);
+  writer.natural(number * 8 + wireType);
 }
 
 function readField(reader: BinaryReader, tag: number, encoding: Encoding): unknown {
-  if ((tag & 7) !== encoding.wire) throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
-  return encoding.read(reader, encoding.wire === DELIMITED ? readUint32(reader) : 0);
+  if ((tag & 7) !== encoding.wireType)
+    throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
+  return encoding.read(reader, encoding.wireType === DELIMITED ? readUint32(reader) : 0);
 }
 
 /** Reads one item of a repeated field, or all items of a packed one. */
@@ -126,7 +128,7 @@ function readItems(
   max: number,
   items: unknown[],
 ): void {
-  const isPacked = (tag & 7) === DELIMITED && encoding.wire !== DELIMITED;
+  const isPacked = (tag & 7) === DELIMITED && encoding.wireType !== DELIMITED;
   const end = isPacked ? readUint32(reader) + reader.offset : 0;
   if (!isPacked) items.push(readField(reader, tag, encoding));
   while (reader.offset < end && items.length <= max) items.push(encoding.read(reader, 0));
@@ -135,12 +137,12 @@ function readItems(
 }
 
 function skipField(reader: BinaryReader, tag: number): void {
-  const wire = tag & 7;
+  const wireType = tag & 7;
   if (tag < 8) throw reader.createError('there is no field 0');
-  if (wire === VARINT) reader.varint();
-  else if (wire === DELIMITED) reader.bytes(UINT32_MAX, readUint32(reader));
-  else if (wire === FIXED64 || wire === FIXED32) reader.bytes(8, wire === FIXED64 ? 8 : 4);
-  else throw reader.createError(`wire type ${wire}`);
+  if (wireType === VARINT) reader.varint();
+  else if (wireType === DELIMITED) reader.bytes(UINT32_MAX, readUint32(reader));
+  else if (wireType === FIXED64 || wireType === FIXED32) reader.bytes(8, wireType === FIXED64 ? 8 : 4);
+  else throw reader.createError(`wire type ${wireType}`);
 }
 
 /** Reads a tag or a length. */
@@ -151,46 +153,50 @@ function readUint32(reader: BinaryReader): number {
     : reject(reader, `${value} is out of range`);
 }
 
-function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
-  const { properties, empty } = listProperties(schema);
+function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
+  const { properties, emptyValue } = listProperties(schema);
   const compiledFields = properties.map((property) => ({
     ...property,
-    form: compile(property.list?.item ?? property.value),
+    encoding: compile(property.list?.item ?? property.value),
   }));
   const reversedFields = compiledFields.toReversed();
-  const required = compiledFields.filter(({ isRequired }) => isRequired);
+  const requiredFields = compiledFields.filter(({ isRequired }) => isRequired);
   const byNumber: (typeof compiledFields)[number][] = [];
   for (const property of compiledFields) byNumber[property.number] = property;
   return {
-    wire: DELIMITED,
+    wireType: DELIMITED,
     write(writer, value: Readonly<Record<string, unknown>>) {
       for (const property of reversedFields) {
         const fieldValue = value[property.name];
         if (isOmitted(property, fieldValue)) continue;
-        const { number, form } = property;
+        const { number, encoding } = property;
         if (!Array.isArray(fieldValue) || property.list === undefined)
-          writeField(writer, number, form, fieldValue);
-        else for (let i = fieldValue.length - 1; i >= 0; i--) writeField(writer, number, form, fieldValue[i]);
+          writeField(writer, number, encoding, fieldValue);
+        else
+          for (let i = fieldValue.length - 1; i >= 0; i--)
+            writeField(writer, number, encoding, fieldValue[i]);
       }
     },
     read(reader, length) {
       const end = reader.offset + length;
-      const value: Record<string, unknown> = { ...empty };
+      const value: Record<string, unknown> = { ...emptyValue };
       while (reader.offset < end) {
         const tag = readUint32(reader);
         const property = byNumber[tag >>> 3];
         if (property === undefined) skipField(reader, tag);
-        else if (property.list === undefined) value[property.name] = readField(reader, tag, property.form);
+        else if (property.list === undefined)
+          value[property.name] = readField(reader, tag, property.encoding);
         else {
-          const { name, form, list, zero } = property;
-          const before = value[name];
-          const items: unknown[] = Array.isArray(before) && before !== zero ? before : [];
-          readItems(reader, tag, form, list.max, items);
+          const { name, encoding, list, defaultValue } = property;
+          const existingItems = value[name];
+          const items: unknown[] =
+            Array.isArray(existingItems) && existingItems !== defaultValue ? existingItems : [];
+          readItems(reader, tag, encoding, list.max, items);
           value[name] = items;
         }
       }
       if (reader.offset !== end) throw reader.createError('a field is longer than its message');
-      for (const { name } of required)
+      for (const { name } of requiredFields)
         if (value[name] === undefined) throw reader.createError(`${name} is missing`);
       return value;
     },
@@ -198,16 +204,16 @@ function createRecordEncoding(schema: DeclarationOfKind<'objectOf'>): Encoding {
 }
 
 /** Encodes a union as a `oneof`. If several fields are present, the last one wins, as always in Protobuf. */
-function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): Encoding {
+function createUnionEncoding({ inner }: DeclarationOfKind<'variants'>): Encoding {
   const byKind: Record<string, { readonly number: number; readonly record: Encoding }> = {};
   const byNumber: (Encoding | undefined)[] = [];
-  for (const [kind, { number, value }] of Object.entries(of)) {
+  for (const [kind, { number, value }] of Object.entries(inner)) {
     const record = compile(value);
     byKind[kind] = { number, record };
     byNumber[number] = record;
   }
   return {
-    wire: DELIMITED,
+    wireType: DELIMITED,
     write(writer, value: { readonly kind: string }) {
       const { number, record } = defined(byKind[value.kind], 'variant');
       writeField(writer, number, record, value);
@@ -228,16 +234,17 @@ function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): Encoding {
 }
 
 export interface ProtobufCodec<T> {
-  /** Returns a view of the message, preceded by `headroom` free bytes. Short messages share their memory. */
+  /** Returns a view of the message, preceded by `headroom` free bytes. Short messages share one buffer. */
   encode(value: Sparse<T>, headroom?: number): Uint8Array;
   /**
-   * Byte strings in the result are views of `from`, which must not change while they are in use.
+   * Byte strings in the result are views of `bytes`, which must not change while they are in use.
    *
    * @throws OxideError `bad_request`
    */
-  decode(from: Uint8Array): T;
+  decode(bytes: Uint8Array): T;
 }
 
+/** The writer that the next call reuses. It is undefined while a call is using it. */
 let idleWriter: ProtobufWriter | undefined;
 
 /** The schema must describe an object or a union. */
@@ -250,9 +257,9 @@ export function createProtobufCodec(schema: Declaration): ProtobufCodec<unknown>
       idleWriter = undefined; // The encoder may throw, or encode another value before it returns.
       encoding.write(writer, value);
       idleWriter = writer;
-      return writer.cut(headroom);
+      return writer.takeMessage(headroom);
     },
-    decode: (from) => encoding.read(new BinaryReader(from, 0, from.length, 'message'), from.length),
+    decode: (bytes) => encoding.read(new BinaryReader(bytes, 0, bytes.length, 'message'), bytes.length),
   };
 }
 
@@ -261,11 +268,11 @@ export interface ProtobufListCodec<T> {
   /**
    * @param bytesMax a message exceeds this size by at most one item
    * @param headroom the number of free bytes before each message
-   * @returns the messages, of which the short ones share their memory
+   * @returns the messages. Short messages share one buffer
    */
   encode(items: readonly T[], bytesMax: number, headroom?: number): readonly Uint8Array[];
   /** See {@link ProtobufCodec.decode}. */
-  decode(from: Uint8Array): readonly T[];
+  decode(bytes: Uint8Array): readonly T[];
 }
 
 /** @param itemsMax the maximum number of items in one message */
@@ -283,12 +290,12 @@ export function createProtobufListCodec<T>(item: Schema<T>, itemsMax: number): P
         writeField(writer, 1, encoding, items[i]);
         count += 1;
         if (i > 0 && count < itemsMax && writer.length < bytesMax) continue;
-        messages.push(writer.cut(headroom));
+        messages.push(writer.takeMessage(headroom));
         count = 0;
       }
       idleWriter = writer;
       return messages.toReversed();
     },
-    decode: (from) => list.decode(from).items,
+    decode: (bytes) => list.decode(bytes).items,
   };
 }

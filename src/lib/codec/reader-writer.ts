@@ -22,11 +22,11 @@ export class BinaryWriter {
   depth = 0;
   #bytes: OwnedBytes = new Uint8Array(CAPACITY_BYTES);
   #view = new DataView(this.#bytes.buffer);
-  /** The bytes before this offset were returned by {@link cut}, and belong to its callers. */
+  /** The bytes before this offset were returned by {@link finishShared}, and belong to its callers. */
   #start = 0;
   #length = 0;
-  /** The long byte strings, each with the number of buffered bytes that precede it. */
-  #longStrings: { readonly after: number; readonly bytes: Uint8Array }[] = [];
+  /** The long byte strings. The `position` of each is the number of buffered bytes that precede it. */
+  #longStrings: { readonly position: number; readonly bytes: Uint8Array }[] = [];
   #longBytes = 0;
 
   byte(value: number): void {
@@ -105,56 +105,60 @@ export class BinaryWriter {
     const end = this.#length;
     this.#length = start;
     if (this.#longBytes === 0) return this.#bytes.slice(start, end);
-    const whole = new Uint8Array(end - start + this.#longBytes);
-    let copied = start;
+    const result = new Uint8Array(end - start + this.#longBytes);
+    let copiedEnd = start;
     let offset = 0;
-    for (const { after, bytes } of this.#longStrings) {
-      whole.set(this.#bytes.subarray(copied, start + after), offset);
-      offset += start + after - copied;
-      whole.set(bytes, offset);
+    for (const { position, bytes } of this.#longStrings) {
+      result.set(this.#bytes.subarray(copiedEnd, start + position), offset);
+      offset += start + position - copiedEnd;
+      result.set(bytes, offset);
       offset += bytes.length;
-      copied = start + after;
+      copiedEnd = start + position;
     }
-    whole.set(this.#bytes.subarray(copied, end), offset);
+    result.set(this.#bytes.subarray(copiedEnd, end), offset);
     this.#longStrings = [];
     this.#longBytes = 0;
-    return whole;
+    return result;
   }
 
   /**
-   * Like {@link finish}, but returns a view unless the result is long. An allocation would cost more than encoding a short value.
+   * Like {@link finish}, but returns a view of the writer's buffer unless the result is long. An allocation would cost more than
+   * encoding a short value.
    */
-  cut(): Uint8Array {
+  finishShared(): Uint8Array {
     if (this.#longBytes > 0) return this.finish();
-    const whole = this.#bytes.subarray(this.#start, this.#length);
+    const result = this.#bytes.subarray(this.#start, this.#length);
     this.#start = this.#length;
-    return whole;
+    return result;
   }
 
-  #addLongString(long: Uint8Array): void {
-    this.#longStrings.push({ after: this.#length - this.#start, bytes: long });
-    this.#longBytes += long.length;
+  #addLongString(longString: Uint8Array): void {
+    this.#longStrings.push({ position: this.#length - this.#start, bytes: longString });
+    this.#longBytes += longString.length;
   }
 
   /** Reserves space for more bytes, and returns the offset of that space. */
-  #reserve(bytes: number): number {
+  #reserve(byteCount: number): number {
     const offset = this.#length;
-    this.#length = offset + bytes;
-    return this.#length <= this.#bytes.length ? offset : this.#reallocate(offset - this.#start, bytes);
+    this.#length = offset + byteCount;
+    return this.#length <= this.#bytes.length ? offset : this.#reallocate(offset - this.#start, byteCount);
   }
 
-  /** Copies the `written` bytes of the current value to a new buffer, and returns the offset after them. */
-  #reallocate(written: number, bytes: number): number {
-    const isFull = this.#start === 0;
+  /**
+   * Copies the `writtenBytes` of the current value to a new buffer with space for `extraBytes` more, and returns the offset after
+   * them.
+   */
+  #reallocate(writtenBytes: number, extraBytes: number): number {
+    const shouldGrow = this.#start === 0;
     const newBuffer = new Uint8Array(
-      Math.max(written + bytes, isFull ? 2 * this.#bytes.length : CAPACITY_BYTES),
+      Math.max(writtenBytes + extraBytes, shouldGrow ? 2 * this.#bytes.length : CAPACITY_BYTES),
     );
-    newBuffer.set(this.#bytes.subarray(this.#start, this.#start + written));
+    newBuffer.set(this.#bytes.subarray(this.#start, this.#start + writtenBytes));
     this.#bytes = newBuffer;
     this.#view = new DataView(newBuffer.buffer);
     this.#start = 0;
-    this.#length = written + bytes;
-    return written;
+    this.#length = writtenBytes + extraBytes;
+    return writtenBytes;
   }
 }
 
@@ -170,12 +174,12 @@ export class BinaryReader {
   #offset: number;
   #dataView: DataView | undefined;
 
-  /** `bytes` must not change, because the byte strings read from it are views. `what` names the message in errors. */
-  constructor(bytes: Uint8Array, start: number, end: number, what: string) {
+  /** `bytes` must not change, because the byte strings read from it are views. `messageName` names the message in errors. */
+  constructor(bytes: Uint8Array, start: number, end: number, messageName: string) {
     this.#bytes = bytes;
     this.#offset = start;
     this.#end = end;
-    this.#messageName = what;
+    this.#messageName = messageName;
   }
 
   get offset(): number {
@@ -183,13 +187,13 @@ export class BinaryReader {
   }
 
   byte(): number {
-    return at(this.#bytes, this.#take(1));
+    return at(this.#bytes, this.#advance(1));
   }
 
-  /** Reads one byte of flags, and rejects bits that are not set in `known`. */
-  flags(known: number): number {
+  /** Reads one byte of flags, and rejects bits that are not set in `allowedBits`. */
+  flags(allowedBits: number): number {
     const flags = this.byte();
-    if ((flags & ~known) !== 0) throw this.createError(`flags are 0x${flags.toString(16)}`);
+    if ((flags & ~allowedBits) !== 0) throw this.createError(`flags are 0x${flags.toString(16)}`);
     return flags;
   }
 
@@ -202,7 +206,7 @@ export class BinaryReader {
 
   /** Reads a count of items. A count above `max`, or too large for the remaining bytes, is rejected before any allocation. */
   count(max: number, itemBytesMin: number): number {
-    const count = readUint32At(this.#bytes, this.#take(4));
+    const count = readUint32At(this.#bytes, this.#advance(4));
     if (count > max || count * itemBytesMin > this.#end - this.#offset)
       throw this.createError(`${count} items are too many`);
     return count;
@@ -238,17 +242,17 @@ export class BinaryReader {
       value += (byte & 0x7f) * unit;
       if (byte < 0x80) return value;
     }
-    let whole = BigInt(value);
+    let bigValue = BigInt(value);
     for (let shift = 49n; shift < 70n; shift += 7n) {
       const byte = this.byte();
-      whole = BigInt.asUintN(64, whole | (BigInt(byte & 0x7f) << shift));
-      if (byte < 0x80) return whole > Number.MAX_SAFE_INTEGER ? whole : Number(whole);
+      bigValue = BigInt.asUintN(64, bigValue | (BigInt(byte & 0x7f) << shift));
+      if (byte < 0x80) return bigValue > Number.MAX_SAFE_INTEGER ? bigValue : Number(bigValue);
     }
     throw this.createError('an unterminated number');
   }
 
   integer(): number {
-    const offset = this.#take(8);
+    const offset = this.#advance(8);
     const value =
       readUint32At(this.#bytes, offset) + (readUint32At(this.#bytes, offset + 4) | 0) * TWO_POW_32;
     if (!Number.isSafeInteger(value)) throw this.createError('integer out of the safe range');
@@ -257,19 +261,19 @@ export class BinaryReader {
 
   /** Reads a number that is at least `min`. NaN is rejected, but infinities are allowed. */
   float(min: number): number {
-    const value = this.#view.getFloat64(this.#take(8), true);
+    const value = this.#view.getFloat64(this.#advance(8), true);
     if (value >= min) return value;
     throw this.createError(`${value} is out of range`);
   }
 
   bigInteger(): bigint {
-    return this.#view.getBigInt64(this.#take(8), true);
+    return this.#view.getBigInt64(this.#advance(8), true);
   }
 
   /** Returns a view, not a copy. */
   bytes(max: number, length: number = this.count(max, 1)): Uint8Array {
     if (length > max) throw this.createError(`${length} bytes are too many`);
-    const offset = this.#take(length);
+    const offset = this.#advance(length);
     return this.#bytes.subarray(offset, offset + length);
   }
 
@@ -279,7 +283,7 @@ export class BinaryReader {
 
   /** Reads a latin-1 string without a length prefix. By default it takes all remaining bytes. */
   characters(length: number = this.#end - this.#offset): string {
-    const offset = this.#take(length);
+    const offset = this.#advance(length);
     return readLatin1(this.#bytes, offset, offset + length);
   }
 
@@ -289,8 +293,7 @@ export class BinaryReader {
     throw this.createError('a string is not UTF-8, or too long');
   }
 
-  /** Throws if any bytes remain after the last field. */
-  end(): void {
+  expectEnd(): void {
     if (this.#offset < this.#end) throw this.createError('bytes after its end');
   }
 
@@ -303,7 +306,8 @@ export class BinaryReader {
     return this.#dataView;
   }
 
-  #take(length: number): number {
+  /** Consumes `length` bytes, and returns the offset at which they begin. */
+  #advance(length: number): number {
     const offset = this.#offset;
     if (length > this.#end - offset) throw this.createError(`cut short at byte ${offset}`);
     this.#offset = offset + length;

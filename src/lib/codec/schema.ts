@@ -24,7 +24,7 @@ import { OxideError } from '../errors.ts';
 
 export type { Schema, TypeOf } from './declaration.ts';
 
-/** A `TOMBSTONE_MARKER` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
+/** A `T` in which any property may be missing, at any depth. A missing property has its default value, or is absent. */
 export type Sparse<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
   ? T
   : T extends readonly (infer Item)[]
@@ -35,7 +35,7 @@ type FieldType<F> = [F] extends [Optional<infer L, infer Missing>]
   ? TypeOf<L> | (Missing extends 'undefined' ? undefined : never)
   : TypeOf<F>;
 type AbsentName<F extends Fields> = {
-  [K in keyof F]: F[K] extends { readonly missing: 'absent' } ? K : never;
+  [K in keyof F]: F[K] extends { readonly missingAs: 'absent' } ? K : never;
 }[keyof F];
 export type RecordOf<F extends Fields> = {
   readonly [K in Exclude<keyof F, AbsentName<F>>]: FieldType<F[K]>;
@@ -50,66 +50,66 @@ type RecordDecoders<V extends Variants> = {
 
 /** An integer from `min` to `max`, in as few bytes as it needs. */
 export function natural(min = 0, max: number = Number.MAX_SAFE_INTEGER): Schema<number> {
-  return { kind: 'natural', min, max, zero: min > 0 ? undefined : 0 };
+  return { kind: 'natural', min, max, defaultValue: min > 0 ? undefined : 0 };
 }
 
 /** A floating-point number that is at least `min`, and not NaN. */
 export function float(min: number = -Infinity): Schema<number> {
-  return { kind: 'float', min, zero: min > 0 ? undefined : 0 };
+  return { kind: 'float', min, defaultValue: min > 0 ? undefined : 0 };
 }
 
 /** A safe integer of either sign, in eight bytes. */
-export const integer: Schema<number> = { kind: 'integer', isNearest: false, zero: 0 };
+export const integer: Schema<number> = { kind: 'integer', isClamped: false, defaultValue: 0 };
 
 /** An integer from programs that may use all 64 bits. An unsafe value is clamped to the nearest safe integer. */
-export const nearestInteger: Schema<number> = { kind: 'integer', isNearest: true, zero: 0 };
+export const clampedInteger: Schema<number> = { kind: 'integer', isClamped: true, defaultValue: 0 };
 
 /** A signed 64-bit integer. */
-export const bigInteger: Schema<bigint> = { kind: 'bigInteger', isSigned: true, zero: 0n };
+export const bigInteger: Schema<bigint> = { kind: 'bigInteger', isSigned: true, defaultValue: 0n };
 
 /** An unsigned 64-bit integer. */
-export const bigNatural: Schema<bigint> = { kind: 'bigInteger', isSigned: false, zero: 0n };
+export const bigNatural: Schema<bigint> = { kind: 'bigInteger', isSigned: false, defaultValue: 0n };
 
 /** A byte string. The decoder returns a view, not a copy. */
 export function bytes(max = 0xffff_ffff): Schema<Uint8Array> {
-  return { kind: 'bytes', max, zero: new Uint8Array(0) };
+  return { kind: 'bytes', max, defaultValue: new Uint8Array(0) };
 }
 
 /** A string with one character per byte. */
-export const latin1: Schema<string> = { kind: 'latin1', zero: '' };
+export const latin1: Schema<string> = { kind: 'latin1', defaultValue: '' };
 
 /** Well-formed text. */
 export function text(charsMax: number): Schema<string> {
-  return { kind: 'text', charsMax, zero: '' };
+  return { kind: 'text', charsMax, defaultValue: '' };
 }
 
 /** A boolean that takes one byte. */
-export const flag: Schema<boolean> = { kind: 'flag', zero: false };
+export const flag: Schema<boolean> = { kind: 'flag', defaultValue: false };
 
 /** A boolean that takes one bit. All bits of a record share one byte, which follows its other fields. */
-export const bit: Schema<boolean> = { kind: 'bit', zero: false };
+export const bit: Schema<boolean> = { kind: 'bit', defaultValue: false };
 
 /** A field that has no value, and is only present or absent. Use it with {@link optional}. */
-export const mark: Schema<true> = { kind: 'mark' };
+export const presenceFlag: Schema<true> = { kind: 'presenceFlag' };
 
 /** One of the given names. Pass undefined to reserve the number of a name that was removed. */
 export function enumeration<const T extends string>(...names: readonly (T | undefined)[]): Schema<T> {
-  return { kind: 'oneOf', names, isOpen: false, zero: names[0] };
+  return { kind: 'enumeration', names, isOpen: false, defaultValue: names[0] };
 }
 
 /** An enum that other programs may extend. An unknown name is decoded as its number. */
 export function openEnumeration<const T extends string>(...names: readonly T[]): Schema<T | number> {
-  return { kind: 'oneOf', names, isOpen: true, zero: names[0] };
+  return { kind: 'enumeration', names, isOpen: true, defaultValue: names[0] };
 }
 
 /** A property that may be left out. */
 export function optional<T>(value: Schema<T>): Optional<Schema<T>, 'absent'> {
-  return { kind: 'optional', value, missing: 'absent' };
+  return { kind: 'optional', value, missingAs: 'absent' };
 }
 
 /** A property that may be undefined. */
 export function orUndefined<T>(value: Schema<T>): Optional<Schema<T>, 'undefined'> {
-  return { kind: 'optional', value, missing: 'undefined' };
+  return { kind: 'optional', value, missingAs: 'undefined' };
 }
 
 /** A property with an explicit field number in Protobuf. */
@@ -119,12 +119,12 @@ export function numbered<F extends Field>(number: number, field: F): F {
 
 /** A value or undefined, for use where it is not a property, as in a list. A leading byte tells whether the value is present. */
 export function maybe<T>(value: Schema<T>): Schema<T | undefined> {
-  return { kind: 'possible', value };
+  return { kind: 'maybe', value };
 }
 
 /** @param max the maximum number of items; the length of the input always bounds it too */
 export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[]> {
-  return { kind: 'listOf', item, max, zero: [] };
+  return { kind: 'array', item, max, defaultValue: [] };
 }
 
 /**
@@ -133,42 +133,42 @@ export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[
  */
 export function struct<F extends Fields>(
   fields: F,
-  make?: RecordDecoder<F, RecordOf<F>>,
+  customDecoder?: RecordDecoder<F, RecordOf<F>>,
 ): Schema<RecordOf<F>>;
-export function struct(fields: Fields, make?: RecordDecoder<Fields, object>): Declaration {
-  return { kind: 'objectOf', fields, make };
+export function struct(fields: Fields, customDecoder?: RecordDecoder<Fields, object>): Declaration {
+  return { kind: 'struct', fields, customDecoder };
 }
 
 /** A union of records that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the record. */
 export function variants<V extends Variants>(
-  of: V,
-  make?: RecordDecoders<V>,
+  members: V,
+  customDecoders?: RecordDecoders<V>,
 ): Schema<{ [K in keyof V]: VariantOf<V, K> }[keyof V]>;
 export function variants(
-  of: Variants,
-  make: Readonly<Record<string, RecordDecoder<Fields, object> | undefined>> = {},
+  members: Variants,
+  customDecoders: Readonly<Record<string, RecordDecoder<Fields, object> | undefined>> = {},
 ): Declaration {
-  const records = Object.entries(of).map(([kind, [code, fields]]) => {
-    const value: Declaration = { kind: 'objectOf', fields, variant: kind, make: make[kind] };
-    return [kind, { kind: 'optional', value, missing: 'absent', number: code + 1 }] as const;
+  const records = Object.entries(members).map(([kind, [code, fields]]) => {
+    const value: Declaration = { kind: 'struct', fields, variant: kind, customDecoder: customDecoders[kind] };
+    return [kind, { kind: 'optional', value, missingAs: 'absent', number: code + 1 }] as const;
   });
-  return { kind: 'variants', of: Object.fromEntries(records) };
+  return { kind: 'variants', inner: Object.fromEntries(records) };
 }
 
 /** Extends a union with more variants. */
 export function extendVariants<T, V extends Variants>(
   union: Schema<T>,
-  more: V,
-  make?: RecordDecoders<V>,
+  extraMembers: V,
+  customDecoders?: RecordDecoders<V>,
 ): Schema<T | { [K in keyof V]: VariantOf<V, K> }[keyof V]>;
 export function extendVariants(
   union: Declaration,
-  more: Variants,
-  make?: RecordDecoders<Variants>,
+  extraMembers: Variants,
+  customDecoders?: RecordDecoders<Variants>,
 ): Declaration {
-  const others: Declaration = variants(more, make);
-  assert(union.kind === 'variants' && others.kind === 'variants', 'Only a union has variants');
-  return { ...union, of: { ...union.of, ...others.of } };
+  const extraUnion: Declaration = variants(extraMembers, customDecoders);
+  assert(union.kind === 'variants' && extraUnion.kind === 'variants', 'Only a union has variants');
+  return { ...union, inner: { ...union.inner, ...extraUnion.inner } };
 }
 
 /** Names an object or a union in the `.proto` file. A schema that is used in several places needs a name. */
@@ -176,45 +176,57 @@ export function named<L extends Declaration>(name: string, schema: L): L {
   return { ...schema, name };
 }
 
-/** Adds a condition that the type cannot express. `problem` describes an invalid value, and is undefined for a valid one. */
-export function checked<T>(of: Schema<T>, problem: (value: T) => string | undefined): Schema<T> {
-  return { kind: 'checked', of, problem };
+/**
+ * Adds a condition that the type cannot express. `findProblem` describes an invalid value, and returns undefined for a valid one.
+ */
+export function checked<T>(inner: Schema<T>, findProblem: (value: T) => string | undefined): Schema<T> {
+  return { kind: 'checked', inner, findProblem };
 }
 
-/** Encodes a value as another type. `back` is the inverse of `to`, and returns undefined for what `to` never returns. */
-export function via<T, U>(of: Schema<U>, to: (value: T) => U, back: (form: U) => T | undefined): Schema<T> {
-  return { kind: 'via', of, to, back };
+/**
+ * Encodes a value as another type. `fromInner` is the inverse of `toInner`, and returns undefined for any value that `toInner`
+ * cannot produce.
+ */
+export function converted<T, U>(
+  inner: Schema<U>,
+  toInner: (value: T) => U,
+  fromInner: (innerValue: U) => T | undefined,
+): Schema<T> {
+  return { kind: 'converted', inner, toInner, fromInner };
 }
 
-/** A recursive schema, at most `depthMax` levels deep. Its shortest encoding, `bytesMin`, cannot be computed yet. */
-export function nested<T>(of: () => Schema<T>, bytesMin: number, depthMax: number): Schema<T> {
-  return { kind: 'nested', of, bytesMin, depthMax };
+/**
+ * A recursive schema, at most `depthMax` levels deep. The caller provides `bytesMin`, the length of the shortest encoding,
+ * because it cannot be computed before the inner schema exists.
+ */
+export function nested<T>(inner: () => Schema<T>, bytesMin: number, depthMax: number): Schema<T> {
+  return { kind: 'nested', inner, bytesMin, depthMax };
 }
 
 /** Prefixes the binary encoding with a constant number. */
-export function prefixed<T>(constant: number, of: Schema<T>): Schema<T> {
-  return { kind: 'prefixed', constant, of };
+export function prefixed<T>(constant: number, inner: Schema<T>): Schema<T> {
+  return { kind: 'prefixed', constant, inner };
 }
 
 /** Replaces the binary encoding with a hand-written one, for cases where it must be shorter or faster. */
-export function custom<T>(of: Schema<T>, encoding: BinaryEncoding<T>): Schema<T> {
-  return { kind: 'custom', of, form: encoding };
+export function custom<T>(inner: Schema<T>, encoding: BinaryEncoding<T>): Schema<T> {
+  return { kind: 'custom', inner, encoding };
 }
 
-/** Encodes and decodes a `TOMBSTONE_MARKER` in the binary encoding of the log. */
+/** Encodes and decodes values of type `T` in the binary encoding of the log. */
 export interface Codec<T> {
   /** The result has an ArrayBuffer of its own. */
   readonly encode: (value: T) => OwnedBytes;
   /** This is several times as fast as `encode`. Short results share, and keep alive, a buffer of a few kilobytes. */
   readonly encodeShared: (value: T) => Uint8Array;
   /**
-   * Byte strings in the result are views of `from`. They keep it alive, and it must not change while they are in use.
+   * Byte strings in the result are views of `input`. They keep it alive, and it must not change while they are in use.
    *
    * @throws OxideError `bad_request` for any input that `encode` would not produce
    */
-  readonly decode: (from: Uint8Array, start?: number, end?: number) => T;
+  readonly decode: (input: Uint8Array, start?: number, end?: number) => T;
   /** Like {@link decode}, but accepts a value of any type and returns undefined instead of throwing. */
-  readonly decodeIfValid: (from: unknown) => T | undefined;
+  readonly decodeIfValid: (input: unknown) => T | undefined;
 }
 
 /** A writer is not reused after it has encoded a value larger than this, so that its memory is freed. */
@@ -222,17 +234,17 @@ const IDLE_BYTES_MAX = 262_144;
 let idleWriter: BinaryWriter | undefined;
 let idleSharedWriter: BinaryWriter | undefined;
 
-/** @param what names the message in errors */
-export function createCodec<T>(what: string, schema: Schema<T>): Codec<T> {
-  return createCustomCodec(what, compileBinaryEncoding(schema));
+/** @param messageName names the message in errors */
+export function createCodec<T>(messageName: string, schema: Schema<T>): Codec<T> {
+  return createCustomCodec(messageName, compileBinaryEncoding(schema));
 }
 
 /** Like {@link createCodec}, but takes a hand-written encoding. */
-export function createCustomCodec<T>(what: string, encoding: BinaryEncoding<T>): Codec<T> {
-  const decode: Codec<T>['decode'] = (from, start = 0, end = from.length) => {
-    const reader = new BinaryReader(from, start, end, what);
+export function createCustomCodec<T>(messageName: string, encoding: BinaryEncoding<T>): Codec<T> {
+  const decode: Codec<T>['decode'] = (input, start = 0, end = input.length) => {
+    const reader = new BinaryReader(input, start, end, messageName);
     const value = encoding.read(reader);
-    reader.end();
+    reader.expectEnd();
     return value;
   };
   return {
@@ -249,12 +261,12 @@ export function createCustomCodec<T>(what: string, encoding: BinaryEncoding<T>):
       idleSharedWriter = undefined;
       encoding.write(writer, value);
       idleSharedWriter = writer;
-      return writer.cut();
+      return writer.finishShared();
     },
     decode,
-    decodeIfValid(from) {
+    decodeIfValid(input) {
       try {
-        return isBytes(from) ? decode(from) : undefined;
+        return isBytes(input) ? decode(input) : undefined;
       } catch (error) {
         if (error instanceof OxideError) return undefined;
         throw error;

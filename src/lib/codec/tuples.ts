@@ -9,7 +9,10 @@ import { fromLatin1, isBytes, toLatin1, decodeUtf8, encodeUtf8 } from '../bytes.
 import { OxideError } from '../errors.ts';
 import { type Declaration, type DeclarationOfKind, type Schema, createCompiler } from './declaration.ts';
 
-/** Converts a `TOMBSTONE_MARKER` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive schemas. */
+/**
+ * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive
+ * schemas.
+ */
 export interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
   /** @throws OxideError `bad_request` for anything that the declaration does not allow */
@@ -55,8 +58,8 @@ const FLAG: TupleEncoding = {
 const LATIN1: TupleEncoding = { write: fromLatin1, read: (tuple) => toLatin1(readBytes(tuple, Infinity)) };
 
 const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEncoding>({
-  // As in the binary encoding, only the receiver checks limits. A value beyond its limit loses a frame, and does not stop the
-  // sender.
+  // As in the binary encoding, only the receiver checks limits. If a value exceeds its limit, the receiver rejects the frame, but
+  // the sender does not crash.
   natural: ({ min, max }) => ({
     write(value) {
       assert(isInteger(value) && value >= 0, 'Not a natural number');
@@ -68,7 +71,9 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
   bigInteger: ({ isSigned }) =>
     createScalarEncoding(
       'an integer of 64 bits',
-      (it) => typeof it === 'bigint' && it === (isSigned ? BigInt.asIntN(64, it) : BigInt.asUintN(64, it)),
+      (value) =>
+        typeof value === 'bigint' &&
+        value === (isSigned ? BigInt.asIntN(64, value) : BigInt.asUintN(64, value)),
     ),
   float: ({ min }) => ({
     write: (value) => value,
@@ -85,13 +90,13 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
   latin1: () => LATIN1,
   flag: () => FLAG,
   bit: () => FLAG,
-  mark: () => ({ write: () => true, read: (tuple) => tuple === true || reject('true') }),
-  oneOf: ({ names }) => ({
+  presenceFlag: () => ({ write: () => true, read: (tuple) => tuple === true || reject('true') }),
+  enumeration: ({ names }) => ({
     write: (name: string) => names.indexOf(name),
     read: (tuple) => (isInteger(tuple) ? names[tuple] : undefined) ?? reject('a known enum value'),
   }),
-  possible: ({ value }) => createNullableEncoding(compile(value)),
-  listOf({ item, max }) {
+  maybe: ({ value }) => createNullableEncoding(compile(value)),
+  array({ item, max }) {
     const { write, read } = compile(item);
     return {
       write: (values: readonly unknown[]) => values.map((value) => write(value)),
@@ -101,37 +106,37 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
       },
     };
   },
-  objectOf: (schema) => createRecordEncoding(schema, undefined),
+  struct: (schema) => createRecordEncoding(schema, undefined),
   variants: createUnionEncoding,
-  checked({ of, problem }) {
-    const { write, read } = compile(of);
+  checked({ inner, findProblem }) {
+    const { write, read } = compile(inner);
     return {
       write(value) {
-        const problemText = problem(value);
+        const problemText = findProblem(value);
         assert(problemText === undefined, problemText ?? '');
         return write(value);
       },
       read(tuple, depth) {
         const value = read(tuple, depth);
-        const problemText = problem(value);
+        const problemText = findProblem(value);
         return problemText === undefined ? value : reject(`a valid value (${problemText})`);
       },
     };
   },
-  via({ of, to, back }) {
-    const { write, read } = compile(of);
+  converted({ inner, toInner, fromInner }) {
+    const { write, read } = compile(inner);
     return {
-      write: (value) => write(to(value)),
-      read: (tuple, depth) => back(read(tuple, depth)) ?? reject('a possible value'),
+      write: (value) => write(toInner(value)),
+      read: (tuple, depth) => fromInner(read(tuple, depth)) ?? reject('a possible value'),
     };
   },
-  nested: ({ of, depthMax }) => ({
-    write: (value) => compile(of()).write(value),
+  nested: ({ inner, depthMax }) => ({
+    write: (value) => compile(inner()).write(value),
     read: (tuple, depth) =>
-      depth < depthMax ? compile(of()).read(tuple, depth + 1) : reject(`at most ${depthMax} levels`),
+      depth < depthMax ? compile(inner()).read(tuple, depth + 1) : reject(`at most ${depthMax} levels`),
   }),
-  prefixed: ({ of }) => compile(of),
-  custom: ({ of }) => compile(of),
+  prefixed: ({ inner }) => compile(inner),
+  custom: ({ inner }) => compile(inner),
 });
 
 function createNullableEncoding({ write, read }: TupleEncoding): TupleEncoding {
@@ -142,43 +147,40 @@ function createNullableEncoding({ write, read }: TupleEncoding): TupleEncoding {
 }
 
 /** @param code the first item of the tuple, if the record is a variant */
-function createRecordEncoding(
-  schema: DeclarationOfKind<'objectOf'>,
-  code: number | undefined,
-): TupleEncoding {
+function createRecordEncoding(schema: DeclarationOfKind<'struct'>, code: number | undefined): TupleEncoding {
   const { variant } = schema;
   const start = code === undefined ? 0 : 1;
   const fields = Object.entries(schema.fields).map(([name, field], position) => ({
     name,
     index: start + position,
-    form: field.kind === 'optional' ? createNullableEncoding(compile(field.value)) : compile(field),
-    mayBeAbsent: field.kind === 'optional' && field.missing === 'absent',
+    encoding: field.kind === 'optional' ? createNullableEncoding(compile(field.value)) : compile(field),
+    canBeAbsent: field.kind === 'optional' && field.missingAs === 'absent',
   }));
   const length = start + fields.length;
   return {
     write(record: Readonly<Record<string, unknown>>) {
       const tuple: unknown[] = code === undefined ? [] : [code];
-      for (const { name, form } of fields) tuple.push(form.write(record[name]));
+      for (const { name, encoding } of fields) tuple.push(encoding.write(record[name]));
       return tuple;
     },
     read(tuple, depth) {
       const items = readArray(tuple);
       if (items.length !== length) reject(`${length} items`);
       const record: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
-      for (const { name, index, form, mayBeAbsent } of fields) {
-        const value = form.read(items[index], depth);
-        if (value !== undefined || !mayBeAbsent) record[name] = value;
+      for (const { name, index, encoding, canBeAbsent } of fields) {
+        const value = encoding.read(items[index], depth);
+        if (value !== undefined || !canBeAbsent) record[name] = value;
       }
       return record;
     },
   };
 }
 
-function createUnionEncoding({ of }: DeclarationOfKind<'variants'>): TupleEncoding {
+function createUnionEncoding({ inner }: DeclarationOfKind<'variants'>): TupleEncoding {
   const byCode = new Map<unknown, TupleEncoding>();
   const byKind = new Map<string, TupleEncoding>();
-  for (const [kind, { number, value }] of Object.entries(of)) {
-    assert(value.kind === 'objectOf', 'A variant must be a record');
+  for (const [kind, { number, value }] of Object.entries(inner)) {
+    assert(value.kind === 'struct', 'A variant must be a record');
     const encoding = createRecordEncoding(value, number - 1);
     byCode.set(number - 1, encoding);
     byKind.set(kind, encoding);

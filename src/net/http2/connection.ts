@@ -19,7 +19,7 @@ import {
   unwrapPayload,
   checkProtocol,
 } from './frames.ts';
-import { InFlight } from '../../lib/in-flight.ts';
+import { InFlightMap } from '../../lib/in-flight.ts';
 import { Http2Stream, STREAM_WINDOW_BYTES, type StreamHost, type StreamListener } from './stream.ts';
 import { FRAME_BYTES, FrameWriter, WINDOW_BYTES } from './writer.ts';
 
@@ -56,7 +56,7 @@ export class Http2Connection {
   readonly #writer: FrameWriter;
   readonly #host: StreamHost;
   /** The open streams, keyed by half their identifier. All identifiers are odd, since only clients open streams. */
-  readonly #streams: InFlight<Http2Stream> = new InFlight();
+  readonly #streams: InFlightMap<Http2Stream> = new InFlightMap();
   #lastId = -1;
   /** No new streams are accepted in the states `finishing` and `over`, and nothing is read in the state `over`. */
   #state: 'preface' | 'settings' | 'open' | 'finishing' | 'over';

@@ -215,11 +215,11 @@ export class JsonConnection implements Connection {
   /** Checks the size and the first byte of a line that has no newline yet, and reserves memory for the line. */
   #checkUnfinishedLine(): void {
     const { limits } = this.#host;
-    if (this.#lines.overflowed) {
+    if (this.#lines.hasOverflowed) {
       const message = `Cannot read request: the line is over lineBytesMax, which is ${limits.lineBytesMax}`;
       return this.#rejectInput('too_large', message);
     }
-    const rest = this.#lines.unfinished;
+    const rest = this.#lines.unfinishedLine;
     if (!this.#reserveLineBytes(rest.length))
       return this.#rejectInput(MEMORY_EXHAUSTED.code, MEMORY_EXHAUSTED.message);
     if (rest.length === 0) this.#lineBegunAtMs = undefined;

@@ -4,7 +4,7 @@
  * observer.
  */
 import { assert, defined } from '../../lib/assert.ts';
-import { InFlight } from '../../lib/in-flight.ts';
+import { InFlightMap } from '../../lib/in-flight.ts';
 import { Random } from '../../lib/random.ts';
 import type { Envelope, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { createErrorReply } from '../../net/protocol.ts';
@@ -106,7 +106,7 @@ export class Scheduler {
   readonly #trace: ((line: string) => void) | undefined;
   readonly #queue: EventQueue<Event>;
   readonly #random: Random;
-  readonly #pending: InFlight<PendingRequest> = new InFlight();
+  readonly #pending: InFlightMap<PendingRequest> = new InFlightMap();
   #requestCount = 0;
   #turnsAtThisInstant = 0;
   #lostFrames: readonly Frame[] = [];

@@ -3,7 +3,7 @@
  * scheduler, and returns all output of the node.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
-import { ContradictionError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
+import { CorruptionAlarmError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import { Random } from '../../lib/random.ts';
 import { ENVELOPES } from '../../net/codec.ts';
@@ -237,7 +237,7 @@ function createEmptyOutput(): {
 
 function classifyFailure(error: unknown): DownCause {
   if (error instanceof PowerCut) return 'powerCut';
-  if (error instanceof CorruptionError || error instanceof ContradictionError) return 'corruption';
+  if (error instanceof CorruptionError || error instanceof CorruptionAlarmError) return 'corruption';
   return error instanceof StorageError ? 'storage' : 'bug';
 }
 

@@ -183,7 +183,7 @@ export class HistoryReader {
     this.#lines.push(bytes);
     for (let line = this.#lines.next(); line !== undefined; line = this.#lines.next()) this.#read(line);
     const { bytesMax, lineBytesMax } = this.#limits;
-    if (this.#lines.overflowed)
+    if (this.#lines.hasOverflowed)
       throw new HistoryError(this.#lineCount + 1, `longer than ${lineBytesMax} bytes`);
     if (this.#byteCount > bytesMax)
       throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in all`);
@@ -191,7 +191,7 @@ export class HistoryReader {
 
   /** Returns the history, after all bytes were pushed. The last line need not have a line end. Throws {@link HistoryError}. */
   finish(): readonly Operation[] {
-    this.#read(this.#lines.unfinished);
+    this.#read(this.#lines.unfinishedLine);
     return this.#operations;
   }
 

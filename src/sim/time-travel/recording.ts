@@ -10,14 +10,14 @@ import {
   flag,
   float,
   array,
-  mark,
+  presenceFlag,
   natural,
   enumeration,
   optional,
   struct,
   text,
   variants,
-  via,
+  converted,
 } from '../../lib/codec/schema.ts';
 import { request } from '../../net/client-messages.ts';
 import { line, truncatedText } from '../../net/watch-codec.ts';
@@ -84,13 +84,13 @@ const anyAction: Schema<VirtualAction> = variants({
     13,
     {
       act: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
-      which: via(line, formatSelector, parseSelector),
+      which: converted(line, formatSelector, parseSelector),
     },
   ],
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
   clock: [15, { node, clock: enumeration('normal', 'fast', 'slow', 'gaining', 'losing') }],
   command: [16, { text: truncatedText }],
-  request: [17, { node, id: natural(1), forward: flag, repeat: optional(mark), request }],
+  request: [17, { node, id: natural(1), forward: flag, repeat: optional(presenceFlag), request }],
   cutPower: [18, { node }],
   timeout: [19, { node }],
 });
@@ -111,7 +111,7 @@ type Step = typeof step extends Schema<infer T> ? T : never;
 /**
  * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
  */
-export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = via(
+export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = converted(
   array(step, ACTIONS_MAX),
   encodeSteps,
   decodeSteps,

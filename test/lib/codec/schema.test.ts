@@ -16,9 +16,9 @@ import {
   integer,
   latin1,
   array,
-  mark,
+  presenceFlag,
   natural,
-  nearestInteger,
+  clampedInteger,
   nested,
   struct,
   enumeration,
@@ -28,7 +28,7 @@ import {
   prefixed,
   text,
   variants,
-  via,
+  converted,
 } from '../../../src/lib/codec/schema.ts';
 import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -62,7 +62,7 @@ describe('struct()', () => {
       left: optional(natural()),
       number: natural(),
       maybe: orUndefined(text(10)),
-      marked: optional(mark),
+      marked: optional(presenceFlag),
       hidden: bit,
     }),
   );
@@ -114,7 +114,7 @@ describe('createCodec()', () => {
     const outer = createCodec(
       'outer',
       array(
-        via(
+        converted(
           bytes(),
           (value: string) => inner.encode(value),
           (encoded) => inner.decode(encoded),
@@ -156,14 +156,14 @@ describe('each of the readers', () => {
     | { readonly kind: 'leaf'; readonly mark?: true }
     | { readonly kind: 'node'; readonly of: readonly Tree[] };
   const tree: Schema<Tree> = variants({
-    leaf: [0, { mark: optional(mark) }],
+    leaf: [0, { mark: optional(presenceFlag) }],
     node: [7, { of: array(nested((): Schema<Tree> => tree, 1, 9)) }],
   });
   const everything = struct({
     naturals: array(natural()),
     small: natural(5, 9),
     integer,
-    nearest: nearestInteger,
+    nearest: clampedInteger,
     signed: bigInteger,
     unsigned: bigNatural,
     float: float(),
@@ -178,7 +178,7 @@ describe('each of the readers', () => {
     orUndefined: orUndefined(text(3)),
     lists: array(array(array(enumeration('x', 'y')))),
     checked: checked(natural(), (it) => (it % 2 === 0 ? undefined : 'odd')),
-    via: via(natural(), (value: string) => Number(value), String),
+    via: converted(natural(), (value: string) => Number(value), String),
     tree,
     custom: custom(latin1, { bytesMin: 0, write: (to, it) => to.latin1(it), read: (from) => from.latin1() }),
     prefixed: prefixed(9, array(natural())),
