@@ -11,7 +11,7 @@ import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { tryParseAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
 import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
-import { type Failure, parseFailure, encodeWithPrefix } from '../net/grpc-call.ts';
+import { type CallFailure, parseFailure, encodeWithPrefix } from '../net/grpc-call.ts';
 import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
 
@@ -77,7 +77,7 @@ class BackupConnection {
   #resolveWait: () => void = () => undefined;
 
   constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: DownloadOptions) {
-    const address = defined(tryParseAddress(splitEndpoint(endpoint).place), 'address of an endpoint');
+    const address = defined(tryParseAddress(splitEndpoint(endpoint).address), 'address of an endpoint');
     const certificates = (ca ?? cert ?? key) === undefined ? undefined : omitUndefined({ ca, cert, key });
     this.#socket = new GrpcSocket(
       { address, certificates, responseTimeoutMs: timeoutMs },
@@ -107,7 +107,7 @@ class BackupConnection {
   async *download(): AsyncGenerator<DownloadedPart> {
     while (this.#calls === undefined) await this.#waitForEvent();
     for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
-      if (outcome.kind === 'failed') throw new Error(outcome.text);
+      if (outcome.kind === 'failed') throw new Error(outcome.message);
       if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
     }
     // The last message is the SHA-256 of all earlier messages.
@@ -136,15 +136,15 @@ class BackupConnection {
     const chunks: Uint8Array[] = [];
     const messages: Uint8Array[] = [];
     const splitter = new MessageSplitter(LIMITS.resultBytesMax, (message) => messages.push(message));
-    let rejection: Failure | undefined;
+    let rejection: CallFailure | undefined;
     const stream = calls.open(SNAPSHOT_PATH, {
-      head: (fields) => (rejection ??= parseFailure(fields)),
-      data: (chunk) => {
+      onHeaders: (fields) => (rejection ??= parseFailure(fields)),
+      onData: (chunk) => {
         chunks.push(chunk);
         this.#resolveWait();
       },
-      end: () => undefined,
-      close: () => this.#resolveWait(),
+      onEnd: () => undefined,
+      onClose: () => this.#resolveWait(),
     });
     stream.write(encodeWithPrefix((reservedBytes) => new Uint8Array(reservedBytes)));
     stream.end();
@@ -155,7 +155,7 @@ class BackupConnection {
       yield* messages.splice(0);
       if (chunks.length === 0) stream.resume();
     }
-    if (rejection !== undefined) throw new Error(rejection.text);
+    if (rejection !== undefined) throw new Error(rejection.message);
   }
 
   /** Waits until the connection becomes ready, data arrives or the stream closes. Throws if the connection is closed. */

@@ -42,7 +42,9 @@ export function parseClusters(args: Args, env: Context['env']): readonly (readon
       const endpoints = splitList([cluster]).map(splitEndpoint);
       if (endpoints.length === 0) throw new UsageError(`${label} is empty, expected HOST:PORT`);
       const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
-      return [...new Set(endpoints.map(({ place }) => scheme + formatAddress(parseAddress(place, label))))];
+      return [
+        ...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddress(address, label)))),
+      ];
     });
 }
 

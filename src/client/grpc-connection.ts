@@ -35,7 +35,7 @@ export class GrpcConnection implements NodeConnection {
   /** Set if the node has rejected the whole stream. Every request gets this error as its response. */
   #rejection: ErrorReply | undefined;
   #failure: Error | undefined;
-  /** The error that ends the watches, if the caller of `close` gave one. */
+  /** The error that ends the watches, if the caller of `onClose` gave one. */
   #watchError: ErrorReply | undefined;
 
   constructor(options: ConnectionOptions) {
@@ -44,10 +44,10 @@ export class GrpcConnection implements NodeConnection {
     this.#socket = new GrpcSocket(options, {
       onReady: (http2) => {
         this.#stream = http2.request(encodeCallHeaders(options.expectedCluster?.cluster), {
-          head: (fields) => this.#handleHeaders(fields),
-          data: (chunk) => this.#handleData(chunk),
-          end: () => undefined,
-          close: () => this.#socket.handleHangUp(),
+          onHeaders: (fields) => this.#handleHeaders(fields),
+          onData: (chunk) => this.#handleData(chunk),
+          onEnd: () => undefined,
+          onClose: () => this.#socket.handleHangUp(),
         });
         this.#multiplexer.open();
       },

@@ -73,7 +73,7 @@ export class StreamMultiplexer {
     this.#watches.set(id, onEvent);
     this.#sendSoon({ kind: 'watch', id, watch: request });
     return {
-      more: () => {
+      requestMore: () => {
         if (this.#watches.has(id)) this.#sendSoon({ kind: 'more', id });
       },
       cancel: () => {

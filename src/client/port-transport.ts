@@ -3,7 +3,7 @@
  * it which node is the leader.
  */
 import { OxideError } from '../lib/errors.ts';
-import { FROM_CLIENT, FROM_NODE } from '../net/codec.ts';
+import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../net/codec.ts';
 import { type FramePort, postFrame } from '../net/frame-port.ts';
 import {
   ENDED_WATCH,
@@ -12,7 +12,7 @@ import {
   type WatchRequest,
   createErrorReply,
 } from '../net/protocol.ts';
-import { isRepeatable } from '../net/request-kinds.ts';
+import { isRetryable } from '../net/request-kinds.ts';
 import type { NodeId } from '../raft/entry.ts';
 import type { Attempt, ClientTransport, ClientTransportListener, TransportWatch } from './transport.ts';
 import { StreamMultiplexer } from './multiplexer.ts';
@@ -76,14 +76,15 @@ export class PortTransport implements ClientTransport {
     if (this.#closedError !== undefined) return port.close();
     this.#dropPort(node);
     const multiplexer = new StreamMultiplexer(
-      (items) => postFrame(port, FROM_CLIENT.encode(items)),
+      (items) => postFrame(port, CLIENT_FRAME_CODEC.encode(items)),
       (id, outcome) => this.#listener?.onEnded(id, outcome),
     );
     multiplexer.open();
     const nodePort: NodePort = { port, multiplexer };
     this.#nodePorts.set(node, nodePort);
     port.on('message', (frame) => {
-      if (this.#nodePorts.get(node) === nodePort) multiplexer.receive(FROM_NODE.decodeIfValid(frame) ?? []);
+      if (this.#nodePorts.get(node) === nodePort)
+        multiplexer.receive(NODE_FRAME_CODEC.decodeIfValid(frame) ?? []);
     });
     this.#listener?.retryNow();
   }
@@ -145,7 +146,7 @@ export class PortTransport implements ClientTransport {
   /** @param onlyRepeatable whether to end only the requests that are safe to retry */
   #endInFlight(node: NodeId, { multiplexer }: NodePort, onlyRepeatable: boolean): void {
     const cause = new Error(onlyRepeatable ? `Node ${node} is no longer the leader` : `Node ${node} is gone`);
-    multiplexer.endInFlight({ kind: 'lost', cause }, onlyRepeatable ? isRepeatable : undefined);
+    multiplexer.endInFlight({ kind: 'lost', cause }, onlyRepeatable ? isRetryable : undefined);
     multiplexer.endWatches(createErrorReply('unavailable', cause.message));
   }
 

@@ -46,7 +46,7 @@ export class Subscription {
    * closed, or its only node was removed
    */
   async next(): Promise<Changes | undefined> {
-    this.#watch?.more();
+    this.#watch?.requestMore();
     let hasWatchStarted = this.#watch !== undefined;
     while (!this.#isEnded) {
       const event = await this.#nextEvent();

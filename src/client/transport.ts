@@ -53,7 +53,7 @@ export interface ClientTransport {
   close(): void;
 }
 
-export type TransportWatch = Pick<Watch, 'more' | 'cancel'>;
+export type TransportWatch = Pick<Watch, 'requestMore' | 'cancel'>;
 
 /** @throws OxideError `unknown`, because the response does not match the request */
 export function throwUnexpectedResponse(response: NodeResponse): never {

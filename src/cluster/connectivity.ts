@@ -15,8 +15,8 @@ interface ReachabilityEvent {
 /** Describes each unreachable peer in one sentence. */
 export function describeUnreachablePeers(peers: readonly PeerReachability[]): readonly string[] {
   return peers
-    .filter(({ why }) => why !== '')
-    .map(({ id, address, why }) => `It cannot reach n${id} at ${address}: ${why}`);
+    .filter(({ failureReason }) => failureReason !== '')
+    .map(({ id, address, failureReason }) => `It cannot reach n${id} at ${address}: ${failureReason}`);
 }
 
 export class ReachabilityMonitor {
@@ -38,7 +38,7 @@ export class ReachabilityMonitor {
     hasLeader: boolean,
     nowMs: number,
   ): readonly ReachabilityEvent[] {
-    const unreachable = peers.filter(({ why }) => why !== '');
+    const unreachable = peers.filter(({ failureReason }) => failureReason !== '');
     const reconnectEvents = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
       peers.some(({ id }) => id === node),
     );
@@ -53,7 +53,10 @@ export class ReachabilityMonitor {
     for (const { id } of lostPeers) this.#reportedPeers.add(id);
     return [
       ...reconnectEvents,
-      ...lostPeers.map(({ id, address, why }) => ({ node: id, text: `is gone: ${address}: ${why}` })),
+      ...lostPeers.map(({ id, address, failureReason }) => ({
+        node: id,
+        text: `is gone: ${address}: ${failureReason}`,
+      })),
     ];
   }
 
@@ -75,7 +78,9 @@ export class ReachabilityMonitor {
     if (isTooEarly || unreachable.length === 0) return [];
     this.#noMajorityReportedMs = nowMs;
     for (const { id } of unreachable) this.#reportedPeers.add(id);
-    const reasons = unreachable.map(({ id, address, why }) => `n${id} at ${address}: ${why}`);
+    const reasons = unreachable.map(
+      ({ id, address, failureReason }) => `n${id} at ${address}: ${failureReason}`,
+    );
     return [{ node: this.#ownId, text: `reaches no majority: ${reasons.join('; ')}` }];
   }
 }

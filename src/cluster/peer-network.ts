@@ -38,7 +38,7 @@ export class PeerNetwork {
 
   /** The state of the connections to other processes. It is empty for threads, whose state the supervisor knows. */
   get reachability(): readonly PeerReachability[] {
-    return this.#config.network.kind === 'sockets' ? (this.#sockets?.reach ?? []) : [];
+    return this.#config.network.kind === 'sockets' ? (this.#sockets?.reachability ?? []) : [];
   }
 
   /**
@@ -49,27 +49,27 @@ export class PeerNetwork {
   async open(node: Node): Promise<Address | undefined> {
     const { id, network } = this.#config;
     this.#node = node;
-    const receive = (from: number, envelopes: readonly Envelope[]): void => {
+    const onReceive = (from: number, envelopes: readonly Envelope[]): void => {
       if (this.#faultyTransport?.canReceive(from) !== false) node.receive(from, envelopes);
     };
-    const disconnected = (peer: number): void => node.disconnected(peer);
+    const onDisconnected = (peer: number): void => node.disconnected(peer);
     if (network.kind === 'channels') {
-      this.#channels = new ChannelTransport({ receive, disconnected });
+      this.#channels = new ChannelTransport({ onReceive, onDisconnected });
       return undefined;
     }
     const { SocketTransport: SocketTransportClass } = await import('../net/socket.ts');
     this.#sockets = await SocketTransportClass.listen({
       self: id,
-      run: node.run,
+      runId: node.run,
       ...(network.kind === 'sockets' ? network.listen : { host: LOOPBACK, port: 0 }),
       secret: network.secret,
       peers: listPeers(this.#config, node.contacts),
-      receive,
-      connected: (peer) => this.#handleConnected(peer),
-      disconnected,
-      isKnown: (peer) => node.isKnown(peer),
-      rejectDuplicate: (peer, run) => node.rejectDuplicate(peer, run),
-      unauthenticated: (host, description) => node.rejectConnection(host, description),
+      onReceive,
+      onConnected: (peer) => this.#handleConnected(peer),
+      onDisconnected,
+      isAccepted: (peer) => node.isKnown(peer),
+      createDuplicateRejection: (peer, run) => node.rejectDuplicate(peer, run),
+      onUnauthenticated: (host, description) => node.rejectConnection(host, description),
     });
     return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;
   }
@@ -96,7 +96,7 @@ export class PeerNetwork {
   }
 
   #handleConnected(peer: number): void {
-    this.#faultyTransport?.connected(peer);
+    this.#faultyTransport?.handleConnected(peer);
     this.#node?.connected(peer);
   }
 }
@@ -129,7 +129,7 @@ function listPeers(
     const knownAddresses = [configuredAddresses.get(id), tryParseAddress(address)].filter(
       (each) => each !== undefined,
     );
-    const [preferredAddress, other] = since > 0 ? knownAddresses.toReversed() : knownAddresses;
-    return { id, address: preferredAddress, other };
+    const [preferredAddress, fallbackAddress] = since > 0 ? knownAddresses.toReversed() : knownAddresses;
+    return { id, address: preferredAddress, fallbackAddress };
   });
 }

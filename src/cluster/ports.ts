@@ -2,7 +2,7 @@
 import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { ListenError, tryParseAddress, formatAddress } from '../net/address.ts';
-import { type Reservation, reservePort } from '../net/listen.ts';
+import { type PortReservation, reservePort } from '../net/listen.ts';
 import type { ClientPortOptions } from './api.ts';
 import type { ClientPortSettings } from './control.ts';
 
@@ -23,7 +23,7 @@ export class ClientPorts {
   readonly notice: string;
   readonly #options: ResolvedOptions;
   readonly #ports: Map<number, ClientPortSettings> = new Map();
-  readonly #reservations: Map<number, Reservation> = new Map();
+  readonly #reservations: Map<number, PortReservation> = new Map();
 
   private constructor(options: ResolvedOptions, notice: string) {
     this.#options = options;
@@ -83,7 +83,7 @@ export class ClientPorts {
 
   async #reservePort(id: number, preferredPort: number): Promise<ListenError | undefined> {
     const { host, forward, connectionsPerAddress, tls } = this.#options;
-    let reservation: Reservation;
+    let reservation: PortReservation;
     try {
       reservation = await reservePort({ host, port: preferredPort });
     } catch (error) {

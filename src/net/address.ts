@@ -1,17 +1,17 @@
 /** Parses and formats node addresses (`host:port`), and describes why listening or connecting failed. */
 import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
 
-/** An IPv6 host is held without its brackets. */
+/** A host and a port. An IPv6 host is stored without its brackets. */
 export interface Address {
   readonly host: string;
   readonly port: number;
 }
 
-const ADDRESS = /^(?:\[((?=[^:\]]*:[^:\]]*:)[0-9a-fA-F:.]+(?:%[\w.-]+)?)\]|([\w.-]+)):(\d{1,5})$/;
+const ADDRESS_PATTERN = /^(?:\[((?=[^:\]]*:[^:\]]*:)[0-9a-fA-F:.]+(?:%[\w.-]+)?)\]|([\w.-]+)):(\d{1,5})$/;
 
 /** Parses `host:port`, where an IPv6 host is in brackets. Returns undefined for any other text. */
 export function tryParseAddress(text: string): Address | undefined {
-  const match = ADDRESS.exec(text);
+  const match = ADDRESS_PATTERN.exec(text);
   const port = Number(match?.[3]);
   const host = match?.[1] ?? match?.[2];
   return host !== undefined && port >= 1 && port <= 65_535 ? { host, port } : undefined;
@@ -21,12 +21,12 @@ export function tryParseAddress(text: string): Address | undefined {
 export const ETCD_PREFIX = 'etcd://';
 
 /** Splits an endpoint into its address and whether it has the prefix {@link ETCD_PREFIX}. */
-export function splitEndpoint(text: string): { readonly isEtcd: boolean; readonly place: string } {
+export function splitEndpoint(text: string): { readonly isEtcd: boolean; readonly address: string } {
   const isEtcd = text.startsWith(ETCD_PREFIX);
-  return { isEtcd, place: isEtcd ? text.slice(ETCD_PREFIX.length) : text };
+  return { isEtcd, address: isEtcd ? text.slice(ETCD_PREFIX.length) : text };
 }
 
-/** A server may listen on a Unix domain socket. As in libpq, the host is then its absolute path. */
+/** Returns whether the host is a Unix domain socket. As in libpq, such a host is the absolute path of the socket. */
 export function isSocketPath(host: string): boolean {
   return host.startsWith('/');
 }
@@ -44,11 +44,12 @@ export function isWildcardHost(host: string): boolean {
 
 /** Resolves the address `text`, which the node at `source` has reported. A wildcard host is replaced by the host of `source`. */
 export function resolveReportedAddress(source: string, text: string): string {
-  const { isEtcd, place } = splitEndpoint(source);
-  if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(place, text);
-  const [from, reported] = [tryParseAddress(source), tryParseAddress(text)];
-  if (from === undefined || reported === undefined || !isWildcardHost(reported.host)) return text;
-  return formatAddress({ host: from.host, port: reported.port });
+  const { isEtcd, address } = splitEndpoint(source);
+  if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(address, text);
+  const [sourceAddress, reportedAddress] = [tryParseAddress(source), tryParseAddress(text)];
+  if (sourceAddress === undefined || reportedAddress === undefined || !isWildcardHost(reportedAddress.host))
+    return text;
+  return formatAddress({ host: sourceAddress.host, port: reportedAddress.port });
 }
 
 const LISTEN_FAILURES: ReadonlyMap<unknown, string> = new Map([

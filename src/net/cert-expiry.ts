@@ -4,16 +4,17 @@ import type { Certificates } from './tls.ts';
 
 const DAY_MS = 86_400_000;
 /** The warning begins this long before a certificate expires, or a fifth of its validity period if that is less. */
-const RENEWAL_MS = 14 * DAY_MS;
+const WARNING_PERIOD_MS = 14 * DAY_MS;
 
 /** Returns a warning if the node's certificate has expired or will expire soon, and undefined otherwise. */
 export function describeCertExpiry({ cert }: Certificates, epochMs: number): string | undefined {
   if (cert === undefined) return undefined;
   const { validFrom, validTo } = new X509Certificate(cert);
-  const endMs = Date.parse(validTo);
-  if (epochMs < endMs - Math.min(RENEWAL_MS, (endMs - Date.parse(validFrom)) / 5)) return undefined;
-  const expiryTime = new Date(endMs).toISOString();
+  const expiryMs = Date.parse(validTo);
+  if (epochMs < expiryMs - Math.min(WARNING_PERIOD_MS, (expiryMs - Date.parse(validFrom)) / 5))
+    return undefined;
+  const expiryTime = new Date(expiryMs).toISOString();
   const state =
-    epochMs < endMs ? `expires at ${expiryTime}` : `has expired at ${expiryTime}, and clients refuse it`;
+    epochMs < expiryMs ? `expires at ${expiryTime}` : `has expired at ${expiryTime}, and clients refuse it`;
   return `Its certificate for clients ${state}: renew it, and start the node again`;
 }

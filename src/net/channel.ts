@@ -7,9 +7,9 @@ import { type TrafficCounters, PeerTraffic } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
 export interface ChannelOptions {
-  readonly receive: (from: NodeId, envelopes: readonly Envelope[]) => void;
+  readonly onReceive: (from: NodeId, envelopes: readonly Envelope[]) => void;
   /** Called when the peer has closed its port, or its thread has ended. */
-  readonly disconnected?: (peer: NodeId) => void;
+  readonly onDisconnected?: (peer: NodeId) => void;
 }
 
 export class ChannelTransport implements Transport {
@@ -29,18 +29,18 @@ export class ChannelTransport implements Transport {
   connect(peer: NodeId, port: FramePort): void {
     this.#ports.get(peer)?.close();
     this.#ports.set(peer, port);
-    const { receive, disconnected } = this.#options;
+    const { onReceive, onDisconnected } = this.#options;
     port.on('message', (frame) => {
       if (this.#ports.get(peer) !== port) return;
       const envelopes = unpackFrame(frame);
       if (envelopes === undefined) return;
       this.#traffic.recordReceived(peer, isBytes(frame) ? frame.length : 0);
-      receive(peer, envelopes);
+      onReceive(peer, envelopes);
     });
     port.on('close', () => {
       if (this.#ports.get(peer) !== port) return;
       this.#ports.delete(peer);
-      disconnected?.(peer);
+      onDisconnected?.(peer);
     });
   }
 

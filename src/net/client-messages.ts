@@ -39,14 +39,14 @@ export type NodeItem<R = Reply> =
 
 const anyNatural = natural();
 const id = natural(1);
-const node = natural(1, LIMITS.nodeIdMax);
+const nodeId = natural(1, LIMITS.nodeIdMax);
 /** The `host:port` of a member. */
 export const address: Schema<string> = text(LIMITS.addressCharsMax);
 const change: Schema<MemberChange> = variants({
-  add: [1, { node, address }],
-  addLearner: [2, { node, address }],
-  promote: [3, { node }],
-  remove: [4, { node }],
+  add: [1, { node: nodeId, address }],
+  addLearner: [2, { node: nodeId, address }],
+  promote: [3, { node: nodeId }],
+  remove: [4, { node: nodeId }],
 });
 /** The schema of client requests. Recordings of simulation runs use it too. */
 export const request: Schema<Request> = variants(
@@ -62,7 +62,7 @@ export const request: Schema<Request> = variants(
   { write: ({ command }, reader) => ({ kind: 'write', command: command.read(reader) }) },
 );
 
-/** The schema of all replies except `status`, whose schema would import Raft. */
+/** The schema of all replies except `status`. The schema of that reply is in codec.ts, because it imports Raft. */
 export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
   {
     ok: [1, { index: anyNatural }],

@@ -19,7 +19,7 @@ import {
   PREFIX_BYTES,
   createTrailers,
   parseGrpcStatus,
-  setPrefix,
+  writePrefix,
   encodeRequestHeaders,
 } from './grpc-frames.ts';
 import { type ErrorReply, LIMITS, type Reply, createErrorReply } from './protocol.ts';
@@ -34,9 +34,14 @@ const FAILED_PRECONDITION = 9;
 const ITEMS_MAX = 4_096;
 /** No further item is added to a message that has reached this size. */
 const FULL_MESSAGE_BYTES = 1_048_576;
-/** The largest message from a client is an almost full one plus a request of the maximum size. */
+/**
+ * The largest message that a client can send: one that is just below {@link FULL_MESSAGE_BYTES}, plus a request of the maximum
+ * size.
+ */
 export const CLIENT_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.requestBytesMax;
-/** The largest message from a node is an almost full one plus a result of the maximum size. */
+/**
+ * The largest message that a node can send: one that is just below {@link FULL_MESSAGE_BYTES}, plus a result of the maximum size.
+ */
 export const NODE_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.resultBytesMax;
 const STATUS_CHARS_MAX = 1_048_576;
 
@@ -58,35 +63,35 @@ const document: Schema<DocumentReply['document']> = converted(
   },
 );
 const reply: Schema<RemoteReply> = extendVariants(replyWithoutStatus, { document: [10, { document }] });
-const CLIENT_ITEMS = createProtobufListCodec(clientItem, ITEMS_MAX);
-const NODE_ITEMS = createProtobufListCodec(
+const CLIENT_ITEMS_CODEC = createProtobufListCodec(clientItem, ITEMS_MAX);
+const NODE_ITEMS_CODEC = createProtobufListCodec(
   extendVariants(eventItem, { reply: [2, { id: natural(), reply }] }),
   ITEMS_MAX,
 );
 
 /** Encodes a client's items as gRPC messages, each with its length prefix. */
 export function encodeClientItems(items: readonly ClientItem[]): readonly Uint8Array[] {
-  return encodeMessages(CLIENT_ITEMS, items);
+  return encodeMessages(CLIENT_ITEMS_CODEC, items);
 }
 
 /** Encodes a node's items as gRPC messages, each with its length prefix. */
 export function encodeNodeItems(items: readonly NodeItem<RemoteReply>[]): readonly Uint8Array[] {
-  return encodeMessages(NODE_ITEMS, items);
+  return encodeMessages(NODE_ITEMS_CODEC, items);
 }
 
 /** Decodes a client's message without its prefix, or throws `bad_request`. The bytes must not be modified afterwards. */
 export function decodeClientItems(message: Uint8Array): readonly ClientItem[] {
-  return CLIENT_ITEMS.decode(message);
+  return CLIENT_ITEMS_CODEC.decode(message);
 }
 
 /** Decodes a node's message, like {@link decodeClientItems}. */
 export function decodeNodeItems(message: Uint8Array): readonly NodeItem<RemoteReply>[] {
-  return NODE_ITEMS.decode(message);
+  return NODE_ITEMS_CODEC.decode(message);
 }
 
 function encodeMessages<T>(codec: ProtobufListCodec<T>, items: readonly T[]): readonly Uint8Array[] {
   const messages = codec.encode(items, FULL_MESSAGE_BYTES, PREFIX_BYTES);
-  for (const message of messages) setPrefix(message, message.length - PREFIX_BYTES);
+  for (const message of messages) writePrefix(message, message.length - PREFIX_BYTES);
   return messages;
 }
 
@@ -113,7 +118,10 @@ export function createRejectionTrailers({ code, message }: ErrorReply): readonly
   return [...createTrailers(FAILED_PRECONDITION, message), { name: ERROR_CODE_HEADER, value: code }];
 }
 
-/** Parses why a node has rejected a call. Returns undefined if it has not, or if the server is not an Oxide-KV node. */
+/**
+ * Parses the error with which a node has rejected a call. Returns undefined if the call was not rejected, or if the server is not
+ * an Oxide-KV node.
+ */
 export function parseRejection(fields: readonly HeaderField[]): ErrorReply | undefined {
   const code = fields.find(({ name }) => name === ERROR_CODE_HEADER)?.value;
   return isErrorCode(code) ? createErrorReply(code, parseGrpcStatus(fields)?.message ?? '') : undefined;

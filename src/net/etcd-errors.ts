@@ -21,13 +21,12 @@ export const CODES = {
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';
   readonly code: keyof typeof CODES;
-  /** The HTTP status code. */
-  readonly http: number;
+  readonly httpStatus: number;
 
-  constructor(code: keyof typeof CODES, message: string, http: number = CODES[code].http) {
+  constructor(code: keyof typeof CODES, message: string, httpStatus: number = CODES[code].http) {
     super(message);
     this.code = code;
-    this.http = http;
+    this.httpStatus = httpStatus;
   }
 }
 

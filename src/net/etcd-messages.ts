@@ -125,10 +125,14 @@ const ResponseOp: Schema<ResponseOpMessage> = struct({
   ...responses,
   response_txn: orUndefined(nestedResponse),
 });
-const steps = array(RequestOp, ITEMS_MAX);
+const requestOps = array(RequestOp, ITEMS_MAX);
 
 /** Runs `success` if all comparisons hold, and `failure` otherwise. */
-export const TxnRequest = message({ compare: array(Compare, ITEMS_MAX), success: steps, failure: steps });
+export const TxnRequest = message({
+  compare: array(Compare, ITEMS_MAX),
+  success: requestOps,
+  failure: requestOps,
+});
 export const TxnResponse = message({ header, succeeded: flag, responses: array(ResponseOp) });
 export const CompactionRequest = message({ revision: int64, physical: flag });
 
@@ -159,9 +163,9 @@ export const WatchResponse = message({
   events: numbered(11, array(Event)),
 });
 
-/** `LeaseRequest` stands for all requests that carry only a lease id. */
 export const LeaseGrantRequest = message({ TTL: int64, ID: id64 });
 export const LeaseGrantResponse = message({ header, ID: id64, TTL: int64, error: line });
+/** This message serves for all requests that carry only a lease id. */
 export const LeaseRequest = message({ ID: id64 });
 export const LeaseKeepAliveResponse = message({ header, ID: id64, TTL: int64 });
 export const LeaseTimeToLiveRequest = message({ ID: id64, keys: flag });
@@ -183,9 +187,9 @@ export const Member = message({
   isLearner: flag,
 });
 export const MembersResponse = message({ header, members: array(Member) });
-/** `MemberRequest` stands for all requests that carry only a member id. */
 export const MemberAddRequest = message({ peerURLs: array(line, ITEMS_MAX), isLearner: flag });
 export const MemberAddResponse = message({ header, member: orUndefined(Member), members: array(Member) });
+/** This message serves for all requests that carry only a member id. */
 export const MemberRequest = message({ ID: uid64 });
 export const MemberUpdateRequest = message({ ID: uid64, peerURLs: array(line, ITEMS_MAX) });
 
@@ -239,6 +243,6 @@ export const HealthCheckResponse = message({
 export const AuthenticateRequest = message({ name: line, password: line });
 export const AuthenticateResponse = message({ header, token: line });
 
-/** These two stand for all requests without fields, and all responses with only a header. */
+/** `Empty` serves for all requests without fields, and `HeaderOnly` for all responses that have only a header. */
 export const Empty = message({});
 export const HeaderOnly = message({ header });

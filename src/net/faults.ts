@@ -9,9 +9,9 @@ import type { NodeId } from '../raft/entry.ts';
 /** The highest node id in a table. It exceeds the size of a cluster because the ids of removed nodes are not reused soon. */
 export const NODES_MAX = 64;
 const CELLS_PER_LINK = 3;
-const BLOCKED = 0;
-const LOSS_PER_MILLION = 1;
-const DELAY_MS = 2;
+const BLOCKED_OFFSET = 0;
+const LOSS_PER_MILLION_OFFSET = 1;
+const DELAY_MS_OFFSET = 2;
 const MILLION = 1_000_000;
 
 /** The faults of every directed link between nodes 1 to {@link NODES_MAX}. */
@@ -32,22 +32,22 @@ export class LinkTable {
   ): void {
     assert(faults.loss >= 0 && faults.loss <= 1 && faults.delayMs >= 0, 'Link faults out of range');
     const cell = getCellIndex(from, to);
-    Atomics.store(this.#cells, cell + LOSS_PER_MILLION, Math.round(faults.loss * MILLION));
-    Atomics.store(this.#cells, cell + DELAY_MS, Math.round(faults.delayMs));
-    Atomics.store(this.#cells, cell + BLOCKED, faults.blocked ? 1 : 0);
+    Atomics.store(this.#cells, cell + LOSS_PER_MILLION_OFFSET, Math.round(faults.loss * MILLION));
+    Atomics.store(this.#cells, cell + DELAY_MS_OFFSET, Math.round(faults.delayMs));
+    Atomics.store(this.#cells, cell + BLOCKED_OFFSET, faults.blocked ? 1 : 0);
   }
 
   isBlocked(from: NodeId, to: NodeId): boolean {
-    return Atomics.load(this.#cells, getCellIndex(from, to) + BLOCKED) === 1;
+    return Atomics.load(this.#cells, getCellIndex(from, to) + BLOCKED_OFFSET) === 1;
   }
 
   /** Returns the delay of a frame that is sent now, or Infinity if the frame is lost. */
   sampleDelayMs(from: NodeId, to: NodeId, random: Random): number {
     const cell = getCellIndex(from, to);
-    if (Atomics.load(this.#cells, cell + BLOCKED) === 1) return Infinity;
-    const loss = Atomics.load(this.#cells, cell + LOSS_PER_MILLION);
+    if (Atomics.load(this.#cells, cell + BLOCKED_OFFSET) === 1) return Infinity;
+    const loss = Atomics.load(this.#cells, cell + LOSS_PER_MILLION_OFFSET);
     if (loss > 0 && random.chance(loss / MILLION)) return Infinity;
-    return Atomics.load(this.#cells, cell + DELAY_MS);
+    return Atomics.load(this.#cells, cell + DELAY_MS_OFFSET);
   }
 }
 

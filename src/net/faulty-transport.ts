@@ -4,12 +4,14 @@
  */
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
-import { ENVELOPES } from './codec.ts';
+import { ENVELOPES_CODEC } from './codec.ts';
 import type { LinkTable } from './faults.ts';
 import { type TrafficCounters, NO_TRAFFIC } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
-/** The limit of frames that are delayed at once. Further frames are lost, as in a full router. */
+/**
+ * The maximum number of frames that are delayed at the same time. Further frames are lost, as in a router whose queue is full.
+ */
 const DELAYED_FRAMES_MAX = 4096;
 
 export interface FaultyTransportOptions {
@@ -18,7 +20,7 @@ export interface FaultyTransportOptions {
   readonly inner: Transport;
   readonly links: LinkTable;
   readonly random: Random;
-  /** The thread's timer. */
+  /** Schedules a callback on the timer of the current thread. */
   readonly setTimer: (delayMs: number, run: () => void) => void;
 }
 
@@ -42,14 +44,14 @@ export class FaultyTransport implements Transport {
     return traffic;
   }
 
-  /** Reports a new connection to a peer. The frames that are still delayed are lost, since the peer may have restarted. */
-  connected(id: NodeId): void {
+  /** Records a new connection to a peer. The frames to that peer that are still delayed are lost, since it may have restarted. */
+  handleConnected(id: NodeId): void {
     const peer = this.#peers.get(id) ?? { connectionCount: 0, droppedCount: 0 };
     peer.connectionCount += 1;
     this.#peers.set(id, peer);
   }
 
-  /** Whether a frame that arrives now is delivered. A cut also stops the frames that are in flight. */
+  /** Returns whether a frame that arrives now is delivered. Cutting a link also drops the frames that are in flight. */
   canReceive(from: NodeId): boolean {
     return !this.#options.links.isBlocked(from, this.#options.self);
   }
@@ -64,14 +66,14 @@ export class FaultyTransport implements Transport {
       peer.droppedCount += 1;
       return;
     }
-    // This is a copy, because the caller may change the envelopes after the call.
-    const frame = ENVELOPES.encode(envelopes);
+    // Encoding copies the envelopes, which the caller may change after the call.
+    const frame = ENVELOPES_CODEC.encode(envelopes);
     const { connectionCount } = peer;
     this.#delayedCount += 1;
     setTimer(delayMs, () => {
       this.#delayedCount -= 1;
       if (peer.connectionCount === connectionCount && !links.isBlocked(self, to))
-        inner.send(to, ENVELOPES.decode(frame));
+        inner.send(to, ENVELOPES_CODEC.decode(frame));
     });
   }
 }

@@ -2,27 +2,27 @@
 import { OxideError } from '../lib/errors.ts';
 import { type HeaderField, Http2Code } from './http2/frames.ts';
 import { CODES } from './etcd-errors.ts';
-import { MessageSplitter, PREFIX_BYTES, parseGrpcStatus, setPrefix } from './grpc-frames.ts';
+import { MessageSplitter, PREFIX_BYTES, parseGrpcStatus, writePrefix } from './grpc-frames.ts';
 import type { Http2Connection } from './http2/connection.ts';
 
 /** An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come. */
 export type CallOutcome =
   | { readonly kind: 'responded'; readonly message: Uint8Array }
-  | Failure
+  | CallFailure
   | { readonly kind: 'unsent' | 'lost' };
 
 /** The server has rejected a call. */
-export interface Failure {
+export interface CallFailure {
   readonly kind: 'failed';
   /** The gRPC status code. */
   readonly code: number;
-  readonly text: string;
+  readonly message: string;
 }
 
 /** Encodes a message with its gRPC prefix. `encode` must leave `reservedBytes` free in front of the message. */
 export function encodeWithPrefix(encode: (reservedBytes: number) => Uint8Array): Uint8Array {
   const bytes = encode(PREFIX_BYTES);
-  setPrefix(bytes, bytes.length - PREFIX_BYTES);
+  writePrefix(bytes, bytes.length - PREFIX_BYTES);
   return bytes;
 }
 
@@ -32,7 +32,7 @@ export function encodeWithPrefix(encode: (reservedBytes: number) => Uint8Array):
  * @param message the result of {@link encodeWithPrefix}
  * @param bytesMax the maximum size of the response. A larger one cancels the call, which fails with `resourceExhausted`.
  */
-export function call(
+export function callUnary(
   http2: Http2Connection,
   headers: Uint8Array,
   message: Uint8Array,
@@ -40,22 +40,22 @@ export function call(
 ): Promise<CallOutcome> {
   return new Promise((resolve) => {
     let response: Uint8Array | undefined;
-    let failure: Failure | undefined;
+    let failure: CallFailure | undefined;
     let wasSent = false;
     const splitter = new MessageSplitter(bytesMax, (bytes) => (response = bytes));
     const stream = http2.request(headers, {
-      head: (fields) => (failure ??= parseFailure(fields)),
-      data(chunk) {
+      onHeaders: (fields) => (failure ??= parseFailure(fields)),
+      onData(chunk) {
         try {
           splitter.push(chunk);
         } catch (error) {
           if (!(error instanceof OxideError)) throw error;
-          failure = { kind: 'failed', code: CODES.resourceExhausted.grpc, text: error.message };
+          failure = { kind: 'failed', code: CODES.resourceExhausted.grpc, message: error.message };
           stream.reset(Http2Code.cancelled);
         }
       },
-      end: () => undefined,
-      close() {
+      onEnd: () => undefined,
+      onClose() {
         if (failure !== undefined) resolve(failure);
         else if (response !== undefined) resolve({ kind: 'responded', message: response });
         else resolve({ kind: wasSent ? 'lost' : 'unsent' });
@@ -68,15 +68,15 @@ export function call(
 }
 
 /** Parses why a call has failed. Returns undefined if the header fields report no failure. */
-export function parseFailure(fields: readonly HeaderField[]): Failure | undefined {
+export function parseFailure(fields: readonly HeaderField[]): CallFailure | undefined {
   const grpcStatus = parseGrpcStatus(fields);
   if (grpcStatus !== undefined)
     return grpcStatus.code === 0
       ? undefined
-      : { kind: 'failed', code: grpcStatus.code, text: grpcStatus.message };
+      : { kind: 'failed', code: grpcStatus.code, message: grpcStatus.message };
   const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
   // Any other HTTP status comes from a proxy, or from a server that does not speak gRPC.
   return status === '200'
     ? undefined
-    : { kind: 'failed', code: CODES.unimplemented.grpc, text: `HTTP status ${status}` };
+    : { kind: 'failed', code: CODES.unimplemented.grpc, message: `HTTP status ${status}` };
 }

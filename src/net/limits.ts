@@ -57,7 +57,7 @@ function findExceededLimit(request: Request): string | undefined {
   }
 }
 
-/** Describes the size limit if an encoded command exceeds it. */
+/** Returns a description of the size limit if an encoded command exceeds it, and undefined otherwise. */
 export function checkCommandSize(command: Uint8Array): string | undefined {
   return checkSize('Request', command.length, COMMAND_BYTES_MAX);
 }
@@ -84,8 +84,8 @@ function checkRangeLimits(range: KeyRange): string | undefined {
   return checkSize('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 
-function checkSize(what: string, bytes: number, max: number): string | undefined {
-  return bytes > max ? `${what} has ${bytes} bytes, the limit is ${max}` : undefined;
+function checkSize(subject: string, bytes: number, bytesMax: number): string | undefined {
+  return bytes > bytesMax ? `${subject} has ${bytes} bytes, the limit is ${bytesMax}` : undefined;
 }
 
 function checkNodeId(node: number): string | undefined {

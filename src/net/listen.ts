@@ -34,11 +34,14 @@ export async function listenOn(
   });
   // Later errors concern single connections. Without a listener they would crash the process.
   server.on('error', () => undefined);
-  const bound = server.address();
-  return typeof bound === 'object' && bound !== null ? bound.port : port;
+  const boundAddress = server.address();
+  return typeof boundAddress === 'object' && boundAddress !== null ? boundAddress.port : port;
 }
 
-/** A killed server leaves its socket file behind. A socket that still accepts connections stays, and so does any other file. */
+/**
+ * Removes the socket file that a killed server has left behind. A socket that still accepts connections is kept, and so is any
+ * other kind of file.
+ */
 async function removeStaleSocket(path: string): Promise<void> {
   const socket = connect(path);
   const code = await once(socket, 'connect').then(() => undefined, getErrorCode);
@@ -47,20 +50,21 @@ async function removeStaleSocket(path: string): Promise<void> {
 }
 
 /** A port that is reserved for a server that starts later. The reservation does not keep the process alive. */
-export interface Reservation {
+export interface PortReservation {
   readonly port: number;
   release(): void;
 }
 
 /**
- * Reserves a port against other clusters, also those of other processes.
+ * Reserves a port, so that no other cluster takes it, whether in this process or in another.
  *
- * Scripts wait until a port accepts a connection and then expect it to serve, so the reservation must not listen on a port that
- * they know. It binds the UDP port of the same number instead. For port 0 it listens, since nobody knows the system's choice yet.
+ * Users' scripts often wait until a port accepts a connection and then expect it to serve requests, so the reservation must not
+ * listen on a port whose number they know. It binds the UDP port of the same number instead. For port 0 it does listen, since
+ * nobody else knows yet which port the system has chosen.
  *
- * @throws ListenError when the port is taken or reserved, or the system refuses it
+ * @throws ListenError when the port is taken or reserved, or the system does not permit it
  */
-export async function reservePort(address: Address): Promise<Reservation> {
+export async function reservePort(address: Address): Promise<PortReservation> {
   // Without `exclusive`, the primary process of node:cluster would bind the port on behalf of its worker and share it.
   if (address.port === 0) {
     const server = createServer((socket) => socket.destroy()).unref();
@@ -81,7 +85,10 @@ export async function reservePort(address: Address): Promise<Reservation> {
   }
 }
 
-/** Node.js binds a TCP port without listening only for an outgoing connection, so this connects the port to itself. */
+/**
+ * Checks that a TCP port can be bound, without listening on it. Node.js does that only for an outgoing connection, so this
+ * function connects the port to itself.
+ */
 async function checkBindable(ip: string, port: number): Promise<void> {
   const socket = connect({ host: ip, port, localAddress: ip, localPort: port });
   try {

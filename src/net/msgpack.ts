@@ -1,5 +1,5 @@
 /**
- * The wire format between the threads of a cluster: the envelopes of one turn, as a MessagePack array. Log entries are opaque bytes
+ * The wire format between the threads of a cluster: the envelopes of one `send`, as a MessagePack array. Log entries are opaque bytes
  * inside it. Frames may be lost, so none depends on another: msgpackr's shared record structures are not used.
  */
 // Unlike the package's main entry point, this one does not look for a native add-on.
@@ -12,8 +12,8 @@ import { envelope } from './codec.ts';
 import type { Envelope } from './protocol.ts';
 
 /** msgpackr never shrinks its buffer, so the buffer is replaced after a frame that is larger than this. */
-const KEPT_FRAME_BYTES_MAX = 1024 * 1024;
-const BUFFER_BYTES = 8192;
+const RETAINED_BUFFER_BYTES_MAX = 1024 * 1024;
+const INITIAL_BUFFER_BYTES = 8192;
 
 const FRAME_ENCODING = compileTupleEncoding(array(envelope));
 const packr = new Packr({ useRecords: false });
@@ -21,7 +21,7 @@ const packr = new Packr({ useRecords: false });
 /** Encodes a frame into an ArrayBuffer of its own. Posting a view of msgpackr's reused buffer would copy that whole buffer. */
 export function packFrame(envelopes: readonly Envelope[]): OwnedBytes {
   const frame = new Uint8Array(packr.pack(FRAME_ENCODING.write(envelopes), RESET_BUFFER_MODE));
-  if (frame.length > KEPT_FRAME_BYTES_MAX) packr.useBuffer(Buffer.allocUnsafeSlow(BUFFER_BYTES));
+  if (frame.length > RETAINED_BUFFER_BYTES_MAX) packr.useBuffer(Buffer.allocUnsafeSlow(INITIAL_BUFFER_BYTES));
   return frame;
 }
 
@@ -63,8 +63,9 @@ const NUMBER_BYTES: Readonly<Record<number, number>> = {
 };
 
 /**
- * Returns whether the bytes are exactly one complete value, made only of the types that tuples use. msgpackr has no option to turn its
- * extensions off, and they compile record definitions to code and let a short frame refer to one large value many times.
+ * Returns whether the bytes are exactly one complete value that consists only of the types of the tuple encoding. This check
+ * keeps out msgpackr's extensions, which no option turns off. They are unsafe on untrusted input, because they compile record
+ * definitions to code and let a short frame refer to one large value many times.
  */
 function isPlainMessagePack(bytes: Uint8Array): boolean {
   let offset = 0;

@@ -1,5 +1,5 @@
 /**
- * The wire format between two processes. The envelopes of one turn form one gRPC message. The message has a checksum, because
+ * The wire format between two processes. The envelopes of one `send` form one gRPC message. The message has a checksum, because
  * damaged data would otherwise reach the disk of the receiving node.
  */
 import { crc32 } from '../storage/checksum.ts';
@@ -7,7 +7,7 @@ import { OxideError } from '../lib/errors.ts';
 import { type Schema, array, named, natural, struct } from '../lib/codec/schema.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import { envelope } from './codec.ts';
-import { PREFIX_BYTES, setPrefix } from './grpc-frames.ts';
+import { PREFIX_BYTES, writePrefix } from './grpc-frames.ts';
 import type { Envelope } from './protocol.ts';
 
 /** `crc32` covers all bytes after it. */
@@ -29,13 +29,13 @@ const CHECKSUM_BYTES = 6;
 
 /** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */
 export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
-  const start = PREFIX_BYTES + CHECKSUM_BYTES;
-  const bytes = BATCH_CODEC.encode({ envelopes }, start);
-  const sum = crc32(bytes, start);
-  setPrefix(bytes, bytes.length - PREFIX_BYTES);
+  const payloadStart = PREFIX_BYTES + CHECKSUM_BYTES;
+  const bytes = BATCH_CODEC.encode({ envelopes }, payloadStart);
+  const checksum = crc32(bytes, payloadStart);
+  writePrefix(bytes, bytes.length - PREFIX_BYTES);
   bytes[PREFIX_BYTES] = CHECKSUM_TAG;
   for (let i = 1; i < CHECKSUM_BYTES; i++)
-    bytes[PREFIX_BYTES + i] = ((sum >>> (7 * (i - 1))) & 0x7f) | (i === CHECKSUM_BYTES - 1 ? 0 : 0x80);
+    bytes[PREFIX_BYTES + i] = ((checksum >>> (7 * (i - 1))) & 0x7f) | (i === CHECKSUM_BYTES - 1 ? 0 : 0x80);
   return bytes;
 }
 
@@ -46,16 +46,16 @@ export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
  * @returns undefined if the message is damaged or malformed
  */
 export function decodeBatch(bytes: Uint8Array): readonly Envelope[] | undefined {
-  // An absent checksum field means 0, as for every number in Protobuf.
-  let start = 0;
+  // Skip the checksum's tag and varint. An absent checksum field means 0, as for every number in Protobuf.
+  let payloadStart = 0;
   if (bytes[0] === CHECKSUM_TAG)
-    do start += 1;
-    while ((bytes[start] ?? 0) >= 0x80);
-  if (start > 0) start += 1;
-  const sum = crc32(bytes, start);
+    do payloadStart += 1;
+    while ((bytes[payloadStart] ?? 0) >= 0x80);
+  if (payloadStart > 0) payloadStart += 1;
+  const checksum = crc32(bytes, payloadStart);
   try {
     const decoded = BATCH_CODEC.decode(bytes);
-    return decoded.crc32 === sum ? decoded.envelopes : undefined;
+    return decoded.crc32 === checksum ? decoded.envelopes : undefined;
   } catch (error) {
     if (error instanceof OxideError) return undefined;
     throw error;

@@ -25,7 +25,7 @@ const HELLO_BYTES_MAX = 1024 * 1024;
 /** The time that the other end has to read the last messages before the socket is destroyed. */
 const LINGER_MS = 1000;
 /** A connection is closed after this many consecutive checks without input. */
-const SILENT_CHECKS_MAX = 10;
+const IDLE_CHECKS_MAX = 10;
 
 const PATH = '/oxide_kv.Peers/Talk';
 const HANDSHAKE_HEADER = 'oxide-kv-peer';
@@ -37,26 +37,30 @@ const NOT_A_NODE_RESPONSE = encodeFields([
   ...RESPONSE_HEADERS,
   ...createTrailers(3, `This port accepts cluster nodes only: the header ${HANDSHAKE_HEADER} is missing`),
 ]);
-const NOOP_LISTENER: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
+const NOOP_LISTENER: StreamListener = {
+  onData: () => undefined,
+  onEnd: () => undefined,
+  onClose: () => undefined,
+};
 
 /** The handshake header, with which a node identifies itself before it sends any message. */
 export interface Handshake {
   readonly protocol: number;
   readonly id: NodeId;
-  /** A random number that identifies the process of the sender. */
-  readonly run: number;
+  /** A random number that identifies this run of the sender's process. */
+  readonly runId: number;
   readonly version: string;
 }
 
 export interface PeerListener {
   /**
-   * Called once, before `receive`, with the handshake of the other end. `peer` is undefined if the other end is not a node.
+   * Called once, before `onReceive`, with the handshake of the other end. `peer` is undefined if the other end is not a node.
    *
    * @returns false to end the call
    */
   onHandshake(peer: Handshake | undefined): boolean;
   /** @param bytes the encoded size of the envelopes */
-  receive(envelopes: readonly Envelope[], bytes: number): void;
+  onReceive(envelopes: readonly Envelope[], bytes: number): void;
 }
 
 /** A socket, plain or encrypted. */
@@ -67,27 +71,30 @@ export class PeerCall {
   readonly #role: 'server' | 'client';
   readonly #http2: Http2Connection;
   readonly #listener: PeerListener;
-  readonly #splitter = new MessageSplitter(HELLO_BYTES_MAX, (message) => this.#receive(message));
+  readonly #splitter = new MessageSplitter(HELLO_BYTES_MAX, (message) => this.#handleMessage(message));
   #stream: Http2Stream | undefined;
   /** Whether the other end has identified itself, or has turned out not to be a node. */
   #hasHandshake = false;
   /** Whether this node has sent its hello. */
   #hasSentHello = false;
   #isEnded = false;
-  #silenceCount = 0;
-  #checkedBytes = 0;
+  #idleCheckCount = 0;
+  #bytesReadAtLastCheck = 0;
 
   /** @param socket an established connection. The caller handles its errors and its closing */
   constructor(socket: PeerSocket, role: 'server' | 'client', listener: PeerListener) {
     this.socket = socket;
     this.#role = role;
     this.#listener = listener;
-    this.#http2 = new Http2Connection(socket, { role, open: (stream, fields) => this.#open(stream, fields) });
+    this.#http2 = new Http2Connection(socket, {
+      role,
+      onRequest: (stream, fields) => this.#acceptStream(stream, fields),
+    });
   }
 
   /** Sends this node's handshake header. A client sends it in the request, and a server in the response. */
-  sendHandshake({ protocol, id, run, version }: Handshake): void {
-    const handshake = { name: HANDSHAKE_HEADER, value: `${protocol} ${id} ${run} ${version}` };
+  sendHandshake({ protocol, id, runId, version }: Handshake): void {
+    const handshake = { name: HANDSHAKE_HEADER, value: `${protocol} ${id} ${runId} ${version}` };
     if (this.#role === 'server') this.#stream?.sendHeaders(encodeFields([...RESPONSE_HEADERS, handshake]));
     else this.#stream = this.#http2.request(encodeRequestHeaders(PATH, [handshake]), this.#streamListener);
     this.#http2.flush();
@@ -123,26 +130,27 @@ export class PeerCall {
     setTimeout(() => this.socket.destroy(), LINGER_MS).unref();
   }
 
-  /** Whether the connection was closed because the other end was silent. */
-  get isSilent(): boolean {
-    return this.#silenceCount >= SILENT_CHECKS_MAX;
+  /** Whether the connection was closed because the other end sent nothing for too long. */
+  get hasTimedOut(): boolean {
+    return this.#idleCheckCount >= IDLE_CHECKS_MAX;
   }
 
   /**
-   * Closes the connection if the other end stays silent. Must be called at regular intervals, in each of which a healthy peer
-   * sends something. After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. Silence is
-   * measured in checks rather than time, because after a pause of this process the input that arrived meanwhile is still unread.
+   * Closes the connection if the other end has sent nothing for too long. It must be called at regular intervals, in each of
+   * which a healthy peer sends something. After an outage TCP retransmits with a growing backoff, so reconnecting is faster than
+   * waiting. The timeout counts checks rather than time, because after a pause of this process the input that arrived meanwhile
+   * is still unread.
    */
-  checkSilence(): void {
+  checkIdleTimeout(): void {
     const { bytesRead } = this.socket;
-    this.#silenceCount = bytesRead > this.#checkedBytes ? 0 : this.#silenceCount + 1;
-    this.#checkedBytes = bytesRead;
-    if (this.isSilent) this.socket.destroy();
+    this.#idleCheckCount = bytesRead > this.#bytesReadAtLastCheck ? 0 : this.#idleCheckCount + 1;
+    this.#bytesReadAtLastCheck = bytesRead;
+    if (this.hasTimedOut) this.socket.destroy();
   }
 
-  #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
-    const isCall = fields.some(({ name, value }) => name === ':path' && value === PATH);
-    const peer = isCall && !this.#hasHandshake ? parseHandshake(fields) : undefined;
+  #acceptStream(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
+    const isPeerCall = fields.some(({ name, value }) => name === ':path' && value === PATH);
+    const peer = isPeerCall && !this.#hasHandshake ? parseHandshake(fields) : undefined;
     if (peer === undefined) {
       stream.end(NOT_A_NODE_RESPONSE);
       this.end();
@@ -154,14 +162,14 @@ export class PeerCall {
   }
 
   readonly #streamListener: StreamListener = {
-    head: (fields) => this.#handleHandshake(parseHandshake(fields)),
-    data: (chunk) => {
+    onHeaders: (fields) => this.#handleHandshake(parseHandshake(fields)),
+    onData: (chunk) => {
       // A node always sends its handshake before any message.
       this.#handleHandshake(undefined);
       this.#handleData(chunk);
     },
-    end: () => this.end(),
-    close: () => {
+    onEnd: () => this.end(),
+    onClose: () => {
       // A connection that closes before its first byte may still have come from a node.
       if (!this.socket.destroyed && this.socket.bytesRead > 0) this.#handleHandshake(undefined);
       this.end();
@@ -184,7 +192,7 @@ export class PeerCall {
     }
   }
 
-  #receive(message: Uint8Array): void {
+  #handleMessage(message: Uint8Array): void {
     // Another connection may have replaced this one.
     if (this.#isEnded || this.socket.destroyed) return;
     // The message is copied because log entries live long, and as views they would keep the whole received buffer alive.
@@ -192,7 +200,7 @@ export class PeerCall {
     if (envelopes === undefined) return void this.socket.destroy();
     if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello))
       this.#splitter.bytesMax = MESSAGE_BYTES_MAX;
-    this.#listener.receive(envelopes, message.length);
+    this.#listener.onReceive(envelopes, message.length);
   }
 }
 
@@ -202,7 +210,7 @@ function parseHandshake(fields: readonly HeaderField[]): Handshake | undefined {
   const [, protocol, id, run, version] =
     /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
   if (version === undefined) return undefined;
-  return { protocol: Number(protocol), id: Number(id), run: Number(run), version };
+  return { protocol: Number(protocol), id: Number(id), runId: Number(run), version };
 }
 
 function isHello({ kind }: Envelope): boolean {

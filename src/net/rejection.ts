@@ -6,7 +6,7 @@ import type { OperationResult, QueryResult, RejectionReason } from '../kv/operat
 import { LIMITS } from './protocol.ts';
 
 /** The rejections that have a more specific error code than `bad_request`. */
-const CODES: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
+const CODE_BY_REASON: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
   ['compacted', 'unavailable'],
   ['futureRevision', 'unavailable'],
   ['tooManyLeases', 'overloaded'],
@@ -24,7 +24,7 @@ export function createRejectionError(
   if (result.kind !== 'refused')
     return new OxideError('unknown', `Cannot ${action}: the response is of kind "${result.kind}"`);
   return new OxideError(
-    CODES.get(result.reason) ?? 'bad_request',
+    CODE_BY_REASON.get(result.reason) ?? 'bad_request',
     `Cannot ${action}: ${describeRejection(result)}`,
   );
 }

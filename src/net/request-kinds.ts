@@ -51,9 +51,9 @@ export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer 
  * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which the store
  * applies only once. A change of the cluster is not retried, because the first attempt would make the second one fail.
  */
-export function isRepeatable(request: Request): boolean {
+export function isRetryable(request: Request): boolean {
   if (request.kind === 'write') return hasSession(request.command) || isOpenSessionCommand(request.command);
-  return getEffect(request) === undefined;
+  return getEffectName(request) === undefined;
 }
 
 /** Returns whether a request is served without a log entry. */
@@ -66,19 +66,22 @@ export function isSerializable(request: LeaderRequest): boolean {
   return request.kind === 'query' && request.serializable === true;
 }
 
-/** Returns whether only the leader can serve a read exactly. Followers learn of the start of a lease slightly late. */
+/**
+ * Returns whether only the leader can serve a read accurately. This holds for the remaining time of a lease, because followers
+ * learn of the start of a lease slightly late.
+ */
 export function isLeaderOnlyRead({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
 }
 
-/** Whether a request may free space on disks that are almost full, or opens a session, which such a request may need. */
+/** Returns whether a request may free disk space. Opening a session counts too, because a deletion may need a session. */
 export function canFreeSpace(request: LeaderRequest): boolean {
   if (request.kind !== 'write') return false;
   return isDeletion(request.command) || isOpenSessionCommand(request.command);
 }
 
 /** Returns the noun that error messages use for the effect of a request, or undefined if the request has no effect. */
-export function getEffect({ kind }: Request): 'write' | 'change' | undefined {
+export function getEffectName({ kind }: Request): 'write' | 'change' | undefined {
   switch (kind) {
     case 'write':
       return 'write';
@@ -102,9 +105,9 @@ export function getEffect({ kind }: Request): 'write' | 'change' | undefined {
 export function createFinalError(
   rejection: ErrorReply,
   request: Request,
-  mayHaveHappened: boolean,
+  mayHaveTakenEffect: boolean,
 ): ErrorReply {
-  const effect = getEffect(request);
-  if (!mayHaveHappened || effect === undefined || rejection.code === 'unknown') return rejection;
+  const effect = getEffectName(request);
+  if (!mayHaveTakenEffect || effect === undefined || rejection.code === 'unknown') return rejection;
   return createErrorReply('unknown', `The ${effect} may or may not have happened: ${rejection.message}`);
 }

@@ -6,7 +6,7 @@
  */
 import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
-import { type SecureContext, TLSSocket, connect as connectSafely, createSecureContext } from 'node:tls';
+import { type SecureContext, TLSSocket, connect as connectTls, createSecureContext } from 'node:tls';
 import { assert } from '../lib/assert.ts';
 import { getErrorCode } from '../lib/errors.ts';
 import type { Address } from './address.ts';
@@ -42,11 +42,11 @@ export class Secret {
       // The pre-shared key authenticates the server, so there is no certificate to check.
       checkServerIdentity: () => undefined,
     };
-    return connectSafely(options, onReady);
+    return connectTls(options, onReady);
   }
 
   /** Runs the TLS handshake on an accepted connection, and calls `onReady` when the peer has proved that it has the secret. */
-  secure(socket: Socket, onReady: (tlsSocket: Socket) => void): Socket {
+  accept(socket: Socket, onReady: (tlsSocket: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
     const tlsSocket = new TLSSocket(socket, options);
     return tlsSocket.once('secure', () => onReady(tlsSocket));
@@ -59,7 +59,7 @@ export function dial(address: Address, secret: Secret | undefined, onReady: () =
   return socket.setNoDelay(true).setKeepAlive(true);
 }
 
-/** Tells from a connection error what is wrong with the other end's secret. Returns undefined if the error has another cause. */
+/** Infers from a connection error what is wrong with the other end's secret. Returns undefined if the error has another cause. */
 export function diagnoseSecretError(error: unknown): 'no secret' | 'another secret' | undefined {
   const code = String(getErrorCode(error));
   if (!code.startsWith('ERR_SSL_')) return undefined;

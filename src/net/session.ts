@@ -8,7 +8,10 @@ import type { CommandSession } from '../kv/command.ts';
  */
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
-/** The ids of clients have at most 14 digits, because Lua's JSON encoder rounds longer numbers. */
+/**
+ * The exclusive upper bound of clients' session ids. They have at most 14 digits, because Lua's JSON encoder rounds longer
+ * numbers.
+ */
 export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
 
 /**
@@ -28,8 +31,8 @@ export class Session {
   #nextSeq = 1;
   /** All writes with a lower sequence number have ended. */
   #ackedBelow = 1;
-  /** `#inUse[seq % WINDOW]` tells whether write `seq` is pending. */
-  readonly #inUse: boolean[] = Array.from({ length: WINDOW_SIZE }, () => false);
+  /** `#isPending[seq % WINDOW_SIZE]` tells whether write `seq` is pending. */
+  readonly #isPending: boolean[] = Array.from({ length: WINDOW_SIZE }, () => false);
 
   constructor(id: number) {
     this.id = id;
@@ -40,7 +43,7 @@ export class Session {
     const seq = this.#nextSeq;
     if (seq >= this.#ackedBelow + WINDOW_SIZE) return undefined;
     this.#nextSeq += 1;
-    this.#inUse[seq % WINDOW_SIZE] = true;
+    this.#isPending[seq % WINDOW_SIZE] = true;
     return seq;
   }
 
@@ -51,9 +54,12 @@ export class Session {
 
   /** Ends a completed or abandoned write. The store rejects a delayed attempt once a later write has acknowledged it. */
   end(seq: number): void {
-    assert(seq >= this.#ackedBelow && this.#inUse[seq % WINDOW_SIZE] === true, 'A write ends once');
-    this.#inUse[seq % WINDOW_SIZE] = false;
-    while (this.#ackedBelow < this.#nextSeq && this.#inUse[this.#ackedBelow % WINDOW_SIZE] === false)
+    assert(
+      seq >= this.#ackedBelow && this.#isPending[seq % WINDOW_SIZE] === true,
+      'A write must end only once',
+    );
+    this.#isPending[seq % WINDOW_SIZE] = false;
+    while (this.#ackedBelow < this.#nextSeq && this.#isPending[this.#ackedBelow % WINDOW_SIZE] === false)
       this.#ackedBelow += 1;
   }
 }

@@ -1,7 +1,7 @@
 /** TLS for clients. This module checks certificates, connects to a node with or without TLS, and explains TLS errors. */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
-import { connect as connectSecurely, createSecureContext } from 'node:tls';
+import { connect as connectTls, createSecureContext } from 'node:tls';
 import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import type { Address } from './address.ts';
@@ -40,15 +40,15 @@ function checkKeyMatchesCertificate(cert: string, key: string): void {
   const chain = cert.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   const position = chain.findIndex((text) => new X509Certificate(text).checkPrivateKey(privateKey));
   if (position === 0) return;
-  const why =
+  const reason =
     position < 0
       ? 'it belongs to another certificate'
       : `its certificate is number ${position + 1} in the file, and must come first, before the CA certificates`;
-  throw new OxideError('bad_request', `Cannot use the private key: ${why}`);
+  throw new OxideError('bad_request', `Cannot use the private key: ${reason}`);
 }
 
 function checkPem(
-  what: string,
+  description: string,
   { ca, cert, key }: { [K in keyof Certificates]: Certificates[K] | undefined },
 ): void {
   const texts = [ca, cert].filter((text) => text !== undefined);
@@ -58,8 +58,8 @@ function checkPem(
       throw new Error('none found in PEM format');
     createSecureContext(omitUndefined({ ca, cert, key }));
   } catch (cause) {
-    const why = FAILURE_REASONS.get(getErrorCode(cause)) ?? getErrorMessage(cause);
-    throw new OxideError('bad_request', `Cannot use the ${what}: ${why}`, { cause });
+    const reason = FAILURE_REASONS.get(getErrorCode(cause)) ?? getErrorMessage(cause);
+    throw new OxideError('bad_request', `Cannot use the ${description}: ${reason}`, { cause });
   }
 }
 
@@ -89,7 +89,7 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
   ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED', CERT_REJECTED],
 ]);
 
-/** The handshake failed, and would fail again. */
+/** The TLS handshake failed, and would fail again on a retry. */
 export class TlsError extends Error {}
 
 /** A connection to a node, which does not keep the process alive. */
@@ -116,12 +116,12 @@ export function dial(
   const { host } = address;
   const tcpSocket = connect({ ...address, noDelay: true, keepAlive: true });
   // SNI does not allow IP addresses. Servers in Go speak HTTP/2 only if the handshake names it (ALPN).
-  const name = isIP(host) === 0 ? { servername: host } : {};
+  const sniOptions = isIP(host) === 0 ? { servername: host } : {};
   const socket =
     certificates === undefined
       ? tcpSocket.once('connect', onReady)
-      : connectSecurely(
-          { ...certificates, ...name, host, socket: tcpSocket, ALPNProtocols: ['h2'] },
+      : connectTls(
+          { ...certificates, ...sniOptions, host, socket: tcpSocket, ALPNProtocols: ['h2'] },
           onReady,
         );
   for (const layer of new Set([tcpSocket, socket])) {
@@ -132,15 +132,18 @@ export function dial(
 }
 
 function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
-  const why = FAILURE_REASONS.get(getErrorCode(error));
-  if (why !== undefined)
-    return new TlsError(why === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : why, {
-      cause: error,
-    });
+  const reason = FAILURE_REASONS.get(getErrorCode(error));
+  if (reason !== undefined)
+    return new TlsError(
+      reason === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : reason,
+      {
+        cause: error,
+      },
+    );
   // A Go server without TLS closes the connection at this point. So does a server that is stopping, so another attempt may
   // succeed.
-  const isPlain = error.message.includes('before secure TLS connection was established');
-  return isPlain
+  const wasClosedInHandshake = error.message.includes('before secure TLS connection was established');
+  return wasClosedInHandshake
     ? new Error('it closed the connection during the TLS handshake: does it speak TLS?', { cause: error })
     : error;
 }

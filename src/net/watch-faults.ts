@@ -9,7 +9,7 @@ interface OpenWatch {
   source: Watch;
   readonly onEvent: (event: WatchEvent) => void;
   /** The last revision that the client had when the watch was held; undefined while it is not held. */
-  heldAfter: number | undefined;
+  heldAfterRevision: number | undefined;
   /** The event that waits for the release. The node sends no further one until the client has taken it. */
   heldEvent: WatchEvent | undefined;
 }
@@ -18,12 +18,12 @@ export class WatchFaults {
   readonly #openWatches: Set<OpenWatch> = new Set();
   #isHolding = false;
 
-  /** Returns a service whose watches are subject to the faults. `submit` replaces that of the service. */
+  /** Returns a service whose watches are subject to the faults. The new service submits requests with `submit`. */
   wrap(service: NodeService, submit: NodeService['submit'] = service.submit.bind(service)): NodeService {
     const isHolding = (): boolean => this.#isHolding;
     return {
-      get facts() {
-        return service.facts;
+      get summary() {
+        return service.summary;
       },
       get metrics() {
         return service.metrics;
@@ -31,13 +31,13 @@ export class WatchFaults {
       get areWatchesHeld() {
         return isHolding();
       },
-      tests: service.tests,
-      backup: service.backup?.bind(service),
+      testControls: service.testControls,
+      openBackup: service.openBackup?.bind(service),
       submit,
       watch: (request, options, onEvent) =>
         options.isInternal === true
           ? service.watch(request, options, onEvent)
-          : this.#watch(request.after, onEvent, (listener) => service.watch(request, options, listener)),
+          : this.#openWatch(request.after, onEvent, (listener) => service.watch(request, options, listener)),
     };
   }
 
@@ -48,42 +48,43 @@ export class WatchFaults {
    */
   inject(fault: WatchFault, compactedRevision: number): void {
     if (fault !== 'disconnect') this.#isHolding = fault === 'hold';
-    // A listener may open or cancel watches.
+    // The set is copied, because a listener may open or cancel watches.
     for (const watch of Array.from(this.#openWatches)) {
       if (fault === 'disconnect') this.#deliver(watch, DISCONNECTED);
-      else if (fault === 'hold') watch.heldAfter ??= watch.source.revision;
+      else if (fault === 'hold') watch.heldAfterRevision ??= watch.source.revision;
       else this.#release(watch, compactedRevision);
     }
   }
 
-  #watch(
+  #openWatch(
     after: number | undefined,
     onEvent: OpenWatch['onEvent'],
-    open: (listener: OpenWatch['onEvent']) => Watch,
+    openSource: (listener: OpenWatch['onEvent']) => Watch,
   ): Watch {
-    const heldAfter = this.#isHolding ? after : undefined;
-    const watch: OpenWatch = { source: ENDED_WATCH, onEvent, heldAfter, heldEvent: undefined };
+    const heldAfterRevision = this.#isHolding ? after : undefined;
+    const watch: OpenWatch = { source: ENDED_WATCH, onEvent, heldAfterRevision, heldEvent: undefined };
     this.#openWatches.add(watch);
-    watch.source = open((event) => {
-      if (this.#isHolding && event.kind === 'begun') watch.heldAfter = after ?? event.revision;
+    watch.source = openSource((event) => {
+      if (this.#isHolding && event.kind === 'begun') watch.heldAfterRevision = after ?? event.revision;
       if (this.#isHolding && (event.kind === 'changes' || event.kind === 'refused')) watch.heldEvent = event;
       else this.#deliver(watch, event);
     });
     return {
       get revision() {
-        return watch.heldAfter ?? watch.source.revision;
+        return watch.heldAfterRevision ?? watch.source.revision;
       },
-      more: (from) => watch.source.more(from),
+      requestMore: (from) => watch.source.requestMore(from),
       cancel: () => this.#cancel(watch),
     };
   }
 
   #release(watch: OpenWatch, compactedRevision: number): void {
-    const { heldAfter = Infinity, heldEvent, source } = watch;
-    watch.heldAfter = undefined;
+    const { heldAfterRevision = Infinity, heldEvent, source } = watch;
+    watch.heldAfterRevision = undefined;
     watch.heldEvent = undefined;
-    // The node would still serve recent changes from memory, so whether the watch fails would depend on their size.
-    if (heldAfter + 1 < compactedRevision) {
+    // The compaction error is raised here rather than by the node. The node can still serve recent changes from memory, so
+    // whether the watch fails would depend on their size.
+    if (heldAfterRevision + 1 < compactedRevision) {
       const revision = Math.max(source.revision, compactedRevision);
       this.#deliver(watch, { kind: 'refused', reason: 'compacted', revision, compactedRevision });
     } else if (heldEvent !== undefined) this.#deliver(watch, heldEvent);

@@ -74,7 +74,7 @@ export interface DiskQuotaContext extends EventSink {
   readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
   readonly safetyHooks: Pick<SafetyHooks, 'waitsAfter'>;
   readonly fs: FileSystem;
-  readonly metrics: Pick<Metrics, 'syncs'>;
+  readonly metrics: Pick<Metrics, 'syncDurations'>;
   readonly handshakes: Pick<Handshakes, 'bootIds'>;
   readonly checkpoints: Pick<Checkpoints, 'estimateMergeBytes'>;
   readonly store: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
@@ -361,7 +361,7 @@ export class DiskQuota {
     }
     const begunMs = env.nowMs();
     store.sync();
-    metrics.syncs.add(env.nowMs() - begunMs);
+    metrics.syncDurations.add(env.nowMs() - begunMs);
     return true;
   }
 }

@@ -14,10 +14,10 @@ interface Heartbeat {
 }
 
 export class Metrics implements NodeMetrics {
-  readonly syncs: Histogram = new Histogram();
-  readonly applies: Histogram = new Histogram();
-  readonly roundTrips: Map<NodeId, Histogram> = new Map();
-  leaderChanges = 0;
+  readonly syncDurations: Histogram = new Histogram();
+  readonly applyDurations: Histogram = new Histogram();
+  readonly roundTripTimes: Map<NodeId, Histogram> = new Map();
+  leaderChangeCount = 0;
   readonly #transport: Pick<Transport, 'traffic'>;
   #leader: NodeId = 0;
   /** The unanswered heartbeat to each peer whose round trip is measured. */
@@ -34,7 +34,7 @@ export class Metrics implements NodeMetrics {
   /** Counts leader changes. Call it after each turn, with 0 if there is no leader. */
   recordLeader(leader: NodeId): void {
     if (leader === this.#leader) return;
-    if (leader !== 0) this.leaderChanges += 1;
+    if (leader !== 0) this.leaderChangeCount += 1;
     this.#leader = leader;
   }
 
@@ -54,8 +54,8 @@ export class Metrics implements NodeMetrics {
     this.#pendingHeartbeats.delete(from);
     // This is the response to a later heartbeat, so the measured heartbeat was lost.
     if (round > heartbeat.round) return;
-    const roundTrips = this.roundTrips.get(from) ?? new Histogram();
-    this.roundTrips.set(from, roundTrips);
+    const roundTrips = this.roundTripTimes.get(from) ?? new Histogram();
+    this.roundTripTimes.set(from, roundTrips);
     roundTrips.add(nowMs - heartbeat.sentMs);
   }
 }

@@ -78,8 +78,8 @@ class CountedWatch implements Watch {
     return this.#source.revision;
   }
 
-  more(from?: HistoryPosition): void {
-    this.#source.more(from);
+  requestMore(from?: HistoryPosition): void {
+    this.#source.requestMore(from);
   }
 
   cancel(): void {

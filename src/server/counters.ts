@@ -60,8 +60,8 @@ export class ServerMetrics {
     findOverload: () => ErrorReply | undefined = () => undefined,
   ): NodeService {
     return {
-      get facts() {
-        return service.facts;
+      get summary() {
+        return service.summary;
       },
       get metrics() {
         return service.metrics;
@@ -69,8 +69,8 @@ export class ServerMetrics {
       get areWatchesHeld() {
         return service.areWatchesHeld;
       },
-      get tests() {
-        return service.tests;
+      get testControls() {
+        return service.testControls;
       },
       submit: (request, options, done) => {
         const { counters, durations } = this.requests[request.kind];
@@ -84,7 +84,7 @@ export class ServerMetrics {
         });
       },
       watch: (request, options, onEvent) => service.watch(request, options, onEvent),
-      backup: service.backup?.bind(service),
+      openBackup: service.openBackup?.bind(service),
     };
   }
 

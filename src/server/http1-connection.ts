@@ -122,8 +122,8 @@ export class Http1Connection implements Connection {
     this.#exchanges.push(this.#newestExchange);
     this.#limitPipeline();
     if (this.#exchanges.length === 1) listener.begin();
-    request.on('data', (chunk: Buffer) => listener.data(chunk));
-    request.on('end', () => listener.end());
+    request.on('data', (chunk: Buffer) => listener.onData(chunk));
+    request.on('end', () => listener.onEnd());
     // A client may reset its connection. The 'close' event follows every error.
     for (const side of [request, response]) side.on('error', () => undefined);
     response.on('close', () => {
@@ -144,7 +144,7 @@ export class Http1Connection implements Connection {
   /** Removes the oldest exchange and frees its memory. */
   #endOldestExchange(): void {
     const first = this.#exchanges.shift();
-    first?.listener.close();
+    first?.listener.onClose();
     this.#client.admission.release(first?.heldBytes ?? 0);
   }
 }

@@ -18,7 +18,11 @@ import type { FairSocket } from './turns.ts';
 const LEADERLESS_MS = 3000;
 /** The memory that an open stream and its call take, besides the request and the response. */
 const STREAM_BYTES = 2048;
-const IGNORE_STREAM: StreamListener = { data: () => undefined, end: () => undefined, close: () => undefined };
+const IGNORE_STREAM: StreamListener = {
+  onData: () => undefined,
+  onEnd: () => undefined,
+  onClose: () => undefined,
+};
 
 export class Http2ClientConnection implements Connection {
   readonly #socket: FairSocket;
@@ -32,7 +36,7 @@ export class Http2ClientConnection implements Connection {
   #openCount = 0;
   #leaderSeenAtMs: number;
   /** The last value of `Http2Connection.unfinished`, and since when it is unchanged. */
-  #unfinished: Http2Connection['unfinished'];
+  #unfinished: Http2Connection['partialFrameId'];
   #unfinishedSinceMs = 0;
   #finishedAtMs: number | undefined;
 
@@ -49,7 +53,7 @@ export class Http2ClientConnection implements Connection {
     socket.once('close', () => admission.close());
     this.#http2 = new Http2Connection(socket, {
       role: 'server',
-      open: (stream, fields) => this.#open(stream, fields),
+      onRequest: (stream, fields) => this.#open(stream, fields),
     });
   }
 
@@ -57,17 +61,18 @@ export class Http2ClientConnection implements Connection {
     const { limits, nowMs } = this.#host;
     const inputMs = this.#client.nowMs();
     const idleState = this.#idleTimeout.check();
-    const { facts, tests } = this.#client.context.service;
-    if (facts.leader !== 0) this.#leaderSeenAtMs = nowMs();
+    const { summary, testControls } = this.#client.context.service;
+    if (summary.leader !== 0) this.#leaderSeenAtMs = nowMs();
     // The test server has already waited for an election on its own clock when it reports no leader.
     const isLeaderless =
-      nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS || (facts.leader === 0 && tests !== undefined);
+      nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS || (summary.leader === 0 && testControls !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
     for (const request of this.#requests) if (request.isLate) request.fail(READ_TIMED_OUT);
     this.#client.admission.poll();
-    const { unfinished } = this.#http2;
-    if (unfinished === undefined || unfinished !== this.#unfinished) this.#unfinishedSinceMs = inputMs;
-    this.#unfinished = unfinished;
+    const { partialFrameId } = this.#http2;
+    if (partialFrameId === undefined || partialFrameId !== this.#unfinished)
+      this.#unfinishedSinceMs = inputMs;
+    this.#unfinished = partialFrameId;
     const isLate = inputMs - this.#unfinishedSinceMs > limits.lineMs;
     const isDrained = this.#finishedAtMs !== undefined && this.#openCount === 0;
     if (
@@ -100,7 +105,7 @@ export class Http2ClientConnection implements Connection {
     const heldBytes = admission.hold(bytes);
     if (heldBytes === undefined) {
       // An error response could wait for the client's flow-control window, and would keep the stream open.
-      stream.reset(Http2Code.refused);
+      stream.reset(Http2Code.refusedStream);
       return IGNORE_STREAM;
     }
     const getHeader = (headerName: string): string | undefined =>
@@ -134,13 +139,13 @@ export class Http2ClientConnection implements Connection {
     listeners.add(listener);
     this.#openCount += 1;
     return {
-      data: (chunk) => listener.data(chunk),
-      end: () => listener.end(),
-      close: () => {
+      onData: (chunk) => listener.onData(chunk),
+      onEnd: () => listener.onEnd(),
+      onClose: () => {
         listeners.delete(listener);
         this.#openCount -= 1;
         this.#client.admission.release(heldBytes);
-        listener.close();
+        listener.onClose();
       },
     };
   }

@@ -98,11 +98,11 @@ function formatStorageMetrics(status: NodeStatus): readonly string[] {
 }
 
 function formatNodeMetrics(
-  { syncs, applies, roundTrips, traffic, leaderChanges }: NodeMetrics,
+  { syncDurations, applyDurations, roundTripTimes, traffic, leaderChangeCount }: NodeMetrics,
   { raft, members }: NodeStatus,
 ): readonly string[] {
   const peers = members.filter(({ id }) => id !== raft.id);
-  const trips = peers.map(({ id }) => [{ To: id }, roundTrips.get(id) ?? new Histogram()] as const);
+  const trips = peers.map(({ id }) => [{ To: id }, roundTripTimes.get(id) ?? new Histogram()] as const);
   const collectSamples = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
     peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NO_TRAFFIC)[name]]);
   const [sent, received, failed] = [
@@ -111,12 +111,12 @@ function formatNodeMetrics(
     collectSamples('To', 'failedCount'),
   ];
   return [
-    ...formatCounter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChanges),
-    ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncs]]),
+    ...formatCounter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChangeCount),
+    ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncDurations]]),
     ...formatHistogram(
       'etcd_disk_backend_commit_duration_seconds',
       'Batches of entries applied to the store',
-      [[{}, applies]],
+      [[{}, applyDurations]],
     ),
     ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sent),
     ...formatFamily(

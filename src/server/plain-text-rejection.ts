@@ -3,7 +3,7 @@
  * protocol and never reaches the code that serves requests.
  */
 import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
-import { Flag, Frame, Http2Code, Http2Error, unwrapPayload } from '../net/http2/frames.ts';
+import { Flag, FrameType, Http2Code, Http2Error, unwrapPayload } from '../net/http2/frames.ts';
 import { createRejectionTrailers } from '../net/client-stream.ts';
 import { CODES } from '../net/etcd-errors.ts';
 import { FrameWriter } from '../net/http2/writer.ts';
@@ -63,7 +63,7 @@ export class PlainTextRejection implements Connection {
 /** A gRPC client shows a message only as the status of a call, and may wait for SETTINGS before it begins that call. */
 function rejectHttp2(socket: FairSocket): void {
   const writer = new FrameWriter(socket);
-  writer.writeIntegers(Frame.settings, 0, 6);
+  writer.writeIntegers(FrameType.settings, 0, 6);
   let input = Buffer.alloc(0);
   socket.on('data', (chunk: Buffer) => {
     if (socket.writableEnded) return;
@@ -72,7 +72,7 @@ function rejectHttp2(socket: FairSocket): void {
     if (request === undefined && input.length < INPUT_BYTES_MAX) return;
     if (request !== undefined)
       writer.writeHeaders(Flag.endStream, request.id, request.isGrpc ? GRPC_REPLY : HTTP2_REPLY);
-    writer.writeIntegers(Frame.goAway, 0, 4, request?.id ?? 0, Http2Code.none);
+    writer.writeIntegers(FrameType.goAway, 0, 4, request?.id ?? 0, Http2Code.noError);
     writer.flush();
     socket.end();
   });
@@ -82,12 +82,12 @@ function rejectHttp2(socket: FairSocket): void {
 function findFirstRequest(input: Buffer): { readonly id: number; readonly isGrpc: boolean } | undefined {
   for (let offset = PREFACE_BYTES, end; offset + FRAME_HEAD_BYTES <= input.length; offset = end) {
     end = offset + FRAME_HEAD_BYTES + input.readUIntBE(offset, 3);
-    if (input[offset + 3] !== Frame.headers || end > input.length) continue;
+    if (input[offset + 3] !== FrameType.headers || end > input.length) continue;
     const id = input.readUInt32BE(offset + 5);
     const payload = input.subarray(offset + FRAME_HEAD_BYTES, end);
     try {
       const fields = new FieldReader().read(
-        unwrapPayload(Frame.headers, input.readUInt8(offset + 4), id, payload),
+        unwrapPayload(FrameType.headers, input.readUInt8(offset + 4), id, payload),
       );
       const type = fields.find(({ name }) => name === 'content-type')?.value ?? '';
       return { id, isGrpc: type.startsWith('application/grpc') };

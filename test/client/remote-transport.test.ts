@@ -36,7 +36,7 @@ test('close() stops refreshing the members, even while a status request is in fl
 /** Creates a fake node of a cluster. Its status names no other node that a client could connect to. */
 function createFakeNode(cluster: string, status: Partial<NodeStatus> = {}): FakeService {
   const node = new FakeService();
-  node.facts.cluster = cluster;
+  node.summary.cluster = cluster;
   node.status = { ...STATUS, cluster, members: [], ...status };
   return node;
 }

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { ReachabilityMonitor } from '../../src/cluster/connectivity.ts';
 import type { PeerReachability } from '../../src/net/socket.ts';
 
-function peer(id: number, why = ''): PeerReachability {
-  return { id, address: `h${id}:1`, why };
+function peer(id: number, failureReason = ''): PeerReachability {
+  return { id, address: `h${id}:1`, failureReason };
 }
 
 /** Returns the texts that are reported at each second, starting at 0. */

@@ -14,14 +14,14 @@ test('SocketTransport dials a peer at once when the peer has dialled it', async 
   const basePort = await findFreePorts(2);
   const listen = async (
     self: number,
-    hear: { readonly connected: (peer: number) => void; readonly receive: () => void },
+    hear: { readonly onConnected: (peer: number) => void; readonly onReceive: () => void },
   ): Promise<SocketTransport> => {
     const peers = [{ id: 3 - self, address: { host: HOST, port: basePort + 2 - self } }];
     const options = {
       self,
-      run: self,
-      isKnown: () => true,
-      rejectDuplicate: refused,
+      runId: self,
+      isAccepted: () => true,
+      createDuplicateRejection: refused,
       host: HOST,
       port: basePort + self - 1,
       peers,
@@ -32,14 +32,14 @@ test('SocketTransport dials a peer at once when the peer has dialled it', async 
     return transport;
   };
   const first = await listen(1, {
-    connected: () => first.send(2, [HELLO]),
-    receive: () => undefined,
+    onConnected: () => first.send(2, [HELLO]),
+    onReceive: () => undefined,
   });
   // By now it has been refused at 0, 50, 150, 350 and 750 ms, and would wait until 1550 ms.
   await sleep(900);
   const startedMs = performance.now();
   await new Promise<void>((heard) => {
-    listen(2, { connected: () => undefined, receive: heard }).catch(() => undefined);
+    listen(2, { onConnected: () => undefined, onReceive: heard }).catch(() => undefined);
   });
   expect(performance.now() - startedMs).toBeLessThan(500);
 });

@@ -18,7 +18,7 @@ class TestNode {
 
   constructor() {
     this.transport = new ChannelTransport({
-      receive: (from, envelopes) => {
+      onReceive: (from, envelopes) => {
         for (const envelope of envelopes) this.received.push({ from, envelope });
       },
     });
@@ -92,8 +92,8 @@ function createFakeNode(): {
   const lost: number[] = [];
   const port = new FakePort();
   const transport = new ChannelTransport({
-    receive: (_from, envelopes) => void received.push(...envelopes.map(readEnvelopeNumber)),
-    disconnected: (peer) => void lost.push(peer),
+    onReceive: (_from, envelopes) => void received.push(...envelopes.map(readEnvelopeNumber)),
+    onDisconnected: (peer) => void lost.push(peer),
   });
   transport.connect(2, port);
   return { port, transport, received, lost };

@@ -13,7 +13,7 @@ import { BinaryWriter } from '../../src/lib/codec/reader-writer.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
-import { ENVELOPES, FROM_CLIENT, FROM_NODE } from '../../src/net/codec.ts';
+import { ENVELOPES_CODEC, CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../src/net/codec.ts';
 import type {
   Envelope,
   NodeStatus,
@@ -311,24 +311,24 @@ function toPlainObjects(envelopes: readonly Envelope[] | undefined): unknown {
   });
 }
 
-const read = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES.decodeIfValid(frame));
+const read = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES_CODEC.decodeIfValid(frame));
 
 describe('ENVELOPES', () => {
   it('round-trips every envelope, alone and in one frame', () => {
     for (const envelope of SENT)
-      expect(read(ENVELOPES.encode([envelope]))).toEqual(toPlainObjects([envelope]));
-    expect(read(ENVELOPES.encode(SENT))).toEqual(toPlainObjects(SENT));
-    expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([]))).toEqual([]);
+      expect(read(ENVELOPES_CODEC.encode([envelope]))).toEqual(toPlainObjects([envelope]));
+    expect(read(ENVELOPES_CODEC.encode(SENT))).toEqual(toPlainObjects(SENT));
+    expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([]))).toEqual([]);
   });
 
   it('decodes from the middle of a larger buffer, and from a Buffer', () => {
-    const frame = ENVELOPES.encode(SENT);
+    const frame = ENVELOPES_CODEC.encode(SENT);
     const largerBuffer = new Uint8Array(frame.length + 20).fill(0xee);
     largerBuffer.set(frame, 7);
     expect(read(largerBuffer.subarray(7, 7 + frame.length))).toEqual(toPlainObjects(SENT));
     expect(
-      ENVELOPES.decodeIfValid(
-        Buffer.from(ENVELOPES.encode(MESSAGES.map((message) => ({ kind: 'raft', message })))),
+      ENVELOPES_CODEC.decodeIfValid(
+        Buffer.from(ENVELOPES_CODEC.encode(MESSAGES.map((message) => ({ kind: 'raft', message })))),
       ),
     ).toHaveLength(MESSAGES.length);
   });
@@ -336,22 +336,26 @@ describe('ENVELOPES', () => {
   it('rejects NaN in a floating-point field', () => {
     const raft = { ...STATUS.raft, deadlineMs: Number.NaN };
     const reply: Reply = { kind: 'status', status: { ...STATUS, raft } };
-    expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([{ kind: 'forwarded', id: 1, reply }]))).toBeUndefined();
+    expect(
+      ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([{ kind: 'forwarded', id: 1, reply }])),
+    ).toBeUndefined();
   });
 });
 
 describe('FROM_CLIENT', () => {
   it('round-trips every item that a client sends', () => {
-    expect(FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode(REQUEST_ITEMS))).toEqual(REQUEST_ITEMS);
+    expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS))).toEqual(REQUEST_ITEMS);
     for (const item of REQUEST_ITEMS)
-      expect(FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([item]))).toEqual([item]);
+      expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([item]))).toEqual([item]);
   });
 
   it('round-trips the largest key and value', () => {
     const key = new Uint8Array(LIMITS.keyBytesMax).fill(1);
     const value = new Uint8Array(LIMITS.requestBytesMax - LIMITS.keyBytesMax).fill(2);
     const request = createWriteRequest(createPut(toLatin1(key), toLatin1(value)));
-    const [item] = FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) ?? [];
+    const [item] =
+      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) ??
+      [];
     const arrived = item?.kind === 'request' ? item.request : undefined;
     expect(arrived?.kind === 'write' && equalBytes(arrived.command, request.command)).toBe(true);
   });
@@ -371,17 +375,20 @@ describe('FROM_CLIENT', () => {
     ],
   ])('rejects the whole frame if %s exceeds its limit', (_, request) => {
     const good: ClientItem = { kind: 'request', id: 1, request: { kind: 'status' } };
-    expect(FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([good]))).toEqual([good]);
+    expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([good]))).toEqual([good]);
     expect(
-      FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([good, { kind: 'request', id: 2, request }])),
+      CLIENT_FRAME_CODEC.decodeIfValid(
+        CLIENT_FRAME_CODEC.encode([good, { kind: 'request', id: 2, request }]),
+      ),
     ).toBeUndefined();
   });
 });
 
 describe('FROM_NODE', () => {
   it('round-trips every item that a node sends', () => {
-    expect(FROM_NODE.decodeIfValid(FROM_NODE.encode(REPLY_ITEMS))).toEqual(REPLY_ITEMS);
-    for (const item of REPLY_ITEMS) expect(FROM_NODE.decodeIfValid(FROM_NODE.encode([item]))).toEqual([item]);
+    expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode(REPLY_ITEMS))).toEqual(REPLY_ITEMS);
+    for (const item of REPLY_ITEMS)
+      expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([item]))).toEqual([item]);
   });
 
   it('carries the configuration of the largest cluster with the longest addresses', () => {
@@ -389,26 +396,26 @@ describe('FROM_NODE', () => {
     const addresses = new Map(ids.map((id) => [id, 'x'.repeat(LIMITS.addressCharsMax)]));
     const config = { ...bootstrapConfig(ids), addresses };
     const reply: Reply = { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, config } } };
-    expect(FROM_NODE.decodeIfValid(FROM_NODE.encode([{ kind: 'reply', id: 1, reply }]))).toEqual([
-      { kind: 'reply', id: 1, reply },
-    ]);
+    expect(
+      NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }])),
+    ).toEqual([{ kind: 'reply', id: 1, reply }]);
   });
 
   it('truncates an error message that is too long, so that the reply still arrives', () => {
     const reply: Reply = { kind: 'error', code: 'unknown', message: 'x'.repeat(TEXT_CHARS_MAX + 1) };
     const message = 'x'.repeat(TEXT_CHARS_MAX);
-    expect(FROM_NODE.decodeIfValid(FROM_NODE.encode([{ kind: 'reply', id: 1, reply }]))).toEqual([
-      { kind: 'reply', id: 1, reply: { ...reply, message } },
-    ]);
+    expect(
+      NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }])),
+    ).toEqual([{ kind: 'reply', id: 1, reply: { ...reply, message } }]);
   });
 });
 
 describe('an encoded frame', () => {
   it('fills its own ArrayBuffer exactly', () => {
     for (const frame of [
-      ENVELOPES.encode(SENT),
-      FROM_CLIENT.encode(REQUEST_ITEMS),
-      FROM_NODE.encode(REPLY_ITEMS),
+      ENVELOPES_CODEC.encode(SENT),
+      CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS),
+      NODE_FRAME_CODEC.encode(REPLY_ITEMS),
     ]) {
       expect(frame.byteOffset).toBe(0);
       expect(frame.buffer.byteLength).toBe(frame.length);
@@ -417,30 +424,30 @@ describe('an encoded frame', () => {
   });
 
   it('is not changed by the next one', () => {
-    const frame = FROM_CLIENT.encode(REQUEST_ITEMS);
+    const frame = CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS);
     const before = Buffer.from(frame).toString('hex');
-    FROM_NODE.encode(REPLY_ITEMS);
+    NODE_FRAME_CODEC.encode(REPLY_ITEMS);
     expect(Buffer.from(frame).toString('hex')).toBe(before);
   });
 
   it('is rejected by the decoder of another kind of frame', () => {
-    expect(ENVELOPES.decodeIfValid(FROM_CLIENT.encode(REQUEST_ITEMS))).toBeUndefined();
-    expect(FROM_CLIENT.decodeIfValid(FROM_NODE.encode(REPLY_ITEMS))).toBeUndefined();
-    expect(FROM_NODE.decodeIfValid(ENVELOPES.encode(SENT))).toBeUndefined();
+    expect(ENVELOPES_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS))).toBeUndefined();
+    expect(CLIENT_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode(REPLY_ITEMS))).toBeUndefined();
+    expect(NODE_FRAME_CODEC.decodeIfValid(ENVELOPES_CODEC.encode(SENT))).toBeUndefined();
   });
 
   it('is rejected when it is truncated or has trailing bytes', () => {
     for (const envelope of SENT) {
-      const part = ENVELOPES.encode([envelope]);
+      const part = ENVELOPES_CODEC.encode([envelope]);
       for (let length = 0; length < part.length; length++) {
-        if (ENVELOPES.decodeIfValid(part.subarray(0, length)) !== undefined)
+        if (ENVELOPES_CODEC.decodeIfValid(part.subarray(0, length)) !== undefined)
           expect.fail(`accepted ${length} bytes of ${envelope.kind}`);
       }
     }
-    const frame = ENVELOPES.encode(SENT);
+    const frame = ENVELOPES_CODEC.encode(SENT);
     const longer = new Uint8Array(frame.length + 1);
     longer.set(frame);
-    expect(ENVELOPES.decodeIfValid(longer)).toBeUndefined();
+    expect(ENVELOPES_CODEC.decodeIfValid(longer)).toBeUndefined();
   });
 });
 
@@ -457,7 +464,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['founder 0', { ...HELLO, founders: [1, 0] }],
     ['more founders than any cluster has', { ...HELLO, founders: Array<number>(1001).fill(1) }],
   ])('rejects %s', (_, odd) => {
-    expect(ENVELOPES.decodeIfValid(ENVELOPES.encode([odd]))).toBeUndefined();
+    expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([odd]))).toBeUndefined();
   });
 
   const [ENTRY] = ENTRIES;
@@ -480,18 +487,18 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['more founders than it names', [2, 'c', { count: 3 }, 1, 2]],
     ['a list of four billion', [2, 'c', { count: 0xffff_ffff }, 1, 2]],
   ])('rejects %s', (_, fields) => {
-    expect(ENVELOPES.decodeIfValid(encodeRawFrame(...fields))).toBeUndefined();
+    expect(ENVELOPES_CODEC.decodeIfValid(encodeRawFrame(...fields))).toBeUndefined();
   });
 
   it('accepts the same frames without the invalid field', () => {
-    expect(ENVELOPES.decode(encodeRawFrame(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
-    expect(ENVELOPES.decode(encodeRawFrame(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
     expect(
-      ENVELOPES.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3)),
+      ENVELOPES_CODEC.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3)),
     ).toHaveLength(1);
-    expect(ENVELOPES.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
-    expect(ENVELOPES.decode(encodeRawFrame(8, 5, 3, 3))).toHaveLength(1);
-    expect(ENVELOPES.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(8, 5, 3, 3))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
   });
 
   it.each<[string, readonly number[]]>([
@@ -505,31 +512,31 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['a number without an end', [KIND, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3]],
     ['an unsafe integer', [KIND, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
   ])('rejects %s', (_, raw) => {
-    expect(ENVELOPES.decode(Uint8Array.of(KIND, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
-    expect(ENVELOPES.decodeIfValid(Uint8Array.from(raw))).toBeUndefined();
+    expect(ENVELOPES_CODEC.decode(Uint8Array.of(KIND, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decodeIfValid(Uint8Array.from(raw))).toBeUndefined();
   });
 
   it('rejects input that is not a byte array', () => {
     for (const odd of [undefined, null, 'text', [0x21, 0, 0, 0, 0], new ArrayBuffer(5)])
-      expect(ENVELOPES.decodeIfValid(odd)).toBeUndefined();
+      expect(ENVELOPES_CODEC.decodeIfValid(odd)).toBeUndefined();
   });
 
   it('rejects an unknown role', () => {
     const [follower, leader] = (['follower', 'leader'] as const).map((role) => {
       const reply: Reply = { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, role } } };
-      return FROM_NODE.encode([{ kind: 'reply', id: 1, reply }]);
+      return NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }]);
     });
     const roleOffset = follower?.findIndex((byte, i) => byte !== leader?.[i]) ?? 0;
     const isAccepted = [0, 1, 2, 3, 4, 5].map((role) => {
       follower?.fill(role, roleOffset, roleOffset + 1);
-      return FROM_NODE.decodeIfValid(follower) !== undefined;
+      return NODE_FRAME_CODEC.decodeIfValid(follower) !== undefined;
     });
     expect(isAccepted).toEqual([true, true, true, true, false, false]);
   });
 
   it('returns byte strings as views of the frame', () => {
-    const frame = ENVELOPES.encode([PART]);
-    const [part] = ENVELOPES.decode(frame);
+    const frame = ENVELOPES_CODEC.encode([PART]);
+    const [part] = ENVELOPES_CODEC.decode(frame);
     expect(part?.kind === 'snapshotPart' && part.bytes.buffer === frame.buffer).toBe(true);
   });
 });
@@ -538,9 +545,9 @@ describe('every decoder', () => {
   it('rejects mutated and random frames, or decodes them to values that can be encoded again', () => {
     const random = new Random('frame fuzz');
     const codecs = [
-      createFuzzTarget(SENT, ENVELOPES.encode, ENVELOPES.decodeIfValid),
-      createFuzzTarget(REQUEST_ITEMS, FROM_CLIENT.encode, FROM_CLIENT.decodeIfValid),
-      createFuzzTarget(REPLY_ITEMS, FROM_NODE.encode, FROM_NODE.decodeIfValid),
+      createFuzzTarget(SENT, ENVELOPES_CODEC.encode, ENVELOPES_CODEC.decodeIfValid),
+      createFuzzTarget(REQUEST_ITEMS, CLIENT_FRAME_CODEC.encode, CLIENT_FRAME_CODEC.decodeIfValid),
+      createFuzzTarget(REPLY_ITEMS, NODE_FRAME_CODEC.encode, NODE_FRAME_CODEC.decodeIfValid),
     ];
     const rounds = scaleIterations(100_000);
     let acceptedCount = 0;

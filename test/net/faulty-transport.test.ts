@@ -22,7 +22,7 @@ class Rig {
   });
 
   constructor() {
-    this.transport.connected(2);
+    this.transport.handleConnected(2);
   }
 }
 
@@ -73,7 +73,7 @@ describe('FaultyTransport', () => {
     links.set(1, 2, { ...HEALTHY, blocked: true });
     timers[0]?.run();
     links.set(1, 2, HEALTHY);
-    transport.connected(2);
+    transport.handleConnected(2);
     timers[1]?.run();
     expect([timers.length, sent]).toEqual([2, []]);
   });

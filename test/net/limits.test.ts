@@ -6,7 +6,7 @@ import { createGetRequest } from '../support/requests.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { FROM_CLIENT } from '../../src/net/codec.ts';
+import { CLIENT_FRAME_CODEC } from '../../src/net/codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { AssertionError, at } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -120,7 +120,10 @@ const CASES: readonly {
 /** Returns whether a node can decode the request. A number that is not a natural number cannot even be encoded. */
 function isDecodable(request: LeaderRequest): boolean {
   try {
-    return FROM_CLIENT.decodeIfValid(FROM_CLIENT.encode([{ kind: 'request', id: 1, request }])) !== undefined;
+    return (
+      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) !==
+      undefined
+    );
   } catch (error) {
     if (error instanceof AssertionError) return false;
     throw error;

@@ -7,7 +7,7 @@ import { describe, expect, test } from 'vitest';
 import { assert, defined } from '../../src/lib/assert.ts';
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
-import { ENVELOPES, envelope } from '../../src/net/codec.ts';
+import { ENVELOPES_CODEC, envelope } from '../../src/net/codec.ts';
 import { packFrame, unpackFrame } from '../../src/net/msgpack.ts';
 import { type Envelope, LIMITS } from '../../src/net/protocol.ts';
 import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
@@ -48,7 +48,7 @@ describe('a frame', () => {
     expect(BY_KIND.size).toBe(32);
     for (const sent of SAMPLES) {
       const arrived = defined(unpackFrame(packFrame([sent])), nameKind(sent));
-      expect(toLatin1(ENVELOPES.encode(arrived))).toBe(toLatin1(ENVELOPES.encode([sent])));
+      expect(toLatin1(ENVELOPES_CODEC.encode(arrived))).toBe(toLatin1(ENVELOPES_CODEC.encode([sent])));
     }
     for (const sent of BY_KIND.values())
       if (nameKind(sent) !== 'raft append') expect(unpackFrame(packFrame([sent]))).toStrictEqual([sent]);
@@ -97,7 +97,7 @@ describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
       const hostileFrame = pack(tuple);
       const arrived = unpackFrame(hostileFrame);
       if (arrived === undefined) continue;
-      const checked = ENVELOPES.decode(ENVELOPES.encode(arrived));
+      const checked = ENVELOPES_CODEC.decode(ENVELOPES_CODEC.encode(arrived));
       expect(toLatin1(packFrame(checked))).toBe(toLatin1(hostileFrame));
     }
   });
@@ -126,7 +126,7 @@ test('transactions may be nested only as deep as the schema allows', () => {
 
 test.each<[string, unknown]>([
   ['a value that is not bytes', [[7, 1, 2, 3]]],
-  ['the encoding of codec.ts', ENVELOPES.encode([ACK])],
+  ['the encoding of codec.ts', ENVELOPES_CODEC.encode([ACK])],
   ['an unknown kind', pack([[11, 1, 2, 3]])],
   ['one bad message among good ones', pack([[7, 1, 2, 3], [7]])],
   ['a map', pack([{ 0: 7, 1: 1, 2: 2, 3: 3, length: 4 }])],

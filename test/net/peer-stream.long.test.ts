@@ -3,10 +3,10 @@ import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
-import { Flag, Frame } from '../../src/net/http2/frames.ts';
+import { Flag, FrameType } from '../../src/net/http2/frames.ts';
 import { Random } from '../../src/lib/random.ts';
-import { ENVELOPES, envelope } from '../../src/net/codec.ts';
-import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
+import { ENVELOPES_CODEC, envelope } from '../../src/net/codec.ts';
+import { PREFIX_BYTES, writePrefix } from '../../src/net/grpc-frames.ts';
 import { PeerCall } from '../../src/net/peer-stream.ts';
 import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
 import { generateValue } from '../support/any-value.ts';
@@ -15,7 +15,7 @@ import { scaleIterations, useMoreIterations } from '../support/iterations.ts';
 
 useMoreIterations();
 
-const OWN = { protocol: 5, id: 1, run: 5, version: '0.9.0' };
+const OWN = { protocol: 5, id: 1, runId: 5, version: '0.9.0' };
 /** The checksum takes one byte for its tag and five for its value. */
 const CHECKSUM_BYTES = 6;
 
@@ -42,7 +42,7 @@ function feedCorruptedInput(random: Random, role: 'server' | 'client', words: re
       if (role === 'server') call.sendHandshake(OWN);
       return peer !== undefined && random.chance(0.95);
     },
-    receive: (envelopes) => {
+    onReceive: (envelopes) => {
       heardCount += 1;
       call.send(envelopes);
     },
@@ -57,15 +57,15 @@ function feedCorruptedInput(random: Random, role: 'server' | 'client', words: re
   const fields = Object.entries(head).flatMap(([name, value]) =>
     role === 'client' && name === ':path' ? [] : [{ name, value }],
   );
-  const frames = [settings(), frame(Frame.headers, Flag.endHeaders, 1, encodeFields(fields))];
+  const frames = [settings(), frame(FrameType.headers, Flag.endHeaders, 1, encodeFields(fields))];
   for (const word of words) {
     const message = Uint8Array.from(word);
     if (random.chance(0.5)) {
       damage(random, message, PREFIX_BYTES + CHECKSUM_BYTES);
       fixChecksum(message);
     }
-    if (random.chance(0.1)) setPrefix(message, random.pick([0, 3, message.length, 2 ** 31]));
-    frames.push(frame(Frame.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
+    if (random.chance(0.1)) writePrefix(message, random.pick([0, 3, message.length, 2 ** 31]));
+    frames.push(frame(FrameType.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
   }
   const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
   if (random.chance(0.3)) damage(random, bytes, 0);
@@ -104,7 +104,7 @@ describe('a batch', () => {
       const envelopes = [generateValue(envelope, random), generateValue(envelope, random)];
       const message = Uint8Array.from(encodeBatch(envelopes).subarray(PREFIX_BYTES));
       const read = decodeBatch(message);
-      expect(read && ENVELOPES.encode(read)).toEqual(ENVELOPES.encode(envelopes));
+      expect(read && ENVELOPES_CODEC.encode(read)).toEqual(ENVELOPES_CODEC.encode(envelopes));
       const bit = random.int(0, 8 * message.length - 1);
       message[bit >> 3] = (message[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       expect(decodeBatch(message)).toBeUndefined();

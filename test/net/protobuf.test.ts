@@ -7,7 +7,7 @@ import { OxideError } from '../../src/lib/errors.ts';
 import { createProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
 import { Random } from '../../src/lib/random.ts';
-import { ENVELOPES, envelope } from '../../src/net/codec.ts';
+import { ENVELOPES_CODEC, envelope } from '../../src/net/codec.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
@@ -38,7 +38,9 @@ describe('the .proto file of the messages between nodes', () => {
       // Converting to a plain object drops any field that the .proto file does not declare.
       const read = theirs.toObject(theirs.decode(ours.encode(value)));
       const written = theirs.encode(theirs.fromObject(read)).finish();
-      expect(toLatin1(ENVELOPES.encode([ours.decode(written)]))).toBe(toLatin1(ENVELOPES.encode([value])));
+      expect(toLatin1(ENVELOPES_CODEC.encode([ours.decode(written)]))).toBe(
+        toLatin1(ENVELOPES_CODEC.encode([value])),
+      );
     }
     expect(kinds.size).toBe(defined(theirs.oneofs['kind'], 'union').fieldsArray.length);
   });

@@ -87,8 +87,8 @@ describe('a secret', () => {
   ])('keeps out a node with %s, and both are told why', async (_name, secret, one, other, what) => {
     const [first, second] = await startPair(SECRET, secret);
     await eventually(() => {
-      expect(first.transport.reach.map(({ why }) => why)).toEqual([one]);
-      expect(second.transport.reach.map(({ why }) => why)).toEqual([other]);
+      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([one]);
+      expect(second.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([other]);
       expect(first.strangers).toContain(what);
     });
     first.transport.send(2, [createNumberedEnvelope(1)]);
@@ -146,7 +146,7 @@ test('a node issues no session ticket, even to a peer that asks for one', async 
   const port = await findFreePorts(1);
   const secret = new Secret(SECRET);
   const server = createServer((socket) =>
-    secret.secure(socket, () => undefined).on('error', () => undefined),
+    secret.accept(socket, () => undefined).on('error', () => undefined),
   );
   await once(server.listen(port, HOST), 'listening');
   const psk = createHash('sha256').update(SECRET).digest();

@@ -3,9 +3,9 @@ import { type Socket, connect, createServer } from 'node:net';
 import { afterEach, describe, expect, test } from 'vitest';
 import { concatBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
-import { Flag, Frame } from '../../src/net/http2/frames.ts';
+import { Flag, FrameType } from '../../src/net/http2/frames.ts';
 import { Random } from '../../src/lib/random.ts';
-import { setPrefix } from '../../src/net/grpc-frames.ts';
+import { writePrefix } from '../../src/net/grpc-frames.ts';
 import { type Handshake, PeerCall } from '../../src/net/peer-stream.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
@@ -32,7 +32,7 @@ describeTransport('SocketTransport', () => openRig());
 /** Encodes the first frames of one end of a connection, with these header fields. */
 function encodeHead(fields: Readonly<Record<string, string>>): Uint8Array {
   const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
-  return concatBytes([settings(), frame(Frame.headers, Flag.endHeaders, 1, encoded)]);
+  return concatBytes([settings(), frame(FrameType.headers, Flag.endHeaders, 1, encoded)]);
 }
 
 /** Encodes the beginning of a call whose handshake header is `text`. */
@@ -48,14 +48,14 @@ function encodeHandshake(id: number | string, run: number = 5, protocol: number 
 
 /** Encodes a message as it is sent over the wire. */
 function encodeMessage(...envelopes: readonly Envelope[]): Uint8Array {
-  return frame(Frame.data, 0, 1, encodeBatch(envelopes));
+  return frame(FrameType.data, 0, 1, encodeBatch(envelopes));
 }
 
 /** Encodes the prefix of a message that announces `length` bytes. */
 function encodeLengthPrefix(length: number): Uint8Array {
   const prefix = new Uint8Array(13);
-  setPrefix(prefix, length);
-  return frame(Frame.data, 0, 1, prefix);
+  writePrefix(prefix, length);
+  return frame(FrameType.data, 0, 1, prefix);
 }
 
 const HANDSHAKE = encodeHandshake(2);
@@ -90,19 +90,19 @@ interface Caller {
   readonly heard: (Handshake | readonly Envelope[] | undefined)[];
 }
 
-async function callAs(port: number, id: number, run: number = 5, protocol: number = 6): Promise<Caller> {
+async function callAs(port: number, id: number, runId: number = 5, protocol: number = 6): Promise<Caller> {
   const heard: Caller['heard'] = [];
   const peer = new PeerCall(await call(port), 'client', {
     onHandshake: (other) => {
       heard.push(other);
       return true;
     },
-    receive: (envelopes) => {
+    onReceive: (envelopes) => {
       if (envelopes.length === 0) peer.send([]);
       else heard.push(envelopes);
     },
   });
-  peer.sendHandshake({ protocol, id, run, version: '0.9.0' });
+  peer.sendHandshake({ protocol, id, runId, version: '0.9.0' });
   return { call: peer, heard };
 }
 
@@ -126,7 +126,7 @@ describe('SocketTransport with untrusted connections', () => {
     ['id 0', [encodeHandshake(0), GOOD], []],
     ['an endless greeting', [encodeCall('9'.repeat(70_000)), GOOD], []],
     ['a flipped bit', [HANDSHAKE, GOOD, flipped, GOOD], [7]],
-    ['a wrong checksum', [HANDSHAKE, frame(Frame.data, 0, 1, badChecksumMessage), GOOD], []],
+    ['a wrong checksum', [HANDSHAKE, frame(FrameType.data, 0, 1, badChecksumMessage), GOOD], []],
     ['a huge length', [HANDSHAKE, GOOD, encodeLengthPrefix(0xffff_ffff), GOOD], [7]],
     [
       'a length just over the limit',
@@ -139,7 +139,12 @@ describe('SocketTransport with untrusted connections', () => {
       [
         HANDSHAKE,
         GOOD,
-        frame(Frame.data, 0, 1, concatBytes([encodeLengthPrefix(8).subarray(9, 14), encodeUtf8('no frame')])),
+        frame(
+          FrameType.data,
+          0,
+          1,
+          concatBytes([encodeLengthPrefix(8).subarray(9, 14), encodeUtf8('no frame')]),
+        ),
         GOOD,
       ],
       [7],
@@ -196,7 +201,7 @@ describe('SocketTransport with untrusted connections', () => {
     const itself = {
       protocol: 6,
       id: 1,
-      run: expect.any(Number),
+      runId: expect.any(Number),
       version: expect.stringMatching(/^\d+\.\d+\.\d+/),
     };
     expect(caller.heard).toEqual([itself, [createNumberedEnvelope(5)]]);
@@ -365,7 +370,9 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], undefined);
     closers.push(() => first.transport.close());
     const elsewhere = await TestNode.open(2, ports[2], undefined);
-    first.transport.setPeers([{ ...createLocalPeer(2, ports[1]), other: { host: HOST, port: ports[2] } }]);
+    first.transport.setPeers([
+      { ...createLocalPeer(2, ports[1]), fallbackAddress: { host: HOST, port: ports[2] } },
+    ]);
     await eventually(() => expect(elsewhere.connected).toEqual([1]));
     await elsewhere.transport.close();
     const there = await TestNode.open(2, ports[1], undefined);
@@ -377,7 +384,9 @@ describe('SocketTransport', () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     closers.push(() => first.transport.close());
-    await eventually(() => expect(first.transport.reach).toMatchObject([{ why: 'connection refused' }]));
+    await eventually(() =>
+      expect(first.transport.reachability).toMatchObject([{ failureReason: 'connection refused' }]),
+    );
     const moved = await TestNode.open(2, ports[2], { id: 1, port: ports[0] });
     closers.push(() => moved.transport.close());
     await eventually(() => expect(first.connected).toEqual([2]));
@@ -385,7 +394,7 @@ describe('SocketTransport', () => {
     await eventually(() =>
       expect(moved.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]),
     );
-    expect(first.transport.reach).toMatchObject([{ why: '' }]);
+    expect(first.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
   test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
@@ -412,9 +421,16 @@ describe('SocketTransport', () => {
     // This caller does not respond to pings.
     const second = await call(ports[0]);
     second.write(HANDSHAKE);
-    await eventually(() => expect(first.transport.reach.map(({ why }) => why)).toEqual(['', '']));
-    await eventually(() => expect(first.transport.reach.map(({ why }) => why)).toEqual(['no answer', '']));
-    expect(third.transport.reach).toMatchObject([{ why: '' }]);
+    await eventually(() =>
+      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['', '']),
+    );
+    await eventually(() =>
+      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([
+        'no answer',
+        '',
+      ]),
+    );
+    expect(third.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
   test('replaces a silent connection, but not an idle one', async () => {
@@ -432,7 +448,10 @@ describe('SocketTransport', () => {
     );
     first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
     await eventually(() => expect(accepted.length).toBeGreaterThan(2));
-    expect(first.transport.reach).toMatchObject([{ why: 'no answer' }, { why: '' }]);
+    expect(first.transport.reachability).toMatchObject([
+      { failureReason: 'no answer' },
+      { failureReason: '' },
+    ]);
     expect(first.disconnected).not.toContain(3);
     expect(third.disconnected).toEqual([]);
   });
@@ -458,7 +477,7 @@ describe('SocketTransport', () => {
     });
     server.listen(peerPort, HOST);
     closers.push(async () => server.close());
-    await eventually(() => expect(node.transport.reach[0]?.why).toMatch(why));
+    await eventually(() => expect(node.transport.reachability[0]?.failureReason).toMatch(why));
   });
 
   test('sends its version to an incompatible caller before it disconnects', async () => {
@@ -536,7 +555,7 @@ describe('SocketTransport', () => {
     const server = createServer((socket) => {
       const peer = new PeerCall(socket, 'server', {
         onHandshake: () => true,
-        receive: (envelopes) => {
+        onReceive: (envelopes) => {
           bytes += 1_048_576 * envelopes.filter(({ kind }) => kind === 'forward').length;
         },
       });

@@ -47,8 +47,8 @@ export class TestNode {
     port: number,
     peer: { readonly id: number; readonly port: number } | undefined,
     {
-      handshakeMs = 5000,
-      pingMs = 500,
+      handshakeMs: handshakeTimeoutMs = 5000,
+      pingMs: pingIntervalMs = 500,
       secret,
       saysHello = false,
     }: {
@@ -69,19 +69,19 @@ export class TestNode {
       host: HOST,
       port,
       peers: peer === undefined ? [] : [createLocalPeer(peer.id, peer.port)],
-      handshakeMs,
-      pingMs,
+      handshakeTimeoutMs,
+      pingIntervalMs,
       secret,
-      unauthenticated: (_, what) => void strangers.push(what),
-      run: nextRun++,
-      isKnown: (id) => id !== UNKNOWN_NODE_ID,
-      rejectDuplicate: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
-      connected: (id) => {
+      onUnauthenticated: (_, what) => void strangers.push(what),
+      runId: nextRun++,
+      isAccepted: (id) => id !== UNKNOWN_NODE_ID,
+      createDuplicateRejection: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
+      onConnected: (id) => {
         connected.push(id);
         if (saysHello) own.transport?.send(id, [HELLO]);
       },
-      disconnected: (id) => void disconnected.push(id),
-      receive: (from, envelopes) => {
+      onDisconnected: (id) => void disconnected.push(id),
+      onReceive: (from, envelopes) => {
         for (const envelope of envelopes) received.push({ from, envelope });
       },
     });

@@ -234,7 +234,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
           (event) => {
             if (event.kind !== 'changes') return;
             changes.push(...event.changes.map(({ key, value }) => `${key}=${toLatin1(value)}`));
-            todo.push(() => watch.more());
+            todo.push(() => watch.requestMore());
           },
         );
       return changes;

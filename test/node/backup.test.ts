@@ -81,20 +81,20 @@ test('a backup on a disk that is too full suggests export, and the node keeps ru
   const { network } = startWithHistory(TINY);
   const { fs, running } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;
-  expect(() => readBackup(running.backup())).toThrow(/too full .* use "oxide-kv export"/);
+  expect(() => readBackup(running.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
   fs.capacityBytes = Infinity;
-  expect(readBackup(running.backup()).hasBucket('key')).toBe(true);
+  expect(readBackup(running.openBackup()).hasBucket('key')).toBe(true);
 });
 
 describe.each(STORES)('a backup of $kind', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {
     const { network, write } = startWithHistory(storage);
     for (const back of [150, 40, 0]) {
-      write({ kind: 'compact', revision: network.host(1).running.facts.revision - back });
+      write({ kind: 'compact', revision: network.host(1).running.summary.revision - back });
       const expected = read(network, { kind: 'hash', revision: 0 });
       if (expected.kind !== 'hash') expect.fail(expected.kind);
       let count = 0;
-      const file = readBackup(network.host(1).running.backup(), () => {
+      const file = readBackup(network.host(1).running.openBackup(), () => {
         count += 1;
         write(createPut(`key ${count % 100}`, 'later'));
         if (count === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
@@ -108,7 +108,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     const { network, write } = startWithHistory(storage);
     write({ kind: 'compact', revision: 120 });
     network.run(10_000);
-    const file = readBackup(network.host(1).running.backup());
+    const file = readBackup(network.host(1).running.openBackup());
     const leases = Array.from(file.readBucket('lease'), decodeLeaseRow);
     const ids = leases.map(({ id }) => BigInt.asUintN(64, id));
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
@@ -131,13 +131,13 @@ describe.each(STORES)('a backup of $kind', (storage) => {
   test('fails when the node stops, and so does any other backup', () => {
     const { network } = startWithHistory(storage);
     const node = network.host(1).running;
-    const backups = Array.from({ length: 5 }, () => node.backup());
+    const backups = Array.from({ length: 5 }, () => node.openBackup());
     expect(backups[4]?.next()).toMatchObject({ kind: 'error', code: 'overloaded' });
     backups[0]?.close();
-    const next = node.backup();
+    const next = node.openBackup();
     expect(next.next()?.kind).not.toBe('error');
     node.stop();
-    for (const backup of [next, ...backups.slice(1), node.backup()])
+    for (const backup of [next, ...backups.slice(1), node.openBackup()])
       expect(backup.next()).toMatchObject({ kind: 'error' });
   });
 });

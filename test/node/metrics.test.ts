@@ -15,7 +15,7 @@ const reply = (round: number, term = 1): Message => ({ kind: 'heartbeatReply', f
 
 /** Returns the number of round trips to node 2, and their sum in milliseconds. */
 function summarizeRoundTrips(metrics: Metrics): readonly [count: number, ms: number] {
-  const trips = metrics.roundTrips.get(2);
+  const trips = metrics.roundTripTimes.get(2);
   const count = trips?.counts.reduce((sum, each) => sum + each, 0) ?? 0;
   return [count, Math.round((trips?.sumSeconds ?? 0) * 1000)];
 }
@@ -46,7 +46,7 @@ describe('round trips', () => {
 test('a leader change is counted when a new leader is known, as in etcd', () => {
   const metrics = new Metrics();
   for (const leader of [0, 1, 1, 0, 0, 2, 3, 0]) metrics.recordLeader(leader);
-  expect(metrics.leaderChanges).toBe(3);
+  expect(metrics.leaderChangeCount).toBe(3);
   metrics.recordLeader(3);
-  expect(metrics.leaderChanges).toBe(4);
+  expect(metrics.leaderChangeCount).toBe(4);
 });

@@ -3,13 +3,13 @@ import { type Socket, connect } from 'node:net';
 import { expect } from 'vitest';
 import { type Operation, createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
-import { Flag, Frame, Setting } from '../../src/net/http2/frames.ts';
+import { Flag, FrameType, Setting } from '../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isObject, getValueAtPath } from '../../src/lib/validate.ts';
 import { CLIENT_STREAM_PATH, encodeClientItems } from '../../src/net/client-stream.ts';
 import type { ClientItem } from '../../src/net/client-messages.ts';
-import { PREFIX_BYTES, setPrefix } from '../../src/net/grpc-frames.ts';
-import { FRAME_BYTES } from '../../src/net/http2/writer.ts';
+import { PREFIX_BYTES, writePrefix } from '../../src/net/grpc-frames.ts';
+import { FRAME_BYTES_MAX } from '../../src/net/http2/writer.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { frame, settings, uint32 } from '../support/http2-frames.ts';
@@ -48,14 +48,14 @@ function buildHttp2(path: string, body: Uint8Array | undefined, count: number, w
   const type = path.includes('.') ? 'application/grpc' : 'application/json';
   const head = { ':method': body ? 'POST' : 'GET', ':scheme': 'http', ':path': path, 'content-type': type };
   const fields = encodeFields(Object.entries(head).map(([name, value]) => ({ name, value })));
-  const pieces = Array.from({ length: Math.ceil((body?.length ?? 1) / FRAME_BYTES) }, (_, n) =>
-    body?.subarray(n * FRAME_BYTES, (n + 1) * FRAME_BYTES),
+  const pieces = Array.from({ length: Math.ceil((body?.length ?? 1) / FRAME_BYTES_MAX) }, (_, n) =>
+    body?.subarray(n * FRAME_BYTES_MAX, (n + 1) * FRAME_BYTES_MAX),
   );
   const streams = Array.from({ length: count }, (_, i) => [
-    frame(Frame.headers, Flag.endHeaders, 2 * i + 1, fields),
+    frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, fields),
     ...pieces.map((piece, n) =>
       frame(
-        Frame.data,
+        FrameType.data,
         path === CLIENT_STREAM_PATH || n < pieces.length - 1 ? 0 : Flag.endStream,
         2 * i + 1,
         piece,
@@ -64,8 +64,8 @@ function buildHttp2(path: string, body: Uint8Array | undefined, count: number, w
   ]);
   return Buffer.concat([
     Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'),
-    settings([Setting.window, windowBytes]),
-    frame(Frame.windowUpdate, 0, 0, uint32(2 ** 30)),
+    settings([Setting.initialWindowSize, windowBytes]),
+    frame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
     ...streams.flat(),
   ]);
 }
@@ -74,7 +74,7 @@ function encodeMessage(path: string, request: unknown): Uint8Array {
   const codec = METHODS.get(path)?.request ?? expect.fail(path);
   const message = codec.fromJson(request);
   const bytes = codec.encode(isObject(message) ? message : {}, PREFIX_BYTES);
-  setPrefix(bytes, bytes.length - PREFIX_BYTES);
+  writePrefix(bytes, bytes.length - PREFIX_BYTES);
   return bytes;
 }
 

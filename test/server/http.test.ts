@@ -85,7 +85,7 @@ describe('health probes', () => {
   test('/version and /health have the same format as in etcd', async () => {
     expect(await fetchText('/version')).toEqual([200, '{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}']);
     expect(await fetchText('/health')).toEqual([200, '{"health":"true","reason":""}']);
-    service.facts = { ...service.facts, leader: 0 };
+    service.summary = { ...service.summary, leader: 0 };
     service.intercept = () => UNREADY;
     expect(await fetchText('/health')).toEqual([503, '{"health":"false","reason":"RAFT NO LEADER"}']);
   });

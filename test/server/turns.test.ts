@@ -4,7 +4,7 @@ import { type Socket, connect } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { Flag, Frame } from '../../src/net/http2/frames.ts';
+import { Flag, FrameType } from '../../src/net/http2/frames.ts';
 import { encodeCallHeaders, encodeClientItems } from '../../src/net/client-stream.ts';
 import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
 import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
@@ -51,9 +51,9 @@ function buildGets(path: string, count: number): Buffer[] {
 }
 
 function buildCall(fields: Uint8Array, body: Buffer): Buffer {
-  const frames = [frame(Frame.headers, Flag.endHeaders, 1, fields)];
+  const frames = [frame(FrameType.headers, Flag.endHeaders, 1, fields)];
   for (let start = 0; start < body.length; start += 4096)
-    frames.push(frame(Frame.data, 0, 1, body.subarray(start, start + 4096)));
+    frames.push(frame(FrameType.data, 0, 1, body.subarray(start, start + 4096)));
   return buildHttp2(frames, 2 ** 30);
 }
 
@@ -176,13 +176,13 @@ test('open streams take memory from the budget until they close, and leave room 
   const server = await serve({ limits: { clientsBytesMax: 2_000_000 } });
   const watch = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
   const streams = Array.from({ length: 1000 }, (_, i) =>
-    frame(Frame.headers, Flag.endHeaders, 2 * i + 1, watch),
+    frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watch),
   );
   for (let round = 0; round < 3; round++) {
     const socket = connect(server.port, HOST);
-    const received = send(socket, buildHttp2([...streams, frame(Frame.ping, 0, 0, Buffer.alloc(8))]));
-    await expect.poll(() => parseFrames(received()).some(({ type }) => type === Frame.ping)).toBe(true);
-    const refusedCount = parseFrames(received()).filter(({ type }) => type === Frame.resetStream).length;
+    const received = send(socket, buildHttp2([...streams, frame(FrameType.ping, 0, 0, Buffer.alloc(8))]));
+    await expect.poll(() => parseFrames(received()).some(({ type }) => type === FrameType.ping)).toBe(true);
+    const refusedCount = parseFrames(received()).filter(({ type }) => type === FrameType.resetStream).length;
     // One connection gets a quarter of the budget.
     expect(refusedCount).toBeGreaterThan(700);
     expect(refusedCount).toBeLessThan(850);

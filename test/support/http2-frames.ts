@@ -2,7 +2,7 @@
 import { Duplex } from 'node:stream';
 import { FieldReader, encodeFields } from '../../src/net/http2/hpack.ts';
 import { Http2Connection, type Http2Options, type Http2Stream } from '../../src/net/http2/connection.ts';
-import { type HeaderField, Flag, Frame } from '../../src/net/http2/frames.ts';
+import { type HeaderField, Flag, FrameType } from '../../src/net/http2/frames.ts';
 
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
@@ -33,7 +33,7 @@ export function settings(...pairs: readonly (readonly [number, number])[]): Buff
     payload.writeUInt16BE(name, 6 * i);
     payload.writeUInt32BE(value, 6 * i + 2);
   }
-  return frame(Frame.settings, 0, 0, payload);
+  return frame(FrameType.settings, 0, 0, payload);
 }
 
 export const REQUEST: readonly HeaderField[] = [
@@ -44,7 +44,7 @@ export const REQUEST: readonly HeaderField[] = [
 
 /** Builds the HEADERS frame of a request. `more` holds the flags to set in addition to END_HEADERS. */
 export function head(stream: number, more = 0, fields: readonly HeaderField[] = REQUEST): Buffer {
-  return frame(Frame.headers, Flag.endHeaders | more, stream, encodeFields(fields));
+  return frame(FrameType.headers, Flag.endHeaders | more, stream, encodeFields(fields));
 }
 
 export interface ReceivedFrame {
@@ -94,14 +94,14 @@ export class Conversation {
     });
     this.connection = new Http2Connection(this.socket, {
       role: 'server',
-      open: (stream, fields) => {
+      onRequest: (stream, fields) => {
         this.streams.set(stream.id, stream);
         this.#note(stream, `open ${fields.find(({ name }) => name === ':path')?.value}`);
         return {
-          head: (trailers) => this.#note(stream, `head ${trailers.map(({ name }) => name).join()}`),
-          data: (chunk) => this.#note(stream, `data ${chunk.length}`),
-          end: () => this.#note(stream, 'end'),
-          close: () => this.#note(stream, 'close'),
+          onHeaders: (trailers) => this.#note(stream, `head ${trailers.map(({ name }) => name).join()}`),
+          onData: (chunk) => this.#note(stream, `data ${chunk.length}`),
+          onEnd: () => this.#note(stream, 'end'),
+          onClose: () => this.#note(stream, 'close'),
         };
       },
       ...options,
@@ -138,12 +138,12 @@ export function openConversation(options: Partial<Http2Options> = {}, readsRespo
 
 /** Returns the error code with which the connection was ended, or undefined if it is still open. */
 export function findEndCode(frames: readonly ReceivedFrame[]): number | undefined {
-  return frames.find(({ type }) => type === Frame.goAway)?.payload.readUInt32BE(4);
+  return frames.find(({ type }) => type === FrameType.goAway)?.payload.readUInt32BE(4);
 }
 
 /** Decodes the fields of the only HEADERS frame. */
 export function decodeHeaderFields(frames: readonly ReceivedFrame[]): readonly HeaderField[] {
   return frames
-    .filter(({ type }) => type === Frame.headers)
+    .filter(({ type }) => type === FrameType.headers)
     .flatMap(({ payload }) => new FieldReader().read(payload));
 }

@@ -2,7 +2,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { OxideError } from '../../lib/errors.ts';
 import type { HeaderField } from '../../net/http2/frames.ts';
-import { type Failure, call, encodeWithPrefix } from '../../net/grpc-call.ts';
+import { type CallFailure, callUnary, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { LIMITS } from '../../net/protocol.ts';
@@ -41,7 +41,7 @@ export interface Credentials {
 /** The result of a call. See `CallOutcome` for the cases. */
 export type CallResult<T> =
   | { readonly kind: 'responded'; readonly response: T }
-  | Failure
+  | CallFailure
   | { readonly kind: 'unsent' | 'lost' };
 
 /** Detects a dead member by closing the connection when an expected response does not arrive. */
@@ -161,8 +161,8 @@ export class EtcdCalls {
     }, PROBE_INTERVAL_MS).unref();
   }
 
-  async #send({ path, encodeRequest }: Call<unknown>): ReturnType<typeof call> {
-    const outcome = await call(
+  async #send({ path, encodeRequest }: Call<unknown>): ReturnType<typeof callUnary> {
+    const outcome = await callUnary(
       this.#http2,
       this.#getHeaders(path),
       encodeWithPrefix(encodeRequest),

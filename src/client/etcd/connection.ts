@@ -2,7 +2,7 @@
 import { OxideError } from '../../lib/errors.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
 import { CODES } from '../../net/etcd-errors.ts';
-import type { Failure } from '../../net/grpc-call.ts';
+import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
 import { EtcdCalls, type Credentials } from './calls.ts';
 import { isLoginRejected } from './failures.ts';
@@ -132,8 +132,8 @@ export class EtcdConnection implements NodeConnection {
   }
 }
 
-function toHandshakeError({ code, text }: Failure): Error {
+function toHandshakeError({ code, message }: CallFailure): Error {
   return code === CODES.unimplemented.grpc
-    ? new WrongProtocolError(`another program listens there, which answers "${text}"`)
-    : new Error(text);
+    ? new WrongProtocolError(`another program listens there, which answers "${message}"`)
+    : new Error(message);
 }

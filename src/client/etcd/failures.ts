@@ -2,7 +2,7 @@
 import type { RejectionReason } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
 import { CODES, REJECTIONS } from '../../net/etcd-errors.ts';
-import type { Failure } from '../../net/grpc-call.ts';
+import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 
 const REASONS_BY_MESSAGE: ReadonlyMap<string, RejectionReason> = new Map(
@@ -65,24 +65,27 @@ const PERMANENT_CODES: ReadonlySet<number> = new Set(
 );
 
 /** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
-export function translateFailure({ code, text }: Failure, isRead: boolean): RejectionReason | ErrorReply {
-  const reason = REASONS_BY_MESSAGE.get(text);
+export function translateFailure(
+  { code, message }: CallFailure,
+  isRead: boolean,
+): RejectionReason | ErrorReply {
+  const reason = REASONS_BY_MESSAGE.get(message);
   if (reason !== undefined) return reason;
-  if (text.startsWith('grpc: received message larger')) return 'rangeTooLarge';
-  const { code: knownCode, remedy = text } = KNOWN_ERRORS.get(text.replace(/^etcdserver: /, '')) ?? {};
+  if (message.startsWith('grpc: received message larger')) return 'rangeTooLarge';
+  const { code: knownCode, remedy = message } = KNOWN_ERRORS.get(message.replace(/^etcdserver: /, '')) ?? {};
   if (knownCode !== undefined) return createErrorReply(knownCode, remedy);
   return createErrorReply(
     PERMANENT_CODES.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown',
-    text,
+    message,
   );
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */
-export function needsToken({ text }: Failure): boolean {
-  return /^etcdserver: (?:invalid auth token|user name is empty|auth: revision .* is old)$/.test(text);
+export function needsToken({ message }: CallFailure): boolean {
+  return /^etcdserver: (?:invalid auth token|user name is empty|auth: revision .* is old)$/.test(message);
 }
 
 /** Whether etcd has rejected the user name or password. */
-export function isLoginRejected({ code, text }: Failure): boolean {
-  return code === CODES.invalidArgument.grpc && text.includes('authentication failed');
+export function isLoginRejected({ code, message }: CallFailure): boolean {
+  return code === CODES.invalidArgument.grpc && message.includes('authentication failed');
 }

@@ -8,7 +8,7 @@ import { OxideError } from '../../lib/errors.ts';
 import { Http2Code } from '../../net/http2/frames.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import * as m from '../../net/etcd-messages.ts';
-import { type Failure, parseFailure, encodeWithPrefix } from '../../net/grpc-call.ts';
+import { type CallFailure, parseFailure, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { MessageSplitter } from '../../net/grpc-frames.ts';
 import type { Http2Stream } from '../../net/http2/connection.ts';
 import {
@@ -91,7 +91,7 @@ export class EtcdWatches {
     this.#watches.add(watch);
     this.#open(watch);
     return {
-      more: () => {
+      requestMore: () => {
         watch.isListenerBusy = false;
         this.#deliver(watch);
       },
@@ -125,10 +125,10 @@ export class EtcdWatches {
     const splitter = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
       this.#handleResponse(m.WatchResponse.decode(bytes)),
     );
-    let failure: Failure | undefined;
+    let failure: CallFailure | undefined;
     const stream = calls.open(WATCH_PATH, {
-      head: (fields) => (failure ??= parseFailure(fields)),
-      data: (chunk) => {
+      onHeaders: (fields) => (failure ??= parseFailure(fields)),
+      onData: (chunk) => {
         try {
           splitter.push(chunk);
         } catch (error) {
@@ -136,10 +136,10 @@ export class EtcdWatches {
           this.endAll(createErrorReply('unavailable', error.message));
         }
       },
-      end: () => undefined,
-      close: () => {
+      onEnd: () => undefined,
+      onClose: () => {
         if (this.#stream === stream)
-          this.endAll(createErrorReply('unavailable', failure?.text ?? 'The etcd ended the watches'));
+          this.endAll(createErrorReply('unavailable', failure?.message ?? 'The etcd ended the watches'));
       },
     });
     this.#token = calls.token;
@@ -267,7 +267,7 @@ function toCancelEvent(
 ): WatchEvent {
   if (compactedRevision > 0) return { kind: 'refused', reason: 'compacted', revision, compactedRevision };
   const failure = translateFailure(
-    { kind: 'failed', code: 0, text: text.replace(/^rpc error: .* desc = /, '') },
+    { kind: 'failed', code: 0, message: text.replace(/^rpc error: .* desc = /, '') },
     true,
   );
   if (typeof failure === 'string')

@@ -1,6 +1,6 @@
 /** The rules for frames and header fields of HTTP/2 (RFC 9113). */
 
-export const Frame = {
+export const FrameType = {
   data: 0,
   headers: 1,
   priority: 2,
@@ -15,19 +15,26 @@ export const Frame = {
 /** The meaning of a flag depends on the type of its frame. */
 export const Flag = { ack: 1, endStream: 1, endHeaders: 4, padded: 8, priority: 32 } as const;
 /** The identifiers of settings (§6.5.2). */
-export const Setting = { table: 1, push: 2, streams: 3, window: 4, frame: 5, fields: 6 } as const;
+export const Setting = {
+  headerTableSize: 1,
+  enablePush: 2,
+  maxConcurrentStreams: 3,
+  initialWindowSize: 4,
+  maxFrameSize: 5,
+  maxHeaderListSize: 6,
+} as const;
 
 /** Error codes of streams and connections (§7). */
 export const Http2Code = {
-  none: 0,
+  noError: 0,
   protocol: 1,
   flowControl: 3,
   streamClosed: 5,
   frameSize: 6,
-  refused: 7,
+  refusedStream: 7,
   cancelled: 8,
   compression: 9,
-  calmDown: 11,
+  enhanceYourCalm: 11,
 } as const;
 
 /** The peer violated the protocol or exceeded a limit, and the connection must be closed. */
@@ -50,16 +57,17 @@ export function checkProtocol(condition: boolean, code: number, message: string)
 const PAYLOAD_BYTES: readonly number[] = [0, 0, 5, 4, 0, 0, 8, 0, 4];
 
 /** Validates the length and stream id of a frame, and strips padding and priority from its payload. Unknown types are allowed. */
-export function unwrapPayload(type: number, flags: number, stream: number, payload: Buffer): Buffer {
-  const isValid = payload.length === (PAYLOAD_BYTES[type] || payload.length);
-  checkProtocol(isValid, Http2Code.frameSize, 'Invalid length for this frame type');
-  const isConnectionFrame = type === Frame.settings || type === Frame.ping || type === Frame.goAway;
-  const allowsAnyStream = type === Frame.windowUpdate || type > Frame.continuation;
-  const isStreamIdValid = allowsAnyStream || isConnectionFrame === (stream === 0);
+export function unwrapPayload(type: number, flags: number, streamId: number, payload: Buffer): Buffer {
+  const hasValidLength = payload.length === (PAYLOAD_BYTES[type] || payload.length);
+  checkProtocol(hasValidLength, Http2Code.frameSize, 'Invalid length for this frame type');
+  const isConnectionFrame =
+    type === FrameType.settings || type === FrameType.ping || type === FrameType.goAway;
+  const allowsAnyStream = type === FrameType.windowUpdate || type > FrameType.continuation;
+  const isStreamIdValid = allowsAnyStream || isConnectionFrame === (streamId === 0);
   checkProtocol(isStreamIdValid, Http2Code.protocol, 'Invalid stream identifier for this frame type');
-  if (type > Frame.headers) return payload;
+  if (type > FrameType.headers) return payload;
   const isPadded = (flags & Flag.padded) !== 0;
-  const start = (isPadded ? 1 : 0) + (type === Frame.headers && (flags & Flag.priority) !== 0 ? 5 : 0);
+  const start = (isPadded ? 1 : 0) + (type === FrameType.headers && (flags & Flag.priority) !== 0 ? 5 : 0);
   const end = payload.length - (isPadded ? (payload[0] ?? 0) : 0);
   checkProtocol(start <= end, Http2Code.protocol, 'Padding exceeds the frame payload');
   return start === 0 ? payload : payload.subarray(start, end);

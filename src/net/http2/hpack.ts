@@ -28,7 +28,7 @@ const STATIC_TABLE: readonly HeaderField[] = [
 const COMPRESSION_ERROR = Http2Code.compression;
 /* RFC 9113, §8.2.1 defines the characters that names and values may contain. */
 const NAME_PATTERN = /^:?[!#$%&'*+.^_`|~0-9a-z-]+$/;
-// oxlint-disable-next-line no-control-regex -- just these are forbidden
+// oxlint-disable-next-line no-control-regex -- only these three characters are forbidden
 const VALUE_PATTERN = /^[^\0\r\n]*$/;
 
 /** The cache of decoded blocks limits both the number of blocks and the size of each. */
@@ -43,30 +43,30 @@ export class FieldReader {
   #block: Uint8Array = new Uint8Array(0);
   /** Caches blocks that do not use the dynamic table, and so always decode alike. Clients repeat a few such blocks. */
   readonly #cache: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
-  /** Whether the current block has not used the dynamic table. */
+  /** Whether the current block has been decoded without the dynamic table so far. */
   #isCacheable = true;
   #offset = 0;
 
   /** Decodes a whole block. After an {@link Http2Error} the tables of both ends differ, and the connection must be closed. */
   read(block: Uint8Array): readonly HeaderField[] {
     for (const cached of this.#cache) if (equalBytes(cached.block, block)) return cached.fields;
-    const fields = this.#read(block);
+    const fields = this.#decodeBlock(block);
     const { length } = this.#cache;
     if (this.#isCacheable && block.length <= CACHED_BLOCK_BYTES_MAX)
       this.#cache[length < CACHED_BLOCKS_MAX ? length : 0] = { block: Uint8Array.from(block), fields };
     return fields;
   }
 
-  #read(block: Uint8Array): readonly HeaderField[] {
+  #decodeBlock(block: Uint8Array): readonly HeaderField[] {
     this.#block = block;
     this.#offset = 0;
     this.#isCacheable = true;
     const fields: HeaderField[] = [];
-    let bytes = 0;
+    let totalBytes = 0;
     while (this.#offset < block.length) {
       // The first bits tell the representation of the field (§6).
-      const first = block[this.#offset] ?? 0;
-      if (first >= 0x20 && first < 0x40) {
+      const firstByte = block[this.#offset] ?? 0;
+      if (firstByte >= 0x20 && firstByte < 0x40) {
         checkProtocol(
           fields.length === 0,
           COMPRESSION_ERROR,
@@ -82,11 +82,12 @@ export class FieldReader {
         this.#evict();
         continue;
       }
-      const field = first >= 0x80 ? this.#getField(this.#readInteger(7)) : this.#readLiteral(first >= 0x40);
-      bytes += getFieldSize(field);
+      const field =
+        firstByte >= 0x80 ? this.#getField(this.#readInteger(7)) : this.#readLiteral(firstByte >= 0x40);
+      totalBytes += getFieldSize(field);
       checkProtocol(
-        bytes <= FIELDS_BYTES_MAX,
-        Http2Code.calmDown,
+        totalBytes <= FIELDS_BYTES_MAX,
+        Http2Code.enhanceYourCalm,
         'Header list exceeds SETTINGS_MAX_HEADER_LIST_SIZE',
       );
       fields.push(field);
@@ -168,19 +169,23 @@ export function encodeFields(fields: readonly HeaderField[]): Uint8Array {
   const bytes: number[] = [];
   for (const { name, value } of fields) {
     const index = STATIC_TABLE.findIndex((field) => field.name === name && field.value === value) + 1;
-    putInteger(bytes, index === 0 ? 0 : 0x80, index === 0 ? 4 : 7, index);
+    appendInteger(bytes, index === 0 ? 0 : 0x80, index === 0 ? 4 : 7, index);
     for (const text of index === 0 ? [name, value] : []) {
-      putInteger(bytes, 0, 7, text.length);
+      appendInteger(bytes, 0, 7, text.length);
       for (let i = 0; i < text.length; i++) bytes.push(text.charCodeAt(i));
     }
   }
   return Uint8Array.from(bytes);
 }
 
-/** Appends an integer with a prefix of `bits` bits (§5.1). @param first the bits before the prefix */
-function putInteger(bytes: number[], first: number, bits: number, value: number): void {
+/**
+ * Appends an integer with a prefix of `bits` bits (§5.1).
+ *
+ * @param highBits the bits of the first byte that come before the prefix
+ */
+function appendInteger(bytes: number[], highBits: number, bits: number, value: number): void {
   const mask = (1 << bits) - 1;
-  bytes.push(first | Math.min(value, mask));
+  bytes.push(highBits | Math.min(value, mask));
   if (value < mask) return;
   let rest = value - mask;
   for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes.push((rest % 0x80) | 0x80);

@@ -1,7 +1,7 @@
 /** Decodes the Huffman code of HPACK (RFC 7541, appendix B). The encoder does not use this code. */
 
 /** The code length of each byte, and of the end-of-string symbol, as digits of base 36. */
-const CODE_BITS =
+const CODE_LENGTHS =
   'dnsssssssoussussssssssusssssssss6aacd68baa8b8666555666666678f6cad67777777777777777777777878djde6f56565666577666567655677777fbed' +
   'skmkkmmmnmnnnnnonoomnonnnnlmnmnnomlkmmnnlnmmolmnnllmlnmnnkmmmnmmnqqkjmnmpqqqrrqopjlqrrqrollqqsrrrkoklmllnmmppooqnqrqqrrrrrsrrrrrqu';
 const END_OF_STRING = 256;
@@ -11,7 +11,7 @@ const BYTE_BY_CODE: Map<string, number> = new Map();
 let code = 0;
 for (let bits = 1; bits <= 30; bits++, code *= 2)
   for (let byte = 0; byte <= END_OF_STRING; byte++)
-    if (Number.parseInt(CODE_BITS.charAt(byte), 36) === bits)
+    if (Number.parseInt(CODE_LENGTHS.charAt(byte), 36) === bits)
       BYTE_BY_CODE.set((code++).toString(2).padStart(bits, '0'), byte);
 
 /** Each state of the decoder is an incomplete code. This maps the incomplete code to the number of its state. */
@@ -23,14 +23,14 @@ const STATES: Map<string, number> = new Map([['', 0]]);
 const TRANSITIONS: number[] = [];
 for (const prefix of STATES.keys())
   for (let bits = 0; bits < 16; bits++) {
-    let [text, byte] = [prefix, -1];
+    let [pendingBits, byte] = [prefix, -1];
     for (const bit of bits.toString(2).padStart(4, '0')) {
-      text += bit;
-      const found = BYTE_BY_CODE.get(text);
-      if (found !== undefined) [text, byte] = ['', found];
+      pendingBits += bit;
+      const decodedByte = BYTE_BY_CODE.get(pendingBits);
+      if (decodedByte !== undefined) [pendingBits, byte] = ['', decodedByte];
     }
-    if (!STATES.has(text)) STATES.set(text, STATES.size);
-    TRANSITIONS.push(512 * (STATES.get(text) ?? 0) + byte + 1);
+    if (!STATES.has(pendingBits)) STATES.set(pendingBits, STATES.size);
+    TRANSITIONS.push(512 * (STATES.get(pendingBits) ?? 0) + byte + 1);
   }
 /** The states in which a string may end, given that its last byte is padded with ones. */
 const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) =>
@@ -38,22 +38,22 @@ const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'
 );
 
 /** The output buffer is reused, because allocating one for each string would take longer than decoding the string. */
-let text = Buffer.allocUnsafeSlow(1024);
+let outputBuffer = Buffer.allocUnsafeSlow(1024);
 
 /** Decodes `bytes[start..end)` to a Latin-1 string. Returns undefined if the bytes are malformed. */
 export function decodeHuffman(bytes: Uint8Array, start: number, end: number): string | undefined {
   // The shortest codes have five bits.
   const lengthMax = Math.ceil((end - start) * 1.6);
-  if (text.length < lengthMax) text = Buffer.allocUnsafeSlow(lengthMax);
+  if (outputBuffer.length < lengthMax) outputBuffer = Buffer.allocUnsafeSlow(lengthMax);
   let [length, state] = [0, 0];
   for (let nibble = 2 * start; nibble < 2 * end; nibble++) {
     // Both indexes are always in range. Assertions would take more time than the rest of the loop.
     const byte = bytes[nibble >>> 1] ?? 0;
-    const step = TRANSITIONS[16 * state + ((nibble & 1) === 0 ? byte >>> 4 : byte & 15)] ?? 0;
-    state = step >>> 9;
-    if ((step & 511) === 0) continue;
-    if ((step & 511) === END_OF_STRING + 1) return undefined;
-    text[length++] = (step & 511) - 1;
+    const transition = TRANSITIONS[16 * state + ((nibble & 1) === 0 ? byte >>> 4 : byte & 15)] ?? 0;
+    state = transition >>> 9;
+    if ((transition & 511) === 0) continue;
+    if ((transition & 511) === END_OF_STRING + 1) return undefined;
+    outputBuffer[length++] = (transition & 511) - 1;
   }
-  return FINAL_STATES.includes(state) ? text.toString('latin1', 0, length) : undefined;
+  return FINAL_STATES.includes(state) ? outputBuffer.toString('latin1', 0, length) : undefined;
 }

@@ -1,6 +1,6 @@
 /** One request and its response on an HTTP/2 connection, at either end (RFC 9113, §5). */
 import { isBytes } from '../../lib/bytes.ts';
-import { type HeaderField, Flag, Frame, Http2Code, checkProtocol } from './frames.ts';
+import { type HeaderField, Flag, FrameType, Http2Code, checkProtocol } from './frames.ts';
 import type { FrameWriter } from './writer.ts';
 
 /** The flow-control window for receiving on a stream. The largest request of an etcd client fits in it. */
@@ -9,22 +9,26 @@ export const STREAM_WINDOW_BYTES = 4_194_304;
 /** Receives the header fields and data of a stream. */
 export interface StreamListener {
   /** Receives the response headers at a client, and the trailers at both ends. */
-  head?(fields: readonly HeaderField[]): void;
+  onHeaders?(fields: readonly HeaderField[]): void;
   /** Receives a part of the body. The listener may keep the chunk, but it may be a view of a much larger buffer. */
-  data(chunk: Uint8Array): void;
+  onData(chunk: Uint8Array): void;
   /** The peer has sent END_STREAM. */
-  end(): void;
+  onEnd(): void;
   /** Called once when the stream is closed, whatever the reason. Nothing is called after it. */
-  close(): void;
+  onClose(): void;
 }
 
+/** The part of a connection that its streams use. */
 export interface StreamHost {
   readonly role: 'server' | 'client';
   readonly writer: FrameWriter;
-  forget(stream: Http2Stream): void;
+  removeStream(stream: Http2Stream): void;
 }
 
-/** A closed stream ignores all calls. `listen` and the methods below it are meant for the connection only. */
+/**
+ * A stream of an HTTP/2 connection. A closed stream ignores all calls. `setListener` and the methods below it are meant for the
+ * connection only.
+ */
 export class Http2Stream {
   readonly id: number;
   /** Called when all queued data has been sent, so that `unsentBytes` is 0 again. */
@@ -36,6 +40,7 @@ export class Http2Stream {
   #sendWindowBytes: number;
   #unsentChunks: Uint8Array[] = [];
   #unsentBytes = 0;
+  /** Whether the queued data could not be sent at once, so that `onDrained` is called when it has been sent. */
   #hasWaited = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
   #trailers: Uint8Array | undefined;
@@ -73,7 +78,7 @@ export class Http2Stream {
     if (this.#isClosed || this.#trailers !== undefined || bytes.length === 0) return;
     this.#unsentChunks.push(bytes);
     this.#unsentBytes += bytes.length;
-    this.#host.writer.waitingBytes += bytes.length;
+    this.#host.writer.queuedBytes += bytes.length;
     if (this.#unsentChunks.length > 1) return;
     this.#hasWaited = false;
     if (this.#sendWindowBytes > 0) this.#host.writer.enqueue(this);
@@ -90,10 +95,14 @@ export class Http2Stream {
     if (this.#unsentBytes === 0) this.#sendEndStream(trailers);
   }
 
-  /** Sends RST_STREAM and closes the stream. @param code one of `Http2Code` */
+  /**
+   * Sends RST_STREAM and closes the stream.
+   *
+   * @param code one of `Http2Code`
+   */
   reset(code: number): void {
     if (this.#isClosed) return;
-    this.#host.writer.writeIntegers(Frame.resetStream, this.id, 4, code);
+    this.#host.writer.writeIntegers(FrameType.resetStream, this.id, 4, code);
     this.close();
   }
 
@@ -107,10 +116,10 @@ export class Http2Stream {
     this.#sendWindowUpdate();
   }
 
-  listen(listener: StreamListener): void {
+  setListener(listener: StreamListener): void {
     this.#listener = listener;
     // The stream may have been closed by its response before it had a listener.
-    if (this.#isClosed) listener.close();
+    if (this.#isClosed) listener.onClose();
     else this.#notifyEnd();
   }
 
@@ -124,8 +133,8 @@ export class Http2Stream {
       Http2Code.flowControl,
       'DATA exceeds the flow-control window of the stream',
     );
-    if (!isBytes(item)) this.#listener?.head?.(item);
-    else if (item.length > 0) this.#listener?.data(item);
+    if (!isBytes(item)) this.#listener?.onHeaders?.(item);
+    else if (item.length > 0) this.#listener?.onData(item);
     this.#sendWindowUpdate();
     this.#notifyEnd();
   }
@@ -141,20 +150,24 @@ export class Http2Stream {
     if (this.#sendWindowBytes > 0 && this.#unsentBytes > 0) this.#host.writer.enqueue(this);
   }
 
-  /** Sends a frame of data if the windows allow it. @returns whether the stream's window allows another */
-  sendPart(): boolean {
+  /**
+   * Sends one DATA frame if the flow-control windows allow it.
+   *
+   * @returns whether the stream has more data, and its window allows another frame
+   */
+  sendDataFrame(): boolean {
     const { writer } = this.#host;
-    const [first] = this.#unsentChunks;
+    const [firstChunk] = this.#unsentChunks;
     const allowedBytes = Math.min(this.#sendWindowBytes, writer.sendableBytes);
-    if (first !== undefined && allowedBytes > 0) {
-      const part = first.length <= allowedBytes ? first : first.subarray(0, allowedBytes);
-      if (part === first) this.#unsentChunks.shift();
-      else this.#unsentChunks[0] = first.subarray(allowedBytes);
+    if (firstChunk !== undefined && allowedBytes > 0) {
+      const part = firstChunk.length <= allowedBytes ? firstChunk : firstChunk.subarray(0, allowedBytes);
+      if (part === firstChunk) this.#unsentChunks.shift();
+      else this.#unsentChunks[0] = firstChunk.subarray(allowedBytes);
       this.#sendWindowBytes -= part.length;
       if (this.#sendWindowBytes === 0) this.#copyRestOfFirstChunk();
       this.#unsentBytes -= part.length;
-      writer.waitingBytes -= part.length;
-      writer.writeFrame(Frame.data, 0, this.id, part);
+      writer.queuedBytes -= part.length;
+      writer.writeFrame(FrameType.data, 0, this.id, part);
       const trailers = this.#trailers;
       if (this.#unsentBytes === 0 && this.#hasWaited) this.onDrained?.();
       if (this.#unsentBytes === 0 && trailers !== undefined && !this.#isClosed) this.#sendEndStream(trailers);
@@ -166,23 +179,24 @@ export class Http2Stream {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#host.writer.waiting.delete(this);
-    this.#host.writer.waitingBytes -= this.#unsentBytes;
+    this.#host.writer.readyStreams.delete(this);
+    this.#host.writer.queuedBytes -= this.#unsentBytes;
     this.#unsentChunks = [];
     this.#unsentBytes = 0;
-    this.#host.forget(this);
-    this.#listener?.close();
+    this.#host.removeStream(this);
+    this.#listener?.onClose();
   }
 
   /** Copies the rest of a mostly sent message, so that a peer that withholds its window cannot pin all of it in memory. */
   #copyRestOfFirstChunk(): void {
-    const [first] = this.#unsentChunks;
-    if (first !== undefined && first.byteOffset > first.length) this.#unsentChunks[0] = new Uint8Array(first);
+    const [firstChunk] = this.#unsentChunks;
+    if (firstChunk !== undefined && firstChunk.byteOffset > firstChunk.length)
+      this.#unsentChunks[0] = new Uint8Array(firstChunk);
   }
 
   #notifyEnd(): void {
     if (!this.#hasReceivedEnd || this.#isClosed) return;
-    this.#listener?.end();
+    this.#listener?.onEnd();
     this.#endIfResponded();
   }
 
@@ -190,19 +204,19 @@ export class Http2Stream {
   #endIfResponded(): void {
     const hasSentEnd = this.#trailers !== undefined && this.#unsentBytes === 0;
     if (hasSentEnd && this.#hasReceivedEnd) this.close();
-    else if (this.#host.role === 'server' ? hasSentEnd : this.#hasReceivedEnd) this.reset(Http2Code.none);
+    else if (this.#host.role === 'server' ? hasSentEnd : this.#hasReceivedEnd) this.reset(Http2Code.noError);
   }
 
   /** Sends a WINDOW_UPDATE, but only once half of the window is used, because each update costs a frame. */
   #sendWindowUpdate(): void {
     if (this.#isPaused || this.#isClosed || this.#receivedBytes < STREAM_WINDOW_BYTES / 2) return;
-    this.#host.writer.writeIntegers(Frame.windowUpdate, this.id, 4, this.#receivedBytes);
+    this.#host.writer.writeIntegers(FrameType.windowUpdate, this.id, 4, this.#receivedBytes);
     this.#receivedBytes = 0;
   }
 
   #sendEndStream(trailers: Uint8Array): void {
     if (trailers.length > 0) this.#host.writer.writeHeaders(Flag.endStream, this.id, trailers);
-    else this.#host.writer.writeFrame(Frame.data, Flag.endStream, this.id, trailers);
+    else this.#host.writer.writeFrame(FrameType.data, Flag.endStream, this.id, trailers);
     this.#endIfResponded();
   }
 }

@@ -1,18 +1,18 @@
 /**
- * The writing end of an HTTP/2 connection. The frames of one turn go out in one write. Large responses are sent in pieces,
- * interleaved with other streams and with the thread's other work.
+ * The writing end of an HTTP/2 connection. The frames of one event-loop turn go out in one write. Large responses are sent in
+ * pieces, interleaved with other streams and with the thread's other work.
  */
 import type { Duplex } from 'node:stream';
 import { concatBytes } from '../../lib/bytes.ts';
-import { Flag, Frame, Http2Code, checkProtocol } from './frames.ts';
+import { Flag, FrameType, Http2Code, checkProtocol } from './frames.ts';
 
 /**
  * The initial SETTINGS_MAX_FRAME_SIZE, which every endpoint must accept. Larger frames would save nothing, and delay other
  * streams.
  */
-export const FRAME_BYTES = 16_384;
+export const FRAME_BYTES_MAX = 16_384;
 /** The initial flow-control window (RFC 9113, §6.9.2). */
-export const WINDOW_BYTES = 65_535;
+export const INITIAL_WINDOW_BYTES = 65_535;
 const FRAME_HEADER_BYTES = 9;
 const SLAB_BYTES = 16_384;
 /** The amount of data that is passed to the socket at a time. */
@@ -23,26 +23,26 @@ const ZERO_TABLE_SIZE_UPDATE = Uint8Array.of(0x20);
 /** A stream that has data to send. */
 export interface SendingStream {
   /** Sends one frame of data if the windows allow it. Returns whether the stream's window allows another. */
-  sendPart(): boolean;
+  sendDataFrame(): boolean;
 }
 
 export class FrameWriter {
   /** The connection's flow-control window for sending. */
-  #windowBytes: number = WINDOW_BYTES;
+  #windowBytes: number = INITIAL_WINDOW_BYTES;
   /** Whether the peer has lowered SETTINGS_HEADER_TABLE_SIZE, so the next block must begin with a table size update. */
   mustShrinkTable = false;
   /** DATA and HEADERS frames sent so far. */
   messageFrameCount = 0;
   /** Bytes of data still queued in the streams. */
-  waitingBytes = 0;
+  queuedBytes = 0;
   /** Streams with queued data and an open flow-control window, in round-robin order. */
-  readonly waiting: Set<SendingStream> = new Set();
+  readonly readyStreams: Set<SendingStream> = new Set();
   readonly #socket: Duplex;
   /** Pending frames are in `#slab[#start..#end)`. Several writes share the buffer, so earlier bytes are never overwritten. */
   #slab: Buffer = Buffer.alloc(0);
   #start = 0;
   #end = 0;
-  /** Whether `sendWaiting` is running or scheduled, in which case further calls of it do nothing. */
+  /** Whether `sendQueuedData` is running or scheduled, in which case further calls of it do nothing. */
   #isSending = false;
 
   constructor(socket: Duplex) {
@@ -56,14 +56,14 @@ export class FrameWriter {
 
   /** The maximum payload size of the next DATA frame. */
   get sendableBytes(): number {
-    return this.unsentBytes >= PIECE_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES);
+    return this.unsentBytes >= PIECE_BYTES ? 0 : Math.min(this.#windowBytes, FRAME_BYTES_MAX);
   }
 
-  /** Sends the data of a stream, at once or in its turn. */
+  /** Sends the data of a stream, either at once or when its turn comes in the round-robin order. */
   enqueue(stream: SendingStream): void {
-    if (this.waiting.size === 0 && !stream.sendPart()) return;
-    this.waiting.add(stream);
-    this.sendWaiting();
+    if (this.readyStreams.size === 0 && !stream.sendDataFrame()) return;
+    this.readyStreams.add(stream);
+    this.sendQueuedData();
   }
 
   /** Applies a WINDOW_UPDATE to the connection's flow-control window. */
@@ -74,42 +74,43 @@ export class FrameWriter {
       Http2Code.flowControl,
       'Connection flow-control window exceeds 2^31-1',
     );
-    this.sendWaiting();
+    this.sendQueuedData();
   }
 
   /** Sends as much as the limits allow, one frame per stream in round-robin order. */
-  sendWaiting(): void {
+  sendQueuedData(): void {
     if (this.#isSending) return;
     this.#isSending = true;
-    for (const stream of this.waiting) {
+    for (const stream of this.readyStreams) {
       if (this.sendableBytes <= 0) break;
-      this.waiting.delete(stream);
+      this.readyStreams.delete(stream);
       // A stream that is added again goes to the end of the set, so this loop visits it again.
-      if (stream.sendPart()) this.waiting.add(stream);
+      if (stream.sendDataFrame()) this.readyStreams.add(stream);
     }
     this.#isSending = false;
   }
 
   /** Sends encoded header fields, in several frames if need be. */
-  writeHeaders(flags: number, stream: number, fields: Uint8Array, type: number = Frame.headers): void {
+  writeHeaders(flags: number, streamId: number, fields: Uint8Array, type: number = FrameType.headers): void {
     const block = this.mustShrinkTable ? concatBytes([ZERO_TABLE_SIZE_UPDATE, fields]) : fields;
     this.mustShrinkTable = false;
-    if (block.length <= FRAME_BYTES) return this.writeFrame(type, flags | Flag.endHeaders, stream, block);
-    this.writeFrame(type, flags, stream, block.subarray(0, FRAME_BYTES));
-    this.writeHeaders(0, stream, block.subarray(FRAME_BYTES), Frame.continuation);
+    if (block.length <= FRAME_BYTES_MAX)
+      return this.writeFrame(type, flags | Flag.endHeaders, streamId, block);
+    this.writeFrame(type, flags, streamId, block.subarray(0, FRAME_BYTES_MAX));
+    this.writeHeaders(0, streamId, block.subarray(FRAME_BYTES_MAX), FrameType.continuation);
   }
 
   /** Sends a frame whose payload is big-endian integers of `bytesEach` bytes. */
-  writeIntegers(type: number, stream: number, bytesEach: number, ...values: readonly number[]): void {
+  writeIntegers(type: number, streamId: number, bytesEach: number, ...values: readonly number[]): void {
     const payload = Buffer.alloc(bytesEach * values.length);
     for (const [i, value] of values.entries()) payload.writeUIntBE(value, bytesEach * i, bytesEach);
-    this.writeFrame(type, 0, stream, payload);
+    this.writeFrame(type, 0, streamId, payload);
   }
 
   /** Sends a frame: length u24 | type u8 | flags u8 | stream u32, 0 for the connection | payload, big-endian (§4.1). */
-  writeFrame(type: number, flags: number, stream: number, payload: Uint8Array): void {
-    if (type <= Frame.headers) this.messageFrameCount += 1;
-    if (type === Frame.data) this.#windowBytes -= payload.length;
+  writeFrame(type: number, flags: number, streamId: number, payload: Uint8Array): void {
+    if (type <= FrameType.headers) this.messageFrameCount += 1;
+    if (type === FrameType.data) this.#windowBytes -= payload.length;
     const bytes = FRAME_HEADER_BYTES + payload.length;
     if (this.#end === this.#start) queueMicrotask(this.flush);
     if (this.#end + bytes > this.#slab.length) {
@@ -121,7 +122,7 @@ export class FrameWriter {
     const slab = this.#slab;
     slab.writeUInt32BE(payload.length * 256 + type, this.#end);
     slab[this.#end + 4] = flags;
-    slab.writeUInt32BE(stream, this.#end + 5);
+    slab.writeUInt32BE(streamId, this.#end + 5);
     slab.set(payload, this.#end + FRAME_HEADER_BYTES);
     this.#end += bytes;
   }
@@ -136,13 +137,16 @@ export class FrameWriter {
     if (this.#socket.writable) this.#socket.write(bytes, this.#scheduleNextPiece);
   };
 
-  /** Sends one piece per turn. With a fast reader every write succeeds at once, which would starve other work. */
+  /**
+   * Sends the next piece in a later event-loop turn. With a fast reader every write succeeds at once, so sending the piece right
+   * away would starve other work.
+   */
   readonly #scheduleNextPiece = (): void => {
-    if (this.waiting.size === 0 || this.#isSending) return;
+    if (this.readyStreams.size === 0 || this.#isSending) return;
     this.#isSending = true;
     setImmediate(() => {
       this.#isSending = false;
-      this.sendWaiting();
+      this.sendQueuedData();
     });
   };
 }

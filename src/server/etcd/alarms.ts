@@ -20,7 +20,7 @@ export const Alarm = unary(
   m.AlarmRequest,
   m.AlarmResponse,
   (context, { action, memberID, alarm }, output) => {
-    const raisedAlarms = context.service.tests?.noSpaceAlarms;
+    const raisedAlarms = context.service.testControls?.noSpaceAlarms;
     let members: readonly bigint[] = [];
     if (action === 'ACTIVATE') {
       if (raisedAlarms === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;

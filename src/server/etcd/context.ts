@@ -139,12 +139,12 @@ export class Context {
     const { localAddress = '127.0.0.1', localPort = 1 } = socket;
     this.#dialledAddress = formatAddress({ host: localAddress.replace(/^::ffff:/, ''), port: localPort });
     this.#scheme = 'encrypted' in socket ? 'https' : 'http';
-    this.#clusterId = fnv64(encodeUtf8(service.facts.cluster));
+    this.#clusterId = fnv64(encodeUtf8(service.summary.cluster));
   }
 
   /** Builds a response header. The revision defaults to the newest that this node has. */
   header(revision?: number): TypeOf<typeof Header> {
-    const { id, term, revision: newestRevision } = this.service.facts;
+    const { id, term, revision: newestRevision } = this.service.summary;
     return {
       cluster_id: this.#clusterId,
       member_id: BigInt(id),

@@ -105,7 +105,7 @@ function listMembers(context: Context, caller: Caller, done: (members: readonly 
 
 function toEtcdMember(context: Context, { id, role, address, client }: MemberStatus): Member {
   // All nodes of the test server share its address. A member that a client has added by a peer URL has no node there.
-  const tests = address === '' ? context.service.tests : undefined;
+  const tests = address === '' ? context.service.testControls : undefined;
   const ownUrls = client === '' ? [] : [context.buildUrl(client)];
   // A wildcard address is of no use to a client.
   const sharedUrls = tests?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));

@@ -111,6 +111,6 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
       if (!canSend || !admission.reserve(measureChange(change))) return this.#readLeader(name);
       this.#send(change, event.revision);
     }
-    this.#watch.more();
+    this.#watch.requestMore();
   }
 }

@@ -172,7 +172,8 @@ export class QueueWaiter implements Input<Candidate> {
     };
     const onEvent = (event: WatchEvent, watch: Watch | undefined): void => {
       if (isOver || event.kind === 'begun') return;
-      if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0)) return watch?.more();
+      if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0))
+        return watch?.requestMore();
       this.#endWait();
       if (event.kind !== 'error') onDeleted();
       else this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);

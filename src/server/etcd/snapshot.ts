@@ -61,7 +61,7 @@ export class Snapshot implements Input<unknown> {
 
   #begin(): void {
     if (this.#output.isOver) return;
-    this.#backup = this.#context.service.backup?.();
+    this.#backup = this.#context.service.openBackup?.();
     if (this.#backup === undefined) this.#output.fail(UNSUPPORTED_IN_DEMO);
     else this.#scheduleNextPart(this.#backup);
   }

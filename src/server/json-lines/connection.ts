@@ -21,7 +21,7 @@ import {
   type WatchEvent,
   createErrorReply,
 } from '../../net/protocol.ts';
-import { getEffect } from '../../net/request-kinds.ts';
+import { getEffectName } from '../../net/request-kinds.ts';
 import { MEMORY_EXHAUSTED, type Connection, type ConnectionHost, isProbeRequest } from '../connection.ts';
 import { ConnectionAdmission, Permit } from '../admission.ts';
 import { FairSocket } from '../turns.ts';
@@ -274,7 +274,9 @@ export class JsonConnection implements Connection {
       const isDropped = event.kind === 'changes' && !admission.reserve(bytes, permit);
       if (permit !== undefined) admission.leave(permit);
       // The node does not queue changes for a watch, so it reads dropped changes again from the store.
-      permit = isDropped ? new Permit(() => queueMicrotask(() => this.#watch?.more(sent)), bytes) : undefined;
+      permit = isDropped
+        ? new Permit(() => queueMicrotask(() => this.#watch?.requestMore(sent)), bytes)
+        : undefined;
       if (permit !== undefined) return admission.enter(permit);
       if (event.kind === 'changes') {
         this.#hasUnwrittenChanges = true;
@@ -394,7 +396,7 @@ export class JsonConnection implements Connection {
     if (batch === '') {
       if (this.#input !== 'watching' || !this.#hasUnwrittenChanges) return this.#endIfDone();
       this.#hasUnwrittenChanges = false;
-      return this.#watch?.more();
+      return this.#watch?.requestMore();
     }
     this.#write(batch.length <= WRITE_BYTES_MAX ? batch : Buffer.from(batch));
     this.#processLines();
@@ -439,7 +441,7 @@ export class JsonConnection implements Connection {
 }
 
 function classify(request: Request): Phase {
-  if (getEffect(request) !== undefined) return 'write';
+  if (getEffectName(request) !== undefined) return 'write';
   return request.kind === 'query' && request.serializable === true ? 'serializableRead' : 'read';
 }
 

@@ -74,7 +74,7 @@ export class NativeHandler {
     if (item.kind === 'watch') return this.#open(id, item.watch);
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
-    if (item.kind === 'more') return this.#pausedWatches.has(watch) ? undefined : watch.source.more();
+    if (item.kind === 'more') return this.#pausedWatches.has(watch) ? undefined : watch.source.requestMore();
     this.#forget(watch);
     watch.source.cancel();
   }
@@ -139,7 +139,7 @@ export class NativeHandler {
     this.#permit = new Permit(() => {
       for (const watch of watches.filter((each) => this.#pausedWatches.delete(each))) {
         this.#resumedWatches.add(watch);
-        watch.source.more(watch.sent);
+        watch.source.requestMore(watch.sent);
       }
       if (this.#resumedWatches.size > 0) return;
       this.#releasePermit();

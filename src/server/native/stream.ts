@@ -93,7 +93,7 @@ export class NativeCall implements StreamListener {
     });
     stream.sendHeaders(RESPONSE_HEADERS);
     stream.onDrained = () => this.#continue();
-    const { cluster } = service.facts;
+    const { cluster } = service.summary;
     if (isSecond) this.#reject(DUPLICATE_CALL);
     else if (!acceptsCluster(cluster, getHeader))
       this.#reject(
@@ -125,7 +125,7 @@ export class NativeCall implements StreamListener {
     this.#endIfDone();
   }
 
-  data(chunk: Uint8Array): void {
+  onData(chunk: Uint8Array): void {
     if (this.#state === 'over') return;
     if (!this.#readDeadline.take(chunk.length)) return this.#fail(MEMORY_EXHAUSTED.message);
     try {
@@ -135,12 +135,12 @@ export class NativeCall implements StreamListener {
     }
   }
 
-  end(): void {
+  onEnd(): void {
     if (this.#state === 'open') this.#state = 'ended';
     this.#endIfDone();
   }
 
-  close(): void {
+  onClose(): void {
     this.#state = 'over';
     this.#readDeadline.release();
     this.#client.admission.closeStream(this);

@@ -1,5 +1,5 @@
 /** Individual messages between simulated nodes, and the frames that carry them. */
-import { ENVELOPES } from '../../net/codec.ts';
+import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { type MessageFilter, selectItems, type Which } from './message-control.ts';
@@ -38,7 +38,7 @@ export function decodeFrameMessages({
   atMs,
 }: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
-  const envelopes = envelopeCache.get(bytes) ?? ENVELOPES.decode(bytes);
+  const envelopes = envelopeCache.get(bytes) ?? ENVELOPES_CODEC.decode(bytes);
   envelopeCache.set(bytes, envelopes);
   return envelopes.map((envelope) => ({ from, to, envelope, sentMs, atMs }));
 }
@@ -63,7 +63,7 @@ export function removeMessages(
 export function encodeFrameMessages(messages: readonly InFlightMessage[]): Uint8Array {
   if (messages.length === 0) return new Uint8Array(0);
   const envelopes = messages.map(({ envelope }) => envelope);
-  const bytes = ENVELOPES.encode(envelopes);
+  const bytes = ENVELOPES_CODEC.encode(envelopes);
   envelopeCache.set(bytes, envelopes);
   return bytes;
 }

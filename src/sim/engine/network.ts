@@ -5,7 +5,7 @@
  */
 import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import { ENVELOPES } from '../../net/codec.ts';
+import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { NodeId } from '../../raft/entry.ts';
 
 /** How a directed link behaves. */
@@ -219,12 +219,12 @@ function rememberForReplay(link: SimulatedLink, bytes: Uint8Array): void {
  * undefined if there are none.
  */
 function extractRepeatable(bytes: Uint8Array): Uint8Array | undefined {
-  const envelopes = ENVELOPES.decode(bytes);
+  const envelopes = ENVELOPES_CODEC.decode(bytes);
   const repeatable = envelopes.filter(
     ({ kind }) => kind === 'raft' || kind === 'snapshotPart' || kind === 'snapshotAck',
   );
   if (repeatable.length === envelopes.length) return bytes;
-  return repeatable.length === 0 ? undefined : ENVELOPES.encode(repeatable);
+  return repeatable.length === 0 ? undefined : ENVELOPES_CODEC.encode(repeatable);
 }
 
 /** A directed pair of nodes. */

@@ -6,7 +6,7 @@ import { AssertionError, assert, defined, unreachable } from '../../lib/assert.t
 import { CorruptionAlarmError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import { Random } from '../../lib/random.ts';
-import { ENVELOPES } from '../../net/codec.ts';
+import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import { Node } from '../../node/node.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -172,7 +172,7 @@ export class SimNode {
     this.#clock = turn;
     if (turn.timesOut === true) node.fireElectionTimer(turn.nowMs);
     for (const peer of turn.connected) node.connected(peer);
-    for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES.decode(bytes));
+    for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES_CODEC.decode(bytes));
     for (const { id, request, options } of turn.requests) {
       this.#unansweredIds.add(id);
       node.submit(request, options, (reply) => {
@@ -186,7 +186,7 @@ export class SimNode {
 
   #send(bootId: number, to: NodeId, envelopes: readonly Envelope[]): void {
     if (bootId !== this.#bootId) return;
-    this.#output.sent.push({ to, bytes: ENVELOPES.encode(envelopes), afterMs: this.disk.busyMs });
+    this.#output.sent.push({ to, bytes: ENVELOPES_CODEC.encode(envelopes), afterMs: this.disk.busyMs });
     for (const envelope of envelopes) {
       if (envelope.kind !== 'raft') continue;
       this.#output.messages += 1;

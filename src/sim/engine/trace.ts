@@ -1,6 +1,6 @@
 /** Formats the events of a run as lines of text. */
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
-import { ENVELOPES } from '../../net/codec.ts';
+import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { RunResult } from './host.ts';
 
 /** Longer values are shown by their length only. */
@@ -23,7 +23,7 @@ export function describeResult(result: RunResult): readonly string[] {
 
 /** Formats all messages of a frame on one line. */
 export function formatFrame(bytes: Uint8Array): string {
-  const texts = ENVELOPES.decode(bytes).map((envelope) => {
+  const texts = ENVELOPES_CODEC.decode(bytes).map((envelope) => {
     if (envelope.kind !== 'raft') return formatMessage(envelope);
     const { from: _from, to: _to, ...rest } = envelope.message;
     return formatMessage(rest);

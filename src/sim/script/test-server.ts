@@ -94,22 +94,27 @@ export class TestStore {
     await this.cluster.stop();
   }
 
-  async #listen({ listen, advertisedUrls = [], name, progressMs }: TestStoreOptions): Promise<void> {
+  async #listen({
+    listen,
+    advertisedUrls = [],
+    name,
+    progressMs: progressIntervalMs,
+  }: TestStoreOptions): Promise<void> {
     const proxy = this.cluster.createProxy();
     const service = this.#executor.wrap({
-      get facts() {
-        return proxy.facts;
+      get summary() {
+        return proxy.summary;
       },
       submit: (request, options, done) => proxy.submit(request, options, done),
       watch: (request, options, onEvent) => proxy.watch(request, options, onEvent),
-      backup: proxy.backup?.bind(proxy),
-      tests: {
+      openBackup: proxy.openBackup?.bind(proxy),
+      testControls: {
         name,
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
-        progressMs,
-        run: (script, done) => void this.#respond(script, done),
-        every: (ms, run) => this.cluster.time.runEvery(ms, run, false),
+        progressIntervalMs,
+        runScript: (script, done) => void this.#respond(script, done),
+        scheduleEvery: (ms, run) => this.cluster.time.runEvery(ms, run, false),
       },
     });
     for (const address of listen) {

@@ -8,7 +8,7 @@ import { Random } from '../../lib/random.ts';
 import {
   type Backup,
   ENDED_WATCH,
-  type NodeFacts,
+  type NodeSummary,
   type NodeService,
   type Reply,
   type Request,
@@ -23,7 +23,7 @@ import {
   OPEN_SESSION,
   TIMED_OUT,
   createFinalError,
-  isRepeatable,
+  isRetryable,
   decodeWriteOperation,
 } from '../../net/request-kinds.ts';
 import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
@@ -47,7 +47,7 @@ interface ProxyOptions {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   /** Lists the nodes that can respond, which are those that are not down or frozen and whose disk has not failed. */
-  readonly listWorking: () => readonly NodeFacts[];
+  readonly listWorking: () => readonly NodeSummary[];
   /** Whether all nodes have lost their data, so that the revisions will start over. */
   readonly isWiped: () => boolean;
   /** Begins a backup at a node. It returns undefined if the node is down. */
@@ -93,7 +93,7 @@ export class ClusterProxy implements NodeService {
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
   /** The id, term and revisions of the node that was selected last. */
-  #lastFacts: Omit<NodeFacts, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+  #lastFacts: Omit<NodeSummary, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
   /** The highest revision so far. A node that takes over may be behind it for a moment. */
   #revision = 0;
   /** The current leader, or 0 if there is none. */
@@ -105,7 +105,7 @@ export class ClusterProxy implements NodeService {
     this.followLeader();
   }
 
-  get facts(): NodeFacts {
+  get summary(): NodeSummary {
     this.#selectNode();
     const leader = this.#leader === 0 && !this.#isInGrace ? 0 : this.#lastFacts.id;
     return { ...this.#lastFacts, cluster: this.#cluster, leader, revision: this.#revision };
@@ -137,12 +137,12 @@ export class ClusterProxy implements NodeService {
       get revision() {
         return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.source.revision;
       },
-      more: (from) => {
+      requestMore: (from) => {
         if (watch.isReady || !this.#watches.has(watch)) return;
         watch.isReady = true;
         watch.position = from ?? watch.position;
         if (watch.node === 0) this.#attach(watch, this.#selectNode());
-        else watch.source.more(from);
+        else watch.source.requestMore(from);
       },
       cancel: () => {
         this.#watches.delete(watch);
@@ -152,7 +152,7 @@ export class ClusterProxy implements NodeService {
   }
 
   /** Like a watch, a backup only reads the state of a node, so it is not an event of the run. */
-  backup(): Backup {
+  openBackup(): Backup {
     const node = this.#selectNode();
     const backup = node === 0 ? undefined : this.#options.openBackup(node);
     return backup ?? { next: () => ALL_DOWN_REPLY, close: () => undefined };
@@ -208,7 +208,7 @@ export class ClusterProxy implements NodeService {
       const isLate = this.#options.clock.nowMs() >= pending.deadlineMs;
       const { attempt, request } = pending;
       const target = isLocal(request) ? node : this.#leader;
-      if (attempt !== undefined && (isLate || (attempt.node !== target && isRepeatable(request)))) {
+      if (attempt !== undefined && (isLate || (attempt.node !== target && isRetryable(request)))) {
         attempt.abandon();
         pending.attempt = undefined;
         pending.mayHaveHappened = true;
@@ -228,7 +228,7 @@ export class ClusterProxy implements NodeService {
     const onResponse = (response: ClientResponse): void => {
       const reply = response === 'lost' ? NODE_CRASHED_REPLY : response;
       pending.attempt = undefined;
-      if (reply.kind !== 'error' || !RETRYABLE_CODES.has(reply.code) || !isRepeatable(request))
+      if (reply.kind !== 'error' || !RETRYABLE_CODES.has(reply.code) || !isRetryable(request))
         return this.#finish(pending, reply);
       if (isLocal(request) && !this.#isInGrace) return this.#finish(pending, reply);
       pending.mayHaveHappened ||= reply.code === 'unknown';
@@ -295,7 +295,7 @@ export class ClusterProxy implements NodeService {
 }
 
 /** Returns the term in which a node believes it is the leader, or 0 if it does not. */
-function getLeaderTerm({ id, leader, term }: NodeFacts): number {
+function getLeaderTerm({ id, leader, term }: NodeSummary): number {
   return leader === id ? term : 0;
 }
 

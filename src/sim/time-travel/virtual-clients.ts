@@ -1,7 +1,7 @@
 /** The clients of a cluster in virtual time. Their requests and replies are events of the run. */
 import { PortTransport } from '../../client/port-transport.ts';
 import { StoreClient } from '../../client/store-client.ts';
-import { FROM_CLIENT, FROM_NODE } from '../../net/codec.ts';
+import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../net/codec.ts';
 import type { FramePort } from '../../net/frame-port.ts';
 import { validateRequest } from '../../net/limits.ts';
 import {
@@ -254,13 +254,13 @@ export class VirtualClients {
       );
     };
     const onItems = (): void => {
-      const frame = FROM_NODE.encode(client.takeItems());
+      const frame = NODE_FRAME_CODEC.encode(client.takeItems());
       for (const listener of listeners) listener(frame);
     };
     const client = new NativeHandler({ submit, watch }, { onItems });
     return {
       postMessage: (frame) => {
-        if (program.isConnected) client.take(FROM_CLIENT.decode(frame));
+        if (program.isConnected) client.take(CLIENT_FRAME_CODEC.decode(frame));
       },
       on: (event: 'message' | 'close', listener: (frame: unknown) => void) => {
         if (event === 'message') listeners.push(listener);

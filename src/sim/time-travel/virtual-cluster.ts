@@ -345,8 +345,8 @@ export class VirtualCluster implements ShownCluster {
             ({ pausedUntilMs, observation }) =>
               pausedUntilMs !== Infinity && observation?.storage !== 'failed',
           )
-          .flatMap(({ id }) => this.#host.node(id).node?.facts ?? []),
-      openBackup: (id) => this.#host.node(id).node?.backup(),
+          .flatMap(({ id }) => this.#host.node(id).node?.summary ?? []),
+      openBackup: (id) => this.#host.node(id).node?.openBackup(),
       isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),
       onClientRequest: (request) => this.#reportClientRequest(request),
     });
@@ -437,7 +437,7 @@ export class VirtualCluster implements ShownCluster {
       time: this.#clock,
       clients: this.#clients,
       cluster: this.#data.identity.cluster,
-      getFacts: (id) => this.#host.node(id).node?.facts,
+      getFacts: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
     });
     const { note } = this.#nodes.servers;

@@ -1,6 +1,6 @@
 /** The client ports of a cluster in virtual time. Their servers run in this thread, since requests are events of the run. */
 import { defined } from '../../lib/assert.ts';
-import type { NodeFacts, NodeService, NodeStatus } from '../../net/protocol.ts';
+import type { NodeSummary, NodeService, NodeStatus } from '../../net/protocol.ts';
 import { NodeServer } from '../../server/node-server.ts';
 import type { ClientPortOptions } from '../../cluster/api.ts';
 import type { ClientRequestListener } from './api.ts';
@@ -19,7 +19,7 @@ interface VirtualServersOptions {
   /** The name of the cluster, which clients compare. */
   readonly cluster: string;
   /** Returns undefined while the node is down. */
-  readonly getFacts: (id: number) => NodeFacts | undefined;
+  readonly getFacts: (id: number) => NodeSummary | undefined;
   readonly onClientRequest: ClientRequestListener;
 }
 
@@ -124,7 +124,7 @@ function createService(
     });
   };
   return {
-    get facts() {
+    get summary() {
       return getFacts(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
     },
     submit: (request, options, done) => time.admit(() => submit(request, options, done)),

@@ -173,7 +173,7 @@ test('an etcd that issues no token because it has no leader is not mistaken for 
   });
   const client = await open(etcd, { user: 'ann', password: 'secret' });
   expect(await client.status()).toMatchObject({ version: 'etcd 3.5.0' });
-  expect(translateFailure({ kind: 'failed', code: 14, text: NO_LEADER }, false)).toEqual(
+  expect(translateFailure({ kind: 'failed', code: 14, message: NO_LEADER }, false)).toEqual(
     createErrorReply('unavailable', 'The etcd has no leader: a majority of its members must run'),
   );
 });

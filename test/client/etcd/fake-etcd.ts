@@ -49,7 +49,7 @@ export class FakeEtcd {
   static async open(respond: FakeEtcd['respond']): Promise<FakeEtcd> {
     const etcd = new FakeEtcd(respond);
     const server = await openRaw((socket) => {
-      const http2 = new Http2Connection(socket, { role: 'server', open: etcd.#open.bind(etcd) });
+      const http2 = new Http2Connection(socket, { role: 'server', onRequest: etcd.#open.bind(etcd) });
       socket.once('close', () => http2.finish());
     });
     etcd.endpoint = `etcd://${getServerEndpoint(server)}`;
@@ -65,7 +65,7 @@ export class FakeEtcd {
     stream.sendHeaders(HEAD);
     if (request === undefined || response === undefined) {
       stream.end(encodeFields(createTrailers(CODES.unimplemented.grpc, `unknown service ${method}`)));
-      return { data: () => undefined, end: () => undefined, close: () => undefined };
+      return { onData: () => undefined, onEnd: () => undefined, onClose: () => undefined };
     }
     const isStream = method === 'Watch/Watch';
     const send = (respond: object): void => {
@@ -82,7 +82,7 @@ export class FakeEtcd {
         stream.end(encodeFields(createTrailers(CODES[error.code].grpc, error.message)));
       }
     });
-    return { data: (chunk) => void messages.push(chunk), end: () => undefined, close: () => undefined };
+    return { onData: (chunk) => void messages.push(chunk), onEnd: () => undefined, onClose: () => undefined };
   }
 
   #answerTo(calls: ReceivedCall): object | undefined {

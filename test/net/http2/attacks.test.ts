@@ -1,7 +1,7 @@
 /** Tests known attacks on HTTP/2 servers. Each attack must hit a limit, and must not affect other connections. */
 import { describe, expect, test } from 'vitest';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import {
   type Conversation,
   REQUEST,
@@ -13,10 +13,10 @@ import {
   uint32,
 } from '../../support/http2-frames.ts';
 
-const { calmDown, cancelled, refused } = Http2Code;
+const { enhanceYourCalm, cancelled, refusedStream } = Http2Code;
 const { endHeaders, endStream } = Flag;
-const ping = frame(Frame.ping, 0, 0, Buffer.alloc(8));
-const windowUpdate = frame(Frame.windowUpdate, 0, 0, uint32(1));
+const ping = frame(FrameType.ping, 0, 0, Buffer.alloc(8));
+const windowUpdate = frame(FrameType.windowUpdate, 0, 0, uint32(1));
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
 /** The number of frames that arrive at a time. */
@@ -42,21 +42,21 @@ describe('a flood closes the connection:', () => {
   test.each<[string, number, (i: number) => Buffer]>([
     ['pings (CVE-2019-9512)', 10_000, () => ping],
     ['settings (CVE-2019-9515)', 100, () => settings()],
-    ['empty data (CVE-2019-9518)', 10_000, () => frame(Frame.data, 0, 1)],
-    ['priorities (CVE-2019-9513)', 10_000, () => frame(Frame.priority, 0, 1, Buffer.alloc(5))],
+    ['empty data (CVE-2019-9518)', 10_000, () => frame(FrameType.data, 0, 1)],
+    ['priorities (CVE-2019-9513)', 10_000, () => frame(FrameType.priority, 0, 1, Buffer.alloc(5))],
     ['windows that are widened by a byte', 10_000, () => windowUpdate],
     ['frames of unknown types', 10_000, () => frame(99, 0, 1)],
     [
       'resets (CVE-2023-44487)',
       2_000,
-      (i) => Buffer.concat([head(3 + 2 * i), frame(Frame.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
+      (i) => Buffer.concat([head(3 + 2 * i), frame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
     ],
   ])('%s', (_name, count, next) => {
     const startMs = performance.now();
     const conversation = openConversation();
     conversation.send(head(1));
     const [sentCount, code] = flood(conversation, 50 * count, next);
-    expect(code).toBe(calmDown);
+    expect(code).toBe(enhanceYourCalm);
     expect(sentCount).toBeGreaterThan(count * 0.9);
     // The budget refills by one frame per millisecond.
     expect(sentCount).toBeLessThan(count + BATCH + performance.now() - startMs);
@@ -68,7 +68,7 @@ describe('a flood closes the connection:', () => {
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.send(...ids.map((id) => head(id)));
     for (const stream of conversation.streams.values()) stream.sendHeaders(RESPONSE);
-    const resets = ids.map((id) => frame(Frame.resetStream, 0, id, uint32(cancelled)));
+    const resets = ids.map((id) => frame(FrameType.resetStream, 0, id, uint32(cancelled)));
     expect(findEndCode(conversation.send(...resets))).toBeUndefined();
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
@@ -85,10 +85,10 @@ describe('a flood closes the connection:', () => {
 
 describe('work that is started and then abandoned', () => {
   test.each<[string, Buffer]>([
-    ['a window widened by nothing', frame(Frame.windowUpdate, 0, 1, uint32(0))],
-    ['a window that is too large', frame(Frame.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
-    ['data behind the end', frame(Frame.data, 0, 1, Buffer.alloc(1))],
-    ['a priority that is too short', frame(Frame.priority, 0, 1, Buffer.alloc(4))],
+    ['a window widened by nothing', frame(FrameType.windowUpdate, 0, 1, uint32(0))],
+    ['a window that is too large', frame(FrameType.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
+    ['data behind the end', frame(FrameType.data, 0, 1, Buffer.alloc(1))],
+    ['a priority that is too short', frame(FrameType.priority, 0, 1, Buffer.alloc(4))],
   ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, provocation) => {
     // The server closes the connection instead of resetting the stream.
     expect(findEndCode(openConversation().send(head(1, endStream), provocation))).toBeDefined();
@@ -96,23 +96,23 @@ describe('work that is started and then abandoned', () => {
 
   test('is also counted when a request is malformed', () => {
     const [, code] = flood(openConversation(), 50_000, (i) => head(1 + 2 * i, endStream, []));
-    expect(code).toBe(calmDown);
+    expect(code).toBe(enhanceYourCalm);
   });
 });
 
 describe('header fields', () => {
   test('cannot be continued forever (CVE-2024-27316)', () => {
     const conversation = openConversation();
-    conversation.send(frame(Frame.headers, 0, 1, encodeFields(REQUEST)));
+    conversation.send(frame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
-    const [count, code] = flood(conversation, 1000, () => frame(Frame.continuation, 0, 1, field));
-    expect([count, code]).toEqual([2 * BATCH, calmDown]);
+    const [count, code] = flood(conversation, 1000, () => frame(FrameType.continuation, 0, 1, field));
+    expect([count, code]).toEqual([2 * BATCH, enhanceYourCalm]);
   });
 
   test('cannot be continued forever with empty frames', () => {
     const conversation = openConversation();
-    conversation.send(frame(Frame.headers, 0, 1));
-    expect(flood(conversation, 1000, () => frame(Frame.continuation, 0, 1))[1]).toBe(calmDown);
+    conversation.send(frame(FrameType.headers, 0, 1));
+    expect(flood(conversation, 1000, () => frame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
   });
 
   test('cannot be amplified by short references to a large field', () => {
@@ -120,20 +120,22 @@ describe('header fields', () => {
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const large = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([large, Buffer.alloc(10_000, 0x80 | 62)]);
-    expect(findEndCode(conversation.send(frame(Frame.headers, endHeaders, 1, bomb)))).toBe(calmDown);
+    expect(findEndCode(conversation.send(frame(FrameType.headers, endHeaders, 1, bomb)))).toBe(
+      enhanceYourCalm,
+    );
   });
 });
 
 describe('a client that reads nothing', () => {
   test('holds only its responses in memory, which `unsentBytes` reports', () => {
     const conversation = openConversation();
-    conversation.send(settings([Setting.window, 0]), head(1, endStream));
+    conversation.send(settings([Setting.initialWindowSize, 0]), head(1, endStream));
     const stream = conversation.streams.get(1);
     stream?.write(Buffer.alloc(1_000_000));
     stream?.write(Buffer.alloc(500_000));
     expect(conversation.read()).toEqual([]);
     expect([stream?.unsentBytes, conversation.connection.unsentBytes]).toEqual([1_500_000, 1_500_000]);
-    conversation.send(frame(Frame.resetStream, 0, 1, uint32(cancelled)));
+    conversation.send(frame(FrameType.resetStream, 0, 1, uint32(cancelled)));
     expect(conversation.connection.unsentBytes).toBe(0);
   });
 
@@ -141,8 +143,8 @@ describe('a client that reads nothing', () => {
     const conversation = openConversation({}, false);
     conversation.takeAll();
     conversation.send(
-      settings([Setting.window, 2 ** 31 - 1]),
-      frame(Frame.windowUpdate, 0, 0, uint32(2 ** 30)),
+      settings([Setting.initialWindowSize, 2 ** 31 - 1]),
+      frame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
       head(1, endStream),
     );
     conversation.streams.get(1)?.write(Buffer.alloc(50_000_000));
@@ -152,7 +154,7 @@ describe('a client that reads nothing', () => {
 
   test('cannot make small responses pile up', () => {
     const conversation = openConversation({}, false);
-    conversation.send(settings([Setting.window, 1_000_000]));
+    conversation.send(settings([Setting.initialWindowSize, 1_000_000]));
     // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
     const [, code] = flood(conversation, 2000, (i) => {
@@ -170,7 +172,7 @@ test('streams above the limit get REFUSED_STREAM, so that a client may retry', (
   const conversation = openConversation();
   conversation.send(...Array.from({ length: 10_000 }, (_, i) => head(1 + 2 * i)));
   expect(conversation.send(head(20_001))).toMatchObject([
-    { type: Frame.resetStream, payload: uint32(refused) },
+    { type: FrameType.resetStream, payload: uint32(refusedStream) },
   ]);
   conversation.streams.get(1)?.reset(cancelled);
   conversation.send(head(20_003));
@@ -182,9 +184,9 @@ test('a stream that exceeds its flow-control window closes the connection', () =
   conversation.send(head(1), head(3));
   conversation.streams.get(1)?.pause();
   // The client sends one byte more than the window of 4 MiB.
-  const parts = Array.from({ length: 256 }, () => frame(Frame.data, 0, 1, Buffer.alloc(16_384)));
+  const parts = Array.from({ length: 256 }, () => frame(FrameType.data, 0, 1, Buffer.alloc(16_384)));
   expect(findEndCode(conversation.send(...parts))).toBeUndefined();
-  expect(findEndCode(conversation.send(frame(Frame.data, 0, 1, Buffer.alloc(1))))).toBe(
+  expect(findEndCode(conversation.send(frame(FrameType.data, 0, 1, Buffer.alloc(1))))).toBe(
     Http2Code.flowControl,
   );
 });

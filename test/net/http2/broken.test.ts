@@ -5,7 +5,7 @@ import { assert } from '../../../src/lib/assert.ts';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
-import { Flag, Frame, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/http2-frames.ts';
 
@@ -15,19 +15,23 @@ const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 /** Creates the frames that a client or a server sends in a valid exchange. */
 function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
-  const fields = role === 'server' ? head(stream) : frame(Frame.headers, endHeaders, stream, RESPONSE);
+  const fields = role === 'server' ? head(stream) : frame(FrameType.headers, endHeaders, stream, RESPONSE);
   return [
-    settings([Setting.window, random.pick([0, 10, 100_000])], [Setting.table, 0], [Setting.frame, 20_000]),
+    settings(
+      [Setting.initialWindowSize, random.pick([0, 10, 100_000])],
+      [Setting.headerTableSize, 0],
+      [Setting.maxFrameSize, 20_000],
+    ),
     fields,
-    frame(Frame.data, padded, stream, Buffer.from('\x02some data..')),
-    frame(Frame.windowUpdate, 0, random.pick([0, stream]), uint32(100_000)),
-    frame(Frame.ping, 0, 0, Buffer.alloc(8)),
-    frame(Frame.headers, 0, stream + 2, encodeFields(REQUEST)),
-    frame(Frame.continuation, endHeaders, stream + 2),
-    frame(Frame.data, endStream, stream, Buffer.alloc(random.pick([0, 1, 5000]))),
-    frame(Frame.settings, ack, 0),
-    frame(Frame.resetStream, 0, stream + 2, uint32(Http2Code.cancelled)),
-    frame(Frame.goAway, 0, 0, Buffer.concat([uint32(99), uint32(0)])),
+    frame(FrameType.data, padded, stream, Buffer.from('\x02some data..')),
+    frame(FrameType.windowUpdate, 0, random.pick([0, stream]), uint32(100_000)),
+    frame(FrameType.ping, 0, 0, Buffer.alloc(8)),
+    frame(FrameType.headers, 0, stream + 2, encodeFields(REQUEST)),
+    frame(FrameType.continuation, endHeaders, stream + 2),
+    frame(FrameType.data, endStream, stream, Buffer.alloc(random.pick([0, 1, 5000]))),
+    frame(FrameType.settings, ack, 0),
+    frame(FrameType.resetStream, 0, stream + 2, uint32(Http2Code.cancelled)),
+    frame(FrameType.goAway, 0, 0, Buffer.concat([uint32(99), uint32(0)])),
   ];
 }
 
@@ -52,11 +56,11 @@ function createRandomListener(random: Random, stream: Http2Stream | undefined): 
     assert(!isClosed, 'A closed stream is told something');
     runRandomAction();
   };
-  const close = (): void => {
+  const onClose = (): void => {
     hear();
     isClosed = true;
   };
-  return { head: hear, data: hear, end: hear, close };
+  return { onHeaders: hear, onData: hear, onEnd: hear, onClose };
 }
 
 /** Feeds corrupted frames to one end of a connection, and returns whether it closed the connection. */
@@ -64,7 +68,7 @@ function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean
   const socket = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   const connection = new Http2Connection(socket, {
     role,
-    open: (stream) => createRandomListener(random, stream),
+    onRequest: (stream) => createRandomListener(random, stream),
   });
   const request = encodeFields(REQUEST);
   if (role === 'client')

@@ -21,9 +21,9 @@ const TRAILERS = encodeFields([{ name: 'grpc-status', value: '0' }]);
 function echo(stream: Http2Stream): StreamListener {
   stream.sendHeaders(HEAD);
   return {
-    data: (chunk) => stream.write(chunk),
-    end: () => stream.end(TRAILERS),
-    close: () => undefined,
+    onData: (chunk) => stream.write(chunk),
+    onEnd: () => stream.end(TRAILERS),
+    onClose: () => undefined,
   };
 }
 
@@ -31,9 +31,9 @@ function echo(stream: Http2Stream): StreamListener {
 function collectBody(then: (body: Buffer) => void): StreamListener {
   const chunks: Uint8Array[] = [];
   return {
-    data: (chunk) => void chunks.push(chunk),
-    end: () => then(Buffer.concat(chunks)),
-    close: () => undefined,
+    onData: (chunk) => void chunks.push(chunk),
+    onEnd: () => then(Buffer.concat(chunks)),
+    onClose: () => undefined,
   };
 }
 
@@ -46,7 +46,9 @@ const closers: (() => void)[] = [];
 beforeEach(async () => {
   open = echo;
   server = createServer((socket) => {
-    connections.push(new Http2Connection(socket, { role: 'server', open: (...request) => open(...request) }));
+    connections.push(
+      new Http2Connection(socket, { role: 'server', onRequest: (...request) => open(...request) }),
+    );
   });
   await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
   const address = server.address();
@@ -185,7 +187,7 @@ describe('@grpc/grpc-js', () => {
     const closed = new Promise<void>((resolve) => {
       open = () => {
         request?.cancel();
-        return { ...collectBody(() => undefined), close: resolve };
+        return { ...collectBody(() => undefined), onClose: resolve };
       };
     });
     const response = new Promise((resolve) => (request = call(client, Buffer.alloc(1), resolve)));
@@ -242,10 +244,10 @@ function sendRequest(client: Http2Connection, body: Buffer): Promise<readonly st
     const heard: string[] = [];
     let bytes = 0;
     const stream = client.request(encodeFields(REQUEST), {
-      head: (fields) => void heard.push(fields.map(({ name, value }) => `${name}=${value}`).join()),
-      data: (chunk) => void (bytes += chunk.length),
-      end: () => void heard.push(`${bytes} bytes`),
-      close: () => resolve([...heard, 'closed']),
+      onHeaders: (fields) => void heard.push(fields.map(({ name, value }) => `${name}=${value}`).join()),
+      onData: (chunk) => void (bytes += chunk.length),
+      onEnd: () => void heard.push(`${bytes} bytes`),
+      onClose: () => resolve([...heard, 'closed']),
     });
     stream.write(body);
     stream.end();
@@ -268,7 +270,7 @@ describe('our own client', () => {
   });
 
   test('is notified of resets, and of the end of the connection', async () => {
-    open = (stream) => collectBody(() => stream.reset(Http2Code.refused));
+    open = (stream) => collectBody(() => stream.reset(Http2Code.refusedStream));
     const { client, socket } = await dial();
     expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
     open = () => collectBody(() => socket.destroy());
@@ -282,9 +284,9 @@ describe('our own client', () => {
         stream.pause();
         resolve({ stream, bytes: () => bytes });
         return {
-          data: (chunk) => void (bytes += chunk.length),
-          end: () => stream.end(HEAD),
-          close: () => undefined,
+          onData: (chunk) => void (bytes += chunk.length),
+          onEnd: () => stream.end(HEAD),
+          onClose: () => undefined,
         };
       };
     });

@@ -2,7 +2,7 @@
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Flag, Frame, Http2Code } from '../../../src/net/http2/frames.ts';
+import { Flag, FrameType, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { scaleIterations } from '../../support/iterations.ts';
@@ -47,14 +47,14 @@ function createPausingReader(
   respond: () => void,
 ): StreamListener {
   return {
-    data: () => {
+    onData: () => {
       if (!shouldRead()) return stream.reset(Http2Code.cancelled);
       if (!random.chance(0.2)) return;
       stream.pause();
       runSoon(random, () => stream.resume());
     },
-    end: respond,
-    close: () => undefined,
+    onEnd: respond,
+    onClose: () => undefined,
   };
 }
 
@@ -71,9 +71,9 @@ function sendRequest(client: Http2Connection, random: Random, bytes: number): Pr
   return new Promise((resolve) => {
     let heardBytes = 0;
     const stream = client.request(encodeFields(REQUEST), {
-      data: (chunk) => void (heardBytes += chunk.length),
-      end: () => undefined,
-      close: () => resolve(heardBytes),
+      onData: (chunk) => void (heardBytes += chunk.length),
+      onEnd: () => undefined,
+      onClose: () => resolve(heardBytes),
     });
     writeInPieces(random, stream, bytes);
   });
@@ -95,7 +95,7 @@ test('all data arrives, even while other streams are paused or cancelled', async
     };
     void new Http2Connection(far, {
       role: 'server',
-      open: (stream) => createPausingReader(random, stream, shouldRead, () => respond(stream)),
+      onRequest: (stream) => createPausingReader(random, stream, shouldRead, () => respond(stream)),
     });
     const client = new Http2Connection(near, { role: 'client' });
     // The requests begin before the server's settings have arrived.
@@ -109,14 +109,14 @@ test('all data arrives, even while other streams are paused or cancelled', async
 
 test('discarded data and padding do not exhaust the connection’s window', () => {
   const conversation = openConversation();
-  const padded = frame(Frame.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
+  const padded = frame(FrameType.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
   conversation.send(head(1));
   let [sentBytes, creditBytes] = [0, 0];
   for (let i = 0; i < 3000; i++) {
     if (i === 100) conversation.streams.get(1)?.reset(Http2Code.cancelled);
     sentBytes += 16_384;
     for (const { type, stream, payload } of conversation.send(padded))
-      if (type === Frame.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
+      if (type === FrameType.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
   }
   expect(sentBytes - creditBytes).toBeLessThanOrEqual(8_388_608);
 });

@@ -117,7 +117,7 @@ describe('FieldReader', () => {
     ]);
   });
 
-  const { compression, protocol, calmDown } = Http2Code;
+  const { compression, protocol, enhanceYourCalm } = Http2Code;
   test.each<[string, number[], number]>([
     ['a table that is larger than we allow', [0x3f, 0xe2, 0x1f], compression],
     ['a table that changes its size behind a field', [0x82, 0x20], compression],
@@ -133,7 +133,7 @@ describe('FieldReader', () => {
     ['an empty name', [0x40, 0, 0], protocol],
     ['a space in a name', [0x40, 3, 97, 32, 98, 0], protocol],
     ['a zero in a value', [0x41, 1, 0], protocol],
-    ['fields of more than 64 KiB', Array.from({ length: 2000 }, () => 0x90), calmDown],
+    ['fields of more than 64 KiB', Array.from({ length: 2000 }, () => 0x90), enhanceYourCalm],
   ])('rejects %s', (_name, block, code) => {
     expect(getErrorCode(Uint8Array.from(block))).toBe(code);
   });

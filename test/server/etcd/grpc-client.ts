@@ -3,7 +3,7 @@ import { type Socket, connect } from 'node:net';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { isObject } from '../../../src/lib/validate.ts';
-import { MessageSplitter, PREFIX_BYTES, setPrefix } from '../../../src/net/grpc-frames.ts';
+import { MessageSplitter, PREFIX_BYTES, writePrefix } from '../../../src/net/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 
@@ -50,12 +50,12 @@ export class GrpcClient {
     const ended: { settle?: (outcome: Outcome) => void } = {};
     const outcome = new Promise<Outcome>((resolve) => (ended.settle = resolve));
     const stream = this.#http2.request(encoded, {
-      head: hear,
-      data: (chunk) => {
+      onHeaders: hear,
+      onData: (chunk) => {
         if (fields.get('content-type') === 'application/grpc') messages.push(chunk);
       },
-      end: () => undefined,
-      close: () => {
+      onEnd: () => undefined,
+      onClose: () => {
         const code = fields.get('grpc-status');
         const message = decodeURIComponent(fields.get('grpc-message') ?? '');
         ended.settle?.({ answers, code: code === undefined ? undefined : Number(code), message, fields });
@@ -65,7 +65,7 @@ export class GrpcClient {
       const asked = method?.request.fromJson(request);
       const bytes = isObject(asked) ? method?.request.encode(asked, PREFIX_BYTES) : undefined;
       if (bytes === undefined) return;
-      setPrefix(bytes, bytes.length - PREFIX_BYTES);
+      writePrefix(bytes, bytes.length - PREFIX_BYTES);
       stream.write(bytes);
     };
     return { stream, answers, send, outcome };

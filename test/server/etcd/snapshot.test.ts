@@ -39,13 +39,13 @@ class FakeBackup implements Backup {
   }
 }
 
-let service: StoreService & { backup?: () => Backup };
+let service: StoreService & { openBackup?: () => Backup };
 let server: NodeServer;
 let client: GrpcClient;
 
 async function serve(backup?: Backup): Promise<void> {
   service = new StoreService();
-  if (backup !== undefined) service.backup = () => backup;
+  if (backup !== undefined) service.openBackup = () => backup;
   server = await NodeServer.listen({
     host: '127.0.0.1',
     port: 0,

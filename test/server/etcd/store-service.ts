@@ -4,7 +4,7 @@ import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import type { Operation } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type {
-  NodeFacts,
+  NodeSummary,
   NodeService,
   Reply,
   Request,
@@ -36,7 +36,7 @@ export class StoreService implements NodeService {
     obstacle: () => undefined,
   });
 
-  get facts(): NodeFacts {
+  get summary(): NodeSummary {
     const { revision, compactedRevision } = this.machine.store;
     return { id: 2, cluster: 'test', term: 3, leader: this.leader, revision, compactedRevision };
   }

@@ -9,7 +9,7 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type {
-  NodeFacts,
+  NodeSummary,
   NodeService,
   Watch,
   WatchEvent,
@@ -50,7 +50,7 @@ class Store implements NodeService {
     });
   }
 
-  get facts(): NodeFacts {
+  get summary(): NodeSummary {
     const { revision, compactedRevision } = this.machine.store;
     return { id: 1, cluster: 'test', term: 1, leader: 1, revision, compactedRevision };
   }
@@ -419,8 +419,8 @@ test('no other response comes between the fragments of a revision', async () => 
     client.slowness = seed % 2;
     for (let id = 0; id < 4; id++)
       client.create({ ...EVERYTHING, prev_kv: true, fragment: random.chance(0.7) });
-    const begin = store.facts.revision + 1;
-    const end = (): number => store.facts.revision;
+    const begin = store.summary.revision + 1;
+    const end = (): number => store.summary.revision;
     store.apply({ kind: 'deleteRange', range: createPrefixRange('big/'), prevKv: false });
     for (let round = 0; round < 100; round++) {
       if (round < 50 && random.chance(0.3)) store.put('small');

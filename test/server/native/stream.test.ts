@@ -55,10 +55,10 @@ class NativeTestCall {
 
   constructor(http2: Http2Connection, cluster: string | undefined) {
     this.stream = http2.request(encodeCallHeaders(cluster), {
-      head: (fields) => void this.fields.push(...fields),
-      data: (chunk) => void this.#messages.push(chunk),
-      end: () => undefined,
-      close: () => undefined,
+      onHeaders: (fields) => void this.fields.push(...fields),
+      onData: (chunk) => void this.#messages.push(chunk),
+      onEnd: () => undefined,
+      onClose: () => undefined,
     });
   }
 

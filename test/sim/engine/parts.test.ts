@@ -16,7 +16,7 @@ import {
   generatePartition,
 } from '../../../src/sim/engine/network.ts';
 import { RunHash } from '../../../src/sim/engine/run-hash.ts';
-import { ENVELOPES } from '../../../src/net/codec.ts';
+import { ENVELOPES_CODEC } from '../../../src/net/codec.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 
 const NODES = [1, 2, 3, 4, 5];
@@ -25,10 +25,10 @@ const HEALTHY_LINK: LinkQuality = {
   jitterMs: 1,
   ...FAULTLESS_LINK,
 };
-const HEARTBEAT = ENVELOPES.encode([
+const HEARTBEAT = ENVELOPES_CODEC.encode([
   { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
 ]);
-const FORWARD = ENVELOPES.encode([
+const FORWARD = ENVELOPES_CODEC.encode([
   { kind: 'forward', id: 1, request: createGetRequest(toLatin1(new Uint8Array([1]))) },
 ]);
 
@@ -103,7 +103,7 @@ describe('Network', () => {
 
   test('duplicates only the repeatable messages of a mixed frame', () => {
     const net = createNetwork({ duplicate: 1 });
-    const mixed = ENVELOPES.encode([
+    const mixed = ENVELOPES_CODEC.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
       { kind: 'forward', id: 1, request: createGetRequest(toLatin1(new Uint8Array([1]))) },
     ]);

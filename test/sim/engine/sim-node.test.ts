@@ -4,7 +4,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
-import { ENVELOPES } from '../../../src/net/codec.ts';
+import { ENVELOPES_CODEC } from '../../../src/net/codec.ts';
 import type { Envelope, Request } from '../../../src/net/protocol.ts';
 import {
   type DiskState,
@@ -245,7 +245,7 @@ const HELLO = {
 function createVoteTurn(term: number, before: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
   const vote: Envelope = { kind: 'raft', message: { kind: 'vote', pre: false, from: 2, to: 1, term, last } };
-  const frames = [{ from: 2, bytes: ENVELOPES.encode([...before, vote]) }];
+  const frames = [{ from: 2, bytes: ENVELOPES_CODEC.encode([...before, vote]) }];
   return {
     kind: 'turn',
     nowMs: term,
@@ -270,7 +270,7 @@ function voteDuringPowerCut(broken: string | undefined): HostResult {
   });
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
   const sent = handshakeResult.kind === 'up' ? handshakeResult.sent : [];
-  const [first] = sent.flatMap(({ bytes }) => ENVELOPES.decode(bytes));
+  const [first] = sent.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));
   const greeted = first?.kind === 'hello' ? at(first.lives, 0).run : 0;
   expect(node.call(createVoteTurn(7, [{ ...HELLO, greeted }]))).toMatchObject({
     granted: [{ term: 7, candidate: 2 }],
