@@ -52,7 +52,7 @@ export class PeerNetwork {
     const onReceive = (from: number, envelopes: readonly Envelope[]): void => {
       if (this.#faultyTransport?.canReceive(from) !== false) node.receive(from, envelopes);
     };
-    const onDisconnected = (peer: number): void => node.disconnected(peer);
+    const onDisconnected = (peer: number): void => node.onDisconnected(peer);
     if (network.kind === 'channels') {
       this.#channels = new ChannelTransport({ onReceive, onDisconnected });
       return undefined;
@@ -60,16 +60,16 @@ export class PeerNetwork {
     const { SocketTransport: SocketTransportClass } = await import('../net/socket.ts');
     this.#sockets = await SocketTransportClass.listen({
       self: id,
-      runId: node.run,
+      runId: node.runId,
       ...(network.kind === 'sockets' ? network.listen : { host: LOOPBACK, port: 0 }),
       secret: network.secret,
       peers: listPeers(this.#config, node.contacts),
       onReceive,
       onConnected: (peer) => this.#handleConnected(peer),
       onDisconnected,
-      isAccepted: (peer) => node.isKnown(peer),
-      createDuplicateRejection: (peer, run) => node.rejectDuplicate(peer, run),
-      onUnauthenticated: (host, description) => node.rejectConnection(host, description),
+      isAccepted: (peer) => node.isAccepted(peer),
+      createDuplicateRejection: (peer, run) => node.createDuplicateRejection(peer, run),
+      onUnauthenticated: (host, description) => node.recordRejectedConnection(host, description),
     });
     return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;
   }
@@ -97,7 +97,7 @@ export class PeerNetwork {
 
   #handleConnected(peer: number): void {
     this.#faultyTransport?.handleConnected(peer);
-    this.#node?.connected(peer);
+    this.#node?.onConnected(peer);
   }
 }
 
@@ -125,11 +125,12 @@ function listPeers(
   if (network.kind !== 'sockets') return [];
   if (contacts === undefined) return network.peers;
   const configuredAddresses = new Map(network.peers.map(({ id, address }) => [id, address]));
-  return contacts.map(({ id, address, since }) => {
+  return contacts.map(({ id, address, addedAtIndex }) => {
     const knownAddresses = [configuredAddresses.get(id), tryParseAddress(address)].filter(
       (each) => each !== undefined,
     );
-    const [preferredAddress, fallbackAddress] = since > 0 ? knownAddresses.toReversed() : knownAddresses;
+    const [preferredAddress, fallbackAddress] =
+      addedAtIndex > 0 ? knownAddresses.toReversed() : knownAddresses;
     return { id, address: preferredAddress, fallbackAddress };
   });
 }

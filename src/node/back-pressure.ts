@@ -15,7 +15,7 @@ const PAUSE_MS_MIN = 5;
 
 /** The back-pressure of one node. Followers measure the rate too, in case they become leader. */
 export class BackPressure {
-  #nowMs: number;
+  #lastUpdateMs: number;
   #pressurePercent = 0;
   /** The rate of applied writes without pressure. */
   #bytesPerMs = 0;
@@ -27,7 +27,7 @@ export class BackPressure {
   opensAtMs: number = -Infinity;
 
   constructor(nowMs: number) {
-    this.#nowMs = nowMs;
+    this.#lastUpdateMs = nowMs;
   }
 
   /**
@@ -36,23 +36,23 @@ export class BackPressure {
    * @param pressurePercent see `VersionEngine`
    */
   update(nowMs: number, pressurePercent: number): void {
-    const elapsedMs = Math.max(0, nowMs - this.#nowMs);
-    this.#nowMs = nowMs;
+    const elapsedMs = Math.max(0, nowMs - this.#lastUpdateMs);
+    this.#lastUpdateMs = nowMs;
     if (elapsedMs > 0) {
-      const share = this.#pressurePercent > 0 ? 0 : elapsedMs / (elapsedMs + AVERAGING_PERIOD_MS);
-      this.#bytesPerMs += share * (this.#appliedBytes / elapsedMs - this.#bytesPerMs);
+      const weight = this.#pressurePercent > 0 ? 0 : elapsedMs / (elapsedMs + AVERAGING_PERIOD_MS);
+      this.#bytesPerMs += weight * (this.#appliedBytes / elapsedMs - this.#bytesPerMs);
       this.#appliedBytes = 0;
     }
     this.#pressurePercent = pressurePercent;
-    const rate = this.#slowedBytesPerMs;
+    const rate = this.#throttledBytesPerMs;
     this.#budgetBytes = Math.min(this.#budgetBytes + rate * elapsedMs, rate * BURST_MS);
   }
 
-  /** In the state `shut`, writes wait. In the state `refusing`, they are rejected, because the engine can take no more. */
-  get state(): 'open' | 'shut' | 'refusing' {
+  /** In the state `paused`, writes wait. In the state `rejecting`, they are rejected, because the engine can take no more. */
+  get state(): 'open' | 'paused' | 'rejecting' {
     if (this.#pressurePercent <= 0) return 'open';
-    if (this.#pressurePercent >= 100) return 'refusing';
-    return this.#nowMs >= this.opensAtMs ? 'open' : 'shut';
+    if (this.#pressurePercent >= 100) return 'rejecting';
+    return this.#lastUpdateMs >= this.opensAtMs ? 'open' : 'paused';
   }
 
   recordApplied(bytes: number): void {
@@ -63,10 +63,11 @@ export class BackPressure {
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;
-    this.opensAtMs = this.#nowMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#slowedBytesPerMs);
+    this.opensAtMs =
+      this.#lastUpdateMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#throttledBytesPerMs);
   }
 
-  get #slowedBytesPerMs(): number {
+  get #throttledBytesPerMs(): number {
     return (Math.max(this.#bytesPerMs, BYTES_PER_MS_MIN) * (100 - this.#pressurePercent)) / 100;
   }
 }

@@ -26,13 +26,13 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 /** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
 const BACKUPS_MAX = 4;
 /**
- * The number of steps in one call. They take about two milliseconds, during which heartbeats and clients wait. A time limit is
- * not used, because it would also count the time that other processes take.
+ * The number of generator steps in one call of `next`. They take about two milliseconds, during which heartbeats and clients
+ * wait. A time limit is not used, because it would also count the time that other processes take.
  */
 const STEPS_PER_SLICE = 2;
 const LEASES_PER_SLICE = 1024;
 
-const CLOSED = createErrorReply('closed', 'The backup is closed');
+const CLOSED_ERROR = createErrorReply('closed', 'The backup is closed');
 const DISK_FULL_MESSAGE =
   'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
 const SNAPSHOT_INSTALLED_MESSAGE =
@@ -60,7 +60,7 @@ export class Backups {
   open(): Backup {
     const backup = new OpenBackup(this.#node, () => this.#openBackups.delete(backup));
     const rejection = this.#findRejection();
-    if (rejection !== undefined) backup.end(rejection);
+    if (rejection !== undefined) backup.fail(rejection);
     else {
       this.#openBackups.add(backup);
       backup.begin();
@@ -69,18 +69,18 @@ export class Backups {
   }
 
   /** Ends all backups and rejects new ones, because the node has stopped. */
-  close(why: ErrorReply): void {
-    this.#closeError = why;
-    for (const backup of this.#openBackups) backup.end(why);
+  close(error: ErrorReply): void {
+    this.#closeError = error;
+    for (const backup of this.#openBackups) backup.fail(error);
   }
 
   #findRejection(): ErrorReply | undefined {
     const { raft } = this.#node;
     if (this.#closeError !== undefined) return this.#closeError;
     // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
-    // lost data has no such state.
-    const why = findExclusionReason(this.#node) ?? raft.abstainReason;
-    if (why !== undefined) return createErrorReply('unavailable', why);
+    // lost data rejects the backup, because its state is incomplete.
+    const reason = findExclusionReason(this.#node) ?? raft.abstainReason;
+    if (reason !== undefined) return createErrorReply('unavailable', reason);
     if (this.#openBackups.size < BACKUPS_MAX) return undefined;
     return createErrorReply('overloaded', `${BACKUPS_MAX} backups are already in progress`);
   }
@@ -112,13 +112,13 @@ class OpenBackup implements Backup {
   }
 
   close(): void {
-    this.#endError ??= CLOSED;
+    this.#endError ??= CLOSED_ERROR;
     this.#steps.return();
     this.#onEnd();
   }
 
-  end(why: ErrorReply): void {
-    this.#endError = why;
+  fail(error: ErrorReply): void {
+    this.#endError = error;
     this.close();
   }
 
@@ -128,9 +128,9 @@ class OpenBackup implements Backup {
       assert(done !== true, 'The backup was read past its last part');
       return value ?? undefined;
     } catch (error) {
-      if (error instanceof OxideError) this.end(createErrorReply(error.code, error.message));
+      if (error instanceof OxideError) this.fail(createErrorReply(error.code, error.message));
       else if (error instanceof StorageError && error.isResourceExhausted)
-        this.end(
+        this.fail(
           createErrorReply(
             'unavailable',
             getExhaustedResource(error) === 'space' ? DISK_FULL_MESSAGE : error.message,
@@ -145,12 +145,12 @@ class OpenBackup implements Backup {
 /** Generates a backup in steps of about a millisecond each. The steps that sort and plan yield no part. */
 function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
-  const { compactedRevision, count } = machine.store;
-  const meta = buildMetaRows(node);
+  const { compactedRevision, count: keyCount } = machine.store;
+  const meta = buildMetaKeyValues(node);
   const capturedLeases = [...machine.leases.values()];
   const history = yield* checkpoints.engine.history(compactedRevision);
   try {
-    if (history.keys !== count) throw new OxideError('unavailable', SNAPSHOT_INSTALLED_MESSAGE);
+    if (history.keys !== keyCount) throw new OxideError('unavailable', SNAPSHOT_INSTALLED_MESSAGE);
     // The first step only captures the state, and must yield no part, even if the store is empty.
     yield undefined;
     const leases = yield* collectLeases(capturedLeases, machine.leases);
@@ -168,15 +168,16 @@ function* collectLeases(
   leases: readonly Lease[],
   table: Readonly<LeaseTable>,
 ): Generator<undefined, readonly EtcdLease[]> {
-  const found: EtcdLease[] = [];
+  const etcdLeases: EtcdLease[] = [];
   for (const lease of leases) {
     const id = toEtcdLeaseId(lease.id);
     const remainingSeconds = Math.max(1, Math.ceil(table.remainingMs(lease) / 1000));
-    found.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
-    if (found.length % LEASES_PER_SLICE === 0) yield undefined;
+    etcdLeases.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
+    if (etcdLeases.length % LEASES_PER_SLICE === 0) yield undefined;
   }
-  const sortedLeases = yield* sortInSteps(found, compareLeases);
-  // A client may have chosen the id that the backup assigns to the lease of a single key.
+  const sortedLeases = yield* sortInSteps(etcdLeases, compareLeases);
+  // Duplicate ids are dropped. They can occur because a key with its own time to live gets a generated lease id in the backup,
+  // and a client may have chosen the same id.
   return sortedLeases.filter(({ id }, i) => id !== sortedLeases[i - 1]?.id);
 }
 
@@ -192,25 +193,28 @@ function buildBuckets(
   leases: readonly EtcdLease[],
   meta: readonly BoltKeyValue[],
 ): readonly BoltBucket[] {
-  const rows: Readonly<Record<string, () => Iterable<BoltKeyValue>>> = {
+  const contentsByBucket: Readonly<Record<string, () => Iterable<BoltKeyValue>>> = {
     key: () => mapIterable(history.versions(), encodeVersionRow),
     lease: () => mapIterable(leases, encodeLeaseRow),
     meta: () => meta,
   };
   const names = ['alarm', 'auth', 'authRoles', 'authUsers', 'cluster', 'key', 'lease', 'members'];
-  return [...names, 'members_removed', 'meta'].map((name) => ({ name, keyValues: rows[name] ?? (() => []) }));
+  return [...names, 'members_removed', 'meta'].map((name) => ({
+    name,
+    keyValues: contentsByBucket[name] ?? (() => []),
+  }));
 }
 
-function* mapIterable<T, U>(items: Iterable<T>, to: (item: T) => U): IterableIterator<U> {
-  for (const item of items) yield to(item);
+function* mapIterable<T, U>(items: Iterable<T>, transform: (item: T) => U): IterableIterator<U> {
+  for (const item of items) yield transform(item);
 }
 
 /** Returns the contents of the `meta` bucket: the log position, which a restore replaces, and the compacted revision. */
-function buildMetaRows({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
+function buildMetaKeyValues({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;
   const compactedRevisionKey = encodeRevisionKey(compactedRevision, 0);
-  const rows: Readonly<Record<string, Uint8Array>> = {
+  const valuesByName: Readonly<Record<string, Uint8Array>> = {
     // Without this field and the term, etcd 3.6 rejects the file as coming from etcd 3.4.
     confState: encodeUtf8(JSON.stringify({ voters, learners, auto_leave: false })),
     consistent_index: encodeBigEndian(machine.applied),
@@ -220,5 +224,5 @@ function buildMetaRows({ machine, raft }: BackupContext): readonly BoltKeyValue[
     }),
     term: encodeBigEndian(raft.term),
   };
-  return Object.entries(rows).map(([name, value]) => ({ key: encodeUtf8(name), value }));
+  return Object.entries(valuesByName).map(([name, value]) => ({ key: encodeUtf8(name), value }));
 }

@@ -1,7 +1,7 @@
 /**
  * The boot ids of a data directory, one for each start of its node. They are stored as the names of empty files:
  *
- *   life.17.3.2868904731     the 17th boot, with age 3 (see below) and the random process id 2868904731
+ *   life.17.3.2868904731     the 17th boot, with age 3 (see below) and the random run id 2868904731
  *
  * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
  * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the age in its
@@ -26,18 +26,24 @@ export class BootIds {
   /** The boot ids, oldest first. The last is the current one. */
   all: readonly BootId[];
   /** The time and the last log index when the current boot id was created or last aged. */
-  #lastAged: { readonly atMs: number; readonly last: LogIndex } | undefined;
+  #lastAged: { readonly atMs: number; readonly lastIndex: LogIndex } | undefined;
 
-  /** Durably adds a new boot id. @throws StorageError */
+  /**
+   * Durably adds a new boot id. If the directory has its maximum number of boot ids, or no space for another file, the file of
+   * the oldest boot id is reused.
+   *
+   * @throws StorageError
+   */
   constructor(fs: FileSystem, directory: string, run: number) {
     this.#fs = fs;
     this.#directory = directory;
     const previousBootIds = readBootIds(fs, directory);
     const bootId = { generation: (previousBootIds.at(-1)?.generation ?? 0) + 1, age: 0, run };
-    const [oldest, ...others] = previousBootIds;
-    const isCreated = previousBootIds.length < BOOT_IDS_MAX && this.#create(bootId, oldest === undefined);
-    if (!isCreated && oldest !== undefined) this.#rename(oldest, bootId);
-    this.all = isCreated ? [...previousBootIds, bootId] : [...others, bootId];
+    const [oldestBootId, ...newerBootIds] = previousBootIds;
+    const isCreated =
+      previousBootIds.length < BOOT_IDS_MAX && this.#tryCreateFile(bootId, oldestBootId === undefined);
+    if (!isCreated && oldestBootId !== undefined) this.#rename(oldestBootId, bootId);
+    this.all = isCreated ? [...previousBootIds, bootId] : [...newerBootIds, bootId];
     fs.syncDirectory(directory);
   }
 
@@ -56,29 +62,29 @@ export class BootIds {
     );
   }
 
-  /** Returns whether {@link age} should be called now. Call it in every iteration of the node's loop, with the last log index. */
-  isDue(nowMs: number, last: LogIndex): boolean {
-    this.#lastAged ??= { atMs: nowMs, last };
-    return nowMs - this.#lastAged.atMs >= AGE_INTERVAL_MS && last > this.#lastAged.last;
+  /** Returns whether {@link incrementAge} should be called now. Call it in every turn of the node. */
+  shouldIncrementAge(nowMs: number, lastIndex: LogIndex): boolean {
+    this.#lastAged ??= { atMs: nowMs, lastIndex };
+    return nowMs - this.#lastAged.atMs >= AGE_INTERVAL_MS && lastIndex > this.#lastAged.lastIndex;
   }
 
   /** Increments the age of the current boot id. If it throws StorageError, the age may still have changed. */
-  age(nowMs: number, last: LogIndex): void {
+  incrementAge(nowMs: number, lastIndex: LogIndex): void {
     const currentBootId = defined(this.all.at(-1), 'current boot id');
     const agedBootId = { ...currentBootId, age: currentBootId.age + 1 };
     this.#rename(currentBootId, agedBootId);
     this.all = [...this.all.slice(0, -1), agedBootId];
-    this.#lastAged = { atMs: nowMs, last };
+    this.#lastAged = { atMs: nowMs, lastIndex };
     this.#fs.syncDirectory(this.#directory);
   }
 
-  /** @returns false when there is no space for another file */
-  #create(bootId: BootId, isNeeded: boolean): boolean {
+  /** Creates the file of a boot id. If a resource is exhausted, it returns false, or throws if `mustSucceed` is set. */
+  #tryCreateFile(bootId: BootId, mustSucceed: boolean): boolean {
     try {
       this.#fs.open(this.#getPath(bootId), 'create').close();
       return true;
     } catch (error) {
-      if (isNeeded || !(error instanceof StorageError && error.isResourceExhausted)) throw error;
+      if (mustSucceed || !(error instanceof StorageError && error.isResourceExhausted)) throw error;
       return false;
     }
   }

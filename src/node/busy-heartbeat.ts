@@ -20,7 +20,7 @@ export interface BusyHeartbeatContext {
 export class BusyHeartbeat {
   readonly #node: BusyHeartbeatContext;
   /** The time at which this class last sent heartbeats. */
-  #sentMs = -Infinity;
+  #lastSentMs = -Infinity;
 
   constructor(node: BusyHeartbeatContext) {
     this.#node = node;
@@ -37,19 +37,22 @@ export class BusyHeartbeat {
   sendHeartbeats(): void {
     const { env, raft, outbox, nowMs: turnMs } = this.#node;
     const nowMs = env.nowMs();
-    if (nowMs < Math.max(this.#sentMs, turnMs) + this.#heartbeatMs) return;
-    this.#sentMs = nowMs;
+    if (nowMs < Math.max(this.#lastSentMs, turnMs) + this.#heartbeatMs) return;
+    this.#lastSentMs = nowMs;
     for (const message of raft.keepAlives) outbox.add(message.to, { kind: 'raft', message });
     outbox.flush();
   }
 
-  /** Call this after work that may have been long, with the time at which the work began. */
-  finishWork(begunMs: number): void {
+  /**
+   * Call this after work that may have been long, with the time at which the work began. It tells the core that the followers may
+   * be busy for just as long.
+   */
+  finishWork(startMs: number): void {
     const { env, raft, nowMs: turnMs } = this.#node;
     const nowMs = env.nowMs();
-    const tookMs = nowMs - begunMs;
-    if (tookMs < this.#heartbeatMs) return;
+    const durationMs = nowMs - startMs;
+    if (durationMs < this.#heartbeatMs) return;
     this.sendHeartbeats();
-    raft.step(turnMs, { kind: 'busy', untilMs: nowMs + tookMs });
+    raft.step(turnMs, { kind: 'busy', untilMs: nowMs + durationMs });
   }
 }

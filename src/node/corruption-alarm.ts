@@ -12,9 +12,13 @@ import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
 
 const ALARM_FILE = 'contradiction.json';
 
-/** Records the alarm durably. @throws StorageError */
-export function writeCorruptionAlarm(fs: FileSystem, directory: string, why: string): void {
-  writeSealedJson(fs, directory, ALARM_FILE, { why });
+/**
+ * Records the alarm durably.
+ *
+ * @throws StorageError
+ */
+export function writeCorruptionAlarm(fs: FileSystem, directory: string, reason: string): void {
+  writeSealedJson(fs, directory, ALARM_FILE, { why: reason });
 }
 
 /** Returns the reason of the recorded alarm, or undefined if there is none. */
@@ -25,10 +29,10 @@ export function readCorruptionAlarm(fs: FileSystem, directory: string): string |
 
 /** @throws CorruptionAlarmError if an alarm is recorded; the message names the remedy */
 export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
-  const why = readCorruptionAlarm(fs, directory);
-  if (why === undefined) return;
+  const reason = readCorruptionAlarm(fs, directory);
+  if (reason === undefined) return;
   throw new CorruptionAlarmError(
-    `Cannot open "${directory}", whose data contradict those of other nodes: ${why}. To keep their data, save the keys that only this node has ` +
+    `Cannot open "${directory}", whose data contradict those of other nodes: ${reason}. To keep their data, save the keys that only this node has ` +
       `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
       `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`,
   );

@@ -19,7 +19,7 @@ export interface CorruptionCheckOptions {
   readonly id: NodeId;
   readonly machine: Pick<StateMachine, 'applied' | 'stateHash'>;
   /** Returns all members, including this node. */
-  readonly members: () => readonly NodeId[];
+  readonly getMembers: () => readonly NodeId[];
   readonly send: (to: NodeId, message: CheckMessage) => void;
   /** Reports a mismatch as an event. */
   readonly report: (text: string) => void;
@@ -31,8 +31,9 @@ export interface CorruptionCheckOptions {
  */
 export class CorruptionCheck {
   readonly #options: CorruptionCheckOptions;
-  #index: LogIndex = 0;
-  /** The hashes of the states at `#index`, including this node's. */
+  /** The log index of the current check, or 0 before the first check. */
+  #checkIndex: LogIndex = 0;
+  /** The hashes of the states at `#checkIndex`, including this node's. */
   #hashes: Map<NodeId, string> = new Map();
   #nextCheckMs = -Infinity;
   #differingNodes: readonly NodeId[] = [];
@@ -44,23 +45,23 @@ export class CorruptionCheck {
   /** Describes the mismatch that the last check found. It is undefined if all replicas agree. */
   get problem(): string | undefined {
     if (this.#differingNodes.length === 0) return undefined;
-    const others = this.#differingNodes.map((id) => `n${id}`).join(' and ');
-    return `Its state differs from that of ${others} at entry ${this.#index}: one of them is wrong`;
+    const nodeNames = this.#differingNodes.map((id) => `n${id}`).join(' and ');
+    return `Its state differs from that of ${nodeNames} at entry ${this.#checkIndex}: one of them is wrong`;
   }
 
   /** Starts a check if one is due. Call it on the leader, with the last index of its log. */
-  startIfDue(nowMs: number, last: LogIndex): void {
-    if (nowMs < this.#nextCheckMs || last <= this.#index) return;
+  startIfDue(nowMs: number, lastIndex: LogIndex): void {
+    if (nowMs < this.#nextCheckMs || lastIndex <= this.#checkIndex) return;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
-    this.#begin(last);
-    this.#sendToAll({ kind: 'audit', index: last, hash: '' });
+    this.#beginCheck(lastIndex);
+    this.#sendToAll({ kind: 'audit', index: lastIndex, hash: '' });
     this.onApplied(this.#options.machine.applied);
   }
 
   /** Call this when the state machine has applied the entry at `index`, and no later one. */
   onApplied(index: LogIndex): void {
     const { id, machine } = this.#options;
-    if (index !== this.#index || index === 0 || this.#hashes.has(id)) return;
+    if (index !== this.#checkIndex || index === 0 || this.#hashes.has(id)) return;
     const hash = machine.stateHash();
     this.#hashes.set(id, hash);
     this.#sendToAll({ kind: 'audit', index, hash });
@@ -69,43 +70,45 @@ export class CorruptionCheck {
 
   /** Handles a message in which another node requests the hash at an index, or sends its own hash. */
   receive(from: NodeId, { index, hash }: CheckMessage): void {
-    this.#begin(index);
-    if (index === this.#index && hash !== '') this.#hashes.set(from, hash);
+    this.#beginCheck(index);
+    if (index === this.#checkIndex && hash !== '') this.#hashes.set(from, hash);
     this.onApplied(this.#options.machine.applied);
     this.#compareHashes();
   }
 
   /** Starts the check at `index`, unless that check or a newer one has already started. */
-  #begin(index: LogIndex): void {
-    if (index <= this.#index) return;
-    this.#index = index;
+  #beginCheck(index: LogIndex): void {
+    if (index <= this.#checkIndex) return;
+    this.#checkIndex = index;
     this.#hashes = new Map();
   }
 
   #compareHashes(): void {
     const { id, report } = this.#options;
     const ownHash = this.#hashes.get(id);
-    const members = this.#options.members();
-    const received = members.filter((member) => this.#hashes.has(member));
-    if (ownHash === undefined || received.length < majority(members.length)) return;
-    const before = this.#differingNodes;
-    this.#differingNodes = received.filter((member) => this.#hashes.get(member) !== ownHash);
+    const members = this.#options.getMembers();
+    const membersWithHash = members.filter((member) => this.#hashes.has(member));
+    if (ownHash === undefined || membersWithHash.length < majority(members.length)) return;
+    const previouslyDiffering = this.#differingNodes;
+    this.#differingNodes = membersWithHash.filter((member) => this.#hashes.get(member) !== ownHash);
     if (
-      this.#differingNodes.some((other) => this.#countMatching(other, received) >= majority(members.length))
+      this.#differingNodes.some(
+        (other) => this.#countMatching(other, membersWithHash) >= majority(members.length),
+      )
     )
       throw new DiskDamageError(
-        `At entry ${this.#index} the state of a majority differs from that of this node`,
+        `At entry ${this.#checkIndex} the state of a majority differs from that of this node`,
       );
-    if (this.#differingNodes.some((other) => !before.includes(other)))
+    if (this.#differingNodes.some((other) => !previouslyDiffering.includes(other)))
       report(defined(this.problem, 'a difference'));
   }
 
   /** Counts the nodes that have the same state as node `id`, including that node. */
-  #countMatching(id: NodeId, received: readonly NodeId[]): number {
-    return received.filter((member) => this.#hashes.get(member) === this.#hashes.get(id)).length;
+  #countMatching(id: NodeId, membersWithHash: readonly NodeId[]): number {
+    return membersWithHash.filter((member) => this.#hashes.get(member) === this.#hashes.get(id)).length;
   }
 
   #sendToAll(message: CheckMessage): void {
-    for (const to of this.#options.members()) if (to !== this.#options.id) this.#options.send(to, message);
+    for (const to of this.#options.getMembers()) if (to !== this.#options.id) this.#options.send(to, message);
   }
 }

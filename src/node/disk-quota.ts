@@ -33,18 +33,19 @@ const RETRY_MS = 200;
 /** Background work pauses this long before it restarts, because it may need much more space than a write. */
 const PAUSE_MS = 1000;
 /** The maximum number of waiting writes. The leader's window of unacknowledged entries fills up long before this is reached. */
-const WAITING_MAX = 4096;
+const WAITING_WRITES_MAX = 4096;
 /**
- * The interval at which the free space is checked. When all disks fill up at once, followers must report that before the leader
- * steps down in their favour, which it does after a heartbeat or two (`RaftConfig.storageStallMs`).
+ * When all disks fill up at once, followers must report that before the leader steps down in their favour, which it does after a
+ * heartbeat or two (`RaftConfig.storageStallMs`). So the free space is checked this often.
  */
-const CHECK_SPACE_MS = 50;
-/** The interval at which the node checks that its directory still exists. */
-const CHECK_DIRECTORY_MS = 500;
+const SPACE_CHECK_INTERVAL_MS = 50;
+const DIRECTORY_CHECK_INTERVAL_MS = 500;
 /** The default reserve for the cluster itself. It is enough for many elections, even if all nodes share a disk. */
 const RESERVE_BYTES = 4 * 2 ** 20;
 
-/** The status warns when less space is left than this plus a fraction of the data. */
+/**
+ * The status shows a warning when the spare space falls below `WARNING_BYTES` plus `WARNING_RATIO` times the size of the data.
+ */
 const WARNING_BYTES = 16 * 2 ** 20;
 const WARNING_RATIO = 1 / 4;
 /** Only whole log segments can be deleted, so a small disk is divided into several small segments, down to a minimum size. */
@@ -55,16 +56,16 @@ const SEGMENT_BYTES_MIN = 2 ** 20;
 export type WriteObstacle = ExhaustedResource | 'directory';
 
 export const OBSTACLE_TEXTS: Readonly<
-  Record<WriteObstacle, { readonly what: string; readonly remedy: string }>
+  Record<WriteObstacle, { readonly description: string; readonly remedy: string }>
 > = {
-  space: { what: 'the disk is full', remedy: 'make room' },
+  space: { description: 'the disk is full', remedy: 'make room' },
   descriptors: {
-    what: 'no file descriptor is free',
+    description: 'no file descriptor is free',
     remedy: 'raise the limit (ulimit -n) or close connections',
   },
-  memory: { what: 'the operating system is out of memory', remedy: 'stop other programs' },
+  memory: { description: 'the operating system is out of memory', remedy: 'stop other programs' },
   directory: {
-    what: 'its data directory was deleted or replaced while it ran',
+    description: 'its data directory was deleted or replaced while it ran',
     remedy: 'save the keys with "oxide-kv export" before you stop it',
   },
 };
@@ -72,12 +73,12 @@ export const OBSTACLE_TEXTS: Readonly<
 export interface DiskQuotaContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
-  readonly safetyHooks: Pick<SafetyHooks, 'waitsAfter'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'shouldWaitAfter'>;
   readonly fs: FileSystem;
   readonly metrics: Pick<Metrics, 'syncDurations'>;
   readonly handshakes: Pick<Handshakes, 'bootIds'>;
   readonly checkpoints: Pick<Checkpoints, 'estimateMergeBytes'>;
-  readonly store: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
+  readonly logStore: Pick<LogStore, 'write' | 'sync' | 'hasFailed' | 'isInPlace'>;
   readonly machine: Pick<StateMachine, 'store'>;
   readonly raft: Pick<Raft, 'step'>;
   /** Installs the snapshot that is part of a write. */
@@ -100,54 +101,54 @@ export class DiskQuota {
   #isSpaceLow = false;
   /** Whether the data directory was deleted or replaced. */
   #isDirectoryMissing = false;
-  #checkDirectoryAtMs = -Infinity;
+  #nextDirectoryCheckMs = -Infinity;
   /** Whether the last report to the core said that a resource is exhausted. */
   #hasReportedExhaustion = false;
-  #checkSpaceAtMs = -Infinity;
+  #nextSpaceCheckMs = -Infinity;
   /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
   /** The free space that log and history may still use. The rest is reserved for the next checkpoint and the cluster. */
   spareBytes: number = Infinity;
   /** The reason why the node has stopped using the disk, or undefined if it has not. */
-  failure: string | undefined;
+  failureReason: string | undefined;
 
   constructor(node: DiskQuotaContext) {
     this.#node = node;
   }
 
   /** Whether writes can currently be made durable. */
-  get isWriting(): boolean {
-    return this.failure === undefined && !this.isWaiting;
+  get canWrite(): boolean {
+    return this.failureReason === undefined && !this.isWriteBlocked;
   }
 
   /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
-  get isWaiting(): boolean {
+  get isWriteBlocked(): boolean {
     return this.#isDirectoryMissing || this.#waitingWrites.length > 0;
   }
 
   /** The reason why client writes are rejected, or undefined if they are accepted. */
   get writeObstacle(): WriteObstacle | undefined {
-    if (this.isWaiting) return this.#obstacle;
+    if (this.isWriteBlocked) return this.#obstacle;
     return this.#isSpaceLow ? 'space' : undefined;
   }
 
   /** Periodically checks that the directory still exists. Throws StorageError if another process writes to it. */
   #checkDirectory(nowMs: number): void {
-    if (nowMs < this.#checkDirectoryAtMs || this.failure !== undefined) return;
-    this.#checkDirectoryAtMs = nowMs + CHECK_DIRECTORY_MS;
+    if (nowMs < this.#nextDirectoryCheckMs || this.failureReason !== undefined) return;
+    this.#nextDirectoryCheckMs = nowMs + DIRECTORY_CHECK_INTERVAL_MS;
     const isGone = this.#isDirectoryGone();
     if (isGone === this.#isDirectoryMissing) return;
     this.#isDirectoryMissing = isGone;
     this.#obstacle = 'directory';
-    const { what, remedy } = OBSTACLE_TEXTS.directory;
-    if (isGone) this.#logEvent(`${what}: it acknowledges nothing more, and serves reads; ${remedy}`);
+    const { description, remedy } = OBSTACLE_TEXTS.directory;
+    if (isGone) this.#logEvent(`${description}: it acknowledges nothing more, and serves reads; ${remedy}`);
     else this.#logEvent('has its data directory again');
   }
 
   #isDirectoryGone(): boolean {
-    const { handshakes, store } = this.#node;
+    const { handshakes, logStore } = this.#node;
     try {
-      return !handshakes.bootIds.isPresent || !store.isInPlace;
+      return !handshakes.bootIds.isPresent || !logStore.isInPlace;
     } catch (error) {
       const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
       if (code === undefined) throw error;
@@ -157,8 +158,8 @@ export class DiskQuota {
   }
 
   #checkSpace(nowMs: number): void {
-    if (nowMs < this.#checkSpaceAtMs || this.failure !== undefined) return;
-    this.#checkSpaceAtMs = nowMs + CHECK_SPACE_MS;
+    if (nowMs < this.#nextSpaceCheckMs || this.failureReason !== undefined) return;
+    this.#nextSpaceCheckMs = nowMs + SPACE_CHECK_INTERVAL_MS;
     const { fs, options, checkpoints, machine, snapshotter } = this.#node;
     const { directory, reserveBytes = RESERVE_BYTES } = options;
     this.freeBytes = readFreeBytes(fs, directory);
@@ -184,7 +185,7 @@ export class DiskQuota {
 
   /** See {@link NodeStatus}. */
   get state(): NodeStatus['storage'] {
-    if (this.failure !== undefined) return 'failed';
+    if (this.failureReason !== undefined) return 'failed';
     const writeObstacle = this.writeObstacle ?? this.#exhaustedResource;
     if (writeObstacle === undefined) return 'ok';
     return writeObstacle === 'space' ? 'full' : 'short';
@@ -194,7 +195,7 @@ export class DiskQuota {
    * Describes the resource that is exhausted or nearly exhausted, and the remedy. It is undefined if there is no such resource.
    */
   get problem(): string | undefined {
-    if (this.failure !== undefined) return undefined;
+    if (this.failureReason !== undefined) return undefined;
     const writeObstacle = this.writeObstacle ?? this.#exhaustedResource;
     if (writeObstacle !== undefined)
       return `It cannot complete its writes, ${this.describe(writeObstacle)}: ${OBSTACLE_TEXTS[writeObstacle].remedy}`;
@@ -205,14 +206,14 @@ export class DiskQuota {
 
   /** Describes an obstacle. For a lack of space, the text includes the directory and its free bytes. */
   describe(writeObstacle: WriteObstacle): string {
-    const { what } = OBSTACLE_TEXTS[writeObstacle];
-    if (writeObstacle !== 'space') return what;
-    return `${what} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left)`;
+    const { description } = OBSTACLE_TEXTS[writeObstacle];
+    if (writeObstacle !== 'space') return description;
+    return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left)`;
   }
 
   /** Stops all writing permanently. */
-  fail(why: string): void {
-    this.failure ??= why;
+  fail(reason: string): void {
+    this.failureReason ??= reason;
     this.#waitingWrites = [];
     this.#retryAtMs = Infinity;
     this.#resumeAtMs = Infinity;
@@ -236,18 +237,18 @@ export class DiskQuota {
    */
   write(write: Write, nowMs: number): boolean {
     if (this.#waitingWrites.length === 0 && this.#tryWrite([write], nowMs)) return true;
-    if (!this.isWaiting) {
-      const { what, remedy } = OBSTACLE_TEXTS[this.#obstacle];
+    if (!this.isWriteBlocked) {
+      const { description, remedy } = OBSTACLE_TEXTS[this.#obstacle];
       this.#logEvent(
-        `cannot write, ${what}: it acknowledges nothing until it can, and serves reads; ${remedy}`,
+        `cannot write, ${description}: it acknowledges nothing until it can, and serves reads; ${remedy}`,
         this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: true } : undefined,
       );
     }
-    // A later hard state replaces an earlier one.
+    // A waiting write that holds only a hard state is dropped, because the new write supersedes it.
     const { append, snapshot, lost } = this.#waitingWrites.at(-1) ?? {};
     if ((append ?? snapshot ?? lost) === undefined) this.#waitingWrites.pop();
-    if (this.#waitingWrites.length >= WAITING_MAX)
-      throw new StorageError(`Too many writes are waiting: ${OBSTACLE_TEXTS[this.#obstacle].what}`);
+    if (this.#waitingWrites.length >= WAITING_WRITES_MAX)
+      throw new StorageError(`Too many writes are waiting: ${OBSTACLE_TEXTS[this.#obstacle].description}`);
     this.#waitingWrites.push(write);
     this.#reportExhaustion(nowMs);
     return false;
@@ -259,7 +260,7 @@ export class DiskQuota {
    */
   retry(nowMs: number): void {
     this.#checkDirectory(nowMs);
-    const seq = this.#writeWaiting(nowMs);
+    const seq = this.#retryWaitingWrites(nowMs);
     this.#checkSpace(nowMs);
     if (seq !== undefined || this.#hasReportedExhaustion !== (this.writeObstacle !== undefined))
       this.#reportExhaustion(nowMs);
@@ -280,54 +281,54 @@ export class DiskQuota {
   }
 
   /** @returns the sequence number of the newest write that became durable, or undefined if none did */
-  #writeWaiting(nowMs: number): number | undefined {
+  #retryWaitingWrites(nowMs: number): number | undefined {
     if (nowMs >= this.#resumeAtMs) this.#resumeAtMs = Infinity;
     if (nowMs < this.#retryAtMs) return undefined;
-    const last = this.#waitingWrites.at(-1);
-    if (last === undefined || !this.#tryWrite(this.#waitingWrites, nowMs)) return undefined;
+    const lastWrite = this.#waitingWrites.at(-1);
+    if (lastWrite === undefined || !this.#tryWrite(this.#waitingWrites, nowMs)) return undefined;
     this.#waitingWrites = [];
     this.#retryAtMs = Infinity;
     this.#logEvent(
       'can write again: the waiting writes are on disk',
       this.#obstacle === 'space' ? { kind: 'diskSpace', isLow: false } : undefined,
     );
-    return last.seq;
+    return lastWrite.seq;
   }
 
   /** Returns whether an error only means that a resource is exhausted, so that the node may continue. */
   isResourceExhausted(error: unknown): error is StorageError {
-    const { safetyHooks, store } = this.#node;
-    return error instanceof StorageError && safetyHooks.waitsAfter(error) && !store.hasFailed;
+    const { safetyHooks, logStore } = this.#node;
+    return error instanceof StorageError && safetyHooks.shouldWaitAfter(error) && !logStore.hasFailed;
   }
 
   /** Returns whether an error is caused by an exhausted resource or by the deletion of the directory. */
   #isObstacle(error: unknown): error is StorageError {
     if (this.isResourceExhausted(error)) return true;
-    if (!(error instanceof StorageError) || this.#node.store.hasFailed) return false;
-    this.#checkDirectoryAtMs = -Infinity;
+    if (!(error instanceof StorageError) || this.#node.logStore.hasFailed) return false;
+    this.#nextDirectoryCheckMs = -Infinity;
     this.#checkDirectory(this.#node.nowMs);
     return this.#isDirectoryMissing;
   }
 
   /** Runs work that will be retried anyway, and ignores a failure that is caused by an exhausted resource. */
-  ignoreExhaustion(run: () => void): void {
+  ignoreExhaustion(work: () => void): void {
     try {
-      run();
+      work();
     } catch (error) {
       if (!this.#isObstacle(error)) throw error;
     }
   }
 
-  /** Runs the background work named `what`. Returns false if a resource is exhausted, so that the caller aborts the work. */
-  tryInBackground(what: string, run: () => void): boolean {
+  /** Runs background work. Returns false if a resource is exhausted, so that the caller aborts the work. */
+  tryInBackground(workName: string, work: () => void): boolean {
     try {
-      run();
+      work();
       return true;
     } catch (error) {
       if (!this.#isObstacle(error)) throw error;
       this.#resumeAtMs = this.#node.nowMs + PAUSE_MS;
       if (this.#exhaustedResource === undefined)
-        this.#logEvent(`gives up ${what} and tries again later: ${getErrorMessage(error)}`);
+        this.#logEvent(`gives up ${workName} and tries again later: ${getErrorMessage(error)}`);
       this.#exhaustedResource = getExhaustedResource(error);
       return false;
     }
@@ -343,7 +344,7 @@ export class DiskQuota {
   }
 
   #tryWrite(writes: readonly Write[], nowMs: number): boolean {
-    const { store, snapshots, metrics, env } = this.#node;
+    const { logStore, snapshots, metrics, env } = this.#node;
     if (this.#isDirectoryMissing) {
       this.#retryAtMs = nowMs + RETRY_MS;
       return false;
@@ -351,7 +352,7 @@ export class DiskQuota {
     try {
       for (const write of writes) {
         if (write.snapshot !== undefined) snapshots.install(write.snapshot);
-        store.write(write, Math.max(SEGMENT_BYTES_MIN, this.spareBytes / SEGMENTS_MIN));
+        logStore.write(write, Math.max(SEGMENT_BYTES_MIN, this.spareBytes / SEGMENTS_MIN));
       }
     } catch (error) {
       if (error instanceof InterruptedError || !this.#isObstacle(error)) throw error;
@@ -359,9 +360,9 @@ export class DiskQuota {
       this.#obstacle = getExhaustedResource(error) ?? 'directory';
       return false;
     }
-    const begunMs = env.nowMs();
-    store.sync();
-    metrics.syncDurations.add(env.nowMs() - begunMs);
+    const startMs = env.nowMs();
+    logStore.sync();
+    metrics.syncDurations.add(env.nowMs() - startMs);
     return true;
   }
 }

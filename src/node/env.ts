@@ -18,17 +18,17 @@ export interface NodeEnv {
   readonly random: DelaySource;
   readonly ids: IdSource;
   /** Generates session ids, which clients must not be able to predict. Only a replayable run may derive them from a seed. */
-  readonly secrets: Pick<IdSource, 'uint32'>;
+  readonly secureRandom: Pick<IdSource, 'uint32'>;
   /** The monotonic clock. The node reads it again within a turn, because a slow disk may have blocked the thread. */
   readonly nowMs: () => number;
   /** Requests another turn soon. It may be called at any time, even within a turn. */
   readonly wake: () => void;
   /** Sends all replies so far. The node calls it before the thread blocks in a sync. */
   readonly flushReplies: () => void;
-  /** Is called within a turn when the peers of this node have changed. It must not call back into the node. */
+  /** Called within a turn when the peers of this node have changed. It must not call back into the node. */
   readonly onContactsChanged?: (contacts: readonly Contact[]) => void;
   /** Returns one sentence for each current problem of the environment, such as an unreachable peer or an expiring certificate. */
-  readonly problems?: () => readonly string[];
+  readonly listProblems?: () => readonly string[];
 }
 
 /** Another member, to which this node connects. */
@@ -37,7 +37,7 @@ export interface Contact {
   /** The member's address in the configuration in the log. It is empty if the configuration has none. */
   readonly address: string;
   /** The log index at which the member was added, or 0 for an initial member. */
-  readonly since: LogIndex;
+  readonly addedAtIndex: LogIndex;
 }
 
 /** The identity and settings of a node. Only timing and size settings may change between restarts on one data directory. */
@@ -65,7 +65,7 @@ export interface NodeOptions {
    * Whether the initial member with the lowest id starts an election in a new cluster as soon as a majority is connected, instead
    * of after an election timeout. Default false.
    */
-  readonly electsAtOnce?: boolean;
+  readonly shouldElectAtOnce?: boolean;
   /**
    * How long a sole voter with an empty log waits before it elects itself. The node may be an initial member that has lost its
    * data, so members that were added later need time to connect and reject it. It waits again when a peer reconnects after a

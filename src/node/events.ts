@@ -101,7 +101,7 @@ export class EventLog {
 }
 
 /** The names under which roles are displayed. */
-const ROLE_WORDS: Readonly<Record<Role, string>> = {
+const ROLE_LABELS: Readonly<Record<Role, string>> = {
   follower: 'follower',
   preCandidate: 'pre-vote',
   candidate: 'candidate',
@@ -134,8 +134,10 @@ export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
   return event.kind === 'vote' && event.pre ? 3 : LEVELS[event.kind];
 }
 
-/** Extracts the facts from an event of the core, without its sentence and without the messages and maps that it refers to. */
-export function toDetail(event: Event): NodeEventDetail {
+/**
+ * Extracts the plain data of an event of the core, without its explanation and without the messages and maps that it refers to.
+ */
+export function toEventDetail(event: Event): NodeEventDetail {
   switch (event.kind) {
     case 'role':
       return { kind: 'role', from: event.from, to: event.to, term: event.term, cause: event.cause };
@@ -174,19 +176,23 @@ export function toDetail(event: Event): NodeEventDetail {
   }
 }
 
-/** Describes an event of the core in a sentence. @param isLeader whether it happened on a leader */
+/**
+ * Describes an event of the core in a sentence.
+ *
+ * @param isLeader whether the event happened on a leader
+ */
 export function describeEvent(event: Event, isLeader: boolean): string {
   switch (event.kind) {
     case 'role':
-      return `${ROLE_WORDS[event.from]} ⇒ ${ROLE_WORDS[event.to]} in term ${event.term}: ${event.why}`;
+      return `${ROLE_LABELS[event.from]} ⇒ ${ROLE_LABELS[event.to]} in term ${event.term}: ${event.why}`;
     case 'term':
       return `moves to term ${event.term}: ${event.why}`;
     case 'noQuorum':
       return `${formatNodeNames(event.by)} cannot elect a leader: ${event.why}`;
     case 'vote': {
       const verb = event.granted ? 'grants' : 'refuses';
-      const what = event.pre ? 'pre-vote' : 'vote';
-      return `${verb} n${event.candidate} its ${what} for term ${event.term}: ${event.why}`;
+      const voteKind = event.pre ? 'pre-vote' : 'vote';
+      return `${verb} n${event.candidate} its ${voteKind} for term ${event.term}: ${event.why}`;
     }
     case 'commit':
       return `commits up to ${event.index}: ${event.why}`;
@@ -200,8 +206,8 @@ export function describeEvent(event: Event, isLeader: boolean): string {
     case 'corruption':
       return event.why;
     case 'logLoss': {
-      const who = isLeader ? `finds that n${event.node} ` : '';
-      return `${who}has lost log entries up to ${event.index} that it had acknowledged: ${event.why}`;
+      const prefix = isLeader ? `finds that n${event.node} ` : '';
+      return `${prefix}has lost log entries up to ${event.index} that it had acknowledged: ${event.why}`;
     }
     case 'logRestored':
       return `votes again: ${event.why}`;
@@ -218,7 +224,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
   }
 }
 
-/** An empty list stands for the node itself, whose vote is not on its disk yet. */
+/** Formats a list of node ids. An empty list is formatted as "it", meaning the node itself, whose own vote is not durable yet. */
 function formatNodeNames(ids: readonly number[]): string {
   return ids.length === 0 ? 'it' : ids.map((id) => `n${id}`).join(' ');
 }

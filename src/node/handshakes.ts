@@ -25,9 +25,9 @@ type Rejection = EnvelopeOf<'refusal'>;
 /** The maximum number of non-members that are tracked. A new one replaces the oldest. */
 const NON_MEMBERS_MAX = 64;
 /** Hellos to a peer that does not respond back off from the heartbeat interval up to this interval. */
-const HELLO_MS_MAX = 200;
+const HELLO_INTERVAL_MS_MAX = 200;
 /** The interval between hellos to a peer that is rejected, or that skips the handshake. */
-const REJECTED_HELLO_MS = 1000;
+const REJECTED_HELLO_INTERVAL_MS = 1000;
 /** The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself. */
 const HELLO_ATTEMPTS_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
@@ -39,38 +39,38 @@ const DUPLICATE_TIMEOUT_MS = 10_000;
 
 interface Peer {
   /** The log index at which the peer was added. It is 0 for an initial member, and undefined for a non-member. */
-  readonly since: LogIndex | undefined;
+  readonly addedAtIndex: LogIndex | undefined;
   /** Whether the peer's hello was accepted. */
-  isKnown: boolean;
+  isAccepted: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasAcceptedOurHello: boolean;
   /** Whether the peer has accepted a hello since this node last started, perhaps on an earlier connection. */
-  knowsThisBoot: boolean;
+  knowsOurBootId: boolean;
   /** The peer's last accepted hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
   /** Counts the connections to this peer. */
-  connection: number;
+  connectionNumber: number;
   /** The time at which the next hello is due if the handshake is incomplete, and the interval after that. */
-  helloMs: number;
-  helloAfterMs: number;
-  tries: number;
+  nextHelloMs: number;
+  helloIntervalMs: number;
+  helloAttempts: number;
   /** The reason why this node rejects the peer. It is empty if the peer is not rejected. */
   rejectReason: string;
   /** The last `rejectReason` that was logged. Each reason is logged once, however often the connection breaks. */
   loggedRejectReason: string;
   /** The message with which the peer has rejected this node. */
-  refusal: Rejection | undefined;
+  receivedRejection: Rejection | undefined;
   /** The last logged reason with which the peer has rejected this node. */
-  loggedRejection: string;
+  loggedReceivedReason: string;
   /** The reason that the peer reported when it stopped permanently. It is empty while the peer works. */
-  alarm: string;
+  alarmReason: string;
   /** The time at which a duplicate process last connected as this peer. */
-  duplicateMs: number;
+  lastDuplicateMs: number;
 }
 
 export interface HelloResult {
   /** The rejection to send, or undefined if nothing is wrong. */
-  readonly refusal: Rejection | undefined;
+  readonly rejection: Rejection | undefined;
   /**
    * Whether the peer's messages are accepted. A removed member is accepted, but also gets a rejection that reports its removal.
    */
@@ -85,106 +85,106 @@ export interface HandshakeOptions extends Pick<
 > {
   readonly fs: FileSystem;
   /** Returns the storage engine, which is known only once the directory is open. */
-  readonly engine: () => EngineKind;
-  /** See `Replica.run`. */
-  readonly run: number;
+  readonly getEngineKind: () => EngineKind;
+  /** See `Replica.runId`. */
+  readonly runId: number;
   readonly heartbeatMs: number;
-  readonly safetyHooks?: Pick<SafetyHooks, 'isSameDirectory' | 'remembers'>;
+  readonly safetyHooks?: Pick<SafetyHooks, 'isSameDirectory' | 'containsBootId'>;
 }
 
 export class Handshakes {
   readonly #options: HandshakeOptions;
-  readonly #safetyHooks: Pick<SafetyHooks, 'isSameDirectory' | 'remembers'>;
+  readonly #safetyHooks: Pick<SafetyHooks, 'isSameDirectory' | 'containsBootId'>;
   readonly #peerStore: PeerStore;
   readonly bootIds: Readonly<BootIds>;
   readonly #peers: Map<NodeId, Peer> = new Map();
   #config: Config = bootstrapConfig([]);
   #configIndex: LogIndex = 0;
-  #isCommitted = false;
-  #since: LogIndex = 0;
+  #isConfigCommitted = false;
+  #ownAddedAtIndex: LogIndex = 0;
 
   /** There are no peers until {@link setConfig} is called. Throws if `peers.json` cannot be read or created. */
   constructor(options: HandshakeOptions) {
     this.#options = options;
     this.#safetyHooks = options.safetyHooks ?? SAFETY_HOOKS;
     this.#peerStore = new PeerStore(options.fs, options.directory, options.voters);
-    this.bootIds = new BootIds(options.fs, options.directory, options.run);
+    this.bootIds = new BootIds(options.fs, options.directory, options.runId);
   }
 
   /** The initial voters of the cluster. The list is empty on a node that was added later. */
-  get founders(): readonly NodeId[] {
-    return this.#peerStore.founders;
+  get initialMembers(): readonly NodeId[] {
+    return this.#peerStore.initialMembers;
   }
 
   /** The other members, as recorded when a node last ran on this directory. */
   get knownPeers(): readonly NodeId[] {
-    const { founders, recordedPeers } = this.#peerStore;
-    return [...founders, ...recordedPeers].filter((id) => id !== this.#options.id);
+    const { initialMembers, recordedPeers } = this.#peerStore;
+    return [...initialMembers, ...recordedPeers].filter((id) => id !== this.#options.id);
   }
 
   /**
    * Sets the peers to the members of a configuration. A removed member stays a peer until its removal is committed.
    *
-   * @param before the previous configuration, if the new one is not committed. This node keeps its identity as a member until its
+   * @param previousConfig the previous configuration, if the new one is not committed. This node keeps its identity as a member until its
    * own removal is committed, because the others may need its log (thesis §4.2.2).
    */
-  setConfig(config: Config, index: LogIndex, isCommitted: boolean, before: Config = config): void {
+  setConfig(config: Config, index: LogIndex, isCommitted: boolean, previousConfig: Config = config): void {
     const { id: self } = this.#options;
-    this.#since = config.since.get(self) ?? before.since.get(self) ?? 0;
+    this.#ownAddedAtIndex = config.since.get(self) ?? previousConfig.since.get(self) ?? 0;
     this.#config = config;
     this.#configIndex = index;
-    this.#isCommitted = isCommitted;
+    this.#isConfigCommitted = isCommitted;
     const members = listMembers(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
-      const since = config.since.get(id) ?? 0;
+      const addedAtIndex = config.since.get(id) ?? 0;
       // A node that was removed and added again is a new member, and late messages from the old one must not count (openraft,
       // cecb5de8).
-      if (this.#peers.get(id)?.since !== since) this.#resetPeer(id, since);
+      if (this.#peers.get(id)?.addedAtIndex !== addedAtIndex) this.#resetPeer(id, addedAtIndex);
     }
     if (!isCommitted) return;
     this.#peerStore.keepOnly(members);
     for (const [id, peer] of this.#peers)
-      if (peer.since !== undefined && !members.includes(id)) this.#resetPeer(id, undefined);
+      if (peer.addedAtIndex !== undefined && !members.includes(id)) this.#resetPeer(id, undefined);
   }
 
   /** All other members, including those whose removal is not committed yet. */
   get members(): readonly NodeId[] {
-    return [...this.#peers].filter(([, peer]) => peer.since !== undefined).map(([id]) => id);
+    return [...this.#peers].filter(([, peer]) => peer.addedAtIndex !== undefined).map(([id]) => id);
   }
 
   /** Restarts the handshake after a peer has connected or reconnected. The peer does the same. */
   onConnected(id: NodeId): void {
     if (id === this.#options.id) return;
-    this.#resetPeer(id, this.#peers.get(id)?.since).connection += 1;
+    this.#resetPeer(id, this.#peers.get(id)?.addedAtIndex).connectionNumber += 1;
   }
 
   /** Handles a message from a node without a handshake. That node may consider an earlier handshake still valid. */
   onSkippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
-    if (peer.tries < HELLO_ATTEMPTS_MAX) return;
-    peer.tries = HELLO_ATTEMPTS_MAX - 1;
-    peer.helloMs = nowMs + REJECTED_HELLO_MS;
+    if (peer.helloAttempts < HELLO_ATTEMPTS_MAX) return;
+    peer.helloAttempts = HELLO_ATTEMPTS_MAX - 1;
+    peer.nextHelloMs = nowMs + REJECTED_HELLO_INTERVAL_MS;
   }
 
   /** Returns whether the handshake with a peer is complete on both sides. */
-  isListening(id: NodeId): boolean {
+  isHandshakeComplete(id: NodeId): boolean {
     const peer = this.#peers.get(id);
-    return peer !== undefined && peer.isKnown && peer.hasAcceptedOurHello;
+    return peer !== undefined && peer.isAccepted && peer.hasAcceptedOurHello;
   }
 
-  get listeners(): readonly NodeId[] {
-    return [...this.#peers.keys()].filter((id) => this.isListening(id));
+  get handshakenPeers(): readonly NodeId[] {
+    return [...this.#peers.keys()].filter((id) => this.isHandshakeComplete(id));
   }
 
   /** Returns the number of the current connection to this peer. */
   getConnectionNumber(id: NodeId): number {
-    return this.#peers.get(id)?.connection ?? 0;
+    return this.#peers.get(id)?.connectionNumber ?? 0;
   }
 
   /** Returns whether messages from this peer are accepted. */
-  isKnown(id: NodeId): boolean {
-    return this.#peers.get(id)?.isKnown ?? false;
+  isAccepted(id: NodeId): boolean {
+    return this.#peers.get(id)?.isAccepted ?? false;
   }
 
   /**
@@ -192,8 +192,8 @@ export class Handshakes {
    * late hello from an earlier boot may describe a directory that is gone, and the new directory does not contain the votes of
    * the old one (§5.2).
    */
-  knowsThisBoot(id: NodeId): boolean {
-    return this.#peers.get(id)?.knowsThisBoot ?? false;
+  knowsOurBootId(id: NodeId): boolean {
+    return this.#peers.get(id)?.knowsOurBootId ?? false;
   }
 
   /** Returns the last accepted hello of a node, which need not be a member yet, or undefined if there is none. */
@@ -205,7 +205,7 @@ export class Handshakes {
   get deadlineMs(): number {
     let deadlineMs = Infinity;
     for (const peer of this.#peers.values())
-      if (needsHello(peer)) deadlineMs = Math.min(deadlineMs, peer.helloMs);
+      if (needsHello(peer)) deadlineMs = Math.min(deadlineMs, peer.nextHelloMs);
     return deadlineMs;
   }
 
@@ -213,39 +213,40 @@ export class Handshakes {
   takeDuePeers(nowMs: number): readonly NodeId[] {
     const duePeers: NodeId[] = [];
     for (const [id, peer] of this.#peers) {
-      if (!needsHello(peer) || peer.helloMs > nowMs) continue;
+      if (!needsHello(peer) || peer.nextHelloMs > nowMs) continue;
       duePeers.push(id);
-      peer.helloMs = nowMs + (peer.rejectReason === '' ? peer.helloAfterMs : REJECTED_HELLO_MS);
-      peer.helloAfterMs = Math.min(2 * peer.helloAfterMs, HELLO_MS_MAX);
-      peer.tries += 1;
+      peer.nextHelloMs =
+        nowMs + (peer.rejectReason === '' ? peer.helloIntervalMs : REJECTED_HELLO_INTERVAL_MS);
+      peer.helloIntervalMs = Math.min(2 * peer.helloIntervalMs, HELLO_INTERVAL_MS_MAX);
+      peer.helloAttempts += 1;
     }
     return duePeers;
   }
 
-  hello(id: NodeId, client: string): Hello {
+  createHello(id: NodeId, clientAddress: string): Hello {
     const peer = this.#peers.get(id);
     return {
       kind: 'hello',
       cluster: this.#options.cluster,
-      founders: this.founders,
+      founders: this.initialMembers,
       incarnation: this.#options.incarnation,
       lives: this.bootIds.all,
-      since: this.#since,
-      client,
+      since: this.#ownAddedAtIndex,
+      client: clientAddress,
       address: this.#options.addresses?.get(this.#options.id) ?? '',
-      engine: this.#options.engine(),
-      greeted: peer?.isKnown === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).run : 0,
+      engine: this.#options.getEngineKind(),
+      greeted: peer?.isAccepted === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).run : 0,
       settled: peer?.hasAcceptedOurHello ?? false,
-      yours: peer?.since ?? (this.#isCommitted ? this.#configIndex : 0),
+      yours: peer?.addedAtIndex ?? (this.#isConfigCommitted ? this.#configIndex : 0),
     };
   }
 
   /** Returns one sentence for each current problem between this node and others. */
   listProblems(nowMs: number): readonly string[] {
-    const peerProblems = [...this.#peers].flatMap(([id, { alarm, duplicateMs }]) => [
+    const peerProblems = [...this.#peers].flatMap(([id, { alarmReason, lastDuplicateMs }]) => [
       ...this.#describeRejections(id),
-      ...(alarm === '' ? [] : [`n${id} has stopped: ${alarm}`]),
-      ...(nowMs - duplicateMs < DUPLICATE_TIMEOUT_MS
+      ...(alarmReason === '' ? [] : [`n${id} has stopped: ${alarmReason}`]),
+      ...(nowMs - lastDuplicateMs < DUPLICATE_TIMEOUT_MS
         ? [`It refuses a second n${id}: ${describeDuplicate(id)}`]
         : []),
     ]);
@@ -255,19 +256,19 @@ export class Handshakes {
   /** Reports a problem if so many voters have lost their data that no majority is left to remove them and add them again. */
   #describeMajorityLoss(): readonly string[] {
     const { voters } = this.#config;
-    const lost = voters.filter((id) => this.getRejectReason(id) === this.#describeWiped(id));
-    if (lost.length === 0 || voters.length - lost.length >= majority(voters.length)) return [];
+    const wipedVoters = voters.filter((id) => this.getRejectReason(id) === this.#describeWiped(id));
+    if (wipedVoters.length === 0 || voters.length - wipedVoters.length >= majority(voters.length)) return [];
     return [
-      `Too many voters have lost their data, so members cannot be changed: start ${formatNodeNames(lost)} on their old directories; if ` +
+      `Too many voters have lost their data, so members cannot be changed: start ${formatNodeNames(wipedVoters)} on their old directories; if ` +
         `those are lost, start a new cluster from a backup, or from the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
     ];
   }
 
   /**
-   * The reason why a member rejects this node or is rejected by it, or undefined if there is no rejection. A node that knows no
-   * members yet considers all peers.
+   * Describes the first rejection between this node and a member, in either direction. It is undefined if there is none. A node
+   * that knows no members yet considers all peers.
    */
-  get peerRejection(): string | undefined {
+  get anyRejectionText(): string | undefined {
     const { members } = this;
     return (members.length === 0 ? [...this.#peers.keys()] : members).flatMap((id) =>
       this.#describeRejections(id),
@@ -276,50 +277,55 @@ export class Handshakes {
 
   /** Returns one sentence for each rejection between this node and a peer, in either direction. */
   #describeRejections(id: NodeId): readonly string[] {
-    const rejection = this.#peers.get(id)?.refusal;
-    const why = this.getRejectReason(id);
+    const rejection = this.#peers.get(id)?.receivedRejection;
+    const reason = this.getRejectReason(id);
     const isRejected = rejection !== undefined && rejection.index >= this.#configIndex;
     return [
-      ...(why === undefined ? [] : [`It refuses n${id}: ${why}`]),
+      ...(reason === undefined ? [] : [`It refuses n${id}: ${reason}`]),
       ...(isRejected ? [formatRejection(id, rejection)] : []),
     ];
   }
 
   /** Returns the reason why this node rejects a peer, or undefined if it does not. */
   getRejectReason(id: NodeId): string | undefined {
-    const { isKnown, rejectReason = '' } = this.#peers.get(id) ?? {};
+    const { isAccepted, rejectReason = '' } = this.#peers.get(id) ?? {};
     // An accepted peer with a rejection is a removed member, which is not a problem.
-    return rejectReason === '' || isKnown === true ? undefined : rejectReason;
+    return rejectReason === '' || isAccepted === true ? undefined : rejectReason;
   }
 
-  /** Handles a hello. @throws StorageError if the peer's directory cannot be recorded, in which case the peer is not accepted */
-  receive(from: NodeId, hello: Hello): HelloResult {
+  /**
+   * Checks a hello, and accepts or rejects its sender.
+   *
+   * @throws StorageError if the peer's directory cannot be recorded, in which case the peer is not accepted
+   */
+  handleHello(from: NodeId, hello: Hello): HelloResult {
     const peer = this.#peers.get(from) ?? this.#resetPeer(from, undefined);
     // A late hello from an earlier boot of the peer is ignored.
-    if (peer.isKnown && this.#isOutdated(from, peer, hello))
-      return { refusal: undefined, isAccepted: false, isNew: false };
+    if (peer.isAccepted && this.#isOutdated(from, peer, hello))
+      return { rejection: undefined, isAccepted: false, isNew: false };
     const rejectionReason = this.#checkHello(from, peer, hello);
     const isAccepted = rejectionReason === undefined;
-    peer.isKnown = isAccepted;
+    peer.isAccepted = isAccepted;
     if (isAccepted) {
-      peer.hasAcceptedOurHello = hello.greeted === this.#options.run;
-      peer.knowsThisBoot ||= peer.hasAcceptedOurHello;
-      if (peer.hasAcceptedOurHello && peer.refusal === undefined) peer.loggedRejection = '';
+      peer.hasAcceptedOurHello = hello.greeted === this.#options.runId;
+      peer.knowsOurBootId ||= peer.hasAcceptedOurHello;
+      if (peer.hasAcceptedOurHello && peer.receivedRejection === undefined) peer.loggedReceivedReason = '';
       peer.hello = hello;
     }
-    const why = rejectionReason ?? this.#describeRemoval(from, peer, hello);
-    const isNew = why !== undefined && why !== peer.loggedRejectReason;
-    peer.rejectReason = why ?? '';
+    const reason = rejectionReason ?? this.#describeRemoval(from, peer, hello);
+    const isNew = reason !== undefined && reason !== peer.loggedRejectReason;
+    peer.rejectReason = reason ?? '';
     peer.loggedRejectReason = peer.rejectReason;
-    const rejection = why === undefined ? undefined : this.#createRejection(why, getCurrentBootId(hello).run);
-    return { refusal: rejection, isAccepted, isNew };
+    const rejection =
+      reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).run);
+    return { rejection: rejection, isAccepted, isNew };
   }
 
   /** Records that a peer has stopped permanently. Returns false if this was already known. */
-  recordAlarm(from: NodeId, why: string): boolean {
+  recordAlarm(from: NodeId, reason: string): boolean {
     const peer = this.#peers.get(from);
-    if (peer === undefined || peer.alarm === why) return false;
-    peer.alarm = why;
+    if (peer === undefined || peer.alarmReason === reason) return false;
+    peer.alarmReason = reason;
     return true;
   }
 
@@ -328,23 +334,23 @@ export class Handshakes {
    */
   rejectDuplicate(
     id: NodeId,
-    run: number,
+    runId: number,
     nowMs: number,
-  ): { readonly refusal: Rejection; readonly isNew: boolean } {
+  ): { readonly rejection: Rejection; readonly isNew: boolean } {
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
-    const isNew = nowMs - peer.duplicateMs > DUPLICATE_TIMEOUT_MS;
-    peer.duplicateMs = nowMs;
-    return { refusal: this.#createRejection(describeDuplicate(id), run), isNew };
+    const isNew = nowMs - peer.lastDuplicateMs > DUPLICATE_TIMEOUT_MS;
+    peer.lastDuplicateMs = nowMs;
+    return { rejection: this.#createRejection(describeDuplicate(id), runId), isNew };
   }
 
   /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
   recordRejection(from: NodeId, rejection: Rejection): boolean {
     const peer = this.#peers.get(from);
-    const isCurrent = rejection.run === this.#options.run && rejection.index >= this.#configIndex;
+    const isCurrent = rejection.run === this.#options.runId && rejection.index >= this.#configIndex;
     if (peer === undefined || !isCurrent) return false;
-    const isNew = peer.loggedRejection !== rejection.why;
-    peer.refusal = rejection;
-    peer.loggedRejection = rejection.why;
+    const isNew = peer.loggedReceivedReason !== rejection.why;
+    peer.receivedRejection = rejection;
+    peer.loggedReceivedReason = rejection.why;
     return isNew;
   }
 
@@ -353,14 +359,14 @@ export class Handshakes {
    * entries and cannot win an election, so it does not start one, which would only disrupt the others (thesis §4.2.3).
    */
   get isRejected(): boolean {
-    return this.rejection !== undefined;
+    return this.receivedRejectionText !== undefined;
   }
 
   /** A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count. */
-  get rejection(): string | undefined {
-    for (const [id, { isKnown, refusal }] of this.#peers)
-      if (isKnown && refusal !== undefined && refusal.index >= this.#configIndex)
-        return formatRejection(id, refusal);
+  get receivedRejectionText(): string | undefined {
+    for (const [id, { isAccepted, receivedRejection }] of this.#peers)
+      if (isAccepted && receivedRejection !== undefined && receivedRejection.index >= this.#configIndex)
+        return formatRejection(id, receivedRejection);
     return undefined;
   }
 
@@ -368,49 +374,54 @@ export class Handshakes {
   #checkHello(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
-    const { founders } = this;
+    const { initialMembers } = this;
     if (hello.cluster !== cluster) {
-      const isEitherJoining = [hello, { founders, since: this.#since }].some(isWaitingToJoin);
+      const isEitherJoining = [hello, { founders: initialMembers, since: this.#ownAddedAtIndex }].some(
+        isWaitingToJoin,
+      );
       const remedy = isEitherJoining ? `; ${JOIN_REMEDY}` : '';
       return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
     }
     const hasOtherInitialMembers =
-      founders.length > 0 && hello.founders.length > 0 && !isEqual(founders, hello.founders);
+      initialMembers.length > 0 && hello.founders.length > 0 && !areIdsEqual(initialMembers, hello.founders);
     if (hasOtherInitialMembers)
-      return `n${from} was started as one of ${formatNodeNames(hello.founders)}, but this cluster began with ${formatNodeNames(founders)}`;
+      return `n${from} was started as one of ${formatNodeNames(hello.founders)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
-    if (hello.engine !== this.#options.engine()) return this.#describeWrongEngine(from, hello);
+    if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
     // The peer is a non-member, or it was added again and this node does not know that yet. Its directory is recorded later.
-    if (peer.since === undefined || hello.since > peer.since) return undefined;
+    if (peer.addedAtIndex === undefined || hello.since > peer.addedAtIndex) return undefined;
     const { incarnation } = hello;
     const bootId = getCurrentBootId(hello);
-    const presentedDirectory = { since: peer.since, incarnation, ...bootId };
-    const known = this.#peerStore.getDirectory(from, peer.since);
+    const presentedDirectory = { since: peer.addedAtIndex, incarnation, ...bootId };
+    const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
     // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
     // connection.
-    const isWiped = peer.since === 0 ? !hello.founders.includes(from) : hello.since < peer.since;
-    if (known === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
+    const isWiped =
+      peer.addedAtIndex === 0 ? !hello.founders.includes(from) : hello.since < peer.addedAtIndex;
+    if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from))
+      return this.#describeWiped(from);
     // The hello may describe the directory from before the member was replaced, because the hello is late or the old node is back
     // with all its data. That directory is accepted but not recorded, since the new one may still come. A new directory has
     // neither `since` nor `founders`.
-    const isOld = hello.since < peer.since && (hello.since > 0 || hello.founders.length > 0);
-    if (known === undefined && isOld) return undefined;
-    if (known === undefined) this.#peerStore.record(from, presentedDirectory);
-    else if (!this.#safetyHooks.isSameDirectory(known.incarnation, incarnation))
+    const isFormerDirectory =
+      hello.since < peer.addedAtIndex && (hello.since > 0 || hello.founders.length > 0);
+    if (recordedDirectory === undefined && isFormerDirectory) return undefined;
+    if (recordedDirectory === undefined) this.#peerStore.record(from, presentedDirectory);
+    else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.incarnation, incarnation))
       return this.#describeWiped(from);
     else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
-    else if (known.run !== bootId.run || known.age !== bootId.age)
+    else if (recordedDirectory.run !== bootId.run || recordedDirectory.age !== bootId.age)
       this.#peerStore.updateBootId(from, presentedDirectory);
-    if (known?.run !== bootId.run) peer.alarm = '';
+    if (recordedDirectory?.run !== bootId.run) peer.alarmReason = '';
     return undefined;
   }
 
   /** Explains why a node with another engine is rejected. The node that is not a voter yet is told to change its engine. */
   #describeWrongEngine(from: NodeId, { engine }: Hello): string {
-    const { id, engine: ownEngine } = this.#options;
-    const own = ownEngine();
-    const [nodeToRestart, requiredEngine] = isVoter(this.#config, id) ? [from, own] : [id, engine];
-    return `n${from} uses the storage engine "${engine}", but n${id} uses "${own}": start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
+    const { id, getEngineKind: getOwnEngineKind } = this.#options;
+    const ownEngineKind = getOwnEngineKind();
+    const [nodeToRestart, requiredEngine] = isVoter(this.#config, id) ? [from, ownEngineKind] : [id, engine];
+    return `n${from} uses the storage engine "${engine}", but n${id} uses "${ownEngineKind}": start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
   }
 
   #describeWiped(id: NodeId): string {
@@ -418,9 +429,13 @@ export class Handshakes {
   }
 
   /** Returns whether a hello comes from an old copy of the peer's directory, which lacks its newest boot id. */
-  #isOutdated(from: NodeId, { since }: Peer, { incarnation, lives }: Hello): boolean {
-    const known = since === undefined ? undefined : this.#peerStore.getDirectory(from, since);
-    return known?.incarnation === incarnation && !this.#safetyHooks.remembers(lives, known);
+  #isOutdated(from: NodeId, { addedAtIndex }: Peer, { incarnation, lives }: Hello): boolean {
+    const recordedDirectory =
+      addedAtIndex === undefined ? undefined : this.#peerStore.getDirectory(from, addedAtIndex);
+    return (
+      recordedDirectory?.incarnation === incarnation &&
+      !this.#safetyHooks.containsBootId(lives, recordedDirectory)
+    );
   }
 
   #describeOutdated(id: NodeId): string {
@@ -431,50 +446,56 @@ export class Handshakes {
   }
 
   #describeRemedy(id: NodeId): string {
-    const known = this.#config.addresses.get(id) ?? '';
-    const address = known === '' ? 'ADDR' : known;
-    const add = `oxide-kv member add ${id} ${address}`;
-    return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "${add}"`;
+    const configuredAddress = this.#config.addresses.get(id) ?? '';
+    const address = configuredAddress === '' ? 'ADDR' : configuredAddress;
+    const addCommand = `oxide-kv member add ${id} ${address}`;
+    return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "${addCommand}"`;
   }
 
   /** Returns the notice for a member that was removed, or undefined for any other node. */
   #describeRemoval(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const wasMember = hello.since > 0 || hello.founders.includes(from);
-    if (!this.#isCommitted || peer.since !== undefined || !wasMember || hello.since > this.#configIndex)
+    if (
+      !this.#isConfigCommitted ||
+      peer.addedAtIndex !== undefined ||
+      !wasMember ||
+      hello.since > this.#configIndex
+    )
       return undefined;
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;
   }
 
-  #createRejection(why: string, run: number): Rejection {
-    return { kind: 'refusal', why, index: this.#configIndex, run };
+  #createRejection(reason: string, runId: number): Rejection {
+    return { kind: 'refusal', why: reason, index: this.#configIndex, run: runId };
   }
 
-  /** Restarts the handshake with a peer. `since` is the index at which it was added, or undefined for a non-member. */
-  #resetPeer(id: NodeId, since: LogIndex | undefined): Peer {
-    const before = this.#peers.get(id);
+  /** Restarts the handshake with a peer. `addedAtIndex` is undefined for a non-member. */
+  #resetPeer(id: NodeId, addedAtIndex: LogIndex | undefined): Peer {
+    const previousPeer = this.#peers.get(id);
     const peer: Peer = {
-      since,
-      isKnown: false,
+      addedAtIndex,
+      isAccepted: false,
       hasAcceptedOurHello: false,
-      knowsThisBoot: before?.knowsThisBoot ?? false,
-      hello: before?.hello,
-      connection: before?.connection ?? 0,
-      helloMs: -Infinity,
-      helloAfterMs: this.#options.heartbeatMs,
-      tries: 0,
+      knowsOurBootId: previousPeer?.knowsOurBootId ?? false,
+      hello: previousPeer?.hello,
+      connectionNumber: previousPeer?.connectionNumber ?? 0,
+      nextHelloMs: -Infinity,
+      helloIntervalMs: this.#options.heartbeatMs,
+      helloAttempts: 0,
       rejectReason: '',
-      loggedRejectReason: before?.loggedRejectReason ?? '',
-      refusal: undefined,
-      loggedRejection: before?.loggedRejection ?? '',
-      alarm: before?.alarm ?? '',
-      duplicateMs: before?.duplicateMs ?? -Infinity,
+      loggedRejectReason: previousPeer?.loggedRejectReason ?? '',
+      receivedRejection: undefined,
+      loggedReceivedReason: previousPeer?.loggedReceivedReason ?? '',
+      alarmReason: previousPeer?.alarmReason ?? '',
+      lastDuplicateMs: previousPeer?.lastDuplicateMs ?? -Infinity,
     };
     this.#peers.delete(id);
     this.#peers.set(id, peer);
-    if (since !== undefined) return peer;
-    const nonMembers = [...this.#peers].filter(([, each]) => each.since === undefined);
-    const [oldest] = nonMembers;
-    if (nonMembers.length > NON_MEMBERS_MAX && oldest !== undefined) this.#peers.delete(oldest[0]);
+    if (addedAtIndex !== undefined) return peer;
+    const nonMembers = [...this.#peers].filter(([, each]) => each.addedAtIndex === undefined);
+    const [oldestNonMember] = nonMembers;
+    if (nonMembers.length > NON_MEMBERS_MAX && oldestNonMember !== undefined)
+      this.#peers.delete(oldestNonMember[0]);
     return peer;
   }
 }
@@ -496,11 +517,14 @@ function describeDuplicate(id: NodeId): string {
   return `n${id} runs twice: stop the one on a copy of the data directory, or give it an id of its own`;
 }
 
-function needsHello({ isKnown, hasAcceptedOurHello, since, tries }: Peer): boolean {
-  return (!isKnown || !hasAcceptedOurHello) && (since !== undefined || tries < HELLO_ATTEMPTS_MAX);
+function needsHello({ isAccepted, hasAcceptedOurHello, addedAtIndex, helloAttempts }: Peer): boolean {
+  return (
+    (!isAccepted || !hasAcceptedOurHello) &&
+    (addedAtIndex !== undefined || helloAttempts < HELLO_ATTEMPTS_MAX)
+  );
 }
 
-function isEqual(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+function areIdsEqual(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id, i) => id === b[i]);
 }
 

@@ -1,15 +1,15 @@
 /** Reads the state machine of one replica for display. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
 import type { StoreReader } from '../kv/store.ts';
-import { shorten } from './status.ts';
+import { shortenForDisplay } from './status.ts';
 
 /** A page of a listing is limited, because the node does nothing else while it reads. */
 const PAGE_KEYS_MAX = 1000;
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Keys and filters are latin-1 strings, one character a byte. */
+/** Keys and filters are Latin-1 strings, with one character per byte. */
 export interface KeyspaceQuery {
   readonly revision: number;
-  /** The keys whose values are wanted. */
+  /** The keys whose values are to be read. */
   readonly keys: readonly string[];
   /** Requests one page of the keys that contain `filter`, beginning at `start`. */
   readonly list?: { readonly start: string; readonly filter: string };
@@ -38,17 +38,21 @@ export function readKeyspace(store: StoreReader, query: KeyspaceQuery): Keyspace
   const values = query.keys.map((key) => {
     const version = store.at(key, revision);
     return (
-      version && { text: shorten(version.value), bytes: version.value.length, revision: version.revision }
+      version && {
+        text: shortenForDisplay(version.value),
+        bytes: version.value.length,
+        revision: version.revision,
+      }
     );
   });
   const keys: string[] = [];
   if (list === undefined) return { values, keys, next: undefined };
-  let count = 0;
-  let bytes = 0;
+  let scannedKeys = 0;
+  let scannedBytes = 0;
   for (const { key, value } of store.scan({ start: list.start, end: undefined }, revision)) {
-    if (count >= PAGE_KEYS_MAX || bytes >= PAGE_BYTES_MAX) return { values, keys, next: key };
-    count += 1;
-    bytes += key.length + value.length;
+    if (scannedKeys >= PAGE_KEYS_MAX || scannedBytes >= PAGE_BYTES_MAX) return { values, keys, next: key };
+    scannedKeys += 1;
+    scannedBytes += key.length + value.length;
     if (key.includes(list.filter)) keys.push(key);
   }
   return { values, keys, next: undefined };

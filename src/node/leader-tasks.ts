@@ -39,7 +39,7 @@ export interface LeaderTasksContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum' | 'step'>;
-  readonly quota: Pick<DiskQuota, 'isWriting' | 'writeObstacle' | 'spareBytes'>;
+  readonly quota: Pick<DiskQuota, 'canWrite' | 'writeObstacle' | 'spareBytes'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -48,18 +48,17 @@ export class LeaderTasks {
   readonly #node: LeaderTasksContext;
   readonly #clock: LeaseClock;
   /** The term in which this node leads. It is undefined until the node has applied an entry of that term. */
-  #term: Term | undefined;
+  #leaderTerm: Term | undefined;
   /**
    * The leases whose revocation was proposed and has no outcome yet. They are not proposed again. If commits are slow, every
    * retry would make them slower, and the log would grow faster than it is committed.
    */
   readonly #revokingLeaseIds: Set<bigint> = new Set();
-  /** The ids of the leases that are being revoked, by the id of their proposal. */
-  readonly #revocations: Map<number, bigint> = new Map();
+  readonly #leaseIdByProposal: Map<number, bigint> = new Map();
   #pendingCompaction: PendingCompaction | undefined;
-  #compactAtMs = -Infinity;
+  #compactionRetryMs = -Infinity;
   #leasesDueMs = Infinity;
-  #nextId = -1;
+  #nextProposalId = -1;
 
   constructor(node: LeaderTasksContext) {
     this.#node = node;
@@ -69,13 +68,13 @@ export class LeaderTasks {
   }
 
   /** Returns whether a proposal came from this class. Its proposals have negative ids, unlike client requests. */
-  owns(id: number): boolean {
+  ownsProposal(id: number): boolean {
     return id < 0;
   }
 
   /** The time at which {@link propose} next has work to do. */
   get deadlineMs(): number {
-    return this.#node.quota.isWriting ? this.#leasesDueMs : Infinity;
+    return this.#node.quota.canWrite ? this.#leasesDueMs : Infinity;
   }
 
   /** Proposes all due commands if this node leads, and returns whether there were any. Call it after applying entries. */
@@ -85,9 +84,9 @@ export class LeaderTasks {
     const term = raft.isLeader ? raft.log.last.term : undefined;
     const leaderTerm = raft.log.term(machine.applied) === term ? term : undefined;
     // This runs even if nothing can be written, because this node must know when another node leads and runs the lease clock.
-    if (leaderTerm !== this.#term) this.#setLeaderTerm(leaderTerm, nowMs);
+    if (leaderTerm !== this.#leaderTerm) this.#setLeaderTerm(leaderTerm, nowMs);
     this.#clock.syncToCheckpoint(nowMs);
-    if (leaderTerm === undefined || !quota.isWriting) return false;
+    if (leaderTerm === undefined || !quota.canWrite) return false;
     const proposals = this.#collectLeaseOperations(nowMs).map((operation) => this.#createProposal(operation));
     const revision = this.#findCompactionRevision(nowMs);
     if (revision !== undefined) {
@@ -103,7 +102,9 @@ export class LeaderTasks {
   proposeFinalLeaseClock(nowMs: number): boolean {
     const { raft, machine, quota } = this.#node;
     const clockMs =
-      this.#term !== undefined && quota.isWriting ? this.#clock.takeDueCheckpoint(nowMs, true) : undefined;
+      this.#leaderTerm !== undefined && quota.canWrite
+        ? this.#clock.takeDueCheckpoint(nowMs, true)
+        : undefined;
     if (clockMs === undefined) return false;
     const clockProposal = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
     raft.step(nowMs, { kind: 'propose', proposals: [clockProposal] });
@@ -111,23 +112,23 @@ export class LeaderTasks {
   }
 
   /** Handles the core's outcome of a proposal. A lease whose revocation was rejected stays due. */
-  settle(outcome: RequestOutcome, nowMs: number): void {
-    const lease = this.#revocations.get(outcome.id);
-    if (lease !== undefined) this.#revokingLeaseIds.delete(lease);
-    this.#revocations.delete(outcome.id);
+  handleOutcome(outcome: RequestOutcome, nowMs: number): void {
+    const leaseId = this.#leaseIdByProposal.get(outcome.id);
+    if (leaseId !== undefined) this.#revokingLeaseIds.delete(leaseId);
+    this.#leaseIdByProposal.delete(outcome.id);
     const compaction = this.#pendingCompaction;
     if (compaction?.id !== outcome.id) return;
     if (outcome.ok && outcome.kind === 'committed') compaction.index = outcome.index;
     else {
       this.#pendingCompaction = undefined;
-      this.#compactAtMs = nowMs + RETRY_MS;
+      this.#compactionRetryMs = nowMs + RETRY_MS;
     }
   }
 
   #setLeaderTerm(term: Term | undefined, nowMs: number): void {
-    this.#term = term;
+    this.#leaderTerm = term;
     this.#revokingLeaseIds.clear();
-    this.#revocations.clear();
+    this.#leaseIdByProposal.clear();
     this.#pendingCompaction = undefined;
     // No lease could be renewed while there was no leader, so all leases get extra time.
     const { electionMs = RAFT_CONFIG.electionMs } = this.#node.options.raft ?? {};
@@ -157,15 +158,15 @@ export class LeaderTasks {
     const { revision, compactedRevision, historyBytes } = machine.store;
     const index = this.#pendingCompaction?.index;
     if (index !== undefined && machine.applied >= index) this.#pendingCompaction = undefined;
-    if (this.#pendingCompaction !== undefined || nowMs < this.#compactAtMs) return undefined;
+    if (this.#pendingCompaction !== undefined || nowMs < this.#compactionRetryMs) return undefined;
     const dueRevision = machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS);
     if (dueRevision !== undefined) return dueRevision;
     const bytesMax = this.#historyBytesMax;
     if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;
     if (bytesMax === 0) return revision;
     const middleRevision = Math.ceil((compactedRevision + revision) / 2);
-    // If a few values are large, half of the revisions may contain hardly any bytes. A compaction keeps the changes at its own
-    // revision.
+    // If a few values are large, half of the revisions may contain hardly any bytes, so the engine is asked which revision frees
+    // enough. One is added to it, because a compaction keeps the changes at its own revision.
     const neededRevision = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
     return Math.min(revision, Math.max(middleRevision, neededRevision));
   }
@@ -183,12 +184,12 @@ export class LeaderTasks {
 
   #createProposal(operation: Operation): Proposal {
     const proposal = {
-      id: this.#nextId--,
+      id: this.#nextProposalId--,
       payload: encodeCommand({ kind: 'operation', operation, session: undefined }),
     };
     if (operation.kind === 'leaseRevoke') {
       this.#revokingLeaseIds.add(operation.id);
-      this.#revocations.set(proposal.id, operation.id);
+      this.#leaseIdByProposal.set(proposal.id, operation.id);
     }
     // Every command except the lease clock frees space.
     return operation.kind === 'leaseClock' ? proposal : { ...proposal, makesRoom: true };

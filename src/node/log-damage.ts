@@ -1,11 +1,11 @@
 /**
  * Repairs a log that is corrupt in the middle, on a node with peers (Alagappan et al., "Protocol-Aware Recovery for
- * Consensus-Based Storage", FAST 2018). The part before the damage is kept, and the rest is set aside. Before that, a file
+ * Consensus-Based Storage", FAST 2018). The part before the damage is kept, and the rest is quarantined. Before that, a file
  * records the end of the log and the last vote, so that the Raft core abstains from elections until peers have restored the lost
  * entries (rule `mustAbstain`).
  *
  *   lost.json   {index?, term, vote, segment?, offset?}   no `index`: the end is unknown; `segment`: truncation is in progress
- *   damaged/    the segments that were cut, as they were found
+ *   damaged/    the truncated segments, as they were before the truncation
  */
 import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { expectNatural, allowMissing, expectFields } from '../lib/validate.ts';
@@ -21,7 +21,7 @@ import type { WalRecord } from '../storage/wal/segment.ts';
 import { Wal, type OpenWalResult } from '../storage/wal/wal.ts';
 import {
   type LogRecord,
-  type Replay,
+  type ReplayedLog,
   decodeLogRecord,
   createEmptyReplay,
   getLastIndex,
@@ -47,7 +47,7 @@ interface LossRecord {
 
 interface LossFile extends LossRecord {
   /** The location at which the log must be truncated. It is undefined once that is done. */
-  readonly cutting: TruncationPoint | undefined;
+  readonly truncateAt: TruncationPoint | undefined;
 }
 
 export interface OpenedLog extends OpenWalResult {
@@ -66,72 +66,76 @@ export interface LogOptions {
    * Returns whether peers can restore entries that this node loses. `config` is the newest configuration in the undamaged part of
    * the log, or undefined if there is none.
    */
-  readonly mayLose: (config: Config | undefined) => boolean;
+  readonly canRestoreFromPeers: (config: Config | undefined) => boolean;
 }
 
 /**
- * Opens the log. If it is damaged and `mayLose` allows it, the log is truncated before the damage.
+ * Opens the log. If it is damaged and `canRestoreFromPeers` returns true, the log is truncated before the damage.
  *
  * @throws CorruptionError when the log is damaged and may not be truncated, or when the extent of the loss is unknown
  */
 export function openLog(options: LogOptions): OpenedLog {
-  const { fs, directory, mayLose, segmentBytesMax } = options;
-  const wal = { fs, directory: `${directory}/wal`, segmentBytesMax };
+  const { fs, directory, canRestoreFromPeers, segmentBytesMax } = options;
+  const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax };
   let lossRecord = readLossFile(fs, directory);
-  if (lossRecord?.cutting !== undefined)
-    lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.cutting);
+  if (lossRecord?.truncateAt !== undefined)
+    lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncateAt);
   try {
-    return { ...Wal.open(wal), loss: lossRecord, damage: undefined };
+    return { ...Wal.open(walOptions), loss: lossRecord, damage: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
-    const walDamage = findDamage(fs, wal.directory);
+    const walDamage = findDamage(fs, walOptions.directory);
     const loss = walDamage === undefined ? undefined : computeLoss(walDamage, lossRecord);
-    if (walDamage === undefined || loss === undefined || !mayLose(findConfigBeforeDamage(walDamage)))
+    if (
+      walDamage === undefined ||
+      loss === undefined ||
+      !canRestoreFromPeers(findConfigBeforeDamage(walDamage))
+    )
       throw error;
-    writeLossFile(fs, directory, { ...loss, cutting: walDamage.place });
+    writeLossFile(fs, directory, { ...loss, truncateAt: walDamage.place });
     lossRecord = truncateLog(fs, directory, loss, walDamage.place);
-    return { ...Wal.open(wal), loss: lossRecord, damage: getErrorMessage(error) };
+    return { ...Wal.open(walOptions), loss: lossRecord, damage: getErrorMessage(error) };
   }
 }
 
 /**
- * Sets the whole log aside because the state before it is lost, and records the last vote and the end of the log.
+ * Moves the whole log to `damaged/` because the state before it is lost, and records the last vote and the end of the log.
  *
  * @param onBegin is called before anything is changed
  * @returns false if peers could not restore the log, in which case nothing has changed
  * @throws CorruptionError if the end of the log is unknown
  */
-export function setLogAside(options: LogOptions, onBegin: () => void): boolean {
-  const { fs, directory, mayLose } = options;
+export function quarantineLog(options: LogOptions, onBegin: () => void): boolean {
+  const { fs, directory, canRestoreFromPeers } = options;
   const { wal, records, loss } = openLog(options);
   wal.close();
   const { replay } = replayAll(records, directory);
-  if (!mayLose(findNewestConfig(replay))) return false;
+  if (!canRestoreFromPeers(findNewestConfig(replay))) return false;
   onBegin();
-  // The log was already set aside before a crash. The empty log that followed must not replace the files that were set aside.
+  // The log was already quarantined before a crash. The empty log that followed must not replace the quarantined files.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
-  const hard = loss === undefined ? replay.hard : mergeHardState(loss, replay.hard);
+  const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
   const index = Math.max(
     getLastIndex(replay),
     findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base),
   );
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
-  const lossRecord = { lost: { index, term: hard.term }, vote: hard.vote };
-  writeLossFile(fs, directory, { ...lossRecord, cutting: truncationPoint });
+  const lossRecord = { lost: { index, term: hardState.term }, vote: hardState.vote };
+  writeLossFile(fs, directory, { ...lossRecord, truncateAt: truncationPoint });
   truncateLog(fs, directory, lossRecord, truncationPoint);
   return true;
 }
 
 /** Returns the newer of the hard states in the log and in the loss record, since the log may have lost the newest one. */
-export function mergeHardState(loss: LossRecord, hard: HardState): HardState {
+export function mergeHardState(loss: LossRecord, hardState: HardState): HardState {
   const { term } = loss.lost;
-  if (hard.term > term || (hard.term === term && hard.vote !== 0)) return hard;
-  return { term, vote: loss.vote, commit: hard.commit };
+  if (hardState.term > term || (hardState.term === term && hardState.vote !== 0)) return hardState;
+  return { term, vote: loss.vote, commit: hardState.commit };
 }
 
 /** Durably records a loss of entries that the leader has detected and local recovery has not. */
 export function recordLoss(fs: FileSystem, directory: string, loss: LossRecord): void {
-  writeLossFile(fs, directory, { ...loss, cutting: undefined });
+  writeLossFile(fs, directory, { ...loss, truncateAt: undefined });
 }
 
 /** Deletes the loss record. Call it once the lost entries are durable again. */
@@ -151,7 +155,7 @@ function truncateLog(
     aside: `${directory}/damaged`,
     place: truncationPoint,
   });
-  const lossRecord = { lost: loss.lost, vote: loss.vote, cutting: undefined };
+  const lossRecord = { lost: loss.lost, vote: loss.vote, truncateAt: undefined };
   writeLossFile(fs, directory, lossRecord);
   return lossRecord;
 }
@@ -160,32 +164,37 @@ function truncateLog(
  * Determines the lost part of the log. That part ends with the newest append after the damage. If there is no such append, its
  * end is unknown. It includes any earlier loss that has not been restored yet.
  */
-function computeLoss({ newest }: WalDamage, earlier: LossRecord | undefined): LossRecord | undefined {
+function computeLoss({ newest }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(newest);
-  const last = records?.at(-1);
-  if (records === undefined || last === undefined) return undefined;
+  const lastRecord = records?.at(-1);
+  if (records === undefined || lastRecord === undefined) return undefined;
   let end: LogPosition = { index: Infinity, term: 0 };
   for (const record of records) {
     if (record.kind === 'restart') end = record.keep ? end : record.base;
     else if (record.entries !== undefined) end = record.entries.at(-1) ?? { index: record.after, term: 0 };
   }
-  const { term, vote } = last.hard;
-  return { lost: { index: Math.max(end.index, findUnrestoredIndex(earlier, end)), term }, vote };
+  const { term, vote } = lastRecord.hard;
+  return { lost: { index: Math.max(end.index, findUnrestoredIndex(earlierLoss, end)), term }, vote };
 }
 
-/** Returns the end of an earlier loss, or 0 if a log up to `last` has restored it. Its record stays until the next start. */
-function findUnrestoredIndex(earlier: LossRecord | undefined, last: LogPosition): LogIndex {
-  return earlier !== undefined && RULES.mustAbstain(earlier.lost, last) ? earlier.lost.index : 0;
+/**
+ * Returns the last index of an earlier loss, or 0 if a log that ends at `lastPosition` has restored it. The record of a restored
+ * loss stays on disk until the next start.
+ */
+function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: LogPosition): LogIndex {
+  return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lost, lastPosition)
+    ? earlierLoss.lost.index
+    : 0;
 }
 
 /** Returns the newest configuration in the log before the damage. */
 function findConfigBeforeDamage({ before }: WalDamage): Config | undefined {
-  const replay: Replay = createEmptyReplay();
+  const replay: ReplayedLog = createEmptyReplay();
   for (const record of decodeAll(before) ?? []) if (replayRecord(replay, record) !== undefined) break;
   return findNewestConfig(replay);
 }
 
-function findNewestConfig({ entries }: Replay): Config | undefined {
+function findNewestConfig({ entries }: ReplayedLog): Config | undefined {
   const entry = entries.findLast(({ kind }) => kind === 'config');
   return entry === undefined ? undefined : decodeConfig(entry.payload);
 }
@@ -200,9 +209,9 @@ function decodeAll(records: readonly WalRecord[]): readonly LogRecord[] | undefi
   return decoded;
 }
 
-function writeLossFile(fs: FileSystem, directory: string, { lost, vote, cutting }: LossFile): void {
+function writeLossFile(fs: FileSystem, directory: string, { lost, vote, truncateAt }: LossFile): void {
   const index = Number.isFinite(lost.index) ? { index: lost.index } : {};
-  writeSealedJson(fs, directory, LOSS_FILE, { ...index, term: lost.term, vote, ...cutting });
+  writeSealedJson(fs, directory, LOSS_FILE, { ...index, term: lost.term, vote, ...truncateAt });
 }
 
 function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
@@ -210,5 +219,5 @@ function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
   if (!fs.exists(path)) return undefined;
   const { index = Infinity, term, vote, segment, offset } = readSealedJson(fs, path, LOSS_FILE_VALIDATOR);
   const truncationPoint = segment === undefined || offset === undefined ? undefined : { segment, offset };
-  return { lost: { index, term }, vote, cutting: truncationPoint };
+  return { lost: { index, term }, vote, truncateAt: truncationPoint };
 }

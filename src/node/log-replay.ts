@@ -17,18 +17,21 @@ export const WRITE_RECORD = 1;
 /** The type of a record after which the log restarts, or continues in a new segment. */
 export const RESTART_RECORD = 2;
 
-const hard: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
+const hardStateSchema: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
-const WRITE_HEADER = createCodec('write', struct({ hard, hasAppend: flag, after: integer }));
+const WRITE_HEADER_CODEC = createCodec(
+  'write',
+  struct({ hard: hardStateSchema, hasAppend: flag, after: integer }),
+);
 const WRITE_HEADER_BYTES = 33;
 const RESTART_CODEC = createCodec(
   'restart',
-  struct({ hard, base: struct({ index: integer, term: integer }), keep: flag }),
+  struct({ hard: hardStateSchema, base: struct({ index: integer, term: integer }), keep: flag }),
 );
 
-export function encodeWrite(state: HardState, append: Write['append']): readonly Uint8Array[] {
-  const header = { hard: state, hasAppend: append !== undefined, after: append?.after ?? 0 };
-  return [WRITE_HEADER.encode(header), encodeEntries(append?.entries ?? [])];
+export function encodeWrite(hardState: HardState, append: Write['append']): readonly Uint8Array[] {
+  const header = { hard: hardState, hasAppend: append !== undefined, after: append?.after ?? 0 };
+  return [WRITE_HEADER_CODEC.encode(header), encodeEntries(append?.entries ?? [])];
 }
 
 export function encodeRestart(record: Omit<Extract<LogRecord, { kind: 'restart' }>, 'kind'>): Uint8Array {
@@ -52,30 +55,32 @@ export type LogRecord =
     };
 
 /** The log as replayed so far. {@link replayRecord} modifies it. */
-export interface Replay {
-  hard: HardState;
+export interface ReplayedLog {
+  hardState: HardState;
   /** The position just before the first entry. Term 0 at an index above 0 means that the term is unknown. */
   base: LogPosition;
   entries: Entry[];
 }
 
-export function createEmptyReplay(): Replay {
-  return { hard: { term: 0, vote: 0, commit: 0 }, base: { index: 0, term: 0 }, entries: [] };
+export function createEmptyReplay(): ReplayedLog {
+  return { hardState: { term: 0, vote: 0, commit: 0 }, base: { index: 0, term: 0 }, entries: [] };
 }
 
 /** Returns the index of the last entry, or the index of the base if there are no entries. */
-export function getLastIndex(replay: Replay): LogIndex {
+export function getLastIndex(replay: ReplayedLog): LogIndex {
   return replay.entries.at(-1)?.index ?? replay.base.index;
 }
 
 /** Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string. */
 export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | string {
   if (type === RESTART_RECORD) {
-    const found = RESTART_CODEC.decodeIfValid(payload);
-    if (found !== undefined) return { kind: 'restart', ...found };
+    const restartRecord = RESTART_CODEC.decodeIfValid(payload);
+    if (restartRecord !== undefined) return { kind: 'restart', ...restartRecord };
   }
   const header =
-    type === WRITE_RECORD ? WRITE_HEADER.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES)) : undefined;
+    type === WRITE_RECORD
+      ? WRITE_HEADER_CODEC.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES))
+      : undefined;
   if (header === undefined) return `record of type ${type} with ${payload.length} bytes is unknown`;
   const { after, hasAppend } = header;
   if (!hasAppend) return { kind: 'write', hard: header.hard, after, entries: undefined };
@@ -88,20 +93,20 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
 /**
  * Replays one record.
  *
- * @param endAfter see `SafetyHooks.endAfterReplay`
+ * @param computeLogEnd see `SafetyHooks.getLastIndexAfterReplay`
  * @returns the reason why the record does not fit the log so far, or undefined if it fits
  */
 export function replayRecord(
-  replay: Replay,
+  replay: ReplayedLog,
   record: LogRecord,
-  endAfter: (appended: LogIndex, end: LogIndex) => LogIndex = (appended) => appended,
+  computeLogEnd: (writtenIndex: LogIndex, previousLastIndex: LogIndex) => LogIndex = (appended) => appended,
 ): string | undefined {
   if (record.kind === 'restart') {
-    replay.hard = { ...record.hard, commit: replay.hard.commit };
+    replay.hardState = { ...record.hard, commit: replay.hardState.commit };
     restartLog(replay, record.base, record.keep);
     return undefined;
   }
-  replay.hard = record.hard;
+  replay.hardState = record.hard;
   const { after, entries } = record;
   if (entries === undefined) return undefined;
   // If older segments were removed, the rest of the log begins here, or further back when this record replaces entries that were
@@ -117,10 +122,10 @@ export function replayRecord(
     replay.entries = entries.filter(({ index }) => index > replay.base.index);
     return undefined;
   }
-  const end = endAfter(after + entries.length, getLastIndex(replay));
-  let next = after - replay.base.index;
-  for (const entry of entries) replay.entries[next++] = entry;
-  replay.entries.length = end - replay.base.index;
+  const lastIndex = computeLogEnd(after + entries.length, getLastIndex(replay));
+  let offset = after - replay.base.index;
+  for (const entry of entries) replay.entries[offset++] = entry;
+  replay.entries.length = lastIndex - replay.base.index;
   return undefined;
 }
 
@@ -134,27 +139,27 @@ export function replayRecord(
 export function replayAll(
   records: readonly WalRecord[],
   directory: string,
-  endAfter?: (appended: LogIndex, end: LogIndex) => LogIndex,
-): { readonly replay: Replay; readonly segmentLast: Map<number, LogIndex> } {
+  computeLogEnd?: (writtenIndex: LogIndex, previousLastIndex: LogIndex) => LogIndex,
+): { readonly replay: ReplayedLog; readonly lastIndexBySegment: Map<number, LogIndex> } {
   const replay = createEmptyReplay();
-  const segmentLast = new Map<number, LogIndex>();
+  const lastIndexBySegment = new Map<number, LogIndex>();
   for (const { type, segment, payload } of records) {
     const record = decodeLogRecord(type, payload);
-    const problem = typeof record === 'string' ? record : replayRecord(replay, record, endAfter);
+    const problem = typeof record === 'string' ? record : replayRecord(replay, record, computeLogEnd);
     if (problem !== undefined)
       throw new CorruptionError(
         `Cannot read write-ahead log of "${directory}", segment ${segment}: ${problem}`,
       );
-    segmentLast.set(segment, Math.max(segmentLast.get(segment) ?? 0, getLastIndex(replay)));
+    lastIndexBySegment.set(segment, Math.max(lastIndexBySegment.get(segment) ?? 0, getLastIndex(replay)));
   }
-  return { replay, segmentLast };
+  return { replay, lastIndexBySegment };
 }
 
 /** Replays a restart record. If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
-function restartLog(replay: Replay, base: LogPosition, keep: boolean): void {
+function restartLog(replay: ReplayedLog, base: LogPosition, keep: boolean): void {
   if (keep) {
-    const end = getLastIndex(replay);
-    if (end < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {
+    const lastIndex = getLastIndex(replay);
+    if (lastIndex < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {
       replay.base = base;
       replay.entries = [];
     }

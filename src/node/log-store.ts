@@ -22,7 +22,7 @@ import {
 } from './log-damage.ts';
 import {
   RESTART_RECORD,
-  type Replay,
+  type ReplayedLog,
   WRITE_RECORD,
   encodeRestart,
   encodeWrite,
@@ -30,11 +30,11 @@ import {
 } from './log-replay.ts';
 
 /** The log after the newest checkpoint, as recovered. */
-export interface Recovered {
-  readonly hard: HardState;
+export interface RecoveredLog {
+  readonly hardState: HardState;
   readonly entries: readonly Entry[];
   /** The torn write at the end of the log, which recovery has removed. */
-  readonly cut: WalTruncation | undefined;
+  readonly tornWrite: WalTruncation | undefined;
   /** The lost part of the log, which this node may have acknowledged. It makes the core abstain from elections. */
   readonly lost: LostLog | undefined;
   /** The reason why recovery truncated a damaged log, or undefined if it did not. */
@@ -43,13 +43,16 @@ export interface Recovered {
 
 export interface LogStoreOptions extends LogOptions {
   /** The checkpoints, which cover the log up to their position. */
-  readonly covered: Pick<Checkpoints, 'position'>;
+  readonly checkpoints: Pick<Checkpoints, 'position'>;
   /** Whether a failed checksum may have hidden a newer checkpoint. A gap before the log then proves disk damage. */
   readonly mayHaveLostCheckpoint?: boolean;
-  readonly safetyHooks: Pick<SafetyHooks, 'endAfterReplay'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'getLastIndexAfterReplay'>;
 }
 
-/** Few segments are deleted per turn, because each deletion syncs the directory, which takes 100 ms on a busy disk. */
+/**
+ * The number of segments deleted per turn is limited, because each deletion syncs the directory, which takes 100 ms on a busy
+ * disk.
+ */
 const SEGMENTS_REMOVED_PER_TURN_MAX = 1;
 
 export class LogStore {
@@ -66,15 +69,15 @@ export class LogStore {
   private constructor(
     options: LogStoreOptions,
     wal: Readonly<Wal>,
-    hard: HardState,
-    segmentLast: Map<number, LogIndex>,
+    hardState: HardState,
+    lastIndexBySegment: Map<number, LogIndex>,
   ) {
     this.#fs = options.fs;
     this.#directory = options.directory;
-    this.#checkpoints = options.covered;
+    this.#checkpoints = options.checkpoints;
     this.#wal = wal;
-    this.#hardState = hard;
-    this.#lastIndexBySegment = segmentLast;
+    this.#hardState = hardState;
+    this.#lastIndexBySegment = lastIndexBySegment;
   }
 
   /**
@@ -82,36 +85,40 @@ export class LogStore {
    *
    * @throws CorruptionError when durable records are damaged and may not be lost, or when the log does not continue the checkpoint
    */
-  static open(options: LogStoreOptions): { readonly store: LogStore; readonly recovered: Recovered } {
+  static open(options: LogStoreOptions): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const openedLog = openLog(options);
     try {
-      return LogStore.#begin(openedLog, options);
+      return LogStore.#recover(openedLog, options);
     } catch (error) {
       openedLog.wal.close();
       throw error;
     }
   }
 
-  static #begin(
-    { wal, records, cut, loss, damage }: OpenedLog,
+  static #recover(
+    { wal, records, cut: tornWrite, loss, damage }: OpenedLog,
     options: LogStoreOptions,
-  ): { readonly store: LogStore; readonly recovered: Recovered } {
-    const { fs, directory, covered, safetyHooks } = options;
-    const { replay, segmentLast } = replayAll(records, directory, safetyHooks.endAfterReplay);
+  ): { readonly store: LogStore; readonly recovered: RecoveredLog } {
+    const { fs, directory, checkpoints, safetyHooks } = options;
+    const { replay, lastIndexBySegment } = replayAll(records, directory, safetyHooks.getLastIndexAfterReplay);
     const isIncomplete =
       loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
-    const continuesCheckpoint = trimToCheckpoint(replay, covered.position, { ...options, isIncomplete });
-    const hard = loss === undefined ? replay.hard : mergeHardState(loss, replay.hard);
-    const hasNewHardState = hard !== replay.hard;
-    replay.hard = hard;
-    const store = new LogStore(options, wal, hard, segmentLast);
+    const continuesCheckpoint = trimToCheckpoint(replay, checkpoints.position, { ...options, isIncomplete });
+    const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
+    const hasNewHardState = hardState !== replay.hardState;
+    replay.hardState = hardState;
+    const store = new LogStore(options, wal, hardState, lastIndexBySegment);
     // The next entries follow the checkpoint, and must not be read as a continuation of the dropped log.
-    if (!continuesCheckpoint || hasNewHardState) store.#appendRestart(covered.position, continuesCheckpoint);
+    if (!continuesCheckpoint || hasNewHardState)
+      store.#appendRestart(checkpoints.position, continuesCheckpoint);
     wal.sync();
-    const last = replay.entries.at(-1) ?? replay.base;
-    const lost = loss !== undefined && RULES.mustAbstain(loss.lost, last) ? loss.lost : undefined;
+    const lastPosition = replay.entries.at(-1) ?? replay.base;
+    const lost = loss !== undefined && RULES.mustAbstain(loss.lost, lastPosition) ? loss.lost : undefined;
     if (loss !== undefined && lost === undefined) removeLossRecord(fs, directory);
-    return { store, recovered: { hard: replay.hard, entries: replay.entries, cut, lost, damage } };
+    return {
+      store,
+      recovered: { hardState: replay.hardState, entries: replay.entries, tornWrite, lost, damage },
+    };
   }
 
   /** Whether the log has failed permanently (see {@link Wal}). */
@@ -119,7 +126,7 @@ export class LogStore {
     return this.#wal.hasFailed;
   }
 
-  /** See {@link Wal}. */
+  /** See {@link Wal.isInPlace}. */
   get isInPlace(): boolean {
     return this.#wal.isInPlace;
   }
@@ -157,27 +164,26 @@ export class LogStore {
   }
 
   /**
-   * Deletes the segments that have no entry after `index`, which a checkpoint must cover. One segment is deleted now, and {@link
-   * removeSlice} deletes the rest.
+   * Deletes the segments that have no entry after `index`, which a checkpoint must cover. One segment is deleted now, and
+   * {@link removeNextSegment} deletes the rest.
    */
   compact(index: LogIndex): void {
     assert(index <= this.#checkpoints.position.index, 'A checkpoint must cover the compacted entries');
     // Every record contains the term and the vote. If the current segment has no record yet, only the previous segment has them.
     this.#firstKeptSegment = Math.max(0, ...this.#lastIndexBySegment.keys());
-    for (const [segment, last] of this.#lastIndexBySegment)
-      if (last > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
+    for (const [segment, lastIndex] of this.#lastIndexBySegment)
+      if (lastIndex > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
     for (const segment of this.#lastIndexBySegment.keys())
       if (segment < this.#firstKeptSegment) this.#lastIndexBySegment.delete(segment);
-    this.removeSlice();
+    this.removeNextSegment();
   }
 
-  /** Whether there are segments left to delete. */
-  get isRemoving(): boolean {
+  get hasSegmentsToRemove(): boolean {
     return this.#wal.firstSegment < this.#firstKeptSegment;
   }
 
   /** Deletes one segment. Deleting many at once would delay heartbeats for seconds. */
-  removeSlice(): void {
+  removeNextSegment(): void {
     this.#wal.sync();
     this.#wal.removeBefore(this.#firstKeptSegment, SEGMENTS_REMOVED_PER_TURN_MAX);
   }
@@ -190,21 +196,21 @@ export class LogStore {
     this.#append(RESTART_RECORD, [encodeRestart({ hard: this.#hardState, base, keep })]);
   }
 
-  /** @param last the highest log index in the record */
-  #append(type: number, payload: readonly Uint8Array[], last: LogIndex = 0): void {
+  /** @param lastIndex the highest log index in the record */
+  #append(type: number, payload: readonly Uint8Array[], lastIndex: LogIndex = 0): void {
     this.#wal.append(type, 0, payload);
     const { segment } = this.#wal;
-    this.#lastIndexBySegment.set(segment, Math.max(this.#lastIndexBySegment.get(segment) ?? 0, last));
+    this.#lastIndexBySegment.set(segment, Math.max(this.#lastIndexBySegment.get(segment) ?? 0, lastIndex));
   }
 }
 
 /** @param base the position of the checkpoint that precedes the recovered log */
-export function describeRecovery(recovered: Recovered, base: LogPosition): string {
-  const { hard, entries, cut, lost, damage } = recovered;
-  const last = entries.at(-1)?.index ?? base.index;
-  const log = last === base.index ? 'empty' : `${base.index + 1}–${last}`;
-  const notes = [`starts with term ${hard.term}, log ${log}, commit ${hard.commit}`];
-  if (cut !== undefined) notes.push(`an unfinished write of ${cut.bytes} bytes was cut`);
+export function describeRecovery(recovered: RecoveredLog, base: LogPosition): string {
+  const { hardState, entries, tornWrite, lost, damage } = recovered;
+  const lastIndex = entries.at(-1)?.index ?? base.index;
+  const logRange = lastIndex === base.index ? 'empty' : `${base.index + 1}–${lastIndex}`;
+  const notes = [`starts with term ${hardState.term}, log ${logRange}, commit ${hardState.commit}`];
+  if (tornWrite !== undefined) notes.push(`an unfinished write of ${tornWrite.bytes} bytes was cut`);
   if (damage !== undefined)
     notes.push(`the log was cut before damage and the rest moved to "damaged": ${damage}`);
   if (lost !== undefined) {
@@ -217,16 +223,16 @@ export function describeRecovery(recovered: Recovered, base: LogPosition): strin
 /**
  * Drops the entries that the snapshot covers.
  *
- * @param log.isIncomplete whether records were lost, so that entries which they had replaced may have reappeared
+ * @param options.isIncomplete whether records were lost, so that entries which they had replaced may have reappeared
  * @returns false if the log does not continue the snapshot, in which case it restarts after the snapshot
  */
 function trimToCheckpoint(
-  replay: Replay,
+  replay: ReplayedLog,
   snapshot: LogPosition,
-  log: LogStoreOptions & { readonly isIncomplete: boolean },
+  options: LogStoreOptions & { readonly isIncomplete: boolean },
 ): boolean {
-  const { directory, isIncomplete, mayHaveLostCheckpoint = false } = log;
-  if (replay.base.index > snapshot.index && replay.hard.term > 0) {
+  const { directory, isIncomplete, mayHaveLostCheckpoint = false } = options;
+  if (replay.base.index > snapshot.index && replay.hardState.term > 0) {
     throw new (mayHaveLostCheckpoint ? DiskDamageError : CorruptionError)(
       `Cannot open "${directory}": the log begins after ${replay.base.index}, but the newest snapshot ends at ${snapshot.index}`,
     );
@@ -235,16 +241,16 @@ function trimToCheckpoint(
   // The term of the base is unknown if its segment was deleted. An incomplete log is then sure to continue the snapshot only if
   // its base was committed, because there is only one committed entry at each index (State Machine Safety, Figure 3).
   const isBaseTrusted =
-    !isIncomplete || replay.base.term === snapshot.term || replay.hard.commit >= snapshot.index;
+    !isIncomplete || replay.base.term === snapshot.term || replay.hardState.commit >= snapshot.index;
   const continuesSnapshot =
     snapshot.index === replay.base.index ? isBaseTrusted : entryAtSnapshot?.term === snapshot.term;
   // After a crash between installing a peer's snapshot and writing the log, the log does not reach the snapshot.
   replay.entries = continuesSnapshot ? replay.entries.slice(snapshot.index - replay.base.index) : [];
   replay.base = snapshot;
-  replay.hard = {
-    term: Math.max(replay.hard.term, snapshot.term),
-    vote: replay.hard.term >= snapshot.term ? replay.hard.vote : 0,
-    commit: Math.max(replay.hard.commit, snapshot.index),
+  replay.hardState = {
+    term: Math.max(replay.hardState.term, snapshot.term),
+    vote: replay.hardState.term >= snapshot.term ? replay.hardState.vote : 0,
+    commit: Math.max(replay.hardState.commit, snapshot.index),
   };
   return continuesSnapshot;
 }

@@ -1,6 +1,6 @@
 /**
- * Validates the address and the role of a node that is added as a member, so that a typo is reported at once and not when the node fails
- * to take part.
+ * Validates a node that is added as a member, so that a mistyped address is reported at once and not when the node fails to take
+ * part.
  */
 import { tryParseAddress, formatAddress } from '../net/address.ts';
 import { type MemberChange, listMembers } from '../raft/membership.ts';
@@ -14,7 +14,7 @@ type Addition = Extract<MemberChange, { readonly address: string }>;
 /** What a node knows about its members and about the nodes that have connected to it. */
 export interface AdditionContext {
   readonly options: Pick<NodeOptions, 'id' | 'memberAddresses'>;
-  readonly handshakes: Pick<Handshakes, 'isKnown' | 'getHello' | 'getRejectReason'>;
+  readonly handshakes: Pick<Handshakes, 'isAccepted' | 'getHello' | 'getRejectReason'>;
   readonly raft: Pick<Raft, 'log'>;
   readonly peers: Pick<Peers, 'getClientAddress'>;
 }
@@ -51,8 +51,8 @@ function findAdditionConflict(
   if (members.includes(node)) return undefined;
   const rejection = handshakes.getRejectReason(node);
   if (rejection !== undefined) return rejection;
-  const hello = handshakes.isKnown(node) ? handshakes.getHello(node) : undefined;
-  const formatCommand = (client: string): string => `run "oxide-kv member add ${node} ${client}"`;
+  const hello = handshakes.isAccepted(node) ? handshakes.getHello(node) : undefined;
+  const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
   const announcedAddress = hello?.address ?? '';
   const remedy =
     announcedAddress === ''
@@ -63,16 +63,16 @@ function findAdditionConflict(
     members.find((id) => isSameAddress(addresses.get(id), address)) ??
     additions.find((other) => other.node !== node && isSameAddress(other.address, address))?.node;
   if (owner !== undefined) return `${address} is the address of n${owner}; ${remedy}`;
-  const host = [node, options.id, ...members].find((id) =>
+  const clientPortOwner = [node, options.id, ...members].find((id) =>
     isSameAddress(peers.getClientAddress(id), address),
   );
-  return host === undefined
+  return clientPortOwner === undefined
     ? undefined
-    : `${address} is the client port of n${host}, not a peer address; ${remedy}`;
+    : `${address} is the client port of n${clientPortOwner}, not a peer address; ${remedy}`;
 }
 
 /** Returns whether two addresses have the same host and port. An invalid address equals nothing. */
-function isSameAddress(one: string | undefined, other: string): boolean {
-  const [a, b] = [tryParseAddress(one ?? ''), tryParseAddress(other)];
+function isSameAddress(first: string | undefined, second: string): boolean {
+  const [a, b] = [tryParseAddress(first ?? ''), tryParseAddress(second)];
   return a !== undefined && b !== undefined && formatAddress(a) === formatAddress(b);
 }

@@ -54,8 +54,8 @@ export class Metrics implements NodeMetrics {
     this.#pendingHeartbeats.delete(from);
     // This is the response to a later heartbeat, so the measured heartbeat was lost.
     if (round > heartbeat.round) return;
-    const roundTrips = this.roundTripTimes.get(from) ?? new Histogram();
-    this.roundTripTimes.set(from, roundTrips);
-    roundTrips.add(nowMs - heartbeat.sentMs);
+    const histogram = this.roundTripTimes.get(from) ?? new Histogram();
+    this.roundTripTimes.set(from, histogram);
+    histogram.add(nowMs - heartbeat.sentMs);
   }
 }

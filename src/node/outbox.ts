@@ -4,7 +4,7 @@ import type { NodeId } from '../raft/entry.ts';
 
 /** Collects envelopes, and sends them in one frame per peer. */
 export class Outbox {
-  readonly #waiting: Map<NodeId, Envelope[]> = new Map();
+  readonly #envelopesByPeer: Map<NodeId, Envelope[]> = new Map();
   readonly #transport: Transport;
 
   constructor(transport: Transport) {
@@ -12,20 +12,20 @@ export class Outbox {
   }
 
   add(to: NodeId, envelope: Envelope): void {
-    const waiting = this.#waiting.get(to);
-    if (waiting === undefined) this.#waiting.set(to, [envelope]);
-    else waiting.push(envelope);
+    const envelopes = this.#envelopesByPeer.get(to);
+    if (envelopes === undefined) this.#envelopesByPeer.set(to, [envelope]);
+    else envelopes.push(envelope);
   }
 
   /** Drops all envelopes for a peer. */
   drop(to: NodeId): void {
-    this.#waiting.delete(to);
+    this.#envelopesByPeer.delete(to);
   }
 
   flush(): void {
-    for (const [to, envelopes] of this.#waiting) {
+    for (const [to, envelopes] of this.#envelopesByPeer) {
       if (envelopes.length === 0) continue;
-      this.#waiting.set(to, []);
+      this.#envelopesByPeer.set(to, []);
       this.#transport.send(to, envelopes);
     }
   }

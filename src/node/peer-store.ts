@@ -19,10 +19,11 @@ const PEERS_MAX = 10_000;
 export interface PeerDirectory extends BootId {
   /** The index at which the member was added, or 0 for an initial member. */
   readonly since: LogIndex;
+  /** The id of the data directory. A wiped directory gets a new id. */
   readonly incarnation: string;
 }
 
-export const PEERS_FILE: Validator<{
+export const PEERS_FILE_VALIDATOR: Validator<{
   readonly founders: readonly NodeId[];
   readonly peers: readonly (PeerDirectory & { readonly id: NodeId })[];
 }> = expectFields({
@@ -43,53 +44,55 @@ export const PEERS_FILE: Validator<{
 export class PeerStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
-  readonly #directories: Map<NodeId, PeerDirectory>;
+  readonly #peerDirectories: Map<NodeId, PeerDirectory>;
   /** The initial voters of the cluster, which never change. The list is empty on a node that was added later. */
-  readonly founders: readonly NodeId[];
+  readonly initialMembers: readonly NodeId[];
 
   /**
    * Reads the file, or creates it.
    *
-   * @param founders is used only if the file is new
+   * @param initialMembers is used only if the file is new
    * @throws CorruptionError if the file is damaged, and StorageError if it has a newer version or cannot be written
    */
-  constructor(fs: FileSystem, directory: string, founders: readonly NodeId[]) {
+  constructor(fs: FileSystem, directory: string, initialMembers: readonly NodeId[]) {
     this.#fs = fs;
     this.#directory = directory;
     const path = `${directory}/${FILE_NAME}`;
-    const fileContents = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE) : undefined;
-    this.founders = fileContents?.founders ?? founders.toSorted((a, b) => a - b);
-    this.#directories = new Map(fileContents?.peers.map(({ id, ...pin }) => [id, pin]));
+    const fileContents = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
+    this.initialMembers = fileContents?.founders ?? initialMembers.toSorted((a, b) => a - b);
+    this.#peerDirectories = new Map(
+      fileContents?.peers.map(({ id, ...peerDirectory }) => [id, peerDirectory]),
+    );
     if (fileContents === undefined) this.#write();
   }
 
   /** Returns the directory of the member that was added at `since`, or undefined if that member has not connected yet. */
   getDirectory(id: NodeId, since: LogIndex): PeerDirectory | undefined {
-    const peerDirectory = this.#directories.get(id);
+    const peerDirectory = this.#peerDirectories.get(id);
     return peerDirectory?.since === since ? peerDirectory : undefined;
   }
 
   /** The members whose directory is known. */
   get recordedPeers(): readonly NodeId[] {
-    return [...this.#directories.keys()];
+    return [...this.#peerDirectories.keys()];
   }
 
   /** Records a member's directory durably. If it throws StorageError, nothing is recorded. */
   record(id: NodeId, peerDirectory: PeerDirectory): void {
-    const before = this.#directories.get(id);
-    this.#directories.set(id, peerDirectory);
+    const previousDirectory = this.#peerDirectories.get(id);
+    this.#peerDirectories.set(id, peerDirectory);
     try {
       this.#write();
     } catch (error) {
-      if (before === undefined) this.#directories.delete(id);
-      else this.#directories.set(id, before);
+      if (previousDirectory === undefined) this.#peerDirectories.delete(id);
+      else this.#peerDirectories.set(id, previousDirectory);
       throw error;
     }
   }
 
   /** Updates the boot id of a member. If a resource is exhausted, the update stays in memory until the next write. */
   updateBootId(id: NodeId, peerDirectory: PeerDirectory): void {
-    this.#directories.set(id, peerDirectory);
+    this.#peerDirectories.set(id, peerDirectory);
     try {
       this.#write();
     } catch (error) {
@@ -99,11 +102,12 @@ export class PeerStore {
 
   /** Forgets all nodes except `members`. The file is updated with the next write. */
   keepOnly(members: readonly NodeId[]): void {
-    for (const id of this.#directories.keys()) if (!members.includes(id)) this.#directories.delete(id);
+    for (const id of this.#peerDirectories.keys())
+      if (!members.includes(id)) this.#peerDirectories.delete(id);
   }
 
   #write(): void {
-    const peers = [...this.#directories].map(([id, peerDirectory]) => ({ id, ...peerDirectory }));
-    writeSealedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.founders, peers });
+    const peers = [...this.#peerDirectories].map(([id, peerDirectory]) => ({ id, ...peerDirectory }));
+    writeSealedJson(this.#fs, this.#directory, FILE_NAME, { founders: this.initialMembers, peers });
   }
 }

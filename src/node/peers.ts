@@ -49,8 +49,8 @@ export class Peers {
     this.corruptionCheck = new CorruptionCheck({
       id: node.options.id,
       machine: node.machine,
-      members: () => listMembers(this.config),
-      send: (to, corruptionCheck) => node.outbox.add(to, corruptionCheck),
+      getMembers: () => listMembers(this.config),
+      send: (to, message) => node.outbox.add(to, message),
       report: (text) => node.logEvent(1, 'corruptionCheck', text),
     });
   }
@@ -85,7 +85,7 @@ export class Peers {
     return this.#node.handshakes.members.map((id) => ({
       id,
       address: addresses.get(id) ?? '',
-      since: since.get(id) ?? 0,
+      addedAtIndex: since.get(id) ?? 0,
     }));
   }
 
@@ -94,8 +94,8 @@ export class Peers {
     const { log } = this.#node.raft;
     const { config, configIndex, commit } = log;
     const isCommitted = configIndex <= commit;
-    const before = isCommitted ? config : log.configAt(configIndex - 1);
-    this.#node.handshakes.setConfig(config, configIndex, isCommitted, before);
+    const previousConfig = isCommitted ? config : log.configAt(configIndex - 1);
+    this.#node.handshakes.setConfig(config, configIndex, isCommitted, previousConfig);
     this.config = config;
     return config;
   }
@@ -111,40 +111,40 @@ export class Peers {
   }
 
   /** Reports peers as unreachable to the core, if messages to them may have been lost. */
-  reportLost(nowMs: number): void {
+  reportUnreachablePeers(nowMs: number): void {
     if (this.#unreachablePeers.size === 0) return;
     for (const peer of this.#unreachablePeers) this.#node.raft.step(nowMs, { kind: 'unreachable', peer });
     this.#unreachablePeers.clear();
   }
 
   /** Sets the address of this node's client port, and sends it to all peers. */
-  setClient(client: string): void {
-    this.#clientAddress = client;
+  setClientAddress(address: string): void {
+    this.#clientAddress = address;
     this.#sendHello(this.#node.handshakes.members);
   }
 
-  /** Sends the hellos that are due, and ages the boot id. Call it every turn. */
+  /** Sends the hellos that are due, and increments the age of the boot id when that is due. Call it every turn. */
   advance(nowMs: number): void {
     const { handshakes, raft, quota } = this.#node;
     this.#sendHello(handshakes.takeDuePeers(nowMs));
-    const last = raft.log.last.index;
-    if (!handshakes.bootIds.isDue(nowMs, last)) return;
+    const lastIndex = raft.log.last.index;
+    if (!handshakes.bootIds.shouldIncrementAge(nowMs, lastIndex)) return;
     quota.ignoreExhaustion(() => {
-      handshakes.bootIds.age(nowMs, last);
+      handshakes.bootIds.incrementAge(nowMs, lastIndex);
       this.#sendHello(handshakes.members);
     });
   }
 
   /** Handles a hello. If a resource is exhausted, the hello is ignored, and the peer will resend it. */
   onHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
-    this.#node.quota.ignoreExhaustion(() => this.#receive(from, hello));
+    this.#node.quota.ignoreExhaustion(() => this.#handleHello(from, hello));
   }
 
-  #receive(from: NodeId, hello: EnvelopeOf<'hello'>): void {
-    const { refusal, isAccepted, isNew } = this.#node.handshakes.receive(from, hello);
-    if (refusal !== undefined) this.#node.outbox.add(from, refusal);
-    if (refusal !== undefined && isNew)
-      this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${refusal.why}`);
+  #handleHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
+    const { rejection, isAccepted, isNew } = this.#node.handshakes.handleHello(from, hello);
+    if (rejection !== undefined) this.#node.outbox.add(from, rejection);
+    if (rejection !== undefined && isNew)
+      this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.why}`);
     if (isAccepted && hello.yours > 0) this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
     if (isAccepted && !hello.settled) this.#sendHello([from]);
     this.#reportRejection();
@@ -159,31 +159,36 @@ export class Peers {
 
   /** Informs the core if a member rejects this node. */
   #reportRejection(): void {
-    const why = this.#node.handshakes.rejection;
-    if (why !== undefined) this.#node.raft.step(this.#node.nowMs, { kind: 'refused', why });
+    const reason = this.#node.handshakes.receivedRejectionText;
+    if (reason !== undefined)
+      this.#node.raft.step(this.#node.nowMs, { kind: 'rejectedByPeers', why: reason });
   }
 
   /** Tells all peers that this node has stopped permanently, now and with every later hello. */
-  stop(why: string): void {
-    this.#alarmReason = why;
+  announceFailure(reason: string): void {
+    this.#alarmReason = reason;
     this.#sendHello(this.#node.handshakes.members);
   }
 
   /** Handles a message in which a peer reports that it has stopped permanently. */
-  onAlarm(from: NodeId, why: string): void {
-    if (this.#node.handshakes.recordAlarm(from, why))
-      this.#node.logEvent(1, 'alarm', `hears that n${from} has stopped: ${why}`);
+  onAlarm(from: NodeId, reason: string): void {
+    if (this.#node.handshakes.recordAlarm(from, reason))
+      this.#node.logEvent(1, 'alarm', `hears that n${from} has stopped: ${reason}`);
   }
 
   /** Returns the rejection for a duplicate process that connects as a live peer. */
-  rejectDuplicate(peer: NodeId, run: number, nowMs: number): Envelope {
-    const { refusal, isNew } = this.#node.handshakes.rejectDuplicate(peer, run, nowMs);
-    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${refusal.why}`);
-    return refusal;
+  createDuplicateRejection(peer: NodeId, runId: number, nowMs: number): Envelope {
+    const { rejection, isNew } = this.#node.handshakes.rejectDuplicate(peer, runId, nowMs);
+    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${rejection.why}`);
+    return rejection;
   }
 
-  /** Records a connection that lacks the cluster's secret. @param text names its address, and what it has instead */
-  rejectConnection(text: string, nowMs: number): void {
+  /**
+   * Records a connection that lacks the cluster's secret.
+   *
+   * @param text a description of the connection, with its address and what is wrong with its secret
+   */
+  recordRejectedConnection(text: string, nowMs: number): void {
     const isNew = nowMs - this.#rejectedConnection.atMs > REJECTED_CONNECTION_MS;
     this.#rejectedConnection = { text, atMs: nowMs };
     if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses ${text}`);
@@ -191,7 +196,7 @@ export class Peers {
 
   #sendHello(ids: readonly NodeId[]): void {
     for (const id of ids) {
-      this.#node.outbox.add(id, this.#node.handshakes.hello(id, this.#clientAddress));
+      this.#node.outbox.add(id, this.#node.handshakes.createHello(id, this.#clientAddress));
       if (this.#alarmReason !== '') this.#node.outbox.add(id, { kind: 'alarm', why: this.#alarmReason });
     }
   }

@@ -19,10 +19,10 @@ import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
 /**
  * The maximum number of writes that wait for the session, or for capacity in it. Further writes are rejected with `overloaded`.
  */
-const WAITING_MAX = 65_536;
+const WAITING_WRITES_MAX = 65_536;
 
 /** The reply to a client that writes in the session of a node. */
-export const RESERVED_SESSION: ErrorReply = createErrorReply(
+export const RESERVED_SESSION_REPLY: ErrorReply = createErrorReply(
   'session_expired',
   'This session id is reserved for nodes: open a session, and use its id',
 );
@@ -43,73 +43,76 @@ export function usesNodeSession(request: Request): boolean {
   return request.kind === 'write' && (readSessionId(request.command) ?? 0) >= NODE_SESSION_ID_MIN;
 }
 
-interface Write {
+interface WaitingWrite {
   readonly request: WriteRequest;
   readonly options: SubmitOptions;
-  readonly done: (reply: Reply) => void;
+  readonly onReply: (reply: Reply) => void;
 }
 
-type Submit = (request: WriteRequest, options: SubmitOptions, done: (reply: Reply) => void) => void;
+type Submit = (request: WriteRequest, options: SubmitOptions, onReply: (reply: Reply) => void) => void;
 
 /** The session is opened with the first write, and replaced after it has expired in the store. */
 export class ProxySession {
-  readonly #submit: Submit;
+  readonly #submitToNode: Submit;
   readonly #openRequest: WriteRequest;
   #session: Session | undefined;
   #isOpening = false;
   #isSending = false;
-  readonly #waiting: Deque<Write> = new Deque(WAITING_MAX);
+  readonly #waitingWrites: Deque<WaitingWrite> = new Deque(WAITING_WRITES_MAX);
 
   /** `submit` passes a write with its session to the node, which may retry it. `openRequest` opens the session. */
   constructor(submit: Submit, openRequest: WriteRequest = OPEN_NODE_SESSION) {
     this.#openRequest = openRequest;
-    this.#submit = submit;
+    this.#submitToNode = submit;
   }
 
   /** Submits a write that has no session. */
-  submit(request: WriteRequest, options: SubmitOptions, done: (reply: Reply) => void): void {
-    if (this.#waiting.push({ request, options, done })) this.#sendWaiting();
-    else done(createErrorReply('overloaded', `Node has ${WAITING_MAX} writes waiting for its session`));
+  submit(request: WriteRequest, options: SubmitOptions, onReply: (reply: Reply) => void): void {
+    if (this.#waitingWrites.push({ request, options, onReply })) this.#sendWaiting();
+    else
+      onReply(
+        createErrorReply('overloaded', `Node has ${WAITING_WRITES_MAX} writes waiting for its session`),
+      );
   }
 
   /** Fails the queued writes. They certainly had no effect. */
   failWaiting(rejection: ErrorReply): void {
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
-      next.done(rejection);
+    for (let next = this.#waitingWrites.shift(); next !== undefined; next = this.#waitingWrites.shift())
+      next.onReply(rejection);
   }
 
   #sendWaiting(): void {
-    // A write may be rejected at once, and its callback calls this method again.
+    // This guards against re-entry: a write may be rejected at once, and its callback then calls this method again.
     if (this.#isSending) return;
     this.#isSending = true;
-    while (this.#waiting.length > 0) {
-      const session = this.#session ?? this.#open();
+    while (this.#waitingWrites.length > 0) {
+      const session = this.#session ?? this.#openSession();
       const seq = session?.allocateSeq();
       if (session === undefined || seq === undefined) break;
-      this.#send(defined(this.#waiting.shift(), 'waiting write'), session, seq);
+      this.#send(defined(this.#waitingWrites.shift(), 'waiting write'), session, seq);
     }
     this.#isSending = false;
   }
 
-  #send(write: Write, session: Session, seq: number): void {
+  #send(write: WaitingWrite, session: Session, seq: number): void {
     const command = addSession(write.request.command, session.createTag(seq));
-    this.#submit({ kind: 'write', command }, write.options, (reply) => {
+    this.#submitToNode({ kind: 'write', command }, write.options, (reply) => {
       session.end(seq);
       if (reply.kind === 'error' && reply.code === 'session_expired') {
         // If any attempt might have taken effect, the outcome would have been `unknown`. So it is safe to retry the write in a
         // new session.
         if (this.#session === session) this.#session = undefined;
-        this.submit(write.request, write.options, write.done);
-      } else write.done(reply);
+        this.submit(write.request, write.options, write.onReply);
+      } else write.onReply(reply);
       this.#sendWaiting();
     });
   }
 
   /** Opens a session, unless one is being opened. */
-  #open(): undefined {
+  #openSession(): undefined {
     if (this.#isOpening) return;
     this.#isOpening = true;
-    this.#submit(this.#openRequest, { forward: true }, (reply) => {
+    this.#submitToNode(this.#openRequest, { forward: true }, (reply) => {
       this.#isOpening = false;
       if (reply.kind === 'session') this.#session = new Session(reply.id);
       // If the session was opened and the reply was lost, no harm is done, because no write was sent in that session.

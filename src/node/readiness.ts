@@ -9,17 +9,17 @@ import type { Handshakes } from './handshakes.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
 /** The leader must respond, and this node catch up, within this time, so that a 600 ms health check still gets the reason. */
-const READY_MS_MAX = 500;
+const READY_TIMEOUT_MS = 500;
 
 export interface ExclusionContext {
   readonly options: Pick<NodeOptions, 'id'>;
-  readonly handshakes: Pick<Handshakes, 'peerRejection' | 'rejection'>;
+  readonly handshakes: Pick<Handshakes, 'anyRejectionText' | 'receivedRejectionText'>;
   readonly raft: Pick<Raft, 'log'>;
 }
 
 export interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
-  readonly quota: Pick<DiskQuota, 'isWaiting' | 'problem'>;
+  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
 }
 
 export interface ReadyCheckContext extends ReadinessContext {
@@ -31,34 +31,36 @@ export interface ReadyCheckContext extends ReadinessContext {
  * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies `unavailable` with
  * the reason if that takes too long, or if the node is not a member or is rejected by one.
  */
-export function checkReady(node: ReadyCheckContext, done: (reply: Reply) => void): void {
-  const obstacle = findObstacle(node);
-  if (obstacle !== undefined) return done(createErrorReply('unavailable', obstacle));
-  node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_MS_MAX }, (reply) => {
+export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
+  const notReadyReason = findNotReadyReason(node);
+  if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
+  node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_TIMEOUT_MS }, (reply) => {
     const lagMessage =
       reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
-    const why = findObstacle(node) ?? lagMessage;
-    done(
-      why === undefined ? { kind: 'ok', index: node.machine.applied } : createErrorReply('unavailable', why),
+    const reason = findNotReadyReason(node) ?? lagMessage;
+    onReply(
+      reason === undefined
+        ? { kind: 'ok', index: node.machine.applied }
+        : createErrorReply('unavailable', reason),
     );
   });
 }
 
 /** Returns the error for a node that cannot serve watches, or undefined if it can. */
-export function findWatchObstacle(node: ReadinessContext): ErrorReply | undefined {
-  const why = findObstacle(node);
-  return why === undefined ? undefined : createErrorReply('unavailable', why);
+export function findWatchError(node: ReadinessContext): ErrorReply | undefined {
+  const reason = findNotReadyReason(node);
+  return reason === undefined ? undefined : createErrorReply('unavailable', reason);
 }
 
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */
-function findObstacle(node: ReadinessContext): string | undefined {
+function findNotReadyReason(node: ReadinessContext): string | undefined {
   const { raft, quota } = node;
-  const exclusion = findExclusionReason(node);
-  if (exclusion !== undefined) return exclusion;
+  const exclusionReason = findExclusionReason(node);
+  if (exclusionReason !== undefined) return exclusionReason;
   if (raft.abstainReason !== undefined) return `It does not take part in elections: ${raft.abstainReason}`;
-  if (quota.isWaiting) return quota.problem;
-  return raft.leader === 0 ? (node.handshakes.peerRejection ?? 'It knows no leader') : undefined;
+  if (quota.isWriteBlocked) return quota.problem;
+  return raft.leader === 0 ? (node.handshakes.anyRejectionText ?? 'It knows no leader') : undefined;
 }
 
 /**
@@ -66,7 +68,7 @@ function findObstacle(node: ReadinessContext): string | undefined {
  */
 export function findExclusionReason({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;
-  if (config.voters.length === 0) return handshakes.peerRejection ?? 'It waits to be added to a cluster';
-  if (handshakes.rejection !== undefined) return handshakes.rejection;
+  if (config.voters.length === 0) return handshakes.anyRejectionText ?? 'It waits to be added to a cluster';
+  if (handshakes.receivedRejectionText !== undefined) return handshakes.receivedRejectionText;
   return listMembers(config).includes(options.id) ? undefined : 'It is no longer a member of the cluster';
 }

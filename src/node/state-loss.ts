@@ -1,18 +1,18 @@
 /**
  * Repairs a node with peers on which a table, a snapshot or the manifest fails its checksum (DiskDamageError). Both the data and
- * the log are set aside, since the log alone is incomplete. The node restarts with only its term, its vote, and the last index of
+ * the log are quarantined, since the log alone is incomplete. The node restarts with only its term, its vote, and the last index of
  * its log. It abstains from elections until a leader has restored the log up to that index, as after damage to the log
  * (log-damage.ts). The data arrive in a snapshot (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST
  * 2018).
  *
- *   damage.json     {why}: exists until all files are set aside
+ *   damage.json     {why}: exists until all files are quarantined
  *   damaged-data/   the data files of the most recent damage
  *   damaged/        the log, see log-damage.ts
  */
 import { expectFields, expectText } from '../lib/validate.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import { readSealedJson, writeSealedJson } from '../storage/sealed-json.ts';
-import { type LogOptions, setLogAside } from './log-damage.ts';
+import { type LogOptions, quarantineLog } from './log-damage.ts';
 
 const DAMAGE_FILE = 'damage.json';
 const QUARANTINE_DIRECTORY = 'damaged-data';
@@ -26,26 +26,27 @@ export function readRecordedDamage(fs: FileSystem, directory: string): string | 
   return readSealedJson(fs, path, expectFields({ why: expectText() })).why;
 }
 
-/** Records damage durably, so that the next start sets the data aside. */
-export function recordDamage(fs: FileSystem, directory: string, why: string): void {
+/** Records damage durably, so that the next start quarantines the data. */
+export function recordDamage(fs: FileSystem, directory: string, reason: string): void {
   const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   if (fs.exists(`${directory}/${DAMAGE_FILE}`)) return;
   if (fs.exists(quarantinePath))
     for (const name of fs.list(quarantinePath)) fs.remove(`${quarantinePath}/${name}`);
-  writeSealedJson(fs, directory, DAMAGE_FILE, { why });
+  writeSealedJson(fs, directory, DAMAGE_FILE, { why: reason });
 }
 
 /**
- * Sets data and log aside, if peers can restore them (`log.mayLose`). If a crash interrupts it, call it again to finish.
+ * Quarantines the data and the log, if peers can restore them. If a crash interrupts it, call it again to finish.
  *
- * @returns whether the files were set aside
+ * @returns whether the files were quarantined
  * @throws CorruptionError when the node's last vote and acknowledgement cannot be read from the log
  */
-export function setDataAside(log: LogOptions, why: string): boolean {
-  const { fs, directory } = log;
+export function quarantineData(options: LogOptions, reason: string): boolean {
+  const { fs, directory } = options;
   const isInProgress = readRecordedDamage(fs, directory) !== undefined;
-  const begin = (): void => recordDamage(fs, directory, why);
-  if (!setLogAside(isInProgress ? { ...log, mayLose: () => true } : log, begin)) return false;
+  const onBegin = (): void => recordDamage(fs, directory, reason);
+  if (!quarantineLog(isInProgress ? { ...options, canRestoreFromPeers: () => true } : options, onBegin))
+    return false;
   const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   fs.makeDirectory(quarantinePath);
   fs.syncDirectory(directory);

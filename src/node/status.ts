@@ -22,24 +22,24 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const LOG_ENTRIES_MAX = 16;
 const TERMS_MAX = 32;
-const KEYS_MAX = 12;
+const RECENT_KEYS_MAX = 12;
 const VALUE_CHARACTERS_MAX = 24;
 
 export interface StatusContext {
-  readonly env: Pick<NodeEnv, 'nowMs' | 'problems'>;
+  readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
   readonly options: Pick<NodeOptions, 'cluster'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
-  readonly store: Pick<LogStore, 'walBytes'>;
+  readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'tail'>;
-  readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failure' | 'problem'>;
+  readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
   failStorage(error: unknown): void;
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
-  const { raft, machine, peers, quota, store, checkpoints, options } = node;
+  const { raft, machine, peers, quota, logStore, checkpoints, options } = node;
   return {
     version: VERSION,
     cluster: options.cluster,
@@ -50,7 +50,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     keys: machine.store.count,
     dataBytes: machine.store.bytes,
     freeBytes: Number.isFinite(quota.freeBytes) ? quota.freeBytes : undefined,
-    walBytes: store.walBytes,
+    walBytes: logStore.walBytes,
     snapshotIndex: checkpoints.position.index,
     storage: quota.state,
     problems: listProblems(node),
@@ -66,7 +66,7 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Req
   const recentKeys = readRecentKeys(node);
   const status = buildStatus(node);
   const local = {
-    failure: node.quota.failure,
+    failure: node.quota.failureReason,
     timerTotalMs,
     log: summarizeLogTail(node),
     terms: node.raft.log.findTermStarts(TERMS_MAX),
@@ -86,38 +86,38 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   const summaries = node.raft.tail(LOG_ENTRIES_MAX).map((entry) => {
     const { index, term } = entry;
     // Entries with the same index and term are the same (Log Matching, Raft §5.3).
-    const known = cachedEntries.find(
+    const cachedSummary = cachedEntries.find(
       (cachedEntry) => cachedEntry.index === index && cachedEntry.term === term,
     );
-    return known ?? { index, term, summary: summarizeEntry(entry) };
+    return cachedSummary ?? { index, term, summary: summarizeEntry(entry) };
   });
   logSummaryCache.set(node, summaries);
   return summaries;
 }
 
 function listProblems({ raft, quota, peers, env }: StatusContext): readonly string[] {
-  const failureProblems = quota.failure === undefined ? [] : [`It has stopped: ${quota.failure}`];
+  const failureProblems = quota.failureReason === undefined ? [] : [`It has stopped: ${quota.failureReason}`];
   const quotaProblems = quota.problem === undefined ? [] : [quota.problem];
-  const obstacle = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
+  const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =
-    obstacle === undefined ? [] : [`It does not take part in elections: ${obstacle}`];
+    abstainReason === undefined ? [] : [`It does not take part in elections: ${abstainReason}`];
   return [
     ...failureProblems,
     ...quotaProblems,
     ...abstentionProblems,
     ...peers.listProblems(env.nowMs()),
-    ...(env.problems?.() ?? []),
+    ...(env.listProblems?.() ?? []),
   ];
 }
 
 /** Reads the most recently written keys and their values as text. If the disk is damaged, they may be unreadable. */
 function readRecentKeys(node: StatusContext): Required<NodeStatus>['local']['recentKeys'] {
   const { machine, quota } = node;
-  if (quota.failure !== undefined) return [];
+  if (quota.failureReason !== undefined) return [];
   try {
     return machine
-      .recentKeys(KEYS_MAX)
-      .map((key) => ({ key: shorten(key), value: shorten(machine.get(key) ?? '') }));
+      .recentKeys(RECENT_KEYS_MAX)
+      .map((key) => ({ key: shortenForDisplay(key), value: shortenForDisplay(machine.get(key) ?? '') }));
   } catch (error) {
     node.failStorage(error);
     return [];
@@ -135,11 +135,11 @@ function describeMembers({ raft, peers }: StatusContext): readonly MemberStatus[
 }
 
 export function getMemberRole(config: Config, id: NodeId): MemberRole {
-  const isNew = config.voters.includes(id);
-  const isOld = config.outgoing.includes(id);
-  if (!isNew && !isOld) return config.promoting.includes(id) ? 'promoting' : 'learner';
-  if (!isJoint(config) || isNew === isOld) return 'voter';
-  return isNew ? 'joining' : 'leaving';
+  const isInNewConfig = config.voters.includes(id);
+  const isInOldConfig = config.outgoing.includes(id);
+  if (!isInNewConfig && !isInOldConfig) return config.promoting.includes(id) ? 'promoting' : 'learner';
+  if (!isJoint(config) || isInNewConfig === isInOldConfig) return 'voter';
+  return isInNewConfig ? 'joining' : 'leaving';
 }
 
 /** Summarizes an entry in a few words, such as `x=5`, `del x` or `no-op`. */
@@ -151,7 +151,7 @@ export function summarizeEntry(entry: Entry): string {
 }
 
 /** Returns the beginning of a key or a value, as text for display. */
-export function shorten(bytes: string): string {
+export function shortenForDisplay(bytes: string): string {
   const start = bytes.slice(0, 4 * VALUE_CHARACTERS_MAX);
   const text = isAscii(start) ? start : decodeUtf8Lossy(fromLatin1(start));
   return text.length > VALUE_CHARACTERS_MAX ? `${text.slice(0, VALUE_CHARACTERS_MAX - 1)}…` : text;

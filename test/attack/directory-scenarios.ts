@@ -47,7 +47,7 @@ function recoverPeerStore(fs: FileSystem): string {
 
 function formatPeers(peerStore: PeerStore): string {
   const pins = [1, 2, 3, 4].map((id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
-  return `${peerStore.founders.join()} ${pins.join()}`;
+  return `${peerStore.initialMembers.join()} ${pins.join()}`;
 }
 
 /** Sets up a directory with this process's lock file and the temporary file of an interrupted creation. */

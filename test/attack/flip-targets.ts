@@ -165,7 +165,7 @@ function createPeersTarget(): FlipTarget {
   const recover = (disk: FileSystem): string => {
     const found = new PeerStore(disk, DIRECTORY, [9]);
     const pins = ids.map((id) => found.getDirectory(id, id > 3 ? id : 0));
-    return `${found.founders.join()} ${JSON.stringify(pins)}`;
+    return `${found.initialMembers.join()} ${JSON.stringify(pins)}`;
   };
   const path = `${DIRECTORY}/peers.json`;
   return { name: 'peers.json', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };

@@ -45,7 +45,7 @@ function createPausedBackPressure(): BackPressure {
   const gate = new BackPressure(0);
   gate.update(0, 50);
   gate.recordAdmitted(50 * 512);
-  expect([gate.state, gate.opensAtMs]).toEqual(['shut', 50]);
+  expect([gate.state, gate.opensAtMs]).toEqual(['paused', 50]);
   return gate;
 }
 
@@ -76,13 +76,13 @@ describe('BackPressure', () => {
   test('admits every write while there is no pressure', () => {
     const gate = createBackPressure(50);
     gate.recordAdmitted(1e9);
-    expect(gate.state).toBe('shut');
+    expect(gate.state).toBe('paused');
     gate.update(60_002, 0);
     expect(gate.state).toBe('open');
   });
 
   test('rejects writes at full pressure', () => {
-    expect(createBackPressure(100).state).toBe('refusing');
+    expect(createBackPressure(100).state).toBe('rejecting');
   });
 
   test('assumes at least a megabyte per second if the rate is unknown', () => {

@@ -45,8 +45,8 @@ describe('BootIds', () => {
     const fs = createDisk();
     const bootIds = new BootIds(fs, 'data', 7);
     const grows = (nowMs: number, last: number): boolean => {
-      const isDue = bootIds.isDue(nowMs, last);
-      if (isDue) bootIds.age(nowMs, last);
+      const isDue = bootIds.shouldIncrementAge(nowMs, last);
+      if (isDue) bootIds.incrementAge(nowMs, last);
       return isDue;
     };
     expect(grows(0, 10)).toBe(false);

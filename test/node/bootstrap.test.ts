@@ -5,14 +5,14 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {
-  const network = new NodeNetwork({ nodes, seed: 7, electsAtOnce: true });
+  const network = new NodeNetwork({ nodes, seed: 7, shouldElectAtOnce: true });
   network.run(30);
   expect(network.runUntilElected().id).toBe(1);
   expect(network.nowMs).toBeLessThanOrEqual(30);
 });
 
 test('an initial member that reaches no peer waits, and another one leads', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 7, electsAtOnce: true });
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
   for (const other of [2, 3]) {
     network.link(1, other, { isCut: true });
     network.link(other, 1, { isCut: true });
@@ -23,7 +23,7 @@ test('an initial member that reaches no peer waits, and another one leads', () =
 });
 
 test('the first initial member does not disturb the leader when it restarts', () => {
-  const network = new NodeNetwork({ nodes: 3, seed: 7, electsAtOnce: true });
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
   network.run(30);
   network.crash(1);
   const next = network.runUntilElected();
@@ -59,7 +59,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     const network = new NodeNetwork({
       nodes: 1,
       seed: 7,
-      electsAtOnce: true,
+      shouldElectAtOnce: true,
       soleVoterWaitMs: LISTENS_MS,
     });
     expect(network.runUntilElected().id).toBe(1);
@@ -114,7 +114,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
   });
 
   test('stops permanently when it runs on a copy of its directory from when it was alone', () => {
-    const network = new NodeNetwork({ nodes: 1, seed: 7, electsAtOnce: true });
+    const network = new NodeNetwork({ nodes: 1, seed: 7, shouldElectAtOnce: true });
     network.runUntilElected();
     network.backUp(1);
     grow(network);

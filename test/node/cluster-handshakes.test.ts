@@ -22,7 +22,7 @@ describe('a node after a handshake', () => {
   test('does not vote for a node whose late hello confirms only an earlier boot', () => {
     const solo = new Solo();
     const vote = { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } } as const;
-    solo.deliver(3, { ...createHello(3), greeted: solo.node.run + 1 });
+    solo.deliver(3, { ...createHello(3), greeted: solo.node.runId + 1 });
     solo.deliverRaft(3, vote);
     solo.turn();
     expect(solo.node.status().raft.vote).toBe(0);

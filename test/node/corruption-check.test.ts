@@ -29,7 +29,7 @@ class Replicas {
         };
         const send = (to: NodeId, audit: Audit): void => void this.#sent.push({ from: id, to, audit });
         const report = (text: string): void => void this.told.push(`n${id}: ${text}`);
-        return [id, new CorruptionCheck({ id, machine, members: () => ids, send, report })];
+        return [id, new CorruptionCheck({ id, machine, getMembers: () => ids, send, report })];
       }),
     );
   }

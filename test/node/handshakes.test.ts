@@ -33,10 +33,10 @@ function open(
     id: 1,
     cluster: 'test',
     incarnation: 'one',
-    run: 5,
+    runId: 5,
     voters: options.voters ?? [1, 2, 3],
     heartbeatMs: 50,
-    engine: () => 'memory',
+    getEngineKind: () => 'memory',
   });
   handshakes.setConfig(options.config ?? THREE, options.index ?? 0, true);
   return handshakes;
@@ -68,7 +68,7 @@ function createBootIds(...runs: readonly number[]): readonly BootId[] {
 
 /** Returns the reason why a hello is rejected, or undefined if it is not. */
 function getRejectReason(handshakes: Handshakes, from: number, hello: Hello): string | undefined {
-  return handshakes.receive(from, hello).refusal?.why;
+  return handshakes.handleHello(from, hello).rejection?.why;
 }
 
 /** Returns the disk after a power cut that loses everything unsynced. */
@@ -97,18 +97,18 @@ describe('an initial member that lost its disk', () => {
 
   test('is told that it was removed, and when it was added again', () => {
     const handshakes = open(createDurableDisk());
-    expect(handshakes.hello(2, '').yours).toBe(0);
+    expect(handshakes.createHello(2, '').yours).toBe(0);
     const without = applyChanges([[5, remove(2)]]);
     handshakes.setConfig(without, 5, false);
-    expect(handshakes.hello(2, '').yours, 'the removal may be taken back').toBe(0);
+    expect(handshakes.createHello(2, '').yours, 'the removal may be taken back').toBe(0);
     handshakes.setConfig(without, 5, true);
-    expect(handshakes.hello(2, '').yours).toBe(5);
+    expect(handshakes.createHello(2, '').yours).toBe(5);
     const again = applyChanges([
       [5, remove(2)],
       [9, add(2)],
     ]);
     handshakes.setConfig(again, 9, false);
-    expect(handshakes.hello(2, '').yours).toBe(9);
+    expect(handshakes.createHello(2, '').yours).toBe(9);
   });
 });
 
@@ -116,8 +116,8 @@ describe('Handshakes', () => {
   test('sends hellos to every peer until both sides have accepted one', () => {
     const handshakes = open(createDurableDisk());
     expect(handshakes.takeDuePeers(0)).toEqual([2, 3]);
-    expect(handshakes.isKnown(2)).toBe(false);
-    const hello = handshakes.hello(2, 'here:1');
+    expect(handshakes.isAccepted(2)).toBe(false);
+    const hello = handshakes.createHello(2, 'here:1');
     expect(hello).toEqual({
       kind: 'hello',
       cluster: 'test',
@@ -134,12 +134,12 @@ describe('Handshakes', () => {
     });
     const first = { ...createHello(2), client: 'there:2', greeted: 0 };
     expect(getRejectReason(handshakes, 2, first)).toBeUndefined();
-    expect(handshakes.isKnown(2)).toBe(true);
+    expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.getHello(2)?.client).toBe('there:2');
-    expect(handshakes.hello(2, '')).toMatchObject({ greeted: 7, settled: false });
+    expect(handshakes.createHello(2, '')).toMatchObject({ greeted: 7, settled: false });
     expect(handshakes.takeDuePeers(1000)).toEqual([2, 3]);
     expect(getRejectReason(handshakes, 2, { ...first, greeted: 5 })).toBeUndefined();
-    expect(handshakes.hello(2, '')).toMatchObject({ greeted: 7, settled: true });
+    expect(handshakes.createHello(2, '')).toMatchObject({ greeted: 7, settled: true });
     expect(handshakes.takeDuePeers(2000)).toEqual([3]);
   });
 
@@ -156,10 +156,10 @@ describe('Handshakes', () => {
 
   test('restarts the handshake on a new connection', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, createHello(2));
+    handshakes.handleHello(2, createHello(2));
     const before = handshakes.getConnectionNumber(2);
     handshakes.onConnected(2);
-    expect(handshakes.isKnown(2)).toBe(false);
+    expect(handshakes.isAccepted(2)).toBe(false);
     expect(handshakes.takeDuePeers(0)).toEqual([3, 2]);
     expect(handshakes.getConnectionNumber(2)).not.toBe(before);
   });
@@ -169,7 +169,7 @@ describe('Handshakes', () => {
     const news = [1, 2, 3].map((time) => {
       handshakes.onConnected(2);
       const cluster = time === 3 ? 'third' : 'other';
-      return handshakes.receive(2, { ...createHello(2), cluster }).isNew;
+      return handshakes.handleHello(2, { ...createHello(2), cluster }).isNew;
     });
     expect(news).toEqual([true, false, true]);
   });
@@ -197,20 +197,20 @@ describe('Handshakes', () => {
     const handshakes = open(fs);
     const { calls } = fs;
     expect(getRejectReason(handshakes, 2, { ...createHello(2), ...odd })).toBe(says);
-    expect(handshakes.isKnown(2)).toBe(false);
+    expect(handshakes.isAccepted(2)).toBe(false);
     expect(fs.calls).toBe(calls);
   });
 
   test('rejects a peer on a new data directory, even after a restart, and accepts its old directory again', () => {
     const fs = createDurableDisk();
-    open(fs).receive(2, createHello(2, 'first'));
+    open(fs).handleHello(2, createHello(2, 'first'));
     const disk = crashWorstCase(fs);
     for (let life = 0; life < 3; life++) {
       const handshakes = open(disk);
       expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBe(
         'n2 is on a new data directory, so it has lost its votes and acknowledgements: remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
       );
-      expect(handshakes.isKnown(2)).toBe(false);
+      expect(handshakes.isAccepted(2)).toBe(false);
     }
     const config = bootstrapConfig([1, 2, 3], new Map([[2, '10.0.0.2:8001']]));
     expect(getRejectReason(open(disk, { config }), 2, createHello(2, 'second'))).toContain(
@@ -218,10 +218,10 @@ describe('Handshakes', () => {
     );
     const handshakes = open(disk);
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
-    expect(handshakes.isKnown(2)).toBe(true);
+    expect(handshakes.isAccepted(2)).toBe(true);
     // The peer is wiped while its handshake is still valid.
     expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBeDefined();
-    expect(handshakes.isKnown(2)).toBe(false);
+    expect(handshakes.isAccepted(2)).toBe(false);
   });
 
   test('rejects a peer on an old copy of its directory, however often either node restarts', () => {
@@ -237,7 +237,7 @@ describe('Handshakes', () => {
           'n2 runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ' +
             'stop it, and if there is no newer one, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
-        expect(each.isKnown(2)).toBe(false);
+        expect(each.isAccepted(2)).toBe(false);
         expect(each.listProblems(0)).toEqual([
           expect.stringMatching(/^It refuses n2: n2 runs on an old copy/),
         ]);
@@ -249,13 +249,13 @@ describe('Handshakes', () => {
     expect(
       getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5) }),
     ).toBeUndefined();
-    expect(handshakes.isKnown(2)).toBe(true);
+    expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.listProblems(0)).toEqual([]);
   });
 
   test('rejects a copy of a directory whose boot id has aged since the copy was made', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, { ...createHello(2), lives: [{ generation: 1, age: 3, run: 7 }] });
+    handshakes.handleHello(2, { ...createHello(2), lives: [{ generation: 1, age: 3, run: 7 }] });
     handshakes.onConnected(2);
     const copied = { generation: 1, age: 2, run: 7 };
     expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copied] })).toBeDefined();
@@ -268,7 +268,7 @@ describe('Handshakes', () => {
 
   test('accepts a peer whose directory no longer keeps the boot id that this node knows', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, { ...createHello(2), lives: createBootIds(3, 4) });
+    handshakes.handleHello(2, { ...createHello(2), lives: createBootIds(3, 4) });
     const lives = createBootIds(3, 4, 5, 6).slice(2);
     expect(getRejectReason(handshakes, 2, { ...createHello(2), lives })).toBeUndefined();
   });
@@ -276,13 +276,13 @@ describe('Handshakes', () => {
   test('accepts a restarted peer on a full disk, and records its boot id once there is space', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(2, { ...createHello(2), lives: createBootIds(3) });
+    handshakes.handleHello(2, { ...createHello(2), lives: createBootIds(3) });
     fs.capacityBytes = fs.usedBytes;
     expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4) })).toBeUndefined();
     handshakes.onConnected(2);
     expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3) })).toBeDefined();
     fs.capacityBytes = Infinity;
-    handshakes.receive(3, createHello(3));
+    handshakes.handleHello(3, createHello(3));
     expect(
       getRejectReason(open(crashWorstCase(fs)), 2, { ...createHello(2), lives: createBootIds(3, 5) }),
     ).toBeDefined();
@@ -290,10 +290,10 @@ describe('Handshakes', () => {
 
   test('temporarily reports a second process that uses the id of a running node', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, createHello(2));
+    handshakes.handleHello(2, createHello(2));
     expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNew: true });
     expect(handshakes.rejectDuplicate(2, 9, 2000)).toMatchObject({ isNew: false });
-    expect(handshakes.isKnown(2)).toBe(true);
+    expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.listProblems(3000)).toEqual([
       'It refuses a second n2: n2 runs twice: stop the one on a copy of the data directory, or give it an id of its own',
     ]);
@@ -303,8 +303,8 @@ describe('Handshakes', () => {
   test('records each peer durably before accepting it', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(2, createHello(2, 'a'));
-    handshakes.receive(3, createHello(3, 'b'));
+    handshakes.handleHello(2, createHello(2, 'a'));
+    handshakes.handleHello(3, createHello(3, 'b'));
     const again = open(crashWorstCase(fs));
     expect(getRejectReason(again, 2, createHello(2, 'x'))).toBeDefined();
     expect(getRejectReason(again, 3, createHello(3, 'x'))).toBeDefined();
@@ -313,9 +313,9 @@ describe('Handshakes', () => {
   test('writes nothing for a peer that is already recorded', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(2, createHello(2));
+    handshakes.handleHello(2, createHello(2));
     const { calls } = fs;
-    handshakes.receive(2, createHello(2));
+    handshakes.handleHello(2, createHello(2));
     expect(fs.calls).toBe(calls);
   });
 
@@ -323,8 +323,8 @@ describe('Handshakes', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno } : undefined);
-    expect(() => handshakes.receive(2, createHello(2))).toThrow(StorageError);
-    expect(handshakes.isKnown(2)).toBe(false);
+    expect(() => handshakes.handleHello(2, createHello(2))).toThrow(StorageError);
+    expect(handshakes.isAccepted(2)).toBe(false);
   });
 
   test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":3,"founders":[],"peers":[]}'])(
@@ -359,7 +359,7 @@ describe('Handshakes', () => {
 
   test('detects a single flipped bit in peers.json', () => {
     const fs = createDurableDisk();
-    open(fs).receive(2, createHello(2, 'first'));
+    open(fs).handleHello(2, createHello(2, 'first'));
     const whole = fs.peek('data/peers.json');
     expect(decodeUtf8(whole)).toContain('"first"');
     for (let bit = 0; bit < 8 * whole.length; bit += getStride()) {
@@ -375,7 +375,7 @@ describe('Handshakes', () => {
 
   test('accepts a node id with many digits', () => {
     const fs = createDurableDisk();
-    open(fs, { config: applyChanges([[10, add(2_000_000_000)]]) }).receive(
+    open(fs, { config: applyChanges([[10, add(2_000_000_000)]]) }).handleHello(
       2_000_000_000,
       createHello(2_000_000_000),
     );
@@ -390,12 +390,12 @@ describe('Handshakes during membership changes', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
     const { calls } = fs;
-    expect(handshakes.receive(4, joining)).toEqual({
-      refusal: undefined,
+    expect(handshakes.handleHello(4, joining)).toEqual({
+      rejection: undefined,
       isAccepted: true,
       isNew: false,
     });
-    expect(handshakes.isKnown(4)).toBe(true);
+    expect(handshakes.isAccepted(4)).toBe(true);
     expect(handshakes.members).toEqual([2, 3]);
     expect(fs.calls).toBe(calls);
   });
@@ -403,11 +403,11 @@ describe('Handshakes during membership changes', () => {
   test('repeats the handshake with a node that was added, and then records its directory', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
-    handshakes.receive(4, joining);
+    handshakes.handleHello(4, joining);
     handshakes.setConfig(applyChanges([[10, add(4)]]), 10, false);
-    expect(handshakes.isKnown(4)).toBe(false);
+    expect(handshakes.isAccepted(4)).toBe(false);
     expect(handshakes.takeDuePeers(0)).toContain(4);
-    handshakes.receive(4, joining);
+    handshakes.handleHello(4, joining);
     const again = open(crashWorstCase(fs), { config: applyChanges([[10, add(4)]]), index: 10 });
     expect(getRejectReason(again, 4, { ...joining, incarnation: 'other' })).toContain('a new data directory');
     expect(getRejectReason(again, 4, joining)).toBeUndefined();
@@ -419,7 +419,7 @@ describe('Handshakes during membership changes', () => {
       [20, { kind: 'addLearner', node: 2, address: '' }],
     ]);
     const handshakes = open(createDurableDisk(), { config, index: 20 });
-    handshakes.receive(2, createHello(2, 'old'));
+    handshakes.handleHello(2, createHello(2, 'old'));
     handshakes.onConnected(2);
     expect(getRejectReason(handshakes, 2, { ...createHello(2, 'new'), founders: [] })).toBeUndefined();
     // From now on, the new directory is recorded.
@@ -430,7 +430,7 @@ describe('Handshakes during membership changes', () => {
 
   test('forgets the directory of a member that was removed and added again', () => {
     const fs = createDurableDisk();
-    open(fs).receive(2, createHello(2, 'first'));
+    open(fs).handleHello(2, createHello(2, 'first'));
     // A node that missed both the removal and the addition sees only that the member was added at another index.
     const again = open(fs, {
       config: applyChanges([
@@ -445,24 +445,32 @@ describe('Handshakes during membership changes', () => {
 
   test("remembers a member's directory id while its removal may be rolled back", () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, createHello(2, 'first'));
+    handshakes.handleHello(2, createHello(2, 'first'));
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
-    expect(handshakes.isKnown(2)).toBe(true);
+    expect(handshakes.isAccepted(2)).toBe(true);
     handshakes.setConfig(THREE, 0, true);
     expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toContain('a new data directory');
   });
 
   test('tells a node of its removal only once that is committed, and logs it once', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, createHello(2));
+    handshakes.handleHello(2, createHello(2));
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
     expect(getRejectReason(handshakes, 2, createHello(2))).toBeUndefined();
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, true);
-    expect(handshakes.isKnown(2)).toBe(false);
+    expect(handshakes.isAccepted(2)).toBe(false);
     expect(handshakes.members).toEqual([3]);
     const told = { kind: 'refusal', why: 'n2 is no longer a member of this cluster', index: 11, run: 7 };
-    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNew: true });
-    expect(handshakes.receive(2, createHello(2))).toEqual({ refusal: told, isAccepted: true, isNew: false });
+    expect(handshakes.handleHello(2, createHello(2))).toEqual({
+      rejection: told,
+      isAccepted: true,
+      isNew: true,
+    });
+    expect(handshakes.handleHello(2, createHello(2))).toEqual({
+      rejection: told,
+      isAccepted: true,
+      isNew: false,
+    });
   });
 
   test('tells no node that it is not a member while the configuration may be rolled back', () => {
@@ -479,9 +487,9 @@ describe('Handshakes during membership changes', () => {
 
   test('accepts a node whose addition this node does not know yet, and records nothing', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, createHello(2, 'first'));
+    handshakes.handleHello(2, createHello(2, 'first'));
     expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), since: 20 })).toBeUndefined();
-    expect(handshakes.isKnown(2)).toBe(true);
+    expect(handshakes.isAccepted(2)).toBe(true);
     expect(getRejectReason(handshakes, 4, { ...joining, since: 30 })).toBeUndefined();
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
@@ -492,13 +500,13 @@ describe('Handshakes during membership changes', () => {
     expect(behind.recordRejection(2, refusal)).toBe(true);
     // Without a handshake, the peer may belong to another cluster.
     expect(behind.isRejected).toBe(false);
-    behind.receive(2, createHello(2));
+    behind.handleHello(2, createHello(2));
     expect(behind.isRejected).toBe(true);
     expect(behind.recordRejection(2, refusal)).toBe(false);
     behind.setConfig(THREE, 6, true);
     expect(behind.isRejected).toBe(false);
     const ahead = open(createDurableDisk(), { index: 6 });
-    ahead.receive(2, createHello(2));
+    ahead.handleHello(2, createHello(2));
     expect(ahead.recordRejection(2, refusal)).toBe(false);
     expect(ahead.isRejected).toBe(false);
   });
@@ -516,9 +524,9 @@ describe('Handshakes during membership changes', () => {
 
   test('tracks a bounded number of non-members, and every member', () => {
     const handshakes = open(createDurableDisk());
-    handshakes.receive(2, createHello(2));
-    for (let id = 100; id < 300; id++) handshakes.receive(id, { ...createHello(id), founders: [] });
-    expect([handshakes.isKnown(100), handshakes.isKnown(299), handshakes.isKnown(2)]).toEqual([
+    handshakes.handleHello(2, createHello(2));
+    for (let id = 100; id < 300; id++) handshakes.handleHello(id, { ...createHello(id), founders: [] });
+    expect([handshakes.isAccepted(100), handshakes.isAccepted(299), handshakes.isAccepted(2)]).toEqual([
       false,
       true,
       true,
@@ -528,9 +536,9 @@ describe('Handshakes during membership changes', () => {
   test('keeps the initial members of a directory, whatever the options of a later start say', () => {
     const fs = createDurableDisk();
     open(fs);
-    expect(open(crashWorstCase(fs), { voters: [1, 2, 3, 4] }).founders).toEqual([1, 2, 3]);
+    expect(open(crashWorstCase(fs), { voters: [1, 2, 3, 4] }).initialMembers).toEqual([1, 2, 3]);
     const joined = createDurableDisk();
     open(joined, { voters: [] });
-    expect(open(joined).founders).toEqual([]);
+    expect(open(joined).initialMembers).toEqual([]);
   });
 });

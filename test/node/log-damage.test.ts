@@ -29,15 +29,15 @@ function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
   fs.poke(path, bytes);
 }
 
-const OPTIONS = { directory: 'data', safetyHooks: SAFETY_HOOKS, mayLose: (): boolean => false };
+const OPTIONS = { directory: 'data', safetyHooks: SAFETY_HOOKS, canRestoreFromPeers: (): boolean => false };
 
 /** Creates a disk with entries 1 to 4 of terms 1 and 2, one per write, followed by a vote in term 3. */
 function createDiskWithFourEntries(): CrashFileSystem {
   const fs = newDisk();
   fs.syncDirectory('.');
   fs.syncDirectory('data');
-  const covered = { position: { index: 0, term: 0 } };
-  const { store } = LogStore.open({ ...OPTIONS, fs, covered });
+  const checkpoints = { position: { index: 0, term: 0 } };
+  const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints });
   for (let index = 1; index <= 4; index++) {
     const term = index < 3 ? 1 : 2;
     const entry = makeEntry({ term, index, kind: 'noop', payload: new Uint8Array(0) });
@@ -53,8 +53,13 @@ function createDiskWithFourEntries(): CrashFileSystem {
 }
 
 function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore.open>['recovered'] {
-  const covered = { position: { index: 0, term: 0 } };
-  const { store, recovered } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => mayLose });
+  const checkpoints = { position: { index: 0, term: 0 } };
+  const { store, recovered } = LogStore.open({
+    ...OPTIONS,
+    fs,
+    checkpoints,
+    canRestoreFromPeers: () => mayLose,
+  });
   store.close();
   return recovered;
 }
@@ -71,14 +76,14 @@ describe('LogStore.open() of a damaged log', () => {
   test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
     const fs = createDiskWithFourEntries();
     damage(fs, 1);
-    const { hard, entries, lost, damage: why } = reopen(fs);
-    expect(hard).toEqual({ term: 3, vote: 3, commit: 0 });
+    const { hardState, entries, lost, damage: why } = reopen(fs);
+    expect(hardState).toEqual({ term: 3, vote: 3, commit: 0 });
     expect(entries.map(({ index }) => index)).toEqual([1]);
     expect(lost).toEqual({ index: 4, term: 3 });
     expect(why).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
     expect(fs.list('data/damaged')).toEqual(['000001.wal']);
     expect(reopen(fs)).toMatchObject({
-      hard: { term: 3, vote: 3 },
+      hardState: { term: 3, vote: 3 },
       lost: { index: 4, term: 3 },
       damage: undefined,
     });
@@ -87,7 +92,7 @@ describe('LogStore.open() of a damaged log', () => {
   test('does not know where the log ended if no append follows the damage', () => {
     const fs = createDiskWithFourEntries();
     damage(fs, 3);
-    expect(reopen(fs)).toMatchObject({ hard: { term: 3, vote: 3 }, lost: { index: Infinity, term: 3 } });
+    expect(reopen(fs)).toMatchObject({ hardState: { term: 3, vote: 3 }, lost: { index: Infinity, term: 3 } });
     expect(reopen(fs).lost).toEqual({ index: Infinity, term: 3 });
   });
 
@@ -108,8 +113,8 @@ describe('LogStore.open() of a damaged log', () => {
     const fs = createDiskWithFourEntries();
     damage(fs, 1);
     reopen(fs);
-    const covered = { position: { index: 0, term: 0 } };
-    const { store } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+    const checkpoints = { position: { index: 0, term: 0 } };
+    const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
     const entries = createPutEntries(3, 2, 5);
     const hard = { term: 3, vote: 3, commit: 4 };
     store.write({ seq: 1, mark: { accTerm: 3, index: 5 }, hard, append: { after: 1, entries } });
@@ -122,8 +127,13 @@ describe('LogStore.open() of a damaged log', () => {
   test('does not add a loss that was repaired to the next one', () => {
     const fs = createDiskWithFourEntries();
     damage(fs, 3);
-    const covered = { position: { index: 0, term: 0 } };
-    const { store, recovered } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+    const checkpoints = { position: { index: 0, term: 0 } };
+    const { store, recovered } = LogStore.open({
+      ...OPTIONS,
+      fs,
+      checkpoints,
+      canRestoreFromPeers: () => true,
+    });
     expect(recovered.lost).toEqual({ index: Infinity, term: 3 });
     for (let index = 4; index <= 6; index++) append(store, 4, index, index);
     store.close();
@@ -135,20 +145,20 @@ describe('LogStore.open() of a damaged log', () => {
     'drops replaced entries of term %i that come back right after the snapshot',
     (term) => {
       const fs = newDisk();
-      const covered = { position: { index: 0, term: 0 } };
-      const { store } = LogStore.open({ ...OPTIONS, fs, covered });
+      const checkpoints = { position: { index: 0, term: 0 } };
+      const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints });
       append(store, term, 1, 2);
       append(store, term, 3, 4, 1);
       // The leader of term 4 replaces all entries. A snapshot covers its first two entries, and therefore the first segment.
       append(store, 4, 1, 3);
       append(store, 4, 4, 4);
-      covered.position = { index: 2, term: 4 };
+      checkpoints.position = { index: 2, term: 4 };
       store.compact(2);
       store.close();
       expect(fs.list('data/wal')).toEqual(['000002.wal']);
       damage(fs, 2, 'data/wal/000002.wal');
       for (let start = 0; start < 2; start++) {
-        const opened = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+        const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
         opened.store.close();
         expect(opened.recovered).toMatchObject({ entries: [], lost: { index: 4, term: 4 } });
       }
@@ -160,8 +170,8 @@ describe('LogStore.open() of a damaged log', () => {
     (commit) => {
       const fs = createDiskWithFourEntries();
       damage(fs, 1);
-      const covered = { position: { index: 0, term: 0 } };
-      const { store } = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+      const checkpoints = { position: { index: 0, term: 0 } };
+      const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
       // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
       for (let index = 2; index <= 4; index++) {
         const hard = { term: 3, vote: 3, commit: Math.min(index, commit) };
@@ -171,14 +181,14 @@ describe('LogStore.open() of a damaged log', () => {
           index === 3 ? 1 : Infinity,
         );
       }
-      covered.position = { index: 2, term: 2 };
+      checkpoints.position = { index: 2, term: 2 };
       store.compact(2);
       store.close();
       expect(fs.list('data/wal')).toEqual(['000002.wal']);
-      const opened = LogStore.open({ ...OPTIONS, fs, covered, mayLose: () => true });
+      const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
       opened.store.close();
       expect(opened.recovered).toMatchObject({
-        hard: { commit },
+        hardState: { commit },
         entries: [{ index: 3 }, { index: 4 }],
         lost: { term: 3 },
       });
@@ -197,8 +207,8 @@ describe('LogStore.open() of a damaged log', () => {
       } catch (error) {
         expect(error, `call ${n}`).toBeInstanceOf(PowerCut);
       }
-      const { hard, entries, lost } = reopen(fs.crash(new Random(n)));
-      expect([hard, entries.length, lost], `call ${n}`).toEqual([
+      const { hardState, entries, lost } = reopen(fs.crash(new Random(n)));
+      expect([hardState, entries.length, lost], `call ${n}`).toEqual([
         { term: 3, vote: 3, commit: 0 },
         1,
         { index: 4, term: 3 },

@@ -6,7 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
-import { LogStore, type Recovered as RecoveredLog } from '../../src/node/log-store.ts';
+import { LogStore, type RecoveredLog as RecoveredLog } from '../../src/node/log-store.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type Config, bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
 import type { HardState, LogPosition, Write } from '../../src/raft/messages.ts';
@@ -50,9 +50,9 @@ class Replica {
     const { store, recovered } = LogStore.open({
       fs,
       directory: 'data',
-      covered: this.checkpoints,
+      checkpoints: this.checkpoints,
       safetyHooks: SAFETY_HOOKS,
-      mayLose: () => false,
+      canRestoreFromPeers: () => false,
       segmentBytesMax,
     });
     this.#log = store;
@@ -81,13 +81,13 @@ class Replica {
 
   compact(index: number): void {
     this.compactSlice(index);
-    while (this.#log.isRemoving) this.#log.removeSlice();
+    while (this.#log.hasSegmentsToRemove) this.#log.removeNextSegment();
   }
 
   /** @returns whether there is more to remove */
   compactSlice(index: number): boolean {
     this.#log.compact(index);
-    return this.#log.isRemoving;
+    return this.#log.hasSegmentsToRemove;
   }
 
   close(): void {
@@ -157,11 +157,11 @@ describe('LogStore', () => {
   test('opens an empty directory as an empty log', () => {
     const { store, recovered } = open(newDisk());
     expect(recovered).toEqual({
-      hard: { term: 0, vote: 0, commit: 0 },
+      hardState: { term: 0, vote: 0, commit: 0 },
       base: { index: 0, term: 0 },
       entries: [],
       snapshot: undefined,
-      cut: undefined,
+      tornWrite: undefined,
     });
     expect(store.snapshotIndex).toBe(0);
   });
@@ -174,7 +174,7 @@ describe('LogStore', () => {
     store.sync();
     store.write(write({ append: { after: 3, entries: entries(4, 4, 4) } }));
     const recovered = recover(crashWorstCase(fs));
-    expect(recovered.hard).toEqual({ term: 4, vote: 2, commit: 3 });
+    expect(recovered.hardState).toEqual({ term: 4, vote: 2, commit: 3 });
     expect(log(recovered)).toEqual(names(1, 1, 3));
   });
 
@@ -184,7 +184,7 @@ describe('LogStore', () => {
     store.write(write({ hard: { term: 7, vote: 3, commit: 0 } }));
     store.write(write({ append: { after: 0, entries: entries(7, 1, 1) } }));
     store.sync();
-    expect(recover(crashWorstCase(fs)).hard).toEqual({ term: 7, vote: 3, commit: 0 });
+    expect(recover(crashWorstCase(fs)).hardState).toEqual({ term: 7, vote: 3, commit: 0 });
   });
 
   test('does not bring back a suffix that was replaced', () => {
@@ -213,7 +213,7 @@ describe('LogStore', () => {
     store.compact(40);
     expect(fs.list('data/wal')).toHaveLength(1);
     const recovered = recover(crashWorstCase(fs));
-    expect(recovered.hard).toEqual({ term: 1, vote: 2, commit: 40 });
+    expect(recovered.hardState).toEqual({ term: 1, vote: 2, commit: 40 });
     expect(recovered.base).toEqual({ index: 40, term: 1 });
     expect(log(recovered)).toEqual([]);
   });
@@ -297,7 +297,7 @@ describe('LogStore', () => {
       store.saveSnapshot({ index: 5, term: 1 }, CONFIG, []);
       store.compact(5);
       fs.intercept = undefined;
-      expect(recover(crashWorstCase(fs)).hard).toEqual({ ...hard, commit: 5 });
+      expect(recover(crashWorstCase(fs)).hardState).toEqual({ ...hard, commit: 5 });
     },
   );
 
@@ -318,7 +318,7 @@ describe('LogStore', () => {
         }
         fs.intercept = undefined;
         const recovered = recover(fs.crash(new Random(call), 'best'));
-        const { commit } = recovered.hard;
+        const { commit } = recovered.hardState;
         expect(log(recovered).slice(0, commit)).toEqual([...names(1, 1, 5), ...names(2, 6, commit)]);
         found = commit;
       }
@@ -382,7 +382,7 @@ describe('LogStore', () => {
       const second = open(disk);
       expect(log(second.recovered)).toEqual([]);
       expect(second.recovered.base).toEqual(position);
-      expect(second.recovered.hard).toEqual(hard);
+      expect(second.recovered.hardState).toEqual(hard);
       append(second.store, 3, 101, 105, hard);
       expect(log(recover(crashWorstCase(disk)))).toEqual(names(3, 101, 105));
     });
@@ -393,7 +393,7 @@ describe('LogStore', () => {
       append(store, 3, 1, 120, { term: 3, vote: 1, commit: 10 });
       install(store, position);
       const recovered = recover(crashWorstCase(fs));
-      expect(recovered.hard).toEqual({ term: 3, vote: 1, commit: 100 });
+      expect(recovered.hardState).toEqual({ term: 3, vote: 1, commit: 100 });
       expect(log(recovered)).toEqual(names(3, 101, 120));
     });
 
@@ -402,7 +402,7 @@ describe('LogStore', () => {
       const { store } = open(fs);
       append(store, 1, 1, 5, { term: 1, vote: 2, commit: 0 });
       install(store, position);
-      expect(recover(crashWorstCase(fs)).hard).toEqual(hard);
+      expect(recover(crashWorstCase(fs)).hardState).toEqual(hard);
     });
   });
 
@@ -457,8 +457,8 @@ describe('LogStore', () => {
       const disk = clone(fs, seed);
       const once = recover(disk);
       const twice = recover(disk);
-      expect({ ...twice, cut: once.cut }).toEqual(once);
-      expect(twice.cut).toBeUndefined();
+      expect({ ...twice, tornWrite: once.tornWrite }).toEqual(once);
+      expect(twice.tornWrite).toBeUndefined();
     }
   });
 });
@@ -526,12 +526,12 @@ class Workload {
     const { index } = recovered.base;
     const promised = this.promised.filter((name) => Number(name.split('@')[0]) > index);
     // The last write may have reached the disk without being promised, and may then have truncated promised entries.
-    if (recovered.hard.term > this.hard.term) {
-      expect(recovered.hard.term).toBe(this.hard.term + 1);
+    if (recovered.hardState.term > this.hard.term) {
+      expect(recovered.hardState.term).toBe(this.hard.term + 1);
       return;
     }
     expect(found).toEqual(promised);
-    expect(recovered.hard).toMatchObject({ term: this.hard.term, vote: this.hard.vote });
+    expect(recovered.hardState).toMatchObject({ term: this.hard.term, vote: this.hard.vote });
   }
 }
 

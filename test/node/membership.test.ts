@@ -140,7 +140,7 @@ describe('a membership change', () => {
   test('rejects a typo in an address or a word, and suggests the correction', () => {
     const cluster = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
     for (let i = 0; i < 2; i++) cluster.join();
-    for (const { running, id } of cluster.up) running.setClient(`host-${id}:9`);
+    for (const { running, id } of cluster.up) running.setClientAddress(`host-${id}:9`);
     cluster.runUntilElected();
     expect(change(cluster, 1, add(4)).kind).toBe('ok');
     const wrong: readonly (readonly [MemberChange, string])[] = [
@@ -525,7 +525,7 @@ test('a node that waits to be added still withholds its vote after contact with 
 
 /** Connects a node to node 3, and returns the `since` of each hello that it sends. */
 function readHelloSince(solo: Solo): readonly number[] {
-  solo.node.connected(3);
+  solo.node.onConnected(3);
   return solo
     .turn(1000)
     .flatMap(({ to, envelope }) => (to === 3 && envelope.kind === 'hello' ? [envelope.since] : []));

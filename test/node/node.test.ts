@@ -74,7 +74,7 @@ describe('Node with committed entries that the leader lacks', () => {
     expect(solo.ask(createGetRequest('k1'))).toMatchObject([{ code: 'storage_failed' }]);
     expect(solo.node.mustRestart).toBe(false);
     // A peer that connects later gets the alarm too.
-    solo.node.connected(2);
+    solo.node.onConnected(2);
     expect(solo.turn(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', why } });
   });
 
@@ -253,7 +253,7 @@ describe('Node and forwarded requests', () => {
     const term = solo.lead();
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.turn();
-    solo.node.connected(3);
+    solo.node.onConnected(3);
     solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: SET });
     solo.turn();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
@@ -436,7 +436,7 @@ describe('Node that adds a former member again', () => {
     solo.deliverRaft(2, late);
     solo.deliver(4, { ...createHello(4), founders: [] });
     solo.turn();
-    expect(solo.node.isKnown(4)).toBe(true);
+    expect(solo.node.isAccepted(4)).toBe(true);
     solo.ask({ kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '' }] });
     for (let turn = 0; turn < 2; turn++) {
       solo.deliverRaft(4, late);

@@ -46,7 +46,7 @@ export class RequestFixture {
   constructor(timeoutMs = 500, canRead = true) {
     const node = this.#node;
     this.requests = new RequestTracker({
-      exclusion: () => this.exclusion,
+      getExclusionReason: () => this.exclusion,
       raft: {
         get isLeader() {
           return node.isLeader;
@@ -61,11 +61,11 @@ export class RequestFixture {
       },
       timeoutMs,
       firstId: FIRST_ID,
-      secrets: new Random(1),
+      secureRandom: new Random(1),
       readMode: 'lease',
       canRead: () => canRead,
-      leader: () => node.leader,
-      isListening: () => true,
+      getLeaderHint: () => node.leader,
+      isHandshakeComplete: () => true,
       get backPressure() {
         const { state, opensAtMs } = node.backPressure;
         return {
@@ -110,7 +110,7 @@ export class RequestFixture {
 
   /** Reports an outcome on behalf of the core. */
   settle(outcome: RequestOutcome, nowMs = 0): void {
-    this.requests.settle(outcome, nowMs);
+    this.requests.handleOutcome(outcome, nowMs);
   }
 
   /** Rejects a request on behalf of the core. */

@@ -105,7 +105,10 @@ describe('Requests on a leader', () => {
     const turns = Array.from({ length: 4 }, () => {
       for (let look = 0; look < 3; look++) desk.serveReads(machine, () => 0);
       desk.requests.expire(0);
-      return { answered: desk.replies.map((replies) => replies.length), more: desk.requests.wantsTurn };
+      return {
+        answered: desk.replies.map((replies) => replies.length),
+        more: desk.requests.needsAnotherTurn,
+      };
     });
     expect(turns).toEqual([
       { answered: [1, 1, 0, 0, 0], more: true },
@@ -184,7 +187,7 @@ describe('a lease read', () => {
     // The thread was paused in between.
     desk.serveReads(createMachine(1), () => 225);
     expect(desk.only).toEqual([]);
-    expect(desk.requests.wantsTurn).toBe(true);
+    expect(desk.requests.needsAnotherTurn).toBe(true);
     expect(desk.dispatch(226, SELF, true)).toEqual({ ...NOTHING, rereads: [id] });
     desk.settle({ id, ok: true, kind: 'readable', index: 2 }, 227);
     desk.serveReads(createMachine(2), () => 10_000);

@@ -71,7 +71,7 @@ export class Solo {
         },
         random,
         ids: random,
-        secrets: random,
+        secureRandom: random,
         wake: () => {
           this.isAwake = true;
         },
@@ -94,9 +94,9 @@ export class Solo {
 
   /** Delivers envelopes from a peer to the inbox. */
   deliver(from: number, ...envelopes: readonly Envelope[]): void {
-    const { run } = this.node;
+    const { runId } = this.node;
     const meant = (each: Envelope): Envelope =>
-      each.kind === 'hello' && each.greeted === GREETED ? { ...each, greeted: run } : each;
+      each.kind === 'hello' && each.greeted === GREETED ? { ...each, greeted: runId } : each;
     this.node.receive(from, envelopes.map(meant));
   }
 

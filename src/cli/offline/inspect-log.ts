@@ -3,7 +3,7 @@
  * reported.
  */
 import { at } from '../../lib/assert.ts';
-import { decodeLogRecord, createEmptyReplay, type Replay, replayRecord } from '../../node/log-replay.ts';
+import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } from '../../node/log-replay.ts';
 import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
@@ -19,12 +19,12 @@ import type { EntryRange, LogReport, ReadProgress, SegmentReport } from './repor
 /** The report on the log, and the state after its replay. */
 export interface LogContents {
   readonly report: LogReport;
-  readonly replay: Replay;
+  readonly replay: ReplayedLog;
 }
 
 interface ReadState {
   readonly segments: SegmentReport[];
-  readonly replay: Replay;
+  readonly replay: ReplayedLog;
   /**
    * Whether the replay has stopped at an invalid record. Only the first such record is reported, because later records cannot be
    * replayed without it.
@@ -77,10 +77,10 @@ export function* inspectLog(
     if (parsedSegment.faults.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
-  const { hard, entries } = readState.replay;
+  const { hardState, entries } = readState.replay;
   const report = {
     segments: readState.segments,
-    hardState: readState.hasRecords ? hard : undefined,
+    hardState: readState.hasRecords ? hardState : undefined,
     ...findRange(entries),
   };
   return { report, replay: readState.replay };

@@ -9,7 +9,7 @@ import { readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import { SEALED_FORMAT, readSealedJson } from '../../storage/sealed-json.ts';
-import { PEERS_FILE } from '../../node/peer-store.ts';
+import { PEERS_FILE_VALIDATOR } from '../../node/peer-store.ts';
 import { readCorruptionAlarm } from '../../node/corruption-alarm.ts';
 import { readRecordedDamage } from '../../node/state-loss.ts';
 import { Findings } from './findings.ts';
@@ -55,7 +55,9 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   // The log of a witness node, or of a newer format, has records that this version would mistake for damage.
   const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.tryRead('peers.json', () =>
-    fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE) : undefined,
+    fs.exists(`${path}/peers.json`)
+      ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR)
+      : undefined,
   );
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined)
@@ -105,8 +107,8 @@ function getNewestConfig(
 
 /** Checks that there is no gap between the checkpoint and the log, which would keep the node from starting. */
 function checkNoGap(log: LogContents, checkpointIndex: number, findings: Findings): void {
-  const { base, hard } = log.replay;
-  if (base.index <= checkpointIndex || hard.term === 0 || findings.list.length > 0) return;
+  const { base, hardState } = log.replay;
+  if (base.index <= checkpointIndex || hardState.term === 0 || findings.list.length > 0) return;
   const reason = `the log begins after ${base.index}, but the newest snapshot ends at ${checkpointIndex}`;
   findings.add('wal', 'damaged', reason);
 }

@@ -86,10 +86,10 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
         `Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`,
       );
     const [firstFinding] = findings.list;
-    const { entries, hard } = step.value.replay;
+    const { entries, hardState } = step.value.replay;
     return {
       entries,
-      commit: hard.commit,
+      commit: hardState.commit,
       damage: firstFinding && `${firstFinding.file}: ${firstFinding.message}`,
     };
   }

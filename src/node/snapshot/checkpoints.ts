@@ -19,13 +19,16 @@ import { MemoryEngine } from '../../storage/memory-engine.ts';
 import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts';
 
-/** While the store is small, checkpoints write at most this many versions per applied entry. */
+/** While the store is small, checkpoints are spaced so that they write at most this many versions per applied entry. */
 const VERSIONS_PER_ENTRY = 4;
-/** A store with more versions than this writes one version per applied entry. Otherwise a node would mostly write checkpoints. */
+/**
+ * For a store with more versions than this, checkpoints are spaced so that they write one version per applied entry. Otherwise a
+ * node would spend most of its time on checkpoints.
+ */
 const SMALL_STORE_VERSIONS_MAX = 30_000;
 
 /** The memory engine writes checkpoints as text, with an overhead for each version, and keys and values in base64. */
-const LINE_BYTES = 96;
+const LINE_OVERHEAD_BYTES = 96;
 const BASE64_FACTOR = 4 / 3;
 
 export class Checkpoints {
@@ -59,7 +62,7 @@ export class Checkpoints {
    * The number of entries to apply before the next checkpoint pays off. The memory engine writes the whole store each time, so a
    * large store has fewer checkpoints.
    */
-  get costEntries(): number {
+  get minEntriesBetweenCheckpoints(): number {
     const { stats } = this.engine;
     if (stats.kind !== 'memory') return 0;
     return Math.ceil(stats.versions / (stats.versions > SMALL_STORE_VERSIONS_MAX ? 1 : VERSIONS_PER_ENTRY));
@@ -69,7 +72,7 @@ export class Checkpoints {
   estimateCheckpointBytes({ bytes, historyBytes, count }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'lsm') return stats.memtableBytes + stats.flushingBytes;
-    return (bytes + historyBytes) * BASE64_FACTOR + count * LINE_BYTES;
+    return (bytes + historyBytes) * BASE64_FACTOR + count * LINE_OVERHEAD_BYTES;
   }
 
   /** Returns the most that the engine's next compaction can write: its two upper levels, but never more than all data. */
@@ -106,7 +109,8 @@ export class Checkpoints {
    * CheckpointStore.install} throws.
    */
   install(incoming: IncomingCheckpoint, machine: Readonly<StateMachine>): void {
-    // Installing deletes this node's own checkpoint, so a trial must first show that the new state can be restored.
+    // Installing deletes this node's own checkpoint, so the new state is first restored into a scratch state machine, which
+    // throws if it is invalid.
     new StateMachine(new MemoryEngine()).restore(incoming.identity.index, incoming.state);
     const { state } = this.#store.install(incoming);
     machine.restore(incoming.identity.index, state);

@@ -19,7 +19,7 @@ const KEPT_BYTES_MIN = 2 ** 28;
 
 interface CatchUpProgress {
   match: LogIndex;
-  progressMs: number;
+  lastProgressMs: number;
 }
 
 /** A snapshot that was just saved. */
@@ -40,7 +40,7 @@ export interface RetentionView extends SavedSnapshot {
   /** The progress of the followers. The list is empty unless this node leads. */
   readonly peers: readonly PeerProgress[];
   /** For each follower that is being sent a snapshot, the index at which its log will begin. */
-  readonly sending: ReadonlyMap<NodeId, LogIndex>;
+  readonly indexesBeingSent: ReadonlyMap<NodeId, LogIndex>;
 }
 
 export class LogRetention {
@@ -50,22 +50,28 @@ export class LogRetention {
 
   /** Records that a follower has installed a snapshot that ends at `index`. */
   recordDelivery(peer: NodeId, index: LogIndex, nowMs: number): void {
-    this.#catchingUp.set(peer, { match: index, progressMs: nowMs });
+    this.#catchingUp.set(peer, { match: index, lastProgressMs: nowMs });
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot was saved. */
-  computeFloor(view: RetentionView): LogIndex {
-    const { snapshotIndex, trailingEntries, snapshotEntries, sending, dataBytes, spareBytes } = view;
-    const usualFloor = Math.max(0, snapshotIndex - trailingEntries);
+  computeCompactionIndex(view: RetentionView): LogIndex {
+    const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = view;
+    const defaultIndex = Math.max(0, snapshotIndex - trailingEntries);
     this.#updateCatchingUp(view);
-    const neededIndexes = [...sending.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
+    const neededIndexes = [
+      ...indexesBeingSent.values(),
+      ...[...this.#catchingUp.values()].map(({ match }) => match),
+    ];
     const earliestIndex = Math.min(
       this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
     );
     const usualBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
-    const isBounded = view.walBytes <= Math.min(usualBytesMax, spareBytes);
-    return Math.min(usualFloor, ...neededIndexes.filter((index) => isBounded && index >= earliestIndex));
+    const isWithinSizeLimit = view.walBytes <= Math.min(usualBytesMax, spareBytes);
+    return Math.min(
+      defaultIndex,
+      ...neededIndexes.filter((index) => isWithinSizeLimit && index >= earliestIndex),
+    );
   }
 
   /**
@@ -81,12 +87,13 @@ export class LogRetention {
 
   /** Drops followers that were removed, have caught up, or make no progress. */
   #updateCatchingUp(view: RetentionView): void {
-    const usualFloor = Math.max(0, view.snapshotIndex - view.trailingEntries);
+    const defaultIndex = Math.max(0, view.snapshotIndex - view.trailingEntries);
     for (const [id, state] of this.#catchingUp) {
       const match = view.peers.find((peer) => peer.id === id)?.match;
-      if (match !== undefined && match > state.match) Object.assign(state, { match, progressMs: view.nowMs });
-      const isStuck = view.nowMs - state.progressMs > CATCH_UP_TIMEOUT_MS;
-      if (match === undefined || state.match >= usualFloor || isStuck) this.#catchingUp.delete(id);
+      if (match !== undefined && match > state.match)
+        Object.assign(state, { match, lastProgressMs: view.nowMs });
+      const isStuck = view.nowMs - state.lastProgressMs > CATCH_UP_TIMEOUT_MS;
+      if (match === undefined || state.match >= defaultIndex || isStuck) this.#catchingUp.delete(id);
     }
   }
 }

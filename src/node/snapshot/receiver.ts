@@ -14,7 +14,7 @@ type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 
-/** A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.settle} is called. */
+/** A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.endTransfer} is called. */
 export interface ArrivedSnapshot {
   readonly from: NodeId;
   readonly term: Term;
@@ -40,19 +40,19 @@ export interface ReceiverView {
   /** This node's own term. */
   readonly term: Term;
   /** Returns whether this node needs a snapshot that ends at `index` (rule `shouldInstallSnapshot`). */
-  readonly wants: (index: LogIndex) => boolean;
+  readonly needsSnapshot: (index: LogIndex) => boolean;
 }
 
 export class SnapshotReceiver {
-  readonly #storage: Pick<Checkpoints, 'receive'>;
-  /** The snapshot that is arriving or has arrived, until {@link settle} is called. */
+  readonly #checkpoints: Pick<Checkpoints, 'receive'>;
+  /** The snapshot that is arriving or has arrived, until {@link endTransfer} is called. */
   incoming: IncomingSnapshot | undefined;
 
   constructor(storage: Pick<Checkpoints, 'receive'>) {
-    this.#storage = storage;
+    this.#checkpoints = storage;
   }
 
-  /** The snapshot that has fully arrived, until {@link settle} is called. */
+  /** The snapshot that has fully arrived, until {@link endTransfer} is called. */
   get arrived(): ArrivedSnapshot | undefined {
     return this.incoming?.hasArrived === true ? this.incoming : undefined;
   }
@@ -94,14 +94,14 @@ export class SnapshotReceiver {
     const incoming = this.incoming;
     if (incoming === undefined || incoming.hasArrived) return undefined;
     const { file, position } = incoming;
-    if (!view.wants(position.index)) this.abort();
+    if (!view.needsSnapshot(position.index)) this.abort();
     else if (file.isComplete) {
       const { kind } = file.verify();
       if (kind === 'whole') {
         this.incoming = { ...incoming, hasArrived: true };
         return { arrived: incoming };
       }
-      if (kind !== 'more') return this.settle(kind === 'newer' ? 'unreadable' : kind);
+      if (kind !== 'more') return this.endTransfer(kind === 'newer' ? 'unreadable' : kind);
     }
     return undefined;
   }
@@ -110,7 +110,7 @@ export class SnapshotReceiver {
    * Ends the transfer, and returns the response for the leader. The outcome may be `installed` only if everything up to the
    * snapshot's position is durable on this node.
    */
-  settle(outcome: SnapshotOutcome): TransferEnd | undefined {
+  endTransfer(outcome: SnapshotOutcome): TransferEnd | undefined {
     if (this.incoming === undefined) return undefined;
     const { from, term, transfer, file } = this.incoming;
     file.discard();
@@ -153,14 +153,14 @@ export class SnapshotReceiver {
     )
       return undefined;
     this.clear();
-    const file = this.#storage.receive(identity);
+    const file = this.#checkpoints.receive(identity);
     this.incoming = { from, term, transfer, position, file, hasArrived: false };
     return file;
   }
 }
 
-/** Returns the outcome of a transfer that ends before it begins, or undefined if its parts are wanted. */
+/** Returns the outcome of a transfer that can be ended without receiving any part, or undefined if its parts are needed. */
 function findEarlyOutcome(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
-  if (!view.wants(part.position.index)) return 'installed';
+  if (!view.needsSnapshot(part.position.index)) return 'installed';
   return part.totalBytes > LIMITS.snapshotBytesMax ? 'tooLarge' : undefined;
 }

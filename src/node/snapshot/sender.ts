@@ -30,7 +30,7 @@ const IN_FLIGHT_BYTES_MIN = 2 ** 17;
 const PROBE_MS_MIN = 500;
 const PROBE_MS_MAX = 1000;
 /** The transfer is aborted if the follower sends nothing at all for this long. */
-const SILENCE_TIMEOUT_MS = 10_000;
+const IDLE_TIMEOUT_MS = 10_000;
 /** The transfer is aborted if the follower responds, but makes no progress for this long. */
 const PROGRESS_TIMEOUT_MS = 60_000;
 /** The time limit of the installation, during which the follower need not respond. It grows with the size of the snapshot. */
@@ -44,7 +44,7 @@ const DAMAGED_TRANSFERS_MAX = 3;
 /** An open snapshot, shared by its transfers. */
 interface OpenSnapshot {
   readonly position: LogPosition;
-  readonly bytes: SnapshotSource;
+  readonly reader: SnapshotSource;
   isVerified: boolean;
 }
 
@@ -54,23 +54,23 @@ interface OutgoingTransfer {
   /** The transfer number changes after each loss, so that late responses are recognized. */
   transfer: number;
   /** The number of bytes that the follower has acknowledged. */
-  received: number;
+  ackedBytes: number;
   /** Whether the follower's offset was requested. No parts are sent until the follower responds. */
   isProbing: boolean;
   /** The offset of the next byte to send. */
-  next: number;
+  nextOffset: number;
   /** No part has been lost since this offset. */
-  noLossFrom: number;
+  lossFreeSinceOffset: number;
   /** The time at which the follower's offset is requested, unless a response arrives first. */
   probeAtMs: number;
-  probeMs: number;
+  probeTimeoutMs: number;
   /** The time of the last message of any kind from this follower. */
   lastMessageMs: number;
   /** The time at which the transfer began or last made progress. */
-  progressMs: number;
+  lastProgressMs: number;
   damagedCount: number;
   /** The follower's rejection of the snapshot, if any. The transfer then ends at `untilMs`. */
-  rejection: { readonly why: string; readonly untilMs: number } | undefined;
+  rejection: { readonly reason: string; readonly untilMs: number } | undefined;
   /** Whether the receiver has confirmed that it installed the snapshot. */
   isInstalled: boolean;
 }
@@ -80,19 +80,19 @@ export interface EndedTransfer {
   readonly peer: NodeId;
   readonly ok: boolean;
   readonly position: LogPosition;
-  readonly why: string;
+  readonly reason: string;
 }
 
 export class SnapshotSender {
-  readonly #outgoing: Map<NodeId, OutgoingTransfer> = new Map();
+  readonly #transfers: Map<NodeId, OutgoingTransfer> = new Map();
   readonly #sources: Map<LogIndex, OpenSnapshot> = new Map();
-  #nextTransfer = 1;
+  #nextTransferNumber = 1;
 
   /**
    * Begins a transfer. If a transfer to this peer is in progress, it continues instead, as long as the log still has the entries
    * after its snapshot. A slow transfer would never end if it restarted for each newer snapshot.
    *
-   * @param snapshot its `open` is called unless another transfer has already opened it, and the sender closes it
+   * @param snapshot the snapshot to send. The sender opens it, unless another transfer already has, and closes it later
    * @param snapshot.logBase the index just before the first entry of the log
    * @returns whether a transfer began
    */
@@ -107,26 +107,26 @@ export class SnapshotSender {
     nowMs: number,
   ): boolean {
     const { position, logBase } = snapshot;
-    const currentTransfer = this.#outgoing.get(to);
+    const currentTransfer = this.#transfers.get(to);
     if (currentTransfer?.term === term && currentTransfer.source.position.index >= logBase) return false;
     const source = this.#sources.get(position.index) ?? {
       position,
-      bytes: snapshot.open(),
+      reader: snapshot.open(),
       isVerified: false,
     };
     this.#sources.set(position.index, source);
-    this.#outgoing.set(to, {
+    this.#transfers.set(to, {
       term,
       source,
-      transfer: this.#nextTransfer++,
-      received: 0,
+      transfer: this.#nextTransferNumber++,
+      ackedBytes: 0,
       isProbing: true,
-      next: 0,
-      noLossFrom: 0,
+      nextOffset: 0,
+      lossFreeSinceOffset: 0,
       probeAtMs: nowMs,
-      probeMs: PROBE_MS_MIN,
+      probeTimeoutMs: PROBE_MS_MIN,
       lastMessageMs: nowMs,
-      progressMs: nowMs,
+      lastProgressMs: nowMs,
       damagedCount: 0,
       rejection: undefined,
       isInstalled: false,
@@ -136,38 +136,38 @@ export class SnapshotSender {
 
   /** Records that a message of any kind came from this peer. */
   onMessage(from: NodeId, nowMs: number): void {
-    const outgoing = this.#outgoing.get(from);
+    const outgoing = this.#transfers.get(from);
     if (outgoing !== undefined) outgoing.lastMessageMs = nowMs;
   }
 
   /** Restarts the transfer to a peer that has reconnected, because the parts in flight are lost. */
   onConnected(peer: NodeId, nowMs: number): void {
-    const outgoing = this.#outgoing.get(peer);
+    const outgoing = this.#transfers.get(peer);
     if (outgoing === undefined) return;
     this.#restart(outgoing, nowMs);
     outgoing.lastMessageMs = nowMs;
   }
 
-  acknowledge(from: NodeId, { term, transfer, offset }: Ack, nowMs: number): void {
+  handleAck(from: NodeId, { term, transfer, offset }: Ack, nowMs: number): void {
     const outgoing = this.#findTransfer(from, { term, transfer });
-    if (outgoing === undefined || offset > outgoing.source.bytes.totalBytes) return;
-    const { received, next, isProbing } = outgoing;
-    if (!isProbing && offset <= received) {
+    if (outgoing === undefined || offset > outgoing.source.reader.totalBytes) return;
+    const { ackedBytes, nextOffset, isProbing } = outgoing;
+    if (!isProbing && offset <= ackedBytes) {
       // The receiver skipped a part, because one before it was lost.
-      if (offset === received && next > received) this.#restart(outgoing, nowMs);
+      if (offset === ackedBytes && nextOffset > ackedBytes) this.#restart(outgoing, nowMs);
       return;
     }
-    if (offset > received) outgoing.progressMs = nowMs;
-    outgoing.received = offset;
-    outgoing.next = isProbing ? offset : Math.max(next, offset);
-    if (isProbing) outgoing.noLossFrom = offset;
+    if (offset > ackedBytes) outgoing.lastProgressMs = nowMs;
+    outgoing.ackedBytes = offset;
+    outgoing.nextOffset = isProbing ? offset : Math.max(nextOffset, offset);
+    if (isProbing) outgoing.lossFreeSinceOffset = offset;
     outgoing.isProbing = false;
-    outgoing.probeMs = PROBE_MS_MIN;
+    outgoing.probeTimeoutMs = PROBE_MS_MIN;
     outgoing.probeAtMs = nowMs + PROBE_MS_MIN;
   }
 
   /** Handles the message with which the receiver ends a transfer. */
-  end(from: NodeId, end: SnapshotEnd, nowMs: number): void {
+  handleEnd(from: NodeId, end: SnapshotEnd, nowMs: number): void {
     const outgoing = this.#findTransfer(from, end);
     if (outgoing === undefined || outgoing.rejection !== undefined) return;
     if (end.outcome === 'installed') {
@@ -176,7 +176,7 @@ export class SnapshotSender {
     }
     if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_TRANSFERS_MAX)
       return this.#restart(outgoing, nowMs);
-    outgoing.rejection = { why: REJECTIONS[end.outcome], untilMs: nowMs + REJECTION_DELAY_MS };
+    outgoing.rejection = { reason: REJECTION_REASONS[end.outcome], untilMs: nowMs + REJECTION_DELAY_MS };
   }
 
   /**
@@ -191,33 +191,34 @@ export class SnapshotSender {
     isNeeded: (peer: NodeId, term: Term) => boolean,
   ): {
     readonly parts: readonly { readonly to: NodeId; readonly part: SnapshotPart }[];
-    readonly ended: readonly EndedTransfer[];
+    readonly endedTransfers: readonly EndedTransfer[];
   } {
     const parts: { readonly to: NodeId; readonly part: SnapshotPart }[] = [];
-    const ended: EndedTransfer[] = [];
-    for (const source of this.#sources.values()) source.isVerified ||= source.bytes.check();
-    for (const [peer, outgoing] of this.#outgoing) {
+    const endedTransfers: EndedTransfer[] = [];
+    for (const source of this.#sources.values()) source.isVerified ||= source.reader.check();
+    for (const [peer, outgoing] of this.#transfers) {
       if (!isNeeded(peer, outgoing.term)) {
-        this.#outgoing.delete(peer);
+        this.#transfers.delete(peer);
         continue;
       }
-      const end = findTransferResult(outgoing, nowMs);
-      if (end !== undefined) {
-        this.#outgoing.delete(peer);
-        ended.push({ peer, position: outgoing.source.position, ...end });
+      const result = findTransferResult(outgoing, nowMs);
+      if (result !== undefined) {
+        this.#transfers.delete(peer);
+        endedTransfers.push({ peer, position: outgoing.source.position, ...result });
       } else if (outgoing.source.isVerified && outgoing.rejection === undefined) {
         // After a timeout, the parts in flight count as lost.
-        if (nowMs >= outgoing.probeAtMs && outgoing.next > outgoing.received) this.#restart(outgoing, nowMs);
+        if (nowMs >= outgoing.probeAtMs && outgoing.nextOffset > outgoing.ackedBytes)
+          this.#restart(outgoing, nowMs);
         for (const part of generateParts(outgoing, nowMs)) parts.push({ to: peer, part });
       }
     }
-    return { parts, ended };
+    return { parts, endedTransfers };
   }
 
   /** The time at which {@link advance} next has work to do, or -Infinity if it has work now. */
   get deadlineMs(): number {
     let deadlineMs = Infinity;
-    for (const outgoing of this.#outgoing.values()) {
+    for (const outgoing of this.#transfers.values()) {
       if (!outgoing.source.isVerified) return -Infinity;
       deadlineMs = Math.min(deadlineMs, outgoing.rejection?.untilMs ?? outgoing.probeAtMs);
     }
@@ -225,23 +226,23 @@ export class SnapshotSender {
   }
 
   /** The index at which the log of each follower will begin after its transfer. */
-  get positions(): ReadonlyMap<NodeId, LogIndex> {
-    return new Map([...this.#outgoing].map(([peer, { source }]) => [peer, source.position.index]));
+  get indexesBeingSent(): ReadonlyMap<NodeId, LogIndex> {
+    return new Map([...this.#transfers].map(([peer, { source }]) => [peer, source.position.index]));
   }
 
   get isIdle(): boolean {
-    return this.#outgoing.size === 0;
+    return this.#transfers.size === 0;
   }
 
   /**
    * Closes unused snapshots, which take space on the disk. The newest one stays open, because a retry would otherwise have to
    * verify it again, which is slow.
    */
-  closeUnused(newest: LogIndex): void {
-    const used = new Set([...this.#outgoing.values()].map(({ source }) => source));
+  closeUnused(newestIndex: LogIndex): void {
+    const usedSources = new Set([...this.#transfers.values()].map(({ source }) => source));
     for (const [index, source] of this.#sources) {
-      if (index === newest || used.has(source)) continue;
-      source.bytes.close();
+      if (index === newestIndex || usedSources.has(source)) continue;
+      source.reader.close();
       this.#sources.delete(index);
     }
   }
@@ -249,8 +250,8 @@ export class SnapshotSender {
   /** Ends all transfers and closes their snapshots. */
   clear(): void {
     if (this.#sources.size === 0) return;
-    this.#outgoing.clear();
-    for (const { bytes } of this.#sources.values()) bytes.close();
+    this.#transfers.clear();
+    for (const { reader } of this.#sources.values()) reader.close();
     this.#sources.clear();
   }
 
@@ -258,19 +259,19 @@ export class SnapshotSender {
     from: NodeId,
     response: { readonly term: Term; readonly transfer: number },
   ): OutgoingTransfer | undefined {
-    const outgoing = this.#outgoing.get(from);
+    const outgoing = this.#transfers.get(from);
     return outgoing?.term === response.term && outgoing.transfer === response.transfer ? outgoing : undefined;
   }
 
   #restart(outgoing: OutgoingTransfer, nowMs: number): void {
-    outgoing.transfer = this.#nextTransfer++;
+    outgoing.transfer = this.#nextTransferNumber++;
     outgoing.isProbing = true;
-    outgoing.next = outgoing.received;
+    outgoing.nextOffset = outgoing.ackedBytes;
     outgoing.probeAtMs = nowMs;
   }
 }
 
-const REJECTIONS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> = {
+const REJECTION_REASONS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>> = {
   tooLarge: 'it exceeds the limit there',
   damaged: 'it is damaged in transfer again and again',
   unreadable: 'its format is unknown there',
@@ -280,37 +281,38 @@ const REJECTIONS: Readonly<Record<Exclude<SnapshotOutcome, 'installed'>, string>
 function findTransferResult(
   outgoing: OutgoingTransfer,
   nowMs: number,
-): { readonly ok: boolean; readonly why: string } | undefined {
-  if (outgoing.isInstalled) return { ok: true, why: 'it is installed' };
+): { readonly ok: boolean; readonly reason: string } | undefined {
+  if (outgoing.isInstalled) return { ok: true, reason: 'it is installed' };
   const { rejection, source } = outgoing;
   if (rejection !== undefined)
-    return nowMs < rejection.untilMs ? undefined : { ok: false, why: rejection.why };
-  const silentMs = nowMs - outgoing.lastMessageMs;
-  const stuckMs = nowMs - outgoing.progressMs;
-  if (outgoing.received === source.bytes.totalBytes) {
-    const installMs = INSTALL_MS_MIN + (source.bytes.totalBytes / 2 ** 20) * INSTALL_MS_PER_MIB;
-    if (stuckMs < installMs) return undefined;
-    return { ok: false, why: `it is not installed after ${Math.round(stuckMs)} ms` };
+    return nowMs < rejection.untilMs ? undefined : { ok: false, reason: rejection.reason };
+  const idleMs = nowMs - outgoing.lastMessageMs;
+  const stalledMs = nowMs - outgoing.lastProgressMs;
+  if (outgoing.ackedBytes === source.reader.totalBytes) {
+    const installTimeoutMs = INSTALL_MS_MIN + (source.reader.totalBytes / 2 ** 20) * INSTALL_MS_PER_MIB;
+    if (stalledMs < installTimeoutMs) return undefined;
+    return { ok: false, reason: `it is not installed after ${Math.round(stalledMs)} ms` };
   }
-  if (silentMs >= SILENCE_TIMEOUT_MS) return { ok: false, why: `no message for ${Math.round(silentMs)} ms` };
-  if (stuckMs >= PROGRESS_TIMEOUT_MS) return { ok: false, why: `no progress for ${Math.round(stuckMs)} ms` };
+  if (idleMs >= IDLE_TIMEOUT_MS) return { ok: false, reason: `no message for ${Math.round(idleMs)} ms` };
+  if (stalledMs >= PROGRESS_TIMEOUT_MS)
+    return { ok: false, reason: `no progress for ${Math.round(stalledMs)} ms` };
   return undefined;
 }
 
 function* generateParts(outgoing: OutgoingTransfer, nowMs: number): IterableIterator<SnapshotPart> {
-  const { bytes } = outgoing.source;
+  const { reader } = outgoing.source;
   if (nowMs >= outgoing.probeAtMs) {
-    outgoing.probeAtMs = nowMs + outgoing.probeMs;
-    outgoing.probeMs = Math.min(outgoing.probeMs * 2, PROBE_MS_MAX);
-    yield createPart(outgoing, outgoing.received, new Uint8Array(0));
+    outgoing.probeAtMs = nowMs + outgoing.probeTimeoutMs;
+    outgoing.probeTimeoutMs = Math.min(outgoing.probeTimeoutMs * 2, PROBE_MS_MAX);
+    yield createPart(outgoing, outgoing.ackedBytes, new Uint8Array(0));
   }
-  const bytesSinceLoss = outgoing.received - outgoing.noLossFrom;
+  const bytesSinceLoss = outgoing.ackedBytes - outgoing.lossFreeSinceOffset;
   const windowBytes = Math.min(IN_FLIGHT_BYTES_MIN + bytesSinceLoss, IN_FLIGHT_BYTES_MAX);
-  const end = Math.min(outgoing.received + windowBytes, bytes.totalBytes);
-  while (!outgoing.isProbing && outgoing.next < end) {
-    const part = bytes.read(outgoing.next);
-    yield createPart(outgoing, outgoing.next, part);
-    outgoing.next += part.length;
+  const end = Math.min(outgoing.ackedBytes + windowBytes, reader.totalBytes);
+  while (!outgoing.isProbing && outgoing.nextOffset < end) {
+    const part = reader.read(outgoing.nextOffset);
+    yield createPart(outgoing, outgoing.nextOffset, part);
+    outgoing.nextOffset += part.length;
   }
 }
 
@@ -321,8 +323,8 @@ function createPart(outgoing: OutgoingTransfer, offset: number, bytes: Uint8Arra
     term,
     transfer,
     position: source.position,
-    totalBytes: source.bytes.totalBytes,
-    crc32: source.bytes.crc32,
+    totalBytes: source.reader.totalBytes,
+    crc32: source.reader.crc32,
     offset,
     partCrc32: crc32(bytes),
     bytes,

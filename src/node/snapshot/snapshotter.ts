@@ -1,6 +1,6 @@
 /**
  * Saves a snapshot of this node after enough applied entries, when the engine's memory is full, or on request, and then compacts
- * the log. It writes one slice per turn, because saving a large store takes longer than an election timeout.
+ * the log. It writes one slice per event loop turn, because saving a large store takes longer than an election timeout.
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { type ErrorReply, type Reply, createErrorReply } from '../../net/protocol.ts';
@@ -23,8 +23,8 @@ const TRAILING_ENTRIES = 10_000;
 const TRAILING_BYTES = 4 * 2 ** 20;
 const TRAILING_RATIO = 1 / 8;
 /**
- * A snapshot is due when the log reaches this size, however few entries it has, unless the snapshot would be larger. Until then,
- * the whole log is kept in memory.
+ * A snapshot is due when the log reaches this size, however few entries it has, or the size of the snapshot if that is larger.
+ * Until then, the whole log is kept in memory.
  */
 const LOG_BYTES_MAX = 16 * 2 ** 20;
 /** On a small disk a snapshot is due earlier, but not before the log has reached this fraction of the snapshot's size. */
@@ -32,9 +32,12 @@ const LOG_RATIO_MIN = 1 / 8;
 /** The minimum interval between two snapshots on a full disk. */
 const FULL_DISK_INTERVAL_MS = 1000;
 /** The maximum number of waiting `compact` requests. Further requests are rejected. */
-const WAITING_MAX = 64;
+const REQUESTS_MAX = 64;
 
-/** After each slice of a snapshot that is not urgent, the thread serves clients for this multiple of the slice's duration. */
+/**
+ * After each slice of a snapshot that is not urgent, the snapshot pauses for this multiple of the slice's duration, so that the
+ * thread can serve clients.
+ */
 const PAUSE_FACTOR = 2;
 /** The time limit for the slices of one turn, when the log grows so fast that one slice is not enough. */
 const SLICES_MS_MAX = 25;
@@ -42,25 +45,24 @@ const SLICES_MS_MAX = 25;
 interface SnapshotInProgress {
   readonly index: LogIndex;
   readonly writer: CheckpointWriter;
-  /** The approximate size of the snapshot. */
-  readonly costBytes: number;
+  readonly estimatedBytes: number;
   /** The size of the entries since the previous snapshot. */
   readonly loggedBytes: number;
   /** The callbacks of the requests for this snapshot. If there are any, the whole log before the snapshot is compacted. */
-  readonly waiting: readonly ((reply: Reply) => void)[];
+  readonly requests: readonly ((reply: Reply) => void)[];
 }
 
 export interface SnapshotterContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs' | 'wake'>;
   readonly options: Pick<NodeOptions, 'snapshotEntries' | 'trailingEntries'>;
-  readonly safetyHooks: Pick<SafetyHooks, 'snapshotState'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'selectSnapshotState'>;
   readonly checkpoints: Checkpoints;
-  readonly store: Pick<LogStore, 'compact' | 'isRemoving' | 'removeSlice'>;
+  readonly logStore: Pick<LogStore, 'compact' | 'hasSegmentsToRemove' | 'removeNextSegment'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'formatStateLines'>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
   readonly quota: Pick<
     DiskQuota,
-    'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'markResumed'
+    'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'markResumed'
   >;
   readonly snapshots: Pick<SnapshotTransfer, 'computeLogFloor'>;
   readonly busyHeartbeat: Pick<BusyHeartbeat, 'finishWork'>;
@@ -71,13 +73,13 @@ export interface SnapshotterContext extends EventSink {
 export class Snapshotter {
   readonly #node: SnapshotterContext;
   #currentSnapshot: SnapshotInProgress | undefined;
+  /** The callbacks of the requests that wait for the next snapshot to begin. */
   #requests: ((reply: Reply) => void)[] = [];
   /** The time at which the next slice is due. If it is undefined, the slice is due at once. */
   #pauseUntilMs: number | undefined;
   /** The size of the entries that were applied since the last snapshot began. */
   #loggedBytes = 0;
-  /** The time at which the last snapshot began. */
-  #beganMs = -Infinity;
+  #lastBeganMs = -Infinity;
 
   constructor(node: SnapshotterContext) {
     this.#node = node;
@@ -85,34 +87,39 @@ export class Snapshotter {
 
   /** Whether a snapshot is being written or was requested, or segments are left to remove. */
   get #isBusy(): boolean {
-    return this.#currentSnapshot !== undefined || this.#requests.length > 0 || this.#node.store.isRemoving;
+    return (
+      this.#currentSnapshot !== undefined ||
+      this.#requests.length > 0 ||
+      this.#node.logStore.hasSegmentsToRemove
+    );
   }
 
   /** A snapshot is urgent if a client waits for it, or if the engine, the log or the disk is full or soon will be. */
   get #isUrgent(): boolean {
     const { checkpoints, quota } = this.#node;
-    const waiting = this.#requests.length + (this.#currentSnapshot?.waiting.length ?? 0);
+    const requestCount = this.#requests.length + (this.#currentSnapshot?.requests.length ?? 0);
     const isFull = checkpoints.isDue || this.#loggedBytes > Math.min(LOG_BYTES_MAX, quota.spareBytes);
-    return waiting > 0 || isFull || this.#isBehind;
+    return requestCount > 0 || isFull || this.#isBehind;
   }
 
   /**
-   * Whether the snapshot is behind schedule. It should be complete when the log has half the size at which the next one is due.
+   * Whether the current snapshot is behind schedule. It should be complete by the time the log has grown to half the size at
+   * which the next snapshot is due.
    */
   get #isBehind(): boolean {
     if (this.#currentSnapshot === undefined) return false;
-    const { costBytes, writer } = this.#currentSnapshot;
-    const share = (2 * this.#loggedBytes) / Math.max(LOG_BYTES_MAX, costBytes);
-    return writer.writtenBytes < costBytes * Math.min(1, share) - SNAPSHOT_SLICE_BYTES;
+    const { estimatedBytes, writer } = this.#currentSnapshot;
+    const expectedProgress = (2 * this.#loggedBytes) / Math.max(LOG_BYTES_MAX, estimatedBytes);
+    return writer.writtenBytes < estimatedBytes * Math.min(1, expectedProgress) - SNAPSHOT_SLICE_BYTES;
   }
 
   /** The disk space that the next snapshot will need, or that the one being written still needs. */
   get neededBytes(): number {
-    if (this.#currentSnapshot === undefined) return this.#costBytes;
-    return Math.max(0, this.#currentSnapshot.costBytes - this.#currentSnapshot.writer.writtenBytes);
+    if (this.#currentSnapshot === undefined) return this.#estimatedBytes;
+    return Math.max(0, this.#currentSnapshot.estimatedBytes - this.#currentSnapshot.writer.writtenBytes);
   }
 
-  get #costBytes(): number {
+  get #estimatedBytes(): number {
     return this.#node.checkpoints.estimateCheckpointBytes(this.#node.machine.store);
   }
 
@@ -127,7 +134,7 @@ export class Snapshotter {
 
   /** Requests a snapshot of the current state, and compaction of the whole log before it. `done` is called once. */
   request(done: (reply: Reply) => void): void {
-    if (this.#requests.length >= WAITING_MAX)
+    if (this.#requests.length >= REQUESTS_MAX)
       return done(createErrorReply('unavailable', 'Too many compaction requests are waiting'));
     this.#requests.push(done);
   }
@@ -135,103 +142,112 @@ export class Snapshotter {
   /** Does a slice of the snapshot and of the engine's background work. */
   work(): void {
     const { quota, checkpoints, env, nowMs } = this.#node;
-    const beganMs = env.nowMs();
-    const isPausing = beganMs < (this.#pauseUntilMs ?? -Infinity) && !this.#isUrgent;
+    const startMs = env.nowMs();
+    const isPausing = startMs < (this.#pauseUntilMs ?? -Infinity) && !this.#isUrgent;
     if (!isPausing) this.#pauseUntilMs = undefined;
-    if (quota.failure !== undefined || quota.isPaused || quota.isInstalling) return;
-    let hasMore = false;
-    const isDone = quota.tryInBackground('a snapshot', () => {
+    if (quota.failureReason !== undefined || quota.isPaused || quota.isInstalling) return;
+    let hasMoreWork = false;
+    const hasSucceeded = quota.tryInBackground('a snapshot', () => {
       if (!isPausing) this.#advance(nowMs);
       if (!this.#isBusy) quota.markResumed();
-      else if (!isPausing && !this.#isUrgent && env.nowMs() > beganMs)
-        this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - beganMs);
-      hasMore = checkpoints.engine.work() || (this.#isBusy && this.#pauseUntilMs === undefined);
+      else if (!isPausing && !this.#isUrgent && env.nowMs() > startMs)
+        this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - startMs);
+      hasMoreWork = checkpoints.engine.work() || (this.#isBusy && this.#pauseUntilMs === undefined);
     });
-    if (!isDone) this.abort();
-    if (hasMore) env.wake();
+    if (!hasSucceeded) this.abort();
+    if (hasMoreWork) env.wake();
   }
 
-  /** Removes one log segment, and writes part of a snapshot or begins one that is due. Throws the errors of the disk. */
+  /** Removes one log segment, and writes part of a snapshot or begins one that is due. Disk errors propagate to the caller. */
   #advance(nowMs: number): void {
-    const { store } = this.#node;
-    if (store.isRemoving) store.removeSlice();
-    if (this.#currentSnapshot === undefined) return this.#begin(nowMs);
-    const { index, writer, waiting } = this.#currentSnapshot;
+    const { logStore } = this.#node;
+    if (logStore.hasSegmentsToRemove) logStore.removeNextSegment();
+    if (this.#currentSnapshot === undefined) return this.#beginIfDue(nowMs);
+    const { index, writer, requests } = this.#currentSnapshot;
     const { env } = this.#node;
     const untilMs = env.nowMs() + SLICES_MS_MAX;
     let isDone = writer.advance();
-    // One turn may append megabytes to the log.
+    // A single turn may append megabytes to the log, so one slice is not always enough to keep up.
     while (!isDone && this.#isBehind && env.nowMs() < untilMs) isDone = writer.advance();
     if (!isDone) return;
     this.#currentSnapshot = undefined;
     this.#node.logEvent(2, 'snapshot', `saves a snapshot at ${index}`, { kind: 'snapshotSaved', index });
-    this.#onSaved(index, waiting, nowMs);
+    this.#onSaved(index, requests, nowMs);
   }
 
-  /** Aborts the current snapshot, as when a newer one was received. Its requests wait for the next snapshot. */
+  /** Aborts the current snapshot, for example because a newer one was received. Its requests wait for the next snapshot. */
   abort(): void {
     this.#currentSnapshot?.writer.abort();
     this.#loggedBytes += this.#currentSnapshot?.loggedBytes ?? 0;
-    this.#requests = [...(this.#currentSnapshot?.waiting ?? []), ...this.#requests];
+    this.#requests = [...(this.#currentSnapshot?.requests ?? []), ...this.#requests];
     this.#currentSnapshot = undefined;
   }
 
   /** Fails all requests, without touching the disk. */
   fail(rejection: ErrorReply): void {
-    const waiting = [...(this.#currentSnapshot?.waiting ?? []), ...this.#requests];
+    const requests = [...(this.#currentSnapshot?.requests ?? []), ...this.#requests];
     this.#currentSnapshot = undefined;
     this.#requests = [];
-    for (const done of waiting) done(rejection);
+    for (const done of requests) done(rejection);
   }
 
-  #begin(nowMs: number): void {
+  #beginIfDue(nowMs: number): void {
     const { checkpoints, machine, raft, safetyHooks, busyHeartbeat, env } = this.#node;
     const { applied } = machine;
     const newestIndex = checkpoints.position.index;
     if (!this.#isDue(applied - newestIndex, nowMs) && this.#requests.length === 0) return;
     const term = raft.log.term(applied);
-    const waiting = this.#requests;
+    const requests = this.#requests;
     if (applied <= newestIndex || term === undefined) {
       // Nothing was applied since the newest snapshot, so that one satisfies the requests.
       this.#loggedBytes = 0;
       this.#requests = [];
-      if (waiting.length > 0) this.#onSaved(newestIndex, waiting, nowMs);
+      if (requests.length > 0) this.#onSaved(newestIndex, requests, nowMs);
       return;
     }
-    const begunMs = env.nowMs();
-    const state = safetyHooks.snapshotState(machine.formatStateLines());
-    busyHeartbeat.finishWork(begunMs);
-    const costBytes = this.#costBytes;
+    const startMs = env.nowMs();
+    const state = safetyHooks.selectSnapshotState(machine.formatStateLines());
+    busyHeartbeat.finishWork(startMs);
+    const estimatedBytes = this.#estimatedBytes;
     const writer = checkpoints.begin({ index: applied, term }, raft.log.configAt(applied), state);
-    this.#currentSnapshot = { index: applied, writer, costBytes, loggedBytes: this.#loggedBytes, waiting };
+    this.#currentSnapshot = {
+      index: applied,
+      writer,
+      estimatedBytes,
+      loggedBytes: this.#loggedBytes,
+      requests,
+    };
     this.#loggedBytes = 0;
-    this.#beganMs = nowMs;
+    this.#lastBeganMs = nowMs;
     this.#requests = [];
   }
 
-  /** Returns whether a snapshot pays off, given that `entryCount` entries were applied since the newest one. */
+  /** Returns whether a snapshot is worth its cost, given that `entryCount` entries were applied since the newest one. */
   #isDue(entryCount: number, nowMs: number): boolean {
     const { checkpoints, options, quota } = this.#node;
-    if (checkpoints.isDue || entryCount >= Math.max(options.snapshotEntries, checkpoints.costEntries))
+    if (
+      checkpoints.isDue ||
+      entryCount >= Math.max(options.snapshotEntries, checkpoints.minEntriesBetweenCheckpoints)
+    )
       return true;
-    const costBytes = this.#costBytes;
-    if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, costBytes)) return true;
-    if (quota.spareBytes <= 0 && nowMs < this.#beganMs + FULL_DISK_INTERVAL_MS) return false;
-    return this.#loggedBytes >= Math.max(quota.spareBytes / 4, costBytes * LOG_RATIO_MIN);
+    const estimatedBytes = this.#estimatedBytes;
+    if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, estimatedBytes)) return true;
+    if (quota.spareBytes <= 0 && nowMs < this.#lastBeganMs + FULL_DISK_INTERVAL_MS) return false;
+    return this.#loggedBytes >= Math.max(quota.spareBytes / 4, estimatedBytes * LOG_RATIO_MIN);
   }
 
   /** Replies to the requests for a snapshot that has become durable, and compacts the log. */
-  #onSaved(snapshotIndex: LogIndex, waiting: SnapshotInProgress['waiting'], nowMs: number): void {
-    const { raft, store, snapshots, options, quota } = this.#node;
-    for (const done of waiting) done({ kind: 'ok', index: snapshotIndex });
+  #onSaved(snapshotIndex: LogIndex, requests: SnapshotInProgress['requests'], nowMs: number): void {
+    const { raft, logStore, snapshots, options, quota } = this.#node;
+    for (const done of requests) done({ kind: 'ok', index: snapshotIndex });
     const { snapshotEntries } = options;
     const entriesMax = Math.min(options.trailingEntries ?? TRAILING_ENTRIES, snapshotEntries);
-    const usualBytesMax = Math.max(TRAILING_BYTES, this.#costBytes * TRAILING_RATIO);
+    const usualBytesMax = Math.max(TRAILING_BYTES, this.#estimatedBytes * TRAILING_RATIO);
     const bytesMax = Math.min(usualBytesMax, quota.spareBytes / 8);
     const trailingEntries =
-      waiting.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
+      requests.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
     const index = snapshots.computeLogFloor({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
     raft.step(nowMs, { kind: 'compact', index });
-    store.compact(index);
+    logStore.compact(index);
   }
 }

@@ -29,11 +29,14 @@ export interface TransferContext extends EventSink {
   readonly options: Pick<NodeOptions, 'rules'>;
   readonly outbox: Pick<Outbox, 'add'>;
   readonly checkpoints: Checkpoints;
-  readonly store: Pick<LogStore, 'walBytes'>;
+  readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly quota: Pick<DiskQuota, 'spareBytes' | 'failure' | 'isPaused' | 'isInstalling' | 'tryInBackground'>;
-  /** Aborts the snapshot that this node is saving. */
+  readonly quota: Pick<
+    DiskQuota,
+    'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground'
+  >;
+  /** Lets the transfer abort the snapshot that this node is saving. */
   readonly snapshotter: { abort(): void };
   /** The time of the current turn. */
   readonly nowMs: number;
@@ -57,9 +60,9 @@ export class SnapshotTransfer {
         if (this.#node.quota.isPaused) return;
         return this.#tryReceiving(() => this.#handlePart(from, envelope, nowMs));
       case 'snapshotAck':
-        return this.sender.acknowledge(from, envelope, nowMs);
+        return this.sender.handleAck(from, envelope, nowMs);
       case 'snapshotEnd':
-        return this.sender.end(from, envelope, nowMs);
+        return this.sender.handleEnd(from, envelope, nowMs);
       default:
         return unreachable(envelope);
     }
@@ -77,8 +80,8 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Installs the snapshot that the core has accepted. If a resource runs out, it is called again, even if only the log write
-   * after the installation failed.
+   * Installs the snapshot that the core has accepted. After resource exhaustion the node calls this method again, even if the
+   * installation succeeded and only the following log write failed.
    */
   install({ position }: InstalledSnapshot): void {
     const { index } = position;
@@ -95,17 +98,17 @@ export class SnapshotTransfer {
   }
 
   /** Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected. */
-  settleIncoming(): void {
+  finishIncoming(): void {
     const { arrived } = this.receiver;
     if (arrived === undefined || this.#node.quota.isInstalling) return;
     if (arrived.position.index <= this.#node.raft.status.commit)
-      this.#sendEnd(this.receiver.settle('installed'));
+      this.#sendEnd(this.receiver.endTransfer('installed'));
     // The core rejected the snapshot, because it came from a deposed leader.
     else this.receiver.clear();
   }
 
   /** Sends the newest snapshot to a follower, at the core's request. */
-  start(peer: NodeId, nowMs: number): void {
+  startSending(peer: NodeId, nowMs: number): void {
     const { checkpoints, raft } = this.#node;
     const { position } = checkpoints;
     const { term, first } = raft.status;
@@ -120,10 +123,10 @@ export class SnapshotTransfer {
     });
   }
 
-  /** Continues sending, after all other messages of the turn. */
-  advance(nowMs: number): void {
+  /** Continues the outgoing transfers. It is called after all other messages of the turn have been sent. */
+  continueSending(nowMs: number): void {
     const { raft, quota } = this.#node;
-    if (quota.failure !== undefined) return;
+    if (quota.failureReason !== undefined) return;
     if (!raft.isLeader) this.sender.clear();
     else if (!this.sender.isIdle) this.#trySending(() => this.#send(nowMs));
   }
@@ -135,24 +138,33 @@ export class SnapshotTransfer {
     // log, it needs no snapshot.
     const laggingPeers = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
     // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
-    for (const [peer, index] of this.sender.positions)
+    for (const [peer, index] of this.sender.indexesBeingSent)
       if (!laggingPeers.has(peer)) this.#retention.recordDelivery(peer, index, nowMs);
     const isNeeded = (peer: NodeId, transferTerm: number): boolean =>
       transferTerm === term && laggingPeers.has(peer);
-    const { parts, ended } = this.sender.advance(nowMs, isNeeded);
+    const { parts, endedTransfers } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
-    for (const transfer of ended) this.#finishTransfer(transfer, nowMs);
+    for (const transfer of endedTransfers) this.#finishTransfer(transfer, nowMs);
     this.sender.closeUnused(checkpoints.position.index);
-    if (ended.length > 0 || this.sender.deadlineMs <= nowMs) env.wake();
+    if (endedTransfers.length > 0 || this.sender.deadlineMs <= nowMs) env.wake();
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot. */
   computeLogFloor(saved: SavedSnapshot): LogIndex {
-    const { raft, store, machine, quota } = this.#node;
+    const { raft, logStore, machine, quota } = this.#node;
     this.sender.closeUnused(saved.snapshotIndex);
     const { peers } = raft.status;
-    const bytes = { walBytes: store.walBytes, dataBytes: machine.store.bytes, spareBytes: quota.spareBytes };
-    return this.#retention.computeFloor({ ...saved, ...bytes, peers, sending: this.sender.positions });
+    const bytes = {
+      walBytes: logStore.walBytes,
+      dataBytes: machine.store.bytes,
+      spareBytes: quota.spareBytes,
+    };
+    return this.#retention.computeCompactionIndex({
+      ...saved,
+      ...bytes,
+      peers,
+      indexesBeingSent: this.sender.indexesBeingSent,
+    });
   }
 
   /** Ends all transfers and closes their files. Received parts stay on disk. */
@@ -183,14 +195,17 @@ export class SnapshotTransfer {
     if (response !== undefined) this.#node.outbox.add(from, response);
   }
 
-  /** Passes a snapshot to the core. An invalid configuration in it is a peer's fault, and counts as damage in transfer. */
+  /**
+   * Passes a snapshot to the core. If its configuration is invalid, the local disk is not to blame, so the snapshot is treated as
+   * damaged in transit.
+   */
   #passToCore({ from, term, position, file }: ArrivedSnapshot, nowMs: number): void {
     let config: Config;
     try {
       config = parseSnapshotConfig(file.meta);
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
-      this.#sendEnd(this.receiver.settle('damaged'));
+      this.#sendEnd(this.receiver.endTransfer('damaged'));
       return this.#node.logEvent(1, 'snapshot', `refuses the snapshot of n${from}: ${error.message}`);
     }
     this.#node.raft.step(nowMs, {
@@ -199,17 +214,17 @@ export class SnapshotTransfer {
     });
   }
 
-  #sendEnd(ended: TransferEnd | undefined): void {
-    if (ended !== undefined) this.#node.outbox.add(ended.to, ended.end);
+  #sendEnd(transferEnd: TransferEnd | undefined): void {
+    if (transferEnd !== undefined) this.#node.outbox.add(transferEnd.to, transferEnd.end);
   }
 
-  #finishTransfer({ peer, ok, position, why }: EndedTransfer, nowMs: number): void {
+  #finishTransfer({ peer, ok, position, reason }: EndedTransfer, nowMs: number): void {
     if (ok) this.#retention.recordDelivery(peer, position.index, nowMs);
     else
       this.#node.logEvent(
         1,
         'snapshot',
-        `gives up sending n${peer} the snapshot at ${position.index}: ${why}`,
+        `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`,
       );
     this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
   }
@@ -218,6 +233,6 @@ export class SnapshotTransfer {
     const { raft, options } = this.#node;
     const { rules = RULES } = options;
     const { term, commit } = raft.status;
-    return { term, wants: (index) => rules.shouldInstallSnapshot(index, commit) };
+    return { term, needsSnapshot: (index) => rules.shouldInstallSnapshot(index, commit) };
   }
 }

@@ -32,7 +32,7 @@ export interface NodePlan {
   /** Name of the cluster, which nodes compare in their handshake. */
   readonly cluster: string;
   /** See `NodeOptions`. */
-  readonly electsAtOnce?: boolean;
+  readonly shouldElectAtOnce?: boolean;
   readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
   readonly snapshotEntries: number;

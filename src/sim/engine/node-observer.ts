@@ -59,7 +59,7 @@ export class NodeObserver {
       Math.min(last, this.#firstIndex + this.#entries.length - 1),
     );
     if (lastUnchangedIndex === last && last === previousLastIndex) return NO_LOG_CHANGES;
-    const appended = last > lastUnchangedIndex ? this.#node.tail(last - lastUnchangedIndex) : [];
+    const appended = last > lastUnchangedIndex ? this.#node.getLogTail(last - lastUnchangedIndex) : [];
     this.#entries.length = Math.max(0, lastUnchangedIndex - this.#firstIndex + 1);
     for (const entry of appended) this.#entries.push(entry);
     return {
@@ -80,7 +80,7 @@ export class NodeObserver {
     let step = 1;
     while (lastUnchangedIndex >= first) {
       const from = Math.max(first, lastUnchangedIndex - step + 1);
-      const tail = this.#node.tail(last - from + 1);
+      const tail = this.#node.getLogTail(last - from + 1);
       while (
         lastUnchangedIndex >= from &&
         !isSame(at(tail, lastUnchangedIndex - from), at(this.#entries, lastUnchangedIndex - this.#firstIndex))

@@ -149,7 +149,7 @@ export class SimNode {
       },
       random,
       ids: random,
-      secrets: new Random(`${plan.seed}/${plan.id}/${bootId}/secrets`),
+      secureRandom: new Random(`${plan.seed}/${plan.id}/${bootId}/secrets`),
       // A slow sync blocks the thread in the middle of a turn.
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {
@@ -171,7 +171,7 @@ export class SimNode {
     const node = defined(this.#node, 'running node');
     this.#clock = turn;
     if (turn.timesOut === true) node.fireElectionTimer(turn.nowMs);
-    for (const peer of turn.connected) node.connected(peer);
+    for (const peer of turn.connected) node.onConnected(peer);
     for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES_CODEC.decode(bytes));
     for (const { id, request, options } of turn.requests) {
       this.#unansweredIds.add(id);

@@ -23,47 +23,49 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'snapshot-without-sessions',
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
-    { snapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
+    { selectSnapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
   ),
   // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored, and the client is told of success.
   defineMutant(
     'ignores-a-failed-sync',
     'A node continues after a failed write or sync, as if the data were durable.',
-    { stopsAfter: () => false },
+    { shouldStopAfter: () => false },
   ),
   // This store once confused the two, so that a brief excess of connections stopped a node permanently.
   defineMutant(
     'gives-up-without-a-descriptor',
     'A node that has no free file descriptor takes that for a disk failure, and stops.',
-    { waitsAfter: (error) => getExhaustedResource(error) === 'space' },
+    { shouldWaitAfter: (error) => getExhaustedResource(error) === 'space' },
   ),
   // All four Raft packages on npm have this bug. etcd offers it as the flag --unsafe-no-fsync.
   defineMutant('never-syncs', 'A node treats its writes as durable without a sync.', {
-    fileSystem: (fs) => withoutFileSync(fs, () => true),
+    wrapFileSystem: (fs) => withoutFileSync(fs, () => true),
   }),
   defineMutant('log-without-sync', 'A node treats its log as durable without a sync.', {
-    fileSystem: (fs) => withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
+    wrapFileSystem: (fs) =>
+      withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
   }),
   // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed, and the log is cut.
   defineMutant('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
-    fileSystem: (fs) => withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
+    wrapFileSystem: (fs) =>
+      withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
   }),
   defineMutant(
     'forgets-the-directory',
     'A new file is synced, but not its directory, so that a power cut removes the file.',
-    { fileSystem: (fs) => withoutDirectorySync(fs) },
+    { wrapFileSystem: (fs) => withoutDirectorySync(fs) },
   ),
   // oxide-kv (Rust), restore_wal_log, and NuRaft #185: reading stops at the first bad record, and writing goes on there.
   defineMutant(
     'cuts-at-damage',
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
-    { fileSystem: (fs) => withTruncationAtDamage(fs) },
+    { wrapFileSystem: (fs) => withTruncationAtDamage(fs) },
   ),
   // oxide-kv (Rust), node.rs:1896: the log is truncated in memory, but the file is only ever appended to.
   defineMutant(
     'cuts-only-in-memory',
     'Entries that were truncated because they conflict with the leader are back after a restart.',
-    { endAfterReplay: (written, before) => Math.max(written, before) },
+    { getLastIndexAfterReplay: (written, before) => Math.max(written, before) },
   ),
   // openraft's FAQ and etcd both warn against a node that reuses an id without its data and votes as before.
   defineMutant(
@@ -76,18 +78,18 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'welcomes-old-copies',
     'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',
-    { remembers: () => true },
+    { containsBootId: () => true },
   ),
   defineMutant(
     'looks-at-the-clock-once',
     'A leader checks its lease against the time at the start of the turn, however long the turn was paused since.',
-    { leaseClock: (turnMs) => turnMs },
+    { getLeaseCheckMs: (turnMs) => turnMs },
   ),
   // ra #145, curvine #676: commands have no sequence numbers, or the numbers are not stored.
   defineMutant(
     'repeats-retries',
     'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
-    { request: (request) => withoutSession(request) },
+    { prepareRequest: (request) => withoutSession(request) },
   ),
 ];
 

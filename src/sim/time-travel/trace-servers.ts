@@ -76,7 +76,7 @@ export class TraceServers {
       const recoveredNode = simNode.recoverCopy();
       if (recoveredNode === undefined)
         return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };
-      const log = recoveredNode.tail(Infinity).map(describeEntry);
+      const log = recoveredNode.getLogTail(Infinity).map(describeEntry);
       return { ...describeRaft(recoveredNode.observe()), lastApplied: 0, log, electionTimer: undefined };
     }
     const { role, term, deadlineMs, config, last } = observation.raft;
@@ -92,7 +92,9 @@ export class TraceServers {
     if (hearsLeader && role === 'follower') this.#heardMs.set(id, clock.read(nowMs));
     const heardMs = this.#heardMs.get(id);
     const changedEntries =
-      observation === before?.seen ? [] : simNode.node.tail(observation.appended.length).map(describeEntry);
+      observation === before?.seen
+        ? []
+        : simNode.node.getLogTail(observation.appended.length).map(describeEntry);
     return {
       ...describeRaft(observation),
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),

@@ -198,7 +198,7 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   solo.deliver(2, { ...known, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
   solo.deliver(3, { ...createHello(3), cluster: 'frozen' });
   solo.turn();
-  expect([2, 3].map((id) => solo.node.isKnown(id))).toEqual([true, false]);
+  expect([2, 3].map((id) => solo.node.isAccepted(id))).toEqual([true, false]);
   const term = solo.lead();
   solo.deliverRaft(2, { kind: 'appendReply', term, match: 10, round: 1 });
   solo.turn();

@@ -11,7 +11,7 @@ import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
 function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'bar'> {
   const bar = node?.observe().raft.commit ?? 0;
-  const entries = (node?.tail(100_000) ?? []).map((entry) => ({
+  const entries = (node?.getLogTail(100_000) ?? []).map((entry) => ({
     index: entry.index,
     term: entry.term,
     command: describeEntry(entry).command,

@@ -12,7 +12,7 @@ const VIEW: RetentionView = {
   dataBytes: 1,
   spareBytes: Infinity,
   peers: [],
-  sending: new Map(),
+  indexesBeingSent: new Map(),
 };
 
 function peer(id: number, match: number): PeerProgress {
@@ -22,28 +22,28 @@ function peer(id: number, match: number): PeerProgress {
 describe('LogRetention', () => {
   test('keeps the trailing entries before a snapshot, and never returns a negative index', () => {
     const retention = new LogRetention();
-    expect(retention.computeFloor(VIEW)).toBe(990);
-    expect(retention.computeFloor({ ...VIEW, trailingEntries: 0 })).toBe(1000);
-    expect(retention.computeFloor({ ...VIEW, snapshotIndex: 4 })).toBe(0);
+    expect(retention.computeCompactionIndex(VIEW)).toBe(990);
+    expect(retention.computeCompactionIndex({ ...VIEW, trailingEntries: 0 })).toBe(1000);
+    expect(retention.computeCompactionIndex({ ...VIEW, snapshotIndex: 4 })).toBe(0);
   });
 
   test('keeps the entries after a snapshot in transfer, up to four times the usual number', () => {
     const retention = new LogRetention();
-    for (let i = 0; i < 5; i++) retention.computeFloor(VIEW);
-    expect(retention.computeFloor({ ...VIEW, sending: new Map([[2, 700]]) })).toBe(700);
-    expect(retention.computeFloor({ ...VIEW, sending: new Map([[2, 600]]) })).toBe(600);
-    expect(retention.computeFloor({ ...VIEW, sending: new Map([[2, 599]]) })).toBe(990);
+    for (let i = 0; i < 5; i++) retention.computeCompactionIndex(VIEW);
+    expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]) })).toBe(700);
+    expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 600]]) })).toBe(600);
+    expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 599]]) })).toBe(990);
     const both = new Map([
       [2, 700],
       [3, 100],
     ]);
-    expect(retention.computeFloor({ ...VIEW, sending: both })).toBe(700);
+    expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: both })).toBe(700);
   });
 
   test('waits for no follower if the log is too large for its data or for the disk', () => {
     const retention = new LogRetention();
     const floor = (view: Partial<RetentionView>): number =>
-      retention.computeFloor({ ...VIEW, sending: new Map([[2, 700]]), ...view });
+      retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]), ...view });
     expect(floor({ walBytes: 2 ** 28 })).toBe(700);
     expect(floor({ walBytes: 2 ** 28 + 1 })).toBe(990);
     expect(floor({ walBytes: 2 ** 30, dataBytes: 2 ** 28 })).toBe(700);
@@ -53,9 +53,9 @@ describe('LogRetention', () => {
 
   test('waits for a snapshot in transfer while four newer ones are saved, however far apart', () => {
     const retention = new LogRetention();
-    const sending = new Map([[2, 1000]]);
+    const indexesBeingSent = new Map([[2, 1000]]);
     const floors = [1000, 2000, 4000, 8000, 16_000, 32_000].map((snapshotIndex) =>
-      retention.computeFloor({ ...VIEW, snapshotIndex, sending }),
+      retention.computeCompactionIndex({ ...VIEW, snapshotIndex, indexesBeingSent }),
     );
     expect(floors).toEqual([990, 1000, 1000, 1000, 1000, 31_990]);
   });
@@ -63,18 +63,18 @@ describe('LogRetention', () => {
   test('keeps the entries that a follower needs after its snapshot, as long as it makes progress', () => {
     const retention = new LogRetention();
     retention.recordDelivery(2, 700, 0);
-    expect(retention.computeFloor({ ...VIEW, peers: [peer(2, 650)] })).toBe(700);
-    expect(retention.computeFloor({ ...VIEW, nowMs: 50_000, peers: [peer(2, 750)] })).toBe(750);
-    expect(retention.computeFloor({ ...VIEW, nowMs: 110_000, peers: [peer(2, 750)] })).toBe(750);
-    expect(retention.computeFloor({ ...VIEW, nowMs: 110_001, peers: [peer(2, 750)] })).toBe(990);
+    expect(retention.computeCompactionIndex({ ...VIEW, peers: [peer(2, 650)] })).toBe(700);
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [peer(2, 750)] })).toBe(750);
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [peer(2, 750)] })).toBe(750);
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_001, peers: [peer(2, 750)] })).toBe(990);
   });
 
   test('forgets a follower that has caught up or is no longer a member', () => {
     for (const peers of [[peer(2, 990)], [peer(3, 1)]]) {
       const retention = new LogRetention();
       retention.recordDelivery(2, 700, 0);
-      expect(retention.computeFloor({ ...VIEW, peers })).toBe(990);
-      expect(retention.computeFloor({ ...VIEW, peers: [peer(2, 800)] })).toBe(990);
+      expect(retention.computeCompactionIndex({ ...VIEW, peers })).toBe(990);
+      expect(retention.computeCompactionIndex({ ...VIEW, peers: [peer(2, 800)] })).toBe(990);
     }
   });
 });

@@ -78,7 +78,7 @@ export class TransferRig {
 
   get view(): ReceiverView {
     const { term, commit } = this;
-    return { term, wants: (index) => index > commit };
+    return { term, needsSnapshot: (index) => index > commit };
   }
 
   /** Starts a transfer, as the core would request it. */
@@ -102,12 +102,12 @@ export class TransferRig {
     const news = this.receiver.advance(this.view);
     if (news !== undefined && 'end' in news) this.#sendEnd(news);
     if (!this.isBusy) this.#install();
-    const { parts, ended } = this.sender.advance(this.nowMs, () => this.isNeeded);
+    const { parts, endedTransfers } = this.sender.advance(this.nowMs, () => this.isNeeded);
     for (const { to, part } of parts) {
       if (part.bytes.length > 0) this.sentParts += 1;
       this.#send(to, part);
     }
-    this.ended.push(...ended);
+    this.ended.push(...endedTransfers);
     if (this.ended.length > 0) return;
     const dueMs = Math.min(this.sender.deadlineMs, ...this.#onWay.map(({ atMs }) => atMs));
     this.nowMs = Math.max(this.nowMs + 1, this.receiver.isVerifying ? 0 : Math.min(dueMs, this.nowMs + 1000));
@@ -146,7 +146,7 @@ export class TransferRig {
     this.#store.install(arrived.file);
     this.installs += 1;
     this.commit = arrived.position.index;
-    this.#sendEnd(this.receiver.settle('installed'));
+    this.#sendEnd(this.receiver.endTransfer('installed'));
   }
 
   #sendEnd(ended: TransferEnd | undefined): void {
@@ -166,8 +166,8 @@ export class TransferRig {
       return;
     }
     this.sender.onMessage(RECEIVER, this.nowMs);
-    if (envelope.kind === 'snapshotAck') this.sender.acknowledge(RECEIVER, envelope, this.nowMs);
-    else if (envelope.kind === 'snapshotEnd') this.sender.end(RECEIVER, envelope, this.nowMs);
+    if (envelope.kind === 'snapshotAck') this.sender.handleAck(RECEIVER, envelope, this.nowMs);
+    else if (envelope.kind === 'snapshotEnd') this.sender.handleEnd(RECEIVER, envelope, this.nowMs);
     else assert(false, 'Another envelope');
   }
 

@@ -151,7 +151,7 @@ describe('SnapshotSender', () => {
     dead.fate = (number) => (number > 12 ? LOST : GOOD);
     expect(dead.run()).toMatchObject({
       ok: false,
-      why: expect.stringMatching(/^no message for 1\d{4} ms$/),
+      reason: expect.stringMatching(/^no message for 1\d{4} ms$/),
     });
     expect(dead.nowMs).toBeLessThan(13_000);
     expect(dead.sender.isIdle).toBe(true);
@@ -165,7 +165,7 @@ describe('SnapshotSender', () => {
       rig.sender.onMessage(2, rig.nowMs);
     }
     expect(rig.ended).toMatchObject([
-      { ok: false, why: expect.stringMatching(/^no progress for 6\d{4} ms$/) },
+      { ok: false, reason: expect.stringMatching(/^no progress for 6\d{4} ms$/) },
     ]);
   });
 
@@ -181,7 +181,7 @@ describe('SnapshotSender', () => {
     slow.isBusy = true;
     expect(slow.run(100_000)).toMatchObject({
       ok: false,
-      why: expect.stringContaining('it is not installed'),
+      reason: expect.stringContaining('it is not installed'),
     });
   });
 
@@ -281,7 +281,7 @@ describe('SnapshotSender', () => {
       const bytes = new Uint8Array(part.bytes.length);
       return takeBad(from, { ...part, bytes, partCrc32: crcOfZeros(bytes) }, view);
     };
-    expect(bad.run()).toMatchObject({ ok: false, why: expect.stringContaining('damaged') });
+    expect(bad.run()).toMatchObject({ ok: false, reason: expect.stringContaining('damaged') });
     expect(bad.fs.list('snapshots')).toEqual([]);
   });
 });
@@ -297,7 +297,7 @@ describe('SnapshotReceiver', () => {
       const receiver = new SnapshotReceiver({
         receive: (identity) => store.receive(identity),
       });
-      const view = { term: 1, wants: () => true } as const;
+      const view = { term: 1, needsSnapshot: () => true } as const;
       const totalBytes = 32 * MIB;
       const offer = { kind: 'snapshotPart', term: 1, transfer: 1, position: POSITION } as const;
       const common = { ...offer, totalBytes } as const;
@@ -381,7 +381,11 @@ describe('SnapshotReceiver', () => {
     const [offer] = collectParts(new TransferRig(SLICE));
     if (offer === undefined) throw new Error('An offer was expected');
     const answer = (part: Partial<Part>, commit = 0): unknown =>
-      rig.receiver.receive(7, { ...offer, ...part }, { ...rig.view, wants: (index) => index > commit });
+      rig.receiver.receive(
+        7,
+        { ...offer, ...part },
+        { ...rig.view, needsSnapshot: (index) => index > commit },
+      );
     expect(answer({ transfer: 1, totalBytes: LIMITS.snapshotBytesMax + 1 })).toMatchObject({
       outcome: 'tooLarge',
     });
@@ -390,7 +394,7 @@ describe('SnapshotReceiver', () => {
     expect(answer({ transfer: 3 }, 9)).toMatchObject({ outcome: 'installed' });
     rig.term = 4;
     expect(answer({ transfer: 4 })).toBeUndefined();
-    rig.receiver.advance({ ...rig.view, wants: () => false });
+    rig.receiver.advance({ ...rig.view, needsSnapshot: () => false });
     expect(rig.fs.list('snapshots')).toEqual([]);
   });
 
@@ -404,11 +408,11 @@ describe('SnapshotReceiver', () => {
       rig.receiver.receive(
         1,
         { ...offer, position: { index, term: 2 } },
-        { ...rig.view, wants: (one) => one > commit },
+        { ...rig.view, needsSnapshot: (one) => one > commit },
       );
     expect(answer(9, 9)).toBeUndefined();
     expect(answer(9, 10)).toBeUndefined();
-    rig.receiver.settle('installed');
+    rig.receiver.endTransfer('installed');
     expect(answer(9, 9)).toMatchObject({ kind: 'snapshotEnd', outcome: 'installed' });
   });
 
@@ -417,11 +421,11 @@ describe('SnapshotReceiver', () => {
     const take = rig.receiver.advance.bind(rig.receiver);
     rig.receiver.advance = (view) => {
       const news = take(view);
-      return news !== undefined && 'arrived' in news ? rig.receiver.settle('unreadable') : news;
+      return news !== undefined && 'arrived' in news ? rig.receiver.endTransfer('unreadable') : news;
     };
     expect(rig.run()).toMatchObject({
       ok: false,
-      why: 'its format is unknown there',
+      reason: 'its format is unknown there',
     });
     expect(rig.nowMs).toBeGreaterThan(10_000);
     expect(rig.envelopes).toBeLessThan(10);
@@ -431,7 +435,7 @@ describe('SnapshotReceiver', () => {
     const rig = new TransferRig(20 * SLICE).start();
     while (rig.sentParts < 8) rig.step();
     expect(rig.fs.openFiles).toBe(1);
-    rig.receiver.advance({ ...rig.view, wants: () => false });
+    rig.receiver.advance({ ...rig.view, needsSnapshot: () => false });
     expect(rig.receiver.incoming).toBeUndefined();
     expect([rig.fs.openFiles, rig.fs.list('snapshots')]).toEqual([0, []]);
   });

@@ -33,7 +33,7 @@ export class StoreService implements NodeService {
     machine: this.machine,
     wake: () => this.#turn(),
     historyRevisions: 1000,
-    obstacle: () => undefined,
+    findError: () => undefined,
   });
 
   get summary(): NodeSummary {

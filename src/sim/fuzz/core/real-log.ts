@@ -6,7 +6,7 @@ import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
 import type { Random } from '../../../lib/random.ts';
 import type { SafetyHooks } from '../../../node/safety-hooks.ts';
-import { LogStore, type Recovered } from '../../../node/log-store.ts';
+import { LogStore, type RecoveredLog } from '../../../node/log-store.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 import { CrashFileSystem, PowerCut } from '../../engine/disk.ts';
@@ -33,7 +33,7 @@ export class RealLog {
   #fs: CrashFileSystem;
   #store: LogStore;
   /** The state that was recovered when the log was last opened. */
-  recovered: Recovered;
+  recovered: RecoveredLog;
 
   constructor(options: RealLogOptions) {
     this.#options = options;
@@ -107,7 +107,7 @@ export class RealLog {
   }
 
   /** Tries a restart on a copy of the disk, and returns the recovered state. */
-  tryRestart(): Recovered {
+  tryRestart(): RecoveredLog {
     const { store, recovered } = this.#open(this.#fs.copy());
     store.close();
     return recovered;
@@ -125,7 +125,8 @@ export class RealLog {
   }
 
   #removeSomeSegments(): void {
-    while (this.#store.isRemoving && this.#options.random.chance(0.5)) this.#store.removeSlice();
+    while (this.#store.hasSegmentsToRemove && this.#options.random.chance(0.5))
+      this.#store.removeNextSegment();
   }
 
   #isExhaustion(error: unknown): boolean {
@@ -158,15 +159,15 @@ export class RealLog {
     }
   }
 
-  #open(fs: CrashFileSystem): { readonly store: LogStore; readonly recovered: Recovered } {
+  #open(fs: CrashFileSystem): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { safetyHooks, segmentBytesMax } = this.#options;
     const opened = LogStore.open({
-      fs: safetyHooks.fileSystem(fs),
+      fs: safetyHooks.wrapFileSystem(fs),
       directory: DIRECTORY,
-      covered: this.#checkpoint,
+      checkpoints: this.#checkpoint,
       safetyHooks,
       // A power cut never damages durable data.
-      mayLose: () => false,
+      canRestoreFromPeers: () => false,
       segmentBytesMax,
     });
     assert(opened.recovered.damage === undefined, 'A power cut has damaged the log');

@@ -3,7 +3,7 @@
  * part of the pending writes; then the model adopts the state of the real log.
  */
 import { equalBytes } from '../../../lib/bytes.ts';
-import type { Recovered } from '../../../node/log-store.ts';
+import type { RecoveredLog } from '../../../node/log-store.ts';
 import type { Entry, LogIndex } from '../../../raft/entry.ts';
 import type { HardState } from '../../../raft/messages.ts';
 import type { CoreChecker } from './checker.ts';
@@ -12,7 +12,7 @@ import type { RealLog } from './real-log.ts';
 import type { Replica } from './replica.ts';
 import { fail } from '../violation.ts';
 
-type RecoveredState = Pick<Recovered, 'hard' | 'entries'>;
+type RecoveredState = Pick<RecoveredLog, 'hardState' | 'entries'>;
 
 /**
  * Checks that a restart recovers all durable data.
@@ -24,14 +24,15 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
   const { log, hard, snapshot } = disk;
   const { index } = snapshot.position;
   const entries = log.entries.slice(Math.max(0, index - log.baseIndex));
-  const model = { hard: { ...hard, commit: Math.max(hard.commit, index) }, entries };
+  const model = { hardState: { ...hard, commit: Math.max(hard.commit, index) }, entries };
   const isSame = (entry: Entry, i: number): boolean => {
     const other = recovered.entries[i];
     if (other === undefined || entry.index !== other.index || entry.term !== other.term) return false;
     return equalBytes(entry.encoded, other.encoded);
   };
-  const { term, vote, commit } = recovered.hard;
-  const isEqual = term === model.hard.term && vote === model.hard.vote && commit === model.hard.commit;
+  const { term, vote, commit } = recovered.hardState;
+  const isEqual =
+    term === model.hardState.term && vote === model.hardState.vote && commit === model.hardState.commit;
   if (isEqual && entries.length === recovered.entries.length && entries.every(isSame)) return;
   fail(
     'durability',
@@ -48,7 +49,7 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
  */
 export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): LogIndex {
   const { id, disk } = node;
-  const { hard, entries, lost } = real.recovered;
+  const { hardState, entries, lost } = real.recovered;
   const pending = disk.pending;
   const { index } = real.position;
   const snapshots = [disk.snapshot, ...pending.flatMap(({ snapshot }) => snapshot ?? [])];
@@ -61,13 +62,16 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
     if (checker.getHash(entry.index, entry.term) !== log.lastHash)
       fail('log matching', `${description}: its entries up to ${entry.index} match no log that ever existed`);
   }
-  if (hard.commit > log.lastIndex || !checker.isCommitted(hard.commit, log.hashAt(hard.commit)))
+  if (
+    hardState.commit > log.lastIndex ||
+    !checker.isCommitted(hardState.commit, log.hashAt(hardState.commit))
+  )
     fail(
       'committed is immutable',
-      `${description}: its commit index is ${hard.commit}, but that entry is not committed`,
+      `${description}: its commit index is ${hardState.commit}, but that entry is not committed`,
     );
   const { term, vote } = disk.hard;
-  if (hard.term < term || (hard.term === term && vote !== 0 && hard.vote !== vote))
+  if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote))
     fail('monotonic state', `${description}: it was in term ${term} and had voted for n${vote}`);
   const lastUnchangedIndex = Math.min(
     disk.log.lastIndex,
@@ -78,7 +82,7 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
       'durability',
       `${description}: entry ${lastUnchangedIndex} was durable, and nothing has replaced it`,
     );
-  Object.assign(disk, { log, hard, lost, snapshot });
+  Object.assign(disk, { log, hard: hardState, lost, snapshot });
   return lastUnchangedIndex;
 }
 
@@ -89,13 +93,13 @@ function findLastUnchanged({ append, snapshot }: Replica['disk']['pending'][numb
 }
 
 function formatState({
-  hard,
+  hardState,
   entries,
 }: {
-  readonly hard: HardState;
+  readonly hardState: HardState;
   readonly entries: readonly Entry[];
 }): string {
-  const { term, vote, commit } = hard;
+  const { term, vote, commit } = hardState;
   const log = entries.map((entry) => `${entry.index}@${entry.term}`).join(' ');
   return `term ${term}, vote ${vote}, commit ${commit}, log ${log || 'empty'}`;
 }

@@ -120,7 +120,7 @@ describe('the model of the log', () => {
     const follower = new Follower('bad');
     while (follower.node.memory.lastIndex < 2) follower.write();
     follower.sync();
-    const { hard, entries } = follower.real.tryRestart();
+    const { hardState, entries } = follower.real.tryRestart();
     const other = makeEntry({
       index: 1,
       term: 1,
@@ -128,12 +128,12 @@ describe('the model of the log', () => {
       payload: encodeCommand(99, new Uint8Array()),
     });
     for (const found of [
-      { hard, entries: entries.slice(1) },
-      { hard, entries: [other, ...entries.slice(1)] },
-      { hard: { ...hard, vote: 3 }, entries },
+      { hardState, entries: entries.slice(1) },
+      { hardState, entries: [other, ...entries.slice(1)] },
+      { hardState: { ...hardState, vote: 3 }, entries },
     ])
       expect(() => compareLogs(follower.node, found)).toThrow('a restart finds');
-    expect(() => compareLogs(follower.node, { hard, entries })).not.toThrow();
+    expect(() => compareLogs(follower.node, { hardState, entries })).not.toThrow();
   });
 });
 
@@ -169,7 +169,7 @@ describe('the comparison detects a log', () => {
     expect(real.write([write])).toBe(true);
     node.disk.sync();
     real.cutPower([]);
-    real.recovered = { ...real.recovered, hard: { term: 1, vote: 0, commit: 1 } };
+    real.recovered = { ...real.recovered, hardState: { term: 1, vote: 0, commit: 1 } };
     expect(() => adoptLog(node, real, checker)).toThrow(
       'its commit index is 1, but that entry is not committed',
     );
