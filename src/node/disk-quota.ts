@@ -245,8 +245,8 @@ export class DiskQuota {
       );
     }
     // A waiting write that holds only a hard state is dropped, because the new write supersedes it.
-    const { append, snapshot, lost } = this.#waitingWrites.at(-1) ?? {};
-    if ((append ?? snapshot ?? lost) === undefined) this.#waitingWrites.pop();
+    const { append, snapshot, lostLog } = this.#waitingWrites.at(-1) ?? {};
+    if ((append ?? snapshot ?? lostLog) === undefined) this.#waitingWrites.pop();
     if (this.#waitingWrites.length >= WAITING_WRITES_MAX)
       throw new StorageError(`Too many writes are waiting: ${OBSTACLE_TEXTS[this.#obstacle].description}`);
     this.#waitingWrites.push(write);
@@ -277,7 +277,7 @@ export class DiskQuota {
 
   #reportExhaustion(nowMs: number): void {
     this.#hasReportedExhaustion = this.writeObstacle !== undefined;
-    this.#node.raft.step(nowMs, { kind: 'shortage', isShort: this.#hasReportedExhaustion });
+    this.#node.raft.step(nowMs, { kind: 'exhaustion', isExhausted: this.#hasReportedExhaustion });
   }
 
   /** @returns the sequence number of the newest write that became durable, or undefined if none did */

@@ -148,7 +148,7 @@ export function toEventDetail(event: Event): NodeEventDetail {
       return { kind: 'vote', candidate, term, isPreVote: pre, rejection };
     }
     case 'noQuorum':
-      return { kind: 'noQuorum', votes: event.by, needed: event.needed };
+      return { kind: 'noQuorum', votes: event.voters, needed: event.majorities };
     case 'commit':
       return { kind: 'commit', index: event.index };
     case 'truncate':
@@ -184,41 +184,41 @@ export function toEventDetail(event: Event): NodeEventDetail {
 export function describeEvent(event: Event, isLeader: boolean): string {
   switch (event.kind) {
     case 'role':
-      return `${ROLE_LABELS[event.from]} ⇒ ${ROLE_LABELS[event.to]} in term ${event.term}: ${event.why}`;
+      return `${ROLE_LABELS[event.from]} ⇒ ${ROLE_LABELS[event.to]} in term ${event.term}: ${event.reason}`;
     case 'term':
-      return `moves to term ${event.term}: ${event.why}`;
+      return `moves to term ${event.term}: ${event.reason}`;
     case 'noQuorum':
-      return `${formatNodeNames(event.by)} cannot elect a leader: ${event.why}`;
+      return `${formatNodeNames(event.voters)} cannot elect a leader: ${event.reason}`;
     case 'vote': {
       const verb = event.granted ? 'grants' : 'refuses';
       const voteKind = event.pre ? 'pre-vote' : 'vote';
-      return `${verb} n${event.candidate} its ${voteKind} for term ${event.term}: ${event.why}`;
+      return `${verb} n${event.candidate} its ${voteKind} for term ${event.term}: ${event.reason}`;
     }
     case 'commit':
-      return `commits up to ${event.index}: ${event.why}`;
+      return `commits up to ${event.index}: ${event.reason}`;
     case 'config':
-      return `configuration at ${event.index} ${CONFIG_PHASES[event.phase]}: ${event.why}`;
+      return `configuration at ${event.index} ${CONFIG_PHASES[event.phase]}: ${event.reason}`;
     case 'transfer':
-      return `leadership to n${event.to}: ${event.why}`;
+      return `leadership to n${event.to}: ${event.reason}`;
     case 'quiesce':
-      return `${event.isQuiesced ? 'quiesces' : 'wakes'}: ${event.why}`;
+      return `${event.isQuiesced ? 'quiesces' : 'wakes'}: ${event.reason}`;
     case 'stall':
     case 'corruption':
-      return event.why;
+      return event.reason;
     case 'logLoss': {
       const prefix = isLeader ? `finds that n${event.node} ` : '';
-      return `${prefix}has lost log entries up to ${event.index} that it had acknowledged: ${event.why}`;
+      return `${prefix}has lost log entries up to ${event.index} that it had acknowledged: ${event.reason}`;
     }
     case 'logRestored':
-      return `votes again: ${event.why}`;
+      return `votes again: ${event.reason}`;
     case 'truncate':
-      return `truncates its log after ${event.after}: ${event.why}`;
+      return `truncates its log after ${event.after}: ${event.reason}`;
     case 'reject':
-      return `rejects entries of n${event.peer}: ${event.why}`;
+      return `rejects entries of n${event.peer}: ${event.reason}`;
     case 'snapshot':
-      return `snapshot at ${event.index} with n${event.peer}: ${event.why}`;
+      return `snapshot at ${event.index} with n${event.peer}: ${event.reason}`;
     case 'drop':
-      return `ignores ${event.message.kind} of n${event.message.from}: ${event.why}`;
+      return `ignores ${event.message.kind} of n${event.message.from}: ${event.reason}`;
     default:
       return unreachable(event);
   }

@@ -192,6 +192,6 @@ export class LeaderTasks {
       this.#leaseIdByProposal.set(proposal.id, operation.id);
     }
     // Every command except the lease clock frees space.
-    return operation.kind === 'leaseClock' ? proposal : { ...proposal, makesRoom: true };
+    return operation.kind === 'leaseClock' ? proposal : { ...proposal, freesSpace: true };
   }
 }

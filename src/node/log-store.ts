@@ -142,9 +142,9 @@ export class LogStore {
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
   write(write: Write, segmentBytesMax: number = Infinity): void {
-    this.#hardState = write.hard ?? this.#hardState;
-    if (write.lost !== undefined)
-      recordLoss(this.#fs, this.#directory, { lost: write.lost, vote: this.#hardState.vote });
+    this.#hardState = write.hardState ?? this.#hardState;
+    if (write.lostLog !== undefined)
+      recordLoss(this.#fs, this.#directory, { lost: write.lostLog, vote: this.#hardState.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // The current segment may have no record yet, because it is new, or because a failed write or a crash followed its header.
     const { segment, firstSegment } = this.#wal;

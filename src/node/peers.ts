@@ -160,8 +160,7 @@ export class Peers {
   /** Informs the core if a member rejects this node. */
   #reportRejection(): void {
     const reason = this.#node.handshakes.receivedRejectionText;
-    if (reason !== undefined)
-      this.#node.raft.step(this.#node.nowMs, { kind: 'rejectedByPeers', why: reason });
+    if (reason !== undefined) this.#node.raft.step(this.#node.nowMs, { kind: 'rejectedByPeers', reason });
   }
 
   /** Tells all peers that this node has stopped permanently, now and with every later hello. */

@@ -31,7 +31,7 @@ export interface StatusContext {
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'recentKeys' | 'get'>;
-  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'tail'>;
+  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'getLastEntries'>;
   readonly quota: Pick<DiskQuota, 'state' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
   /** Stops the node after an error of its storage, and rethrows any other error. */
@@ -83,7 +83,7 @@ const logSummaryCache: WeakMap<StatusContext, readonly LogEntrySummary[]> = new 
 
 function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   const cachedEntries = logSummaryCache.get(node) ?? [];
-  const summaries = node.raft.tail(LOG_ENTRIES_MAX).map((entry) => {
+  const summaries = node.raft.getLastEntries(LOG_ENTRIES_MAX).map((entry) => {
     const { index, term } = entry;
     // Entries with the same index and term are the same (Log Matching, Raft §5.3).
     const cachedSummary = cachedEntries.find(

@@ -1,6 +1,6 @@
 /**
- * A candidate (§5.2), or a pre-candidate that first finds out whether it could win (thesis §9.6). Both count votes alike, but a
- * pre-candidate has not changed its term or vote.
+ * A candidate (§5.2), or a pre-candidate that first finds out whether it could win (thesis §9.6). Both count votes in the same
+ * way, but a pre-candidate has not changed its term or vote.
  */
 import { unreachable } from '../lib/assert.ts';
 import type { Core, MessageBody, MessageOf, RoleMessage, RoleState, Transitions } from './core.ts';
@@ -12,7 +12,7 @@ import { majority } from './quorum.ts';
 export class Candidate implements RoleState {
   readonly kind: 'preCandidate' | 'candidate';
   /** A candidate no longer considers the old leader alive, so leader stickiness never makes it reject a vote. */
-  readonly heardMs: number = -Infinity;
+  readonly leaderContactMs: number = -Infinity;
   readonly #core: Core;
   readonly #transitions: Transitions;
   /** The term of the election. */
@@ -25,26 +25,27 @@ export class Candidate implements RoleState {
    *
    * @param transfer the heartbeat round in which the leader chose this node as its successor; undefined after an election timeout
    */
-  constructor(core: Core, transitions: Transitions, pre: boolean, transfer: LeaderRound | undefined) {
-    this.kind = pre ? 'preCandidate' : 'candidate';
+  constructor(core: Core, transitions: Transitions, isPreVote: boolean, transfer: LeaderRound | undefined) {
+    this.kind = isPreVote ? 'preCandidate' : 'candidate';
     this.#core = core;
     this.#transitions = transitions;
-    this.#term = pre ? core.term + 1 : core.term;
+    this.#term = isPreVote ? core.term + 1 : core.term;
     // A request for real votes is sent only once the term and the log that it names are durable. A candidate that forgot its term
     // in a crash could win the same term twice, with two different logs. A pre-vote depends on no write.
     const { last } = core.log;
     const body: MessageBody =
-      transfer === undefined ? { kind: 'vote', pre, last } : { kind: 'vote', pre, last, transfer };
+      transfer === undefined
+        ? { kind: 'vote', pre: isPreVote, last }
+        : { kind: 'vote', pre: isPreVote, last, transfer };
     for (const peer of core.peers.filter((id) => isVoter(core.log.config, id))) {
-      if (pre) core.send(peer, body, this.#term);
+      if (isPreVote) core.send(peer, body, this.#term);
       else core.sendWhenDurable(peer, body, this.#term);
     }
     // The candidate's own vote counts only once it is durable, like any other vote.
-    core.sendWhenDurable(core.id, { kind: 'voteReply', pre, granted: true }, this.#term);
+    core.sendWhenDurable(core.id, { kind: 'voteReply', pre: isPreVote, granted: true }, this.#term);
   }
 
-  /** The voters that have granted their vote. */
-  get granted(): readonly NodeId[] {
+  get grantingVoters(): readonly NodeId[] {
     return [...new Set(this.#votes.filter((vote) => vote.granted).map((vote) => vote.from))];
   }
 
@@ -68,27 +69,32 @@ export class Candidate implements RoleState {
   }
 
   onTimeout(): void {
-    if (this.kind === 'preCandidate') this.#reportVotes();
+    if (this.kind === 'preCandidate') this.#reportFailedPreVote();
     this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'splitVote', term: this.#term });
   }
 
   wake(): void {}
 
-  #reportVotes(): void {
+  #reportFailedPreVote(): void {
     const { quorums } = this.#core;
-    const grantingVoters = this.granted.toSorted((a, b) => a - b);
+    const grantingVoters = this.grantingVoters.toSorted((a, b) => a - b);
     const counts = quorums.map((voters) => {
       const count = voters.filter((id) => grantingVoters.includes(id)).length;
       return `${count} ${count === 1 ? 'vote' : 'votes'}, ${majority(voters.length)} needed`;
     });
-    const needed = quorums.map((voters) => majority(voters.length));
-    this.#core.event({ kind: 'noQuorum', by: grantingVoters, needed, why: counts.join(' and ') });
+    const majorities = quorums.map((voters) => majority(voters.length));
+    this.#core.emitEvent({
+      kind: 'noQuorum',
+      voters: grantingVoters,
+      majorities,
+      reason: counts.join(' and '),
+    });
   }
 
   #countVote(message: MessageOf<'voteReply'>): void {
     const core = this.#core;
-    const isPre = this.kind === 'preCandidate';
-    if (message.pre !== isPre) return core.drop(message, 'reply to another round of voting');
+    const isPreVote = this.kind === 'preCandidate';
+    if (message.pre !== isPreVote) return core.drop(message, 'reply to another round of voting');
     if (message.granted && !core.rules.isCurrentReply(message.term, this.#term)) {
       return core.drop(
         message,
@@ -98,8 +104,12 @@ export class Candidate implements RoleState {
     this.#votes.push({ from: message.from, granted: message.granted });
     const result = core.rules.electionResult(core.quorums, this.#votes);
     const term = this.#term;
-    const election = { term, votes: this.granted, voterCounts: core.quorums.map((voters) => voters.length) };
-    if (result === 'won' && isPre)
+    const election = {
+      term,
+      votes: this.grantingVoters,
+      voterCounts: core.quorums.map((voters) => voters.length),
+    };
+    if (result === 'won' && isPreVote)
       return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...election });
     if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...election });
     // In the paper, a rejected candidate stays a candidate until it hears from a leader or times out (§5.2).

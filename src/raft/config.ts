@@ -11,7 +11,7 @@ export interface RaftOptions {
   /** The initial voters of the cluster. The list is empty for a node that waits to be added. */
   readonly voters: readonly NodeId[];
   readonly nowMs: number;
-  readonly hard: HardState;
+  readonly hardState: HardState;
   /** The last entry that the newest snapshot covers. Index and term are 0 if there is no snapshot. */
   readonly base: LogPosition;
   /** The configuration in effect at `base`, from the snapshot. Without a snapshot, `voters` is used. */
@@ -19,7 +19,7 @@ export interface RaftOptions {
   /** The log entries after `base`. */
   readonly entries: readonly Entry[];
   /** The lost entries that this node may have acknowledged. It abstains from elections until they are restored. */
-  readonly abstainBelow?: LostLog | undefined;
+  readonly lostLog?: LostLog | undefined;
   /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
   readonly random: DelaySource;
   readonly ids: IdSource;
@@ -36,9 +36,13 @@ export interface RaftConfig {
   readonly heartbeatMs: number;
   /** The maximum size of the entries in one AppendEntries message. A single larger entry is still sent. */
   readonly appendBytesMax: number;
+  /** These two limits bound the unacknowledged appends to one follower. */
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /** A leader rejects proposals that would take its uncommitted entries above this size, unless it has none. */
+  /**
+   * A leader rejects a proposal that would take the size of its uncommitted entries above this limit. It accepts any proposal
+   * while no entry is uncommitted.
+   */
   readonly uncommittedBytesMax: number;
   /** Enables lease reads (thesis §6.4.1). All nodes must agree on it, and their clock drift must be within `leaseDrift`. */
   readonly leaseReads: boolean;
@@ -49,7 +53,7 @@ export interface RaftConfig {
    * the thread also stops the heartbeats, and after that time every follower has started an election.
    */
   readonly storageStallMs: number;
-  /** Heartbeats and election timers stop after this much idle time, unless it is 0 or `leaseReads` is on. */
+  /** Heartbeats and election timers stop after this much idle time. The value 0 disables quiescence, and so does `leaseReads`. */
   readonly quiesceAfterMs: number;
   /**
    * Shifts the range of election timeouts by `timeoutOffset` × `electionMs`. The range is `timeoutSpread` × `electionMs` wide.
@@ -58,11 +62,11 @@ export interface RaftConfig {
   readonly timeoutOffset: number;
   readonly timeoutSpread: number;
   /**
-   * Pre-vote (thesis §9.6): a node increments its term only after a majority has answered that it could win. Like the next two
+   * Pre-vote (thesis §9.6): a node increments its term only after a majority has confirmed that it could win. Like the next two
    * settings, it improves availability, and is switched off only to teach the algorithm of the paper. Lease reads need all three.
    */
   readonly preVote: boolean;
-  /** Check-quorum (thesis §6.2): a leader steps down when no majority has answered it for an election timeout. */
+  /** Check-quorum (thesis §6.2): a leader steps down when no majority has replied to it for an election timeout. */
   readonly checkQuorum: boolean;
   /** Leader stickiness (§6, thesis §4.2.3): a node ignores RequestVote within an election timeout of hearing from a leader. */
   readonly stickiness: boolean;
@@ -101,8 +105,8 @@ export const RAFT_CONFIG: RaftConfig = {
   noop: true,
 };
 
-/** Completes the chosen settings with defaults. */
-export function resolveRaftConfig(chosen: Partial<RaftConfig>): RaftConfig {
-  const electionMs = chosen.electionMs ?? RAFT_CONFIG.electionMs;
-  return { ...RAFT_CONFIG, storageStallMs: 2 * electionMs, ...chosen };
+/** Fills in the defaults for the settings that are not overridden. */
+export function resolveRaftConfig(overrides: Partial<RaftConfig>): RaftConfig {
+  const electionMs = overrides.electionMs ?? RAFT_CONFIG.electionMs;
+  return { ...RAFT_CONFIG, storageStallMs: 2 * electionMs, ...overrides };
 }

@@ -46,7 +46,7 @@ export type MessageBody = Message extends infer M
 
 export type MessageOf<K extends Message['kind']> = Extract<Message, { readonly kind: K }>;
 
-/** A message that each role handles in its own way. A request for a vote is handled alike in all roles. */
+/** A message that each role handles in its own way. A vote request is excluded, because all roles handle it in the same way. */
 export type RoleMessage = Exclude<Message, { readonly kind: 'vote' }>;
 
 /** The transitions between roles (Figure 4). A transition replaces the calling role, which must therefore return immediately. */
@@ -57,7 +57,7 @@ export interface Transitions {
    *
    * @param transfer the heartbeat round in which the leader chose this node as its successor
    */
-  becomeCandidate(pre: boolean, cause: RoleCause, transfer?: LeaderRound): void;
+  becomeCandidate(isPreVote: boolean, cause: RoleCause, transfer?: LeaderRound): void;
   becomeLeader(cause: RoleCause): void;
 }
 
@@ -65,17 +65,17 @@ export interface Transitions {
 export interface RoleState {
   readonly kind: Role;
   /** The time at which this replica last had proof of a live leader, or -Infinity if it never had. */
-  readonly heardMs: number;
+  readonly leaderContactMs: number;
   /** Handles a message of the current term. */
   receive(message: RoleMessage): void;
   /** Called when the election timer or the heartbeat timer fires. */
   onTimeout(): void;
   /** Ends quiescence and restarts the timer of this replica. */
-  wake(why: string): void;
+  wake(reason: string): void;
   /** Sends pending messages. It is called before the host takes the output. */
   flush?(): void;
-  /** Reports the outcomes of pending requests. It is called when the role ends. */
-  leave?(): void;
+  /** Called when the replica leaves this role. */
+  failPendingRequests?(): void;
 }
 
 export class Core {
@@ -98,31 +98,33 @@ export class Core {
   /** When the timer fires: the election timer of a follower or candidate, or the heartbeat timer of a leader. */
   deadlineMs: number = Infinity;
   leader: NodeId = 0;
-  /** The last committed index that was given to the host to apply (`applying` in etcd's log). */
-  applying: LogIndex;
+  /** The last committed index that was given to the host to apply (`applyingIndex` in etcd's log). */
+  applyingIndex: LogIndex;
   /** Whether a write has failed. After a failure this replica never votes or acknowledges again. */
-  failed = false;
+  hasFailed = false;
   /** Whether the replica is quiesced. No timer runs then, and `deadlineMs` is Infinity until an input ends quiescence. */
   isQuiesced = false;
   /** Whether this node cannot write because it has run out of disk space, file descriptors or memory. */
   isExhausted = false;
   /** Whether a request at this node waits for entries to be applied. */
-  isAwaited = false;
+  hasWaitingRequest = false;
   /** When the host last reported {@link isExhausted}. */
   #exhaustionReportedMs = -Infinity;
   /** Until this time the node lets other nodes campaign first, because its disk is slow. */
   #backoffUntilMs = -Infinity;
 
-  /** The part of the log that the disk has lost, as long as rule `mustAbstain` applies to it. */
+  /** The part of the log that the disk has lost. It is cleared once the rule `mustAbstain` no longer applies. */
   #lostLog: LostLog | undefined;
   /** Whether the next write must persist `#lostLog`. */
   #isLossUnsaved = false;
 
   #term: Term;
   #vote: NodeId;
-  #hardChanged = false;
-  #snapshot: InstalledSnapshot | undefined;
-  #seq = 0;
+  #hasHardStateChanged = false;
+  /** A received snapshot that the next write passes to the host. */
+  #pendingSnapshot: InstalledSnapshot | undefined;
+  /** The sequence number of the last write that was given to the host. */
+  #lastSeq = 0;
   #persistedSeq = 0;
   /** Whether this node has never run before. */
   readonly #isFresh: boolean;
@@ -130,21 +132,20 @@ export class Core {
   #pendingWrites: {
     readonly seq: number;
     readonly mark: LogMark;
-    readonly hard: HardState;
+    readonly hardState: HardState;
     readonly issuedMs: number;
   }[] = [];
-  /** The hard state on disk. */
-  durable: HardState;
+  durableHardState: HardState;
   readonly #heldMessages: HeldMessages = new HeldMessages();
   /** Messages from this replica to itself whose writes are durable. {@link Raft} delivers them. */
-  toSelf: Message[] = [];
+  messagesToSelf: Message[] = [];
   #outgoingMessages: Message[] = [];
   #outcomes: RequestOutcome[] = [];
   #events: Event[] = [];
-  #snapshotTo: NodeId[] = [];
+  #snapshotRecipients: NodeId[] = [];
 
   constructor(options: RaftOptions) {
-    const { id, voters, hard, base, entries, rules = RULES } = options;
+    const { id, voters, hardState, base, entries, rules = RULES } = options;
     this.config = resolveRaftConfig(options.config ?? {});
     const { heartbeatMs, electionMs, leaseDrift } = this.config;
     assert(heartbeatMs * 2 <= electionMs, 'Heartbeats must be well below the election timeout');
@@ -156,18 +157,18 @@ export class Core {
     );
     this.id = id;
     this.rules = rules;
-    this.log = new RaftLog(base, options.baseConfig ?? bootstrapConfig(voters), entries, hard.commit);
+    this.log = new RaftLog(base, options.baseConfig ?? bootstrapConfig(voters), entries, hardState.commit);
     this.#random = options.random;
     this.#ids = options.ids;
     this.nowMs = options.nowMs;
-    this.#lostLog = options.abstainBelow;
+    this.#lostLog = options.lostLog;
     if (this.log.config.voters.length === 0) this.markNotInitialMember();
-    this.durable = hard;
-    this.#term = hard.term;
-    this.#vote = rules.voteAfterRestart(hard.vote);
-    this.applying = rules.appliedAfterRestart(this.log.base.index, this.log.last.index);
+    this.durableHardState = hardState;
+    this.#term = hardState.term;
+    this.#vote = rules.voteAfterRestart(hardState.vote);
+    this.applyingIndex = rules.appliedAfterRestart(this.log.base.index, this.log.last.index);
     assert(this.#term >= this.log.last.term, 'The log is ahead of the term');
-    this.#isFresh = hard.term === 0 && this.log.last.index === 0;
+    this.#isFresh = hardState.term === 0 && this.log.last.index === 0;
     this.stickiness = new LeaderStickiness(this, this.#isFresh);
   }
 
@@ -206,19 +207,19 @@ export class Core {
     if (term === this.#term && vote === this.#vote) return;
     this.#term = term;
     this.#vote = vote;
-    this.#hardChanged = true;
+    this.#hasHardStateChanged = true;
   }
 
   /** Why this replica abstains from elections, if it may have lost votes or acknowledged entries. */
   get abstainReason(): string | undefined {
-    const lost = this.#lostLog;
+    const lostLog = this.#lostLog;
     const { last } = this.log;
-    if (lost === undefined || !this.rules.mustAbstain(lost, last)) return undefined;
-    if (lost.term === Infinity) return 'it waits to be added, and may have been a member before';
-    const what = Number.isFinite(lost.index)
-      ? `entries up to ${lost.index}`
-      : `entries of terms up to ${lost.term}`;
-    return `it has lost ${what} that it may have acknowledged, and its log ends at ${last.index}`;
+    if (lostLog === undefined || !this.rules.mustAbstain(lostLog, last)) return undefined;
+    if (lostLog.term === Infinity) return 'it waits to be added, and may have been a member before';
+    const lostEntriesText = Number.isFinite(lostLog.index)
+      ? `entries up to ${lostLog.index}`
+      : `entries of terms up to ${lostLog.term}`;
+    return `it has lost ${lostEntriesText} that it may have acknowledged, and its log ends at ${last.index}`;
   }
 
   /** Makes this node abstain from elections if its log is empty, because it may be a former member that lost its disk. */
@@ -226,11 +227,14 @@ export class Core {
     if (this.log.last.index === 0) this.#lostLog ??= this.rules.lostBeforeJoining(AFTER_EVERY_LOG);
   }
 
-  /** Records, for the next write, where a leader begins to replicate to this empty log (rule `lostBeforeJoining`). */
+  /**
+   * Records the position from which a leader begins to replicate to this node's empty log (rule `lostBeforeJoining`). The next
+   * write persists it.
+   */
   recordJoin(position: LogPosition): void {
-    const lost = this.#lostLog;
-    if (lost === undefined || this.log.last.index > 0) return;
-    if (lost.term < Infinity && !this.rules.mustAbstain(position, lost)) return;
+    const lostLog = this.#lostLog;
+    if (lostLog === undefined || this.log.last.index > 0) return;
+    if (lostLog.term < Infinity && !this.rules.mustAbstain(position, lostLog)) return;
     this.#lostLog = this.rules.lostBeforeJoining(position);
     this.#isLossUnsaved = true;
   }
@@ -241,9 +245,9 @@ export class Core {
    * @returns false if the loss was already known
    */
   recordLoss({ index, term }: LostLog): boolean {
-    const before = this.#lostLog ?? { index: 0, term: 0 };
-    if (index <= before.index && term <= before.term) return false;
-    this.#lostLog = { index: Math.max(index, before.index), term: Math.max(term, before.term) };
+    const knownLoss = this.#lostLog ?? { index: 0, term: 0 };
+    if (index <= knownLoss.index && term <= knownLoss.term) return false;
+    this.#lostLog = { index: Math.max(index, knownLoss.index), term: Math.max(term, knownLoss.term) };
     this.#isLossUnsaved = true;
     return true;
   }
@@ -255,7 +259,7 @@ export class Core {
     if (!isVoter(this.log.config, this.id)) return;
     this.#events.push({
       kind: 'logRestored',
-      why: `the lost entries are restored, its log ends at ${this.log.last.index}`,
+      reason: `the lost entries are restored, its log ends at ${this.log.last.index}`,
     });
   }
 
@@ -289,7 +293,7 @@ export class Core {
     return this.nowMs - Math.max(issuedMs, this.#exhaustionReportedMs);
   }
 
-  /** Whether a leader whose write takes this long should step down. */
+  /** Whether a write that takes this long is slow enough for a leader to step down. */
   isDiskTooSlow(writeMs: number): boolean {
     return this.rules.isDiskTooSlow(writeMs, this.config.storageStallMs);
   }
@@ -311,8 +315,9 @@ export class Core {
   }
 
   /**
-   * Replies to a leader, whose lease may depend on the reply. With lease reads, a new node waits until its first write is
-   * durable. Otherwise it would look new again after a crash, and break its promise not to vote.
+   * Replies to a leader, whose lease may depend on the reply. With lease reads, a node that has never run before holds the reply
+   * until its first write is durable. Otherwise it could crash, restart as if it had never run, and break its promise not to
+   * vote.
    */
   replyToLeader(to: NodeId, body: MessageBody): void {
     if (this.config.leaseReads && this.#isFresh && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
@@ -335,17 +340,17 @@ export class Core {
     for (const id of ids) this.#outcomes.push({ id, ok: false, reason });
   }
 
-  event(event: Event): void {
+  emitEvent(event: Event): void {
     this.#events.push(event);
   }
 
-  drop(message: Message, why: string): void {
-    this.#events.push({ kind: 'drop', message, why });
+  drop(message: Message, reason: string): void {
+    this.#events.push({ kind: 'drop', message, reason });
   }
 
   /** Asks the host to send its newest snapshot to a follower. */
   requestSnapshot(to: NodeId): void {
-    this.#snapshotTo.push(to);
+    this.#snapshotRecipients.push(to);
   }
 
   /** Replaces the beginning of the log with a snapshot. The next write passes the snapshot to the host. */
@@ -354,51 +359,58 @@ export class Core {
     // yet, or the next write may already contain a snapshot that discards the log. In both cases the log on disk must be
     // discarded.
     const keepsLogOnDisk =
-      keepLog && this.log.isWriteIssued(position.index + 1) && this.#snapshot?.keepLog !== false;
+      keepLog && this.log.isWriteIssued(position.index + 1) && this.#pendingSnapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);
-    this.applying = position.index;
-    this.#snapshot = { position, keepLog: keepsLogOnDisk };
+    this.applyingIndex = position.index;
+    this.#pendingSnapshot = { position, keepLog: keepsLogOnDisk };
   }
 
-  /** Records that every write up to `seq` is durable. @returns how long the slowest of them took, in milliseconds */
+  /**
+   * Records that every write up to `seq` is durable.
+   *
+   * @returns how long the slowest of those writes took, in milliseconds
+   */
   markPersisted(seq: number): number {
-    assert(seq <= this.#seq, 'A write was reported as durable before it was drained');
+    assert(seq <= this.#lastSeq, 'A write was reported as durable before it was drained');
     this.#persistedSeq = Math.max(this.#persistedSeq, seq);
     let durableCount = 0;
-    let tookMs = 0;
+    let slowestWriteMs = 0;
     for (const write of this.#pendingWrites) {
       if (write.seq > seq) break;
       this.log.markPersisted(write.mark);
-      this.durable = write.hard;
-      tookMs = Math.max(tookMs, this.#getWriteAgeMs(write));
+      this.durableHardState = write.hardState;
+      slowestWriteMs = Math.max(slowestWriteMs, this.#getWriteAgeMs(write));
       durableCount += 1;
     }
     if (durableCount > 0) this.#pendingWrites.splice(0, durableCount);
-    if (this.#pendingWrites.length === 0 && this.#snapshot === undefined) this.log.markAllPersisted();
+    if (this.#pendingWrites.length === 0 && this.#pendingSnapshot === undefined) this.log.markAllPersisted();
     this.#releaseHeldMessages();
-    return tookMs;
+    return slowestWriteMs;
   }
 
   /** Stops this replica and keeps its data, because the log of `leader` shows that acknowledged writes are lost. */
-  stopOnDivergence(leader: NodeId, why: string): void {
-    this.event({ kind: 'corruption', leader, why });
+  stopOnDivergence(leader: NodeId, reason: string): void {
+    this.emitEvent({ kind: 'corruption', leader, reason });
     this.fail();
   }
 
   /** Stops this replica from ever voting or acknowledging again, and drops the messages that wait for a write. */
   fail(): void {
-    this.failed = true;
+    this.hasFailed = true;
     this.#heldMessages.clear();
     this.#pendingWrites = [];
     this.deadlineMs = Infinity;
   }
 
-  /** Takes all output since the last call, except {@link toSelf}. Returns undefined if there is none. */
-  take(): Output | undefined {
+  /** Takes all output since the last call, except {@link messagesToSelf}. Returns undefined if there is none. */
+  takeOutput(): Output | undefined {
     if (this.#lostLog !== undefined) this.#clearRestoredLoss();
     const write = this.#takeWrite();
     if (!this.#heldMessages.isEmpty) {
-      this.#heldMessages.assignWrite(this.#seq, this.rules.canSendReply(this.#seq, this.#persistedSeq));
+      this.#heldMessages.assignWrite(
+        this.#lastSeq,
+        this.rules.canSendReply(this.#lastSeq, this.#persistedSeq),
+      );
       this.#releaseHeldMessages();
     }
     const apply = this.#takeCommitted();
@@ -408,45 +420,45 @@ export class Core {
       this.#outgoingMessages.length === 0 &&
       this.#outcomes.length === 0 &&
       this.#events.length === 0 &&
-      this.#snapshotTo.length === 0;
+      this.#snapshotRecipients.length === 0;
     if (isEmpty) return undefined;
     const output: Output = {
       write,
       send: this.#outgoingMessages,
       apply,
-      snapshotTo: this.#snapshotTo,
+      snapshotRecipients: this.#snapshotRecipients,
       outcomes: this.#outcomes,
       events: this.#events,
     };
     this.#outgoingMessages = [];
     this.#outcomes = [];
     this.#events = [];
-    this.#snapshotTo = [];
+    this.#snapshotRecipients = [];
     return output;
   }
 
   #takeWrite(): Write | undefined {
-    if (this.failed) return undefined;
+    if (this.hasFailed) return undefined;
     const append = this.log.takeUnsaved();
-    const snapshot = this.#snapshot;
-    const lost = this.#isLossUnsaved ? this.#lostLog : undefined;
-    const isLogUnchanged = append === undefined && snapshot === undefined && lost === undefined;
-    if (isLogUnchanged && !this.#hardChanged) return undefined;
-    this.#seq += 1;
-    this.#hardChanged = false;
+    const snapshot = this.#pendingSnapshot;
+    const lostLog = this.#isLossUnsaved ? this.#lostLog : undefined;
+    const isLogUnchanged = append === undefined && snapshot === undefined && lostLog === undefined;
+    if (isLogUnchanged && !this.#hasHardStateChanged) return undefined;
+    this.#lastSeq += 1;
+    this.#hasHardStateChanged = false;
     this.#isLossUnsaved = false;
-    this.#snapshot = undefined;
+    this.#pendingSnapshot = undefined;
     const mark = this.log.mark;
-    const hard = { term: this.#term, vote: this.#vote, commit: this.log.commit };
-    this.#pendingWrites.push({ seq: this.#seq, mark, hard, issuedMs: this.nowMs });
-    return { seq: this.#seq, mark, snapshot, hard, lost, append };
+    const hardState = { term: this.#term, vote: this.#vote, commit: this.log.commit };
+    this.#pendingWrites.push({ seq: this.#lastSeq, mark, hardState, issuedMs: this.nowMs });
+    return { seq: this.#lastSeq, mark, snapshot, hardState, lostLog, append };
   }
 
   #takeCommitted(): readonly Entry[] {
     // Entries that were never written, because the disk failed, must not be applied either.
-    if (this.failed || this.applying >= this.log.commit) return NO_ENTRIES;
-    const entries = this.log.slice(this.applying + 1, this.log.commit, Infinity);
-    this.applying = this.log.commit;
+    if (this.hasFailed || this.applyingIndex >= this.log.commit) return NO_ENTRIES;
+    const entries = this.log.slice(this.applyingIndex + 1, this.log.commit, Infinity);
+    this.applyingIndex = this.log.commit;
     return entries;
   }
 
@@ -454,7 +466,7 @@ export class Core {
   #releaseHeldMessages(): void {
     const canSend = (seq: number): boolean => this.rules.canSendReply(seq, this.#persistedSeq);
     for (const message of this.#heldMessages.release(this.#term, canSend)) {
-      if (message.to === this.id) this.toSelf.push(message);
+      if (message.to === this.id) this.messagesToSelf.push(message);
       else this.#outgoingMessages.push(message);
     }
   }

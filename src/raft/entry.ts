@@ -1,5 +1,5 @@
 /**
- * A log entry and its one binary form. An entry is encoded once, by the leader that creates it; the same bytes go to
+ * A log entry and its binary encoding. An entry is encoded once, by the leader that creates it; the same bytes go to
  * the write-ahead log and to every peer.
  *
  *   offset  size  field
@@ -25,8 +25,8 @@ export type EntryKind = 'noop' | 'command' | 'config';
 const KINDS: readonly EntryKind[] = ['noop', 'command', 'config'];
 
 /**
- * An immutable log entry. Its bytes are `chunk[start..end)`, and neighbouring entries share a chunk. A node keeps a hundred
- * thousand entries, and a view for each would cost more memory than the rest of the entry.
+ * An immutable log entry. Its bytes are `chunk[start..end)`, and neighbouring entries share a chunk. The entry stores offsets,
+ * because a separate `Uint8Array` view would cost more memory than the rest of the entry.
  */
 export class Entry {
   readonly term: Term;
@@ -78,9 +78,9 @@ export function makeEntry(fields: {
 
 /** Creates command entries from index `first` on. They share one chunk, so they are sent and written without a copy. */
 export function makeCommands(term: Term, first: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
-  let total = 0;
-  for (const payload of payloads) total += ENTRY_HEADER_BYTES + payload.length;
-  const bytes = new Uint8Array(total);
+  let totalBytes = 0;
+  for (const payload of payloads) totalBytes += ENTRY_HEADER_BYTES + payload.length;
+  const bytes = new Uint8Array(totalBytes);
   const view = new DataView(bytes.buffer);
   const entries: Entry[] = [];
   let offset = 0;
@@ -141,10 +141,10 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
     if (bytes.length - offset < ENTRY_HEADER_BYTES) return undefined;
     const length = view.getUint32(offset, true);
     const end = offset + ENTRY_HEADER_BYTES + length;
-    const code = view.getUint8(offset + 4);
+    const kindCode = view.getUint8(offset + 4);
     const term = readUint64(view, offset + 5);
     const index = readUint64(view, offset + 13);
-    const kind = KINDS[code];
+    const kind = KINDS[kindCode];
     if (end > bytes.length || kind === undefined) return undefined;
     if (length > 0 && kind === 'noop') return undefined;
     if (!Number.isSafeInteger(term) || !Number.isSafeInteger(index) || term < 1 || index < 1)
@@ -162,12 +162,12 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const [first] = entries;
   if (first === undefined) return new Uint8Array(0);
   const { chunk, start } = first;
-  let next = start;
+  let nextOffset = start;
   let isContiguous = true;
   for (const entry of entries) {
-    isContiguous &&= entry.chunk === chunk && entry.start === next;
-    next = entry.end;
+    isContiguous &&= entry.chunk === chunk && entry.start === nextOffset;
+    nextOffset = entry.end;
   }
-  if (isContiguous) return chunk.subarray(start, next);
+  if (isContiguous) return chunk.subarray(start, nextOffset);
   return concatBytes(entries.map((entry) => entry.encoded));
 }

@@ -26,26 +26,29 @@ export class FollowerReads {
   /** Reads that are not part of a request yet. */
   #queuedReadIds: number[] = [];
   /** The number of waiting reads. */
-  waiting = 0;
+  waitingCount = 0;
   /** The leader that gets the requests, and its term. A reply in another term is invalid, even from the same leader. */
   #leader: NodeId = 0;
   #term: Term = 0;
-  /** An id from before a restart must not be reused, because a late reply to the old request would give too low an index. */
+  /**
+   * The ids start at a random value. An id from before a restart must not be reused, because a late reply to the old request
+   * would give too low a read index.
+   */
   #nextId: number | undefined;
 
   constructor(core: Core) {
     this.#core = core;
   }
 
-  /** Adds reads. The leader must be known. */
-  read(ids: readonly number[]): void {
+  /** The leader must be known when reads are added. */
+  addReads(ids: readonly number[]): void {
     const { leader, term } = this.#core;
-    this.#checkLeader();
+    this.#rejectIfLeaderChanged();
     this.#leader = leader;
     this.#term = term;
-    const capacity = Math.max(0, READS_MAX - this.waiting);
+    const capacity = Math.max(0, READS_MAX - this.waitingCount);
     for (const id of ids.slice(0, capacity)) this.#queuedReadIds.push(id);
-    this.waiting += Math.min(capacity, ids.length);
+    this.waitingCount += Math.min(capacity, ids.length);
     this.#core.reject(ids.slice(capacity), { kind: 'tooManyReads', readsMax: READS_MAX });
   }
 
@@ -54,8 +57,9 @@ export class FollowerReads {
     const request = this.#requests.get(id);
     if (request === undefined) return;
     this.#requests.delete(id);
-    this.waiting -= request.ids.length;
-    for (const read of request.ids) this.#core.reportOutcome({ id: read, ok: true, kind: 'readable', index });
+    this.waitingCount -= request.ids.length;
+    for (const readId of request.ids)
+      this.#core.reportOutcome({ id: readId, ok: true, kind: 'readable', index });
   }
 
   /** Resends pending requests when a heartbeat arrives, since a request or its reply may have been lost. */
@@ -70,7 +74,7 @@ export class FollowerReads {
 
   /** Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before output is taken. */
   flush(): void {
-    this.#checkLeader();
+    this.#rejectIfLeaderChanged();
     if (this.#queuedReadIds.length === 0 || this.#requests.size >= REQUESTS_MAX) return;
     this.#nextId ??= this.#core.randomId() * IDS_PER_BOOT;
     const id = this.#nextId;
@@ -80,13 +84,13 @@ export class FollowerReads {
     this.#core.send(this.#leader, { kind: 'readRequest', id });
   }
 
-  #checkLeader(): void {
+  #rejectIfLeaderChanged(): void {
     const { leader, term } = this.#core;
-    if (this.waiting === 0 || (leader === this.#leader && term === this.#term)) return;
+    if (this.waitingCount === 0 || (leader === this.#leader && term === this.#term)) return;
     const ids = [...this.#requests].flatMap(([, request]) => request.ids).concat(this.#queuedReadIds);
     this.#requests = new InFlightMap();
     this.#queuedReadIds = [];
-    this.waiting = 0;
+    this.waitingCount = 0;
     this.#core.reject(ids, { kind: 'notLeader', leader });
   }
 }

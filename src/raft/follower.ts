@@ -13,7 +13,7 @@ export class Follower implements RoleState {
   readonly #core: Core;
   readonly #transitions: Transitions;
   readonly #reads: FollowerReads;
-  #heardMs: number = -Infinity;
+  #leaderContactMs: number = -Infinity;
   /** The heartbeat round in which the leader allowed this follower to quiesce. */
   #quiesceRound: Round = 0;
 
@@ -25,8 +25,8 @@ export class Follower implements RoleState {
   }
 
   /** When this follower last heard from a leader, or -Infinity if it never did. During quiescence the leader counts as alive. */
-  get heardMs(): number {
-    return this.#core.isQuiesced ? this.#core.nowMs : this.#heardMs;
+  get leaderContactMs(): number {
+    return this.#core.isQuiesced ? this.#core.nowMs : this.#leaderContactMs;
   }
 
   receive(message: RoleMessage): void {
@@ -62,12 +62,12 @@ export class Follower implements RoleState {
     if (core.rules.shouldInstallSnapshot(position.index, core.log.commit)) {
       const keepLog = core.rules.shouldKeepLogAfterSnapshot(core.log.term(position.index), position.term);
       core.installSnapshot(position, snapshot.config, keepLog);
-      core.event({
+      core.emitEvent({
         kind: 'snapshot',
         phase: 'installed',
         peer: snapshot.from,
         index: position.index,
-        why: keepLog
+        reason: keepLog
           ? 'the log matches the snapshot and continues after it'
           : 'the log was too far behind and starts over',
       });
@@ -76,16 +76,16 @@ export class Follower implements RoleState {
   }
 
   onTimeout(): void {
-    const elapsedMs = Math.round(this.#core.nowMs - this.#heardMs);
+    const elapsedMs = Math.round(this.#core.nowMs - this.#leaderContactMs);
     const silentMs = Number.isFinite(elapsedMs) ? elapsedMs : undefined;
     this.#transitions.becomeCandidate(this.#core.config.preVote, { kind: 'electionTimeout', silentMs });
   }
 
-  wake(why: string): void {
+  wake(reason: string): void {
     this.#core.isQuiesced = false;
-    this.#heardMs = this.#core.nowMs;
+    this.#leaderContactMs = this.#core.nowMs;
     this.#core.resetElectionTimer();
-    this.#core.event({ kind: 'quiesce', isQuiesced: false, why });
+    this.#core.emitEvent({ kind: 'quiesce', isQuiesced: false, reason });
   }
 
   /**
@@ -96,7 +96,7 @@ export class Follower implements RoleState {
   recordLeaderContact(leader: NodeId, round: Round): void {
     const core = this.#core;
     core.leader = leader;
-    this.#heardMs = core.nowMs;
+    this.#leaderContactMs = core.nowMs;
     core.stickiness.recordLeaderContact(core.term, round, core.nowMs);
     // A message that the leader sent before it quiesced does not end quiescence.
     if (core.isQuiesced && round <= this.#quiesceRound) return;
@@ -125,7 +125,7 @@ export class Follower implements RoleState {
   #canQuiesce(commit: LogIndex): boolean {
     const { log, config } = this.#core;
     const isCaughtUp = log.commit === commit && log.last.index === commit && log.durable === commit;
-    return isCaughtUp && !config.leaseReads && this.#reads.waiting === 0 && !this.#core.isExhausted;
+    return isCaughtUp && !config.leaseReads && this.#reads.waitingCount === 0 && !this.#core.isExhausted;
   }
 
   #quiesce(round: Round): void {
@@ -134,7 +134,7 @@ export class Follower implements RoleState {
     if (core.isQuiesced) return;
     core.isQuiesced = true;
     core.deadlineMs = Infinity;
-    core.event({ kind: 'quiesce', isQuiesced: true, why: 'the cluster is idle' });
+    core.emitEvent({ kind: 'quiesce', isQuiesced: true, reason: 'the cluster is idle' });
   }
 
   /**
@@ -146,7 +146,7 @@ export class Follower implements RoleState {
     const { from, term, round } = message;
     const transfer = { term, round };
     if (core.abstainReason !== undefined) return core.drop(message, core.abstainReason);
-    const reason = core.stickiness.findReasonNotToVote(this.heardMs, term + 1, transfer);
+    const reason = core.stickiness.findReasonNotToVote(this.leaderContactMs, term + 1, transfer);
     if (reason !== undefined) return core.drop(message, reason);
     this.#transitions.becomeCandidate(false, { kind: 'transfer', from }, transfer);
   }
@@ -162,7 +162,7 @@ export class Follower implements RoleState {
     // Committed entries never change (§5.4.3). If the leader has different ones, some node has lost data, so this node stops and
     // keeps its own.
     const conflictingEntry = this.#findCommittedConflict(entries);
-    if (conflictingEntry !== undefined) return this.#stop(from, conflictingEntry);
+    if (conflictingEntry !== undefined) return this.#stopOnConflict(from, conflictingEntry);
     this.#core.recordJoin(prev);
     // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries before
     // our base are committed, so the leader has the same ones (Leader Completeness, §5.4.3).
@@ -170,24 +170,28 @@ export class Follower implements RoleState {
     if (!isBehindBase && !rules.matchesPrevious(log.term(prev.index), prev.term)) {
       const hint = log.findConflictHint(Math.min(prev.index, log.last.index), prev.term);
       const ownTerm = log.term(prev.index);
-      const why =
+      const reason =
         ownTerm === undefined
           ? `entry ${prev.index} is missing, the log ends at ${log.last.index}`
           : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
-      this.#core.event({ kind: 'reject', peer: from, why });
+      this.#core.emitEvent({ kind: 'reject', peer: from, reason });
       const reject = { kind: 'appendReject', rejected: prev.index, hint, round } as const;
       // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
       if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, reject);
       return this.#core.sendWhenDurable(from, { ...reject, lost: true });
     }
     // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends have added.
-    const ownLast = log.last.index;
+    const ownLastIndex = log.last.index;
     const configIndex = log.configIndex;
-    log.accept(message.term, Math.max(prev.index, log.base.index));
+    log.markVerified(message.term, Math.max(prev.index, log.base.index));
     this.#mergeEntries(isBehindBase ? entries.filter((entry) => entry.index > log.base.index) : entries);
-    if (log.configIndex !== configIndex) this.#reportConfig(from, configIndex);
+    if (log.configIndex !== configIndex) this.#reportConfigChange(from, configIndex);
     // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old leader.
-    const verifiedIndex = rules.verifiedIndex({ prevIndex: prev.index, entryCount: entries.length, ownLast });
+    const verifiedIndex = rules.verifiedIndex({
+      prevIndex: prev.index,
+      entryCount: entries.length,
+      ownLastIndex,
+    });
     this.#commitTo(rules.followerCommit(message.commit, verifiedIndex, log.last.index));
     // The leader counts this copy towards a majority, so the reply waits until the entries are durable.
     this.#acknowledge(from, Math.max(verifiedIndex, log.base.index), round);
@@ -195,7 +199,7 @@ export class Follower implements RoleState {
 
   #acknowledge(leader: NodeId, match: LogIndex, round: Round): void {
     const reply = { kind: 'appendReply', match, round } as const;
-    this.#core.sendWhenDurable(leader, this.#core.isAwaited ? { ...reply, awaited: true } : reply);
+    this.#core.sendWhenDurable(leader, this.#core.hasWaitingRequest ? { ...reply, awaited: true } : reply);
   }
 
   /**
@@ -206,14 +210,15 @@ export class Follower implements RoleState {
     const core = this.#core;
     const { from, index, round, term } = message;
     this.recordLeaderContact(from, round);
-    const { accTerm, index: verifiedIndex } = core.log.mark;
-    if (accTerm === term && verifiedIndex >= index) return core.drop(message, 'it has these entries again');
+    const { acceptedTerm, index: verifiedIndex } = core.log.mark;
+    if (acceptedTerm === term && verifiedIndex >= index)
+      return core.drop(message, 'it has these entries again');
     if (core.recordLoss({ index, term }))
-      core.event({
+      core.emitEvent({
         kind: 'logLoss',
         node: core.id,
         index,
-        why: `reported by n${from}, which sends them again; until then it does not vote`,
+        reason: `reported by n${from}, which sends them again; until then it does not vote`,
       });
   }
 
@@ -232,8 +237,8 @@ export class Follower implements RoleState {
   /** Returns the first of these entries that differs from a committed entry. */
   #findCommittedConflict(entries: readonly Entry[]): Entry | undefined {
     const { log } = this.#core;
-    // Terms never decrease in a log, so no committed entry has a later term than the last one. This check also covers compacted
-    // entries.
+    // Terms never decrease in a log, so no committed entry has a later term than the entry at the commit index. Comparing with
+    // that term also detects conflicts with compacted entries.
     const termMax = log.term(log.commit) ?? Infinity;
     return entries.find(
       ({ index, term }) =>
@@ -241,23 +246,25 @@ export class Follower implements RoleState {
     );
   }
 
-  #stop(leader: NodeId, { index, term }: Entry): void {
+  #stopOnConflict(leader: NodeId, { index, term }: Entry): void {
     const ownTerm = this.#core.log.term(index);
     const committedEntryText = ownTerm === undefined ? 'another one' : `one of term ${ownTerm}`;
-    const why = `entry ${index} of term ${term} in the log of n${leader} stands where ${committedEntryText} is committed here`;
-    this.#core.stopOnDivergence(leader, why);
+    const reason = `entry ${index} of term ${term} in the log of n${leader} stands where ${committedEntryText} is committed here`;
+    this.#core.stopOnDivergence(leader, reason);
   }
 
-  /** A configuration is in effect from when it is appended until it is truncated (§6). */
-  #reportConfig(leader: NodeId, indexBefore: LogIndex): void {
+  /**
+   * Reports a new configuration or a rollback. A configuration is in effect from when it is appended until it is truncated (§6).
+   */
+  #reportConfigChange(leader: NodeId, previousIndex: LogIndex): void {
     const { log } = this.#core;
     const { config, configIndex } = log;
-    const isRolledBack = configIndex < indexBefore;
-    const why = isRolledBack
-      ? `entry ${indexBefore} was cut, so the members are again ${describeConfig(config)}`
+    const isRolledBack = configIndex < previousIndex;
+    const reason = isRolledBack
+      ? `entry ${previousIndex} was cut, so the members are again ${describeConfig(config)}`
       : `received from n${leader}: ${describeConfig(config)}`;
     const phase = isRolledBack ? 'rolledBack' : 'appended';
-    this.#core.event({ kind: 'config', index: configIndex, config, phase, why });
+    this.#core.emitEvent({ kind: 'config', index: configIndex, config, phase, reason });
   }
 
   #mergeEntries(entries: readonly Entry[]): void {
@@ -266,11 +273,11 @@ export class Follower implements RoleState {
       const ownTerm = log.term(entry.index);
       if (ownTerm !== undefined && rules.mustTruncate({ term: ownTerm, index: entry.index }, entry.term)) {
         const after = entry.index - 1;
-        const why = `entry ${entry.index} has term ${ownTerm}, the leader's has ${entry.term}`;
-        this.#core.event({ kind: 'truncate', after, why });
+        const reason = `entry ${entry.index} has term ${ownTerm}, the leader's has ${entry.term}`;
+        this.#core.emitEvent({ kind: 'truncate', after, reason });
         log.truncateAfter(after);
       } else if (ownTerm !== undefined) {
-        log.accept(term, entry.index);
+        log.markVerified(term, entry.index);
         continue;
       }
       return log.append(entries.slice(i), term);
@@ -285,12 +292,14 @@ export class Follower implements RoleState {
     log.commitTo(commit);
     if (!commitsConfig) return;
     const isRemoved = !listMembers(config).includes(this.#core.id);
-    const why = isRemoved ? 'this node is no longer a member' : `the members are ${describeConfig(config)}`;
-    this.#core.event({ kind: 'config', index: configIndex, config, phase: 'committed', why });
+    const reason = isRemoved
+      ? 'this node is no longer a member'
+      : `the members are ${describeConfig(config)}`;
+    this.#core.emitEvent({ kind: 'config', index: configIndex, config, phase: 'committed', reason });
   }
 }
 
 /** Whether two terms are known and differ. */
-function areTermsDifferent(ownTerm: Term | undefined, incoming: Term): boolean {
-  return ownTerm !== undefined && ownTerm !== incoming;
+function areTermsDifferent(ownTerm: Term | undefined, incomingTerm: Term): boolean {
+  return ownTerm !== undefined && ownTerm !== incomingTerm;
 }

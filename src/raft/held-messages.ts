@@ -7,20 +7,20 @@ import type { Message } from './messages.ts';
 
 interface HeldMessage {
   readonly message: Message;
-  /** The write that must be durable first. It is undefined until the next drain assigns it. */
+  /** The sequence number of the write that must be durable first. It is undefined until the next drain assigns it. */
   readonly seq: number | undefined;
 }
 
 export class HeldMessages {
-  #held: HeldMessage[] = [];
+  #queue: HeldMessage[] = [];
 
   get isEmpty(): boolean {
-    return this.#held.length === 0;
+    return this.#queue.length === 0;
   }
 
   /** Holds a message until all changes so far are durable. */
   hold(message: Message): void {
-    const last = this.#held.at(-1);
+    const last = this.#queue.at(-1);
     // If several acknowledgements are produced before the next drain, the leader needs only the newest.
     if (
       message.kind === 'appendReply' &&
@@ -30,9 +30,9 @@ export class HeldMessages {
       last.message.term === message.term &&
       last.message.match <= message.match
     ) {
-      this.#held.pop();
+      this.#queue.pop();
     }
-    this.#held.push({ message, seq: undefined });
+    this.#queue.push({ message, seq: undefined });
   }
 
   /**
@@ -40,12 +40,12 @@ export class HeldMessages {
    * earlier message with the same purpose.
    */
   assignWrite(seq: number, isDurable: boolean): void {
-    const first = this.#held.findIndex((held) => held.seq === undefined);
+    const first = this.#queue.findIndex((held) => held.seq === undefined);
     if (first === -1) return;
-    for (const { message } of this.#held.splice(first)) {
-      const replacedIndex = isDurable ? -1 : this.#indexOfReplaced(message, seq);
-      const [earlier] = replacedIndex === -1 ? [] : this.#held.splice(replacedIndex, 1);
-      this.#held.push({
+    for (const { message } of this.#queue.splice(first)) {
+      const replacedIndex = isDurable ? -1 : this.#findReplacedIndex(message, seq);
+      const [earlier] = replacedIndex === -1 ? [] : this.#queue.splice(replacedIndex, 1);
+      this.#queue.push({
         message: earlier === undefined ? message : mergeMessages(earlier.message, message),
         seq,
       });
@@ -53,29 +53,29 @@ export class HeldMessages {
   }
 
   /**
-   * Takes the messages that may be sent now, in order. Drops messages of a term before `term`, which the receiver would ignore,
-   * except replies to pre-votes.
+   * Takes the messages that may be sent now, in order. Messages of a term before `term` are dropped, because the receiver would
+   * ignore them. Replies to pre-votes are kept regardless of their term.
    */
   release(term: Term, canSend: (seq: number) => boolean): readonly Message[] {
-    const waiting: HeldMessage[] = [];
+    const stillHeld: HeldMessage[] = [];
     const releasedMessages: Message[] = [];
-    for (const held of this.#held) {
+    for (const held of this.#queue) {
       const { message, seq } = held;
       if (message.term < term && !(message.kind === 'voteReply' && message.pre)) continue;
-      if (seq === undefined || !canSend(seq)) waiting.push(held);
+      if (seq === undefined || !canSend(seq)) stillHeld.push(held);
       else releasedMessages.push(message);
     }
-    this.#held = waiting;
+    this.#queue = stillHeld;
     return releasedMessages;
   }
 
   clear(): void {
-    this.#held = [];
+    this.#queue = [];
   }
 
-  #indexOfReplaced(message: Message, seq: number): number {
-    for (let i = this.#held.length - 1; i >= 0 && this.#held[i]?.seq === seq; i--) {
-      const earlier = this.#held[i]?.message;
+  #findReplacedIndex(message: Message, seq: number): number {
+    for (let i = this.#queue.length - 1; i >= 0 && this.#queue[i]?.seq === seq; i--) {
+      const earlier = this.#queue[i]?.message;
       if (earlier !== undefined && canReplace(message, earlier)) return i;
     }
     return -1;

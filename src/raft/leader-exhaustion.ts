@@ -1,6 +1,6 @@
 /**
  * Tracks which voters cannot write because they have run out of disk space, file descriptors or memory. Followers report this in
- * their replies to heartbeats. It does not influence what is committed.
+ * their replies to heartbeats. The tracker does not influence which entries are committed.
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -11,7 +11,7 @@ import { isMajority } from './quorum.ts';
 export class ExhaustionTracker {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
-  readonly #beganMs: number;
+  readonly #leaderSinceMs: number;
   /** The index of the oldest pending proposal, and the time since which no majority has been able to write it. */
   #stalledProposal: { readonly index: LogIndex; readonly sinceMs: number } | undefined;
   #othersCanWriteSinceMs = Infinity;
@@ -19,7 +19,7 @@ export class ExhaustionTracker {
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
     this.#core = core;
     this.#progress = progress;
-    this.#beganMs = core.nowMs;
+    this.#leaderSinceMs = core.nowMs;
   }
 
   /** Whether no majority can write, so that an entry appended now would not be committed. */
@@ -33,8 +33,8 @@ export class ExhaustionTracker {
 
   /**
    * Returns how long this node has been unable to write while a majority of other nodes can, or 0 if that is not the case. It
-   * must be called at each heartbeat. Only a lasting difference matters, because nodes that share a disk notice at different
-   * times that it has space again.
+   * must be called at each heartbeat. The duration matters because nodes that share a disk notice at slightly different times
+   * that it has space again, which is no reason to step down.
    */
   measureLoneExhaustionMs(): number {
     const { isExhausted, nowMs } = this.#core;
@@ -69,6 +69,6 @@ export class ExhaustionTracker {
     const progress = this.#progress.get(voter);
     if (progress === undefined || progress.isExhausted) return false;
     // A new leader has no replies yet, and assumes that all voters can write.
-    return nowMs - Math.max(progress.heardMs, this.#beganMs) < config.electionMs;
+    return nowMs - Math.max(progress.lastReplyMs, this.#leaderSinceMs) < config.electionMs;
   }
 }

@@ -10,7 +10,7 @@ import type { ReadMode, Round } from './messages.ts';
 import { type Progress, getProgress } from './progress.ts';
 
 /** The maximum number of rounds that no majority has acknowledged yet. Above it, reads wait for the next heartbeat. */
-const ROUNDS_OPEN_MAX = 64;
+const OPEN_ROUNDS_MAX = 64;
 /** The maximum number of pending read requests from followers. Further requests are ignored, and the followers repeat them. */
 const REQUESTS_MAX = 4_096;
 
@@ -25,12 +25,12 @@ interface PendingRead {
 export class LeaderRounds {
   readonly #core: Core;
   /** The index of the no-op with which this term begins. Once it is committed, so is every entry before it (§8). */
-  readonly noop: LogIndex;
+  readonly noopIndex: LogIndex;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
-  newest: Round = 0;
+  newestRound: Round = 0;
   /** The send time of the newest round that a majority has acknowledged. This node was certainly the leader at that time. */
   quorumSentMs: number;
-  /** Until this time, check-quorum does not count silent followers as lost. */
+  /** Until this time, check-quorum does not count missing replies against the leader. */
   #graceUntilMs = -Infinity;
   /** When the lease expires, or -Infinity if there is no lease. */
   leaseUntilMs: number = -Infinity;
@@ -43,12 +43,12 @@ export class LeaderRounds {
   /** The pending reads, in the order of their rounds. */
   #reads: PendingRead[] = [];
   /** Identifies the requests from followers in `#reads`, so that repeated requests are ignored. */
-  readonly #requests: Set<string> = new Set();
+  readonly #requestKeys: Set<string> = new Set();
 
-  constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>, noop: LogIndex) {
+  constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>, noopIndex: LogIndex) {
     this.#core = core;
     this.#progress = progress;
-    this.noop = noop;
+    this.noopIndex = noopIndex;
     this.quorumSentMs = core.nowMs;
   }
 
@@ -58,8 +58,8 @@ export class LeaderRounds {
 
   /**
    * When a majority was last known to follow this leader, for check-quorum. If the leader's own process was paused and sent
-   * nothing, that must not count against the followers. So the result is at most one heartbeat interval before the oldest
-   * unacknowledged round.
+   * nothing, that must not count against the followers. So the result is never earlier than one heartbeat interval before the
+   * oldest unacknowledged round was sent.
    */
   get quorumContactMs(): number {
     const { nowMs, config } = this.#core;
@@ -72,26 +72,30 @@ export class LeaderRounds {
     this.#graceUntilMs = untilMs;
   }
 
-  /** Begins a round. @param quiesce whether this is the last round before quiescence */
-  start(quiesce = false): void {
+  /**
+   * Begins a round by sending a heartbeat to every follower.
+   *
+   * @param quiesce whether this is the last round before quiescence
+   */
+  startRound(quiesce = false): void {
     const { stickiness, term, nowMs, config } = this.#core;
-    this.newest += 1;
-    stickiness.recordRound(term, this.newest);
+    this.newestRound += 1;
+    stickiness.recordRound(term, this.newestRound);
     // Without check-quorum, an isolated leader begins rounds forever. Reads do not need the old rounds, and there is no lease.
-    if (!config.checkQuorum && this.#openRounds.length >= ROUNDS_OPEN_MAX) this.#openRounds.shift();
-    this.#openRounds.push({ round: this.newest, sentMs: nowMs });
+    if (!config.checkQuorum && this.#openRounds.length >= OPEN_ROUNDS_MAX) this.#openRounds.shift();
+    this.#openRounds.push({ round: this.newestRound, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
     // A leader may be a majority by itself.
-    this.confirm();
+    this.confirmRounds();
   }
 
-  /** Sends the newest round once more. */
+  /** Sends the heartbeats of the newest round again, without beginning a new round. */
   resendRound(): void {
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress);
   }
 
   sendHeartbeat(progress: Progress, quiesce = false): void {
-    this.#send(progress, this.newest, quiesce);
+    this.#send(progress, this.newestRound, quiesce);
   }
 
   /** Sends a follower the commit index, in a heartbeat that needs no reply. */
@@ -101,17 +105,17 @@ export class LeaderRounds {
 
   #send(progress: Progress, round: Round, quiesce: boolean): void {
     const commit = Math.min(this.#core.log.commit, progress.match);
-    progress.commitSent = commit;
+    progress.sentCommit = commit;
     if (quiesce) this.#core.send(progress.id, { kind: 'heartbeat', commit, round, quiesce });
     else this.#core.send(progress.id, { kind: 'heartbeat', commit, round });
   }
 
   /** Records that a follower has acknowledged `round`. */
   recordAck(progress: Progress, round: Round): void {
-    progress.heardMs = this.#core.nowMs;
+    progress.lastReplyMs = this.#core.nowMs;
     if (round <= progress.ackedRound) return;
     progress.ackedRound = round;
-    this.confirm();
+    this.confirmRounds();
   }
 
   /** Handles reads at the leader. A valid lease confirms them immediately. Otherwise they wait for a round that begins later. */
@@ -129,9 +133,9 @@ export class LeaderRounds {
 
   /** Handles a follower's request for a read index. A repeated request is ignored. */
   handleReadRequest(from: NodeId, id: number): void {
-    const request = `${from}/${id}`;
-    if (this.#requests.size >= REQUESTS_MAX || this.#requests.has(request)) return;
-    this.#requests.add(request);
+    const requestKey = `${from}/${id}`;
+    if (this.#requestKeys.size >= REQUESTS_MAX || this.#requestKeys.has(requestKey)) return;
+    this.#requestKeys.add(requestKey);
     this.#addRead(from, id);
   }
 
@@ -142,8 +146,8 @@ export class LeaderRounds {
    */
   freeze(): void {
     this.isFrozen = true;
-    this.#transferRound = this.newest;
-    if (!this.#core.rules.canBaseLeaseOnRound(this.newest, this.#transferRound))
+    this.#transferRound = this.newestRound;
+    if (!this.#core.rules.canBaseLeaseOnRound(this.newestRound, this.#transferRound))
       this.leaseUntilMs = -Infinity;
   }
 
@@ -162,23 +166,23 @@ export class LeaderRounds {
   /** Begins one round for all new reads. It is called before output is taken. */
   flush(): void {
     const last = this.#reads.at(-1);
-    if (last === undefined || last.round <= this.newest || this.isFrozen) return;
-    if (this.#openRounds.length < ROUNDS_OPEN_MAX) this.start();
+    if (last === undefined || last.round <= this.newestRound || this.isFrozen) return;
+    if (this.#openRounds.length < OPEN_ROUNDS_MAX) this.startRound();
   }
 
   /** Rejects this node's own reads when leadership ends. Followers reject theirs when they notice the change. */
-  leave(): void {
+  rejectOwnReads(): void {
     const ownReadIds = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
     this.#core.reject(ownReadIds, { kind: 'lostLeadership', mayCommit: false });
     this.#reads = [];
   }
 
   /** Closes the rounds that a majority has acknowledged, renews the lease and completes the confirmed reads. */
-  confirm(): void {
+  confirmRounds(): void {
     const { rules, quorums, id, nowMs, config } = this.#core;
     if (this.#openRounds.length === 0 && this.#reads.length === 0) return;
     const confirmedRound = rules.confirmedRound(quorums, (voter) =>
-      voter === id ? this.newest : getProgress(this.#progress, voter).ackedRound,
+      voter === id ? this.newestRound : getProgress(this.#progress, voter).ackedRound,
     );
     let completedCount = 0;
     for (const { round, sentMs } of this.#openRounds) {
@@ -186,7 +190,7 @@ export class LeaderRounds {
       this.quorumSentMs = sentMs;
       if (config.leaseReads && rules.canBaseLeaseOnRound(round, this.#transferRound)) {
         const { electionMs, leaseDrift: drift } = config;
-        this.leaseUntilMs = rules.leaseExpiry({ sentMs, answeredMs: nowMs, electionMs, drift });
+        this.leaseUntilMs = rules.leaseExpiry({ sentMs, confirmedMs: nowMs, electionMs, drift });
       }
       completedCount += 1;
     }
@@ -201,7 +205,7 @@ export class LeaderRounds {
       completedCount += 1;
       if (from === 0) this.#core.reportOutcome({ id, ok: true, kind: 'readable', index });
       else {
-        this.#requests.delete(`${from}/${id}`);
+        this.#requestKeys.delete(`${from}/${id}`);
         this.#core.send(from, { kind: 'readReply', id, index });
       }
     }
@@ -210,11 +214,11 @@ export class LeaderRounds {
 
   get #readIndex(): LogIndex {
     const { rules, log } = this.#core;
-    return rules.readIndex(log.commit, this.noop);
+    return rules.readIndex(log.commit, this.noopIndex);
   }
 
   #addRead(from: NodeId, id: number): void {
-    const round = this.#core.rules.readRound(this.newest, from === 0 ? 'leader' : 'follower');
+    const round = this.#core.rules.readRound(this.newestRound, from === 0 ? 'leader' : 'follower');
     this.#reads.push({ from, id, index: this.#readIndex, round });
   }
 }

@@ -33,7 +33,7 @@ export class LeaderStickiness {
   /** The newest term whose leader this replica has heard from, and the highest round of that leader. */
   #term: Term = 0;
   #round: Round = 0;
-  #heardMs = -Infinity;
+  #lastContactMs = -Infinity;
   readonly #startedMs: number;
   /** Until this time, a promise not to vote from before the restart may still be in force. */
   readonly #noVoteUntilMs: number;
@@ -52,7 +52,7 @@ export class LeaderStickiness {
   /** Records a message that the leader of `term` sent in `round`. */
   recordLeaderContact(term: Term, round: Round, nowMs: number): void {
     this.recordRound(term, round);
-    this.#heardMs = nowMs;
+    this.#lastContactMs = nowMs;
   }
 
   /** Records that this replica, as the leader of `term`, has begun `round`. This is not a promise to withhold its vote. */
@@ -65,20 +65,26 @@ export class LeaderStickiness {
   /**
    * Returns why this replica must not vote now, or undefined if it may.
    *
-   * @param roleMs when its current role last had proof of a live leader
+   * @param roleContactMs when its current role last had proof of a live leader
    * @param term the term of the election
    * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
    */
-  findReasonNotToVote(roleMs: number, term: Term, transfer: LeaderRound | undefined): string | undefined {
+  findReasonNotToVote(
+    roleContactMs: number,
+    term: Term,
+    transfer: LeaderRound | undefined,
+  ): string | undefined {
     const { rules, nowMs, config } = this.#core;
     const { electionMs, leaseReads } = config;
     if (nowMs < this.#noVoteUntilMs) {
       return `restarted ${Math.round(nowMs - this.#startedMs)} ms ago and may have promised its vote before`;
     }
-    const heard = { term: this.#term, round: this.#round };
-    if (transfer !== undefined && rules.canBypassLease({ term, transfer, heard })) return undefined;
-    const heardMs = leaseReads ? rules.promisedMs({ roleMs, everMs: this.#heardMs }) : roleMs;
-    if (!rules.hasLiveLeader({ nowMs, heardMs, electionMs })) return undefined;
-    return `heard from the leader ${Math.round(nowMs - heardMs)} ms ago`;
+    const lastHeardRound = { term: this.#term, round: this.#round };
+    if (transfer !== undefined && rules.canBypassLease({ term, transfer, lastHeardRound })) return undefined;
+    const leaderContactMs = leaseReads
+      ? rules.promisedMs({ roleContactMs, anyContactMs: this.#lastContactMs })
+      : roleContactMs;
+    if (!rules.hasLiveLeader({ nowMs, leaderContactMs, electionMs })) return undefined;
+    return `heard from the leader ${Math.round(nowMs - leaderContactMs)} ms ago`;
   }
 }

@@ -21,7 +21,7 @@ export class LeaderTransfer {
   readonly #rounds: Readonly<LeaderRounds>;
   readonly #exhaustion: ExhaustionTracker;
   /** The target, or 0 without a transfer. During a transfer the leader rejects proposals, so that the target can catch up. */
-  to: NodeId = 0;
+  target: NodeId = 0;
   /** When the transfer is aborted, or Infinity if there is no transfer. */
   deadlineMs: number = Infinity;
 
@@ -40,56 +40,62 @@ export class LeaderTransfer {
   /** Begins a transfer, or rejects it with a reason. If `to` is 0, the target is the most up-to-date voter. */
   begin(id: number, to: NodeId): void {
     const { nowMs, config, log } = this.#core;
-    const reject = (reason: Rejection): void => this.#core.reject([id], reason);
-    if (this.to !== 0) return reject({ kind: 'transferring', to: this.to });
+    const reject = (rejection: Rejection): void => this.#core.reject([id], rejection);
+    if (this.target !== 0) return reject({ kind: 'transferring', to: this.target });
     const target = to === 0 ? this.#chooseSuccessor() : to;
     const problem = this.#validateTarget(target);
     if (problem !== undefined) return reject({ kind: 'invalidTarget', problem, node: target });
     // An election cannot succeed unless the target and a majority can persist their votes.
     if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isExhausted === true)
-      return reject({ kind: 'shortage', mayCommit: false });
-    this.to = target;
+      return reject({ kind: 'exhaustion', mayCommit: false });
+    this.target = target;
     this.deadlineMs = nowMs + config.electionMs;
     assert(this.#core.pendingTransfer === undefined, 'Another transfer is pending');
     this.#core.pendingTransfer = { id, to: target, steppedDownMs: undefined };
     const match = this.#progress.get(target)?.match ?? 0;
-    const why = `requested; it holds ${match} of ${log.last.index} entries`;
-    this.#core.event({ kind: 'transfer', to: target, phase: 'started', why });
+    const reason = `requested; it holds ${match} of ${log.last.index} entries`;
+    this.#core.emitEvent({ kind: 'transfer', to: target, phase: 'started', reason });
   }
 
   /** Sends `timeoutNow` once the target has the whole log. It is called during a transfer, before output is taken. */
   flush(): void {
     if (this.#rounds.isFrozen) return;
     const { log } = this.#core;
-    if (this.#validateTarget(this.to) !== undefined) return this.#abort('it is no longer a voter');
+    if (this.#validateTarget(this.target) !== undefined) return this.#abort('it is no longer a voter');
     // The log must also be committed, so that no client's write ends with an unknown outcome.
-    const isReady = this.#progress.get(this.to)?.match === log.last.index && log.commit === log.last.index;
+    const isReady =
+      this.#progress.get(this.target)?.match === log.last.index && log.commit === log.last.index;
     if (!isReady) return;
     this.#rounds.freeze();
-    this.#sendTimeoutNow(this.to);
+    this.#sendTimeoutNow(this.target);
   }
 
   /** Aborts an overdue transfer or resends `timeoutNow`. It is called when a heartbeat is due. */
   onHeartbeatDue(): void {
     const { nowMs, config } = this.#core;
-    if (this.to === 0) return;
+    if (this.target === 0) return;
     if (nowMs >= this.deadlineMs) return this.#abort(`it did not take over within ${config.electionMs} ms`);
-    if (this.#rounds.isFrozen) this.#sendTimeoutNow(this.to);
+    if (this.#rounds.isFrozen) this.#sendTimeoutNow(this.target);
   }
 
   /** Sends `timeoutNow` to a successor when this leader steps down, so that the cluster need not wait for a timeout. */
   notifySuccessor(): void {
-    const to = this.to === 0 ? this.#chooseSuccessor() : this.to;
+    const to = this.target === 0 ? this.#chooseSuccessor() : this.target;
     if (to !== 0) this.#sendTimeoutNow(to);
   }
 
   #sendTimeoutNow(to: NodeId): void {
-    this.#core.send(to, { kind: 'timeoutNow', round: this.#rounds.newest });
+    this.#core.send(to, { kind: 'timeoutNow', round: this.#rounds.newestRound });
   }
 
-  #abort(why: string): void {
-    this.#core.event({ kind: 'transfer', to: this.to, phase: 'aborted', why: `given up: ${why}` });
-    this.to = 0;
+  #abort(reason: string): void {
+    this.#core.emitEvent({
+      kind: 'transfer',
+      to: this.target,
+      phase: 'aborted',
+      reason: `given up: ${reason}`,
+    });
+    this.target = 0;
     this.deadlineMs = Infinity;
     if (this.#rounds.isFrozen) this.#rounds.unfreeze();
     failTransferRequest(this.#core);
@@ -136,7 +142,7 @@ export function reportTransferOutcome(
     return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });
   }
   // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in time.
-  if (core.leader !== 0 || role !== 'follower' || core.failed || isLate) failTransferRequest(core);
+  if (core.leader !== 0 || role !== 'follower' || core.hasFailed || isLate) failTransferRequest(core);
 }
 
 function failTransferRequest(core: Core): void {

@@ -59,7 +59,7 @@ export type ChangeProblem =
 
 /** The maximum number of members, including learners. */
 export const MEMBERS_MAX = 15;
-const ADDRESS = /^[^]{0,256}$/;
+const ADDRESS_PATTERN = /^[^]{0,256}$/;
 
 /** The groups of voters, each of which must agree by a majority. A joint configuration has two groups, and any other has one. */
 export type Quorums = readonly (readonly NodeId[])[];
@@ -69,8 +69,8 @@ export function bootstrapConfig(
   voters: readonly NodeId[],
   addresses: ReadonlyMap<NodeId, string> = new Map(),
 ): Config {
-  const none: readonly NodeId[] = [];
-  const config = { voters: sortIds(voters), outgoing: none, learners: none, promoting: none };
+  const noNodes: readonly NodeId[] = [];
+  const config = { voters: sortIds(voters), outgoing: noNodes, learners: noNodes, promoting: noNodes };
   return dropNonMembers({ ...config, addresses, since: new Map() });
 }
 
@@ -160,7 +160,7 @@ export function leaveJointConfig(joint: Config): Config {
   return dropNonMembers({ ...joint, outgoing: [] });
 }
 
-/** Drops the data of nodes that are not members. */
+/** Drops the `addresses` and `since` entries of nodes that are not members. */
 function dropNonMembers(config: Config): Config {
   const members = listMembers(config);
   return {
@@ -189,11 +189,12 @@ export function encodeConfig(config: Config): Uint8Array {
 
 /** The inverse of {@link encodeConfig}. @returns undefined for an invalid payload */
 export function decodeConfig(payload: Uint8Array): Config | undefined {
-  return tryValidate(CONFIG, parseJson(decodeUtf8(payload)));
+  return tryValidate(CONFIG_VALIDATOR, parseJson(decodeUtf8(payload)));
 }
 
-const IDS: Validator<readonly NodeId[]> = mapValidator(expectList(expectNatural(1), 2 * MEMBERS_MAX), (ids) =>
-  ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined,
+const SORTED_IDS: Validator<readonly NodeId[]> = mapValidator(
+  expectList(expectNatural(1), 2 * MEMBERS_MAX),
+  (ids) => (ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined),
 );
 
 function expectNodeMap<T>(validator: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
@@ -201,30 +202,30 @@ function expectNodeMap<T>(validator: Validator<T>): Validator<ReadonlyMap<NodeId
 }
 
 /** Validates and reads the result of {@link toPlainConfig}. */
-export const CONFIG: Validator<Config> = mapValidator(
+export const CONFIG_VALIDATOR: Validator<Config> = mapValidator(
   expectFields({
-    voters: IDS,
-    outgoing: IDS,
-    learners: IDS,
-    promoting: IDS,
-    // This field is ignored. An old log may have configurations from before its last witness was removed
-    // (cluster/witness-check.ts).
-    witnesses: allowMissing(IDS),
-    addresses: expectNodeMap(expectText(ADDRESS)),
+    voters: SORTED_IDS,
+    outgoing: SORTED_IDS,
+    learners: SORTED_IDS,
+    promoting: SORTED_IDS,
+    // Old logs may have this field, from before the cluster's last witness member was removed (see cluster/witness-check.ts). It
+    // is accepted and ignored.
+    witnesses: allowMissing(SORTED_IDS),
+    addresses: expectNodeMap(expectText(ADDRESS_PATTERN)),
     since: expectNodeMap(expectNatural(1)),
   }),
   ({ voters, outgoing, learners, promoting, addresses, since }) => {
     const config = { voters, outgoing, learners, promoting, addresses, since };
     const members = listMembers(config);
-    const isPossible =
+    const isValid =
       (voters.length > 0 || members.length === 0) &&
       !learners.some((id) => voters.includes(id)) &&
       promoting.every((id) => learners.includes(id));
-    return isPossible ? config : undefined;
+    return isValid ? config : undefined;
   },
 );
 
-/** Converts a configuration to plain data for JSON, which {@link CONFIG} reads. */
+/** Converts a configuration to plain data for JSON, which {@link CONFIG_VALIDATOR} reads. */
 export function toPlainConfig(config: Config): unknown {
   return { ...config, addresses: [...config.addresses], since: [...config.since] };
 }
@@ -238,7 +239,7 @@ export function listSuccessors({ voters }: Config, ownId: NodeId): readonly Node
   return voters.filter((id) => id !== ownId);
 }
 
-/** Whether there is another voter, which has the entries that this node has acknowledged. */
+/** Whether the configuration has a voter other than this node, from which this node could recover lost entries. */
 export function hasOtherVoters(config: Config, ownId: NodeId): boolean {
   return [...config.voters, ...config.outgoing].some((id) => id !== ownId);
 }

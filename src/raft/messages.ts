@@ -13,13 +13,14 @@ export interface LogPosition {
 }
 
 /**
- * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `accTerm`, the last term in which
- * this node accepted entries. Of two marks with the same `accTerm`, the shorter is a prefix of the longer. Without the term, a
- * late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So reports for an older `accTerm`
- * are ignored (CockroachDB's `LogMark`, which prevents etcd's ABA race).
+ * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `acceptedTerm`, which is the last
+ * term in which this node accepted entries. Of two marks with the same `acceptedTerm`, the shorter is a prefix of the longer.
+ * Without the term, a late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So reports for
+ * an older `acceptedTerm` are ignored. The design follows CockroachDB's `LogMark`, which prevents this ABA race in etcd's Raft
+ * library.
  */
 export interface LogMark {
-  readonly accTerm: Term;
+  readonly acceptedTerm: Term;
   readonly index: LogIndex;
 }
 
@@ -57,7 +58,10 @@ export interface LeaderRound {
 }
 
 export type Message = Header &
-  /** `vote` is RequestVote. Its `transfer` is the round in which the leader sent this candidate `timeoutNow`. */
+  /**
+   * `vote` is RequestVote, or a pre-vote if `pre` is set. `last` is the end of the candidate's log. `transfer` is the round in
+   * which the leader sent this candidate `timeoutNow`.
+   */
   (
     | {
         readonly kind: 'vote';
@@ -75,7 +79,7 @@ export type Message = Header &
       }
     /**
      * The follower's log matches the leader's and is durable up to `match`. `awaited` means that a request at the follower waits
-     * for these entries (see the {@link Input} of that name).
+     * for these entries (see the {@link Input} `waitingRequest`).
      */
     | {
         readonly kind: 'appendReply';
@@ -84,8 +88,8 @@ export type Message = Header &
         readonly awaited?: true;
       }
     /**
-     * `hint` is the position to try next, which skips a whole term of conflicts (§5.3, last paragraph). `lost` means that the
-     * follower's disk has lost acknowledged entries after the hint.
+     * `rejected` is the index of `prev` in the rejected append. `hint` is the position to try next, which skips a whole term of
+     * conflicts (§5.3, last paragraph). `lost` means that the follower's disk has lost acknowledged entries after the hint.
      */
     | {
         readonly kind: 'appendReject';
@@ -104,7 +108,7 @@ export type Message = Header &
         readonly round: Round;
         readonly quiesce?: true;
       }
-    /** `short` means that the follower cannot write because it has run out of a resource, such as disk space. */
+    /** `short` means that the follower cannot write because it is short of a resource, such as disk space. */
     | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly short?: true }
     /** Tells a follower that its disk has lost entries up to `index` that it had acknowledged. */
     | { readonly kind: 'lossNotice'; readonly index: LogIndex; readonly round: Round }
@@ -160,12 +164,12 @@ export type Input =
    * Reports whether this node cannot write because it has run out of disk space, file descriptors or memory. Writes that wait for
    * the resource do not count as slow, provided that the host reports the recovery before it reports them as `persisted`.
    */
-  | { readonly kind: 'shortage'; readonly isShort: boolean }
+  | { readonly kind: 'exhaustion'; readonly isExhausted: boolean }
   /**
    * Reports whether a request at this node waits for entries to be applied. If so, the leader sends this node each new commit
    * index immediately, and not only with the next message.
    */
-  | { readonly kind: 'awaited'; readonly isAwaited: boolean }
+  | { readonly kind: 'waitingRequest'; readonly hasWaitingRequest: boolean }
   /**
    * A peer reports that this node was once removed from the cluster. If its log is empty, the node has lost its disk. It then no
    * longer counts as an initial member, and waits for a leader like a node that is added.
@@ -175,7 +179,7 @@ export type Input =
    * Other members reject this node, because it has lost its data or is no longer a member. If it leads and its log names it as
    * the only voter, it steps down. If there are other voters, nothing needs to be done, since it can lead only if they elect it.
    */
-  | { readonly kind: 'refused'; readonly why: string }
+  | { readonly kind: 'rejectedByPeers'; readonly reason: string }
   /** A write failed. This core never votes, acknowledges or leads again. */
   | { readonly kind: 'persistFailed' }
   /** Every entry up to `index` is applied. */
@@ -200,7 +204,7 @@ export interface Proposal {
   readonly id: number;
   readonly payload: Uint8Array;
   /** The proposal frees disk space, so the leader accepts it even if no majority can write at the moment. */
-  readonly makesRoom?: true;
+  readonly freesSpace?: true;
 }
 
 /** Tells the host to replace the state machine and the log with the snapshot that arrived with this position. */
@@ -219,9 +223,9 @@ export interface Write {
   /** The log's mark once this write is durable. */
   readonly mark: LogMark;
   readonly snapshot?: InstalledSnapshot | undefined;
-  readonly hard?: HardState;
+  readonly hardState?: HardState;
   /** The entries that the disk has lost. The loss is persisted, so that the node still abstains after a restart. */
-  readonly lost?: LostLog | undefined;
+  readonly lostLog?: LostLog | undefined;
   /** `entries` replace all entries on disk with an index above `after`. */
   readonly append?: { readonly after: LogIndex; readonly entries: readonly Entry[] } | undefined;
 }
@@ -251,7 +255,7 @@ export type Rejection =
   | { readonly kind: 'overloaded'; readonly uncommittedBytes: number }
   | { readonly kind: 'storageFailed' }
   /** No majority can write, because nodes have run out of a resource. `mayCommit` is set if the proposal was already appended. */
-  | { readonly kind: 'shortage'; readonly mayCommit: boolean }
+  | { readonly kind: 'exhaustion'; readonly mayCommit: boolean }
   /** The configuration at `index` is not committed or still joint, or a learner to be promoted has not received it yet. */
   | { readonly kind: 'configPending'; readonly index: LogIndex }
   /** A new leader may not change members before it has committed an entry of its own term. */
@@ -263,7 +267,7 @@ export type Rejection =
   /** `to` did not take over in time, or another node did. A late `timeoutNow` may still make it leader. */
   | { readonly kind: 'transferAborted'; readonly to: NodeId }
   | { readonly kind: 'tooManyReads'; readonly readsMax: number }
-  /** Leadership ended before the request did. A proposal may still be committed. */
+  /** Leadership ended before the request completed. A proposal may still be committed. */
   | { readonly kind: 'lostLeadership'; readonly mayCommit: boolean };
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
@@ -277,7 +281,7 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
  */
 export type VoteRejection = 'alreadyVoted' | 'logBehind' | 'leaderAlive' | 'staleTerm' | 'lostEntries';
 
-/** A decision of the core with its reason, for traces, the screen and lessons. `why` is shown to users unchanged. */
+/** A decision of the core, for traces, the user interface and lessons. `reason` is shown to users unchanged. */
 export type Event =
   | {
       readonly kind: 'role';
@@ -285,9 +289,9 @@ export type Event =
       readonly to: Role;
       readonly term: Term;
       readonly cause: RoleCause;
-      readonly why: string;
+      readonly reason: string;
     }
-  | { readonly kind: 'term'; readonly term: Term; readonly cause: RoleCause; readonly why: string }
+  | { readonly kind: 'term'; readonly term: Term; readonly cause: RoleCause; readonly reason: string }
   | {
       readonly kind: 'vote';
       readonly candidate: NodeId;
@@ -295,20 +299,24 @@ export type Event =
       readonly granted: boolean;
       readonly rejection: VoteRejection | undefined;
       readonly term: Term;
-      readonly why: string;
+      readonly reason: string;
     }
-  /** A pre-vote failed. `by` lists the voters that granted it, including this node. `needed` has the size of each majority. */
+  /**
+   * A pre-vote failed. `voters` lists the nodes that granted it, including this node. `majorities` has the number of votes needed
+   * in each group of voters.
+   */
   | {
       readonly kind: 'noQuorum';
-      readonly by: readonly NodeId[];
-      readonly needed: readonly number[];
-      readonly why: string;
+      readonly voters: readonly NodeId[];
+      readonly majorities: readonly number[];
+      readonly reason: string;
     }
+  // The commit index has advanced to `index`. `voters` lists the voters that store that entry.
   | {
       readonly kind: 'commit';
       readonly index: LogIndex;
-      readonly by: readonly NodeId[];
-      readonly why: string;
+      readonly voters: readonly NodeId[];
+      readonly reason: string;
     }
   /** A configuration took effect, was committed, or was rolled back because its entry was truncated. */
   | {
@@ -316,40 +324,40 @@ export type Event =
       readonly index: LogIndex;
       readonly config: Config;
       readonly phase: 'appended' | 'committed' | 'rolledBack';
-      readonly why: string;
+      readonly reason: string;
     }
   /** A transfer of leadership to `to` has begun or was aborted. */
   | {
       readonly kind: 'transfer';
       readonly to: NodeId;
       readonly phase: 'started' | 'aborted';
-      readonly why: string;
+      readonly reason: string;
     }
   /** Heartbeats and election timers stop because the cluster is idle, or start again. */
-  | { readonly kind: 'quiesce'; readonly isQuiesced: boolean; readonly why: string }
+  | { readonly kind: 'quiesce'; readonly isQuiesced: boolean; readonly reason: string }
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
-  | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly why: string }
+  | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly reason: string }
   /**
-   * The leader's log contradicts entries that are committed here, or that leader cannot have won its election. In both cases
-   * acknowledged writes are lost, either here or in the leader's log. This node stops permanently, and keeps its data for a
-   * repair.
+   * The leader's log conflicts with entries that are committed on this node, or that leader cannot have won its election. In both
+   * cases acknowledged writes are lost, either on this node or in the leader's log. This node stops permanently, and keeps its
+   * data for a repair.
    */
-  | { readonly kind: 'corruption'; readonly leader: NodeId; readonly why: string }
+  | { readonly kind: 'corruption'; readonly leader: NodeId; readonly reason: string }
   /** This node has restored the part of its log that it had lost, and votes again. */
-  | { readonly kind: 'logRestored'; readonly why: string }
+  | { readonly kind: 'logRestored'; readonly reason: string }
   /** The disk is slow, so this node lets other nodes campaign first. */
-  | { readonly kind: 'stall'; readonly why: string }
-  | { readonly kind: 'truncate'; readonly after: LogIndex; readonly why: string }
-  | { readonly kind: 'reject'; readonly peer: NodeId; readonly why: string }
+  | { readonly kind: 'stall'; readonly reason: string }
+  | { readonly kind: 'truncate'; readonly after: LogIndex; readonly reason: string }
+  | { readonly kind: 'reject'; readonly peer: NodeId; readonly reason: string }
   /** A leader finds that `peer` needs a snapshot, or a follower has installed the snapshot of `peer`. */
   | {
       readonly kind: 'snapshot';
       readonly phase: 'needed' | 'installed';
       readonly peer: NodeId;
       readonly index: LogIndex;
-      readonly why: string;
+      readonly reason: string;
     }
-  | { readonly kind: 'drop'; readonly message: Message; readonly why: string };
+  | { readonly kind: 'drop'; readonly message: Message; readonly reason: string };
 
 /** The work for the host. It may send the messages immediately, because the core holds back those that depend on a write. */
 export interface Output {
@@ -358,7 +366,7 @@ export interface Output {
   /** Committed entries to apply, in order, after the write is done. */
   readonly apply: readonly Entry[];
   /** The followers whose next entry is compacted. The host sends each of them its newest snapshot. */
-  readonly snapshotTo: readonly NodeId[];
+  readonly snapshotRecipients: readonly NodeId[];
   readonly outcomes: readonly RequestOutcome[];
   readonly events: readonly Event[];
 }
@@ -369,7 +377,7 @@ export interface Output {
  */
 export type ProgressMode = 'probe' | 'replicate' | 'snapshot';
 
-/** The progress of a follower, for status and the screen. */
+/** The progress of a follower, as reported in the status. */
 export interface PeerProgress {
   readonly id: NodeId;
   readonly mode: ProgressMode;
@@ -377,7 +385,7 @@ export interface PeerProgress {
   readonly next: LogIndex;
 }
 
-/** The core's state, for status and the screen. Times are on the injected clock, in milliseconds. */
+/** The core's state, for status requests and the user interface. Times are on the injected clock, in milliseconds. */
 export interface RaftStatus {
   readonly id: NodeId;
   readonly role: Role;
@@ -386,12 +394,15 @@ export interface RaftStatus {
   readonly leader: NodeId;
   readonly commit: LogIndex;
   readonly applied: LogIndex;
+  /** The index of the first entry that is not compacted. */
   readonly first: LogIndex;
   readonly last: LogPosition;
+  /** The last index that is on this node's disk. */
   readonly durable: LogIndex;
   /** When the election (follower, candidate) or heartbeat (leader) timer fires. */
   readonly deadlineMs: number;
   readonly peers: readonly PeerProgress[];
+  /** The voters that have granted their vote to this candidate. The list is empty in other roles. */
   readonly votes: readonly NodeId[];
   /** The configuration in effect, which is the newest in the log, committed or not. */
   readonly config: Config;

@@ -2,7 +2,7 @@
  * The replication progress of one follower, and its flow control (after etcd's tracker).
  *
  *   probe      looks for the last common entry: one append, then a pause until a reply or the next heartbeat
- *   replicate  streams: `next` runs ahead of `match`, bounded by a window of messages and bytes in flight
+ *   replicate  streams appends: `next` runs ahead of `match`, bounded by a window of messages and bytes in flight
  *   snapshot   the entry at `next` is compacted: the host sends a snapshot, appends wait
  */
 import { assert, defined } from '../lib/assert.ts';
@@ -10,16 +10,16 @@ import type { RaftConfig } from './config.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 import type { PeerProgress, ProgressMode, Round } from './messages.ts';
 
-type Window = Pick<RaftConfig, 'inflightMessagesMax' | 'inflightBytesMax'>;
+type InflightLimits = Pick<RaftConfig, 'inflightMessagesMax' | 'inflightBytesMax'>;
 
-interface Inflight {
+interface InflightAppend {
   readonly last: LogIndex;
   readonly bytes: number;
 }
 
 export class Progress {
   readonly id: NodeId;
-  readonly #window: Window;
+  readonly #limits: InflightLimits;
   mode: ProgressMode = 'probe';
   /** The last index that the follower has acknowledged (`matchIndex` in the paper). */
   match: LogIndex = 0;
@@ -30,29 +30,28 @@ export class Progress {
   /** The highest heartbeat round that the follower has acknowledged. */
   ackedRound: Round = 0;
   /** Whether the follower has lost acknowledged entries and has not confirmed the loss yet. */
-  hasLost = false;
+  hasUnconfirmedLoss = false;
   /** In probe mode, whether the leader waits for the reply to an append. */
-  paused = false;
+  isPaused = false;
   /** In probe mode, the number of appends that got no reply. Only the first of them carries entries. */
-  pendingProbes = 0;
+  pendingProbeCount = 0;
   /** When the follower last acknowledged something new, or streaming began. */
   advancedMs: number;
-  /** When the follower last replied. */
-  heardMs: number = -Infinity;
+  lastReplyMs: number = -Infinity;
   /** The last commit index that was sent to the follower. */
-  commitSent: LogIndex = 0;
+  sentCommit: LogIndex = 0;
   /** Whether a request at the follower waits for the entries that it acknowledged last. */
-  isAwaited = false;
+  hasWaitingRequest = false;
   /** Whether the follower last reported that it cannot write because it has run out of a resource. */
   isExhausted = false;
-  #inflight: Inflight[] = [];
+  #inflight: InflightAppend[] = [];
   #inflightBytes = 0;
 
-  constructor(id: NodeId, next: LogIndex, nowMs: number, window: Window) {
+  constructor(id: NodeId, next: LogIndex, nowMs: number, limits: InflightLimits) {
     this.id = id;
     this.next = next;
     this.advancedMs = nowMs;
-    this.#window = window;
+    this.#limits = limits;
   }
 
   get view(): PeerProgress {
@@ -65,14 +64,14 @@ export class Progress {
 
   get isFull(): boolean {
     return (
-      this.#inflight.length >= this.#window.inflightMessagesMax ||
-      this.#inflightBytes >= this.#window.inflightBytesMax
+      this.#inflight.length >= this.#limits.inflightMessagesMax ||
+      this.#inflightBytes >= this.#limits.inflightBytesMax
     );
   }
 
-  /** Whether the follower has replied within the last `ms` milliseconds. */
-  isRecentlyActive(nowMs: number, ms: number): boolean {
-    return nowMs - this.heardMs < ms;
+  /** Whether the follower has replied within the last `windowMs` milliseconds. */
+  isRecentlyActive(nowMs: number, windowMs: number): boolean {
+    return nowMs - this.lastReplyMs < windowMs;
   }
 
   /** Records an append in flight that ends at `last`. */
@@ -99,19 +98,19 @@ export class Progress {
     if (hasAdvanced) this.matchRound = leader.round;
     this.match = match;
     this.next = Math.max(this.next, match + 1);
-    let done = 0;
+    let ackedCount = 0;
     for (const { last, bytes } of this.#inflight) {
       if (last > match) break;
       this.#inflightBytes -= bytes;
-      done += 1;
+      ackedCount += 1;
     }
-    if (done > 0) this.#inflight.splice(0, done);
+    if (ackedCount > 0) this.#inflight.splice(0, ackedCount);
     if (hasAdvanced) this.advancedMs = nowMs;
     // Replication can continue after any snapshot at or after the base of the leader's log (etcd-io/raft #84, #110).
     if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.base)) {
       // The last common entry is known now. Until now `next` may have been a guess, for example after a snapshot.
       this.next = match + 1;
-      this.#become('replicate', nowMs);
+      this.#enterMode('replicate', nowMs);
     }
     return hasAdvanced;
   }
@@ -121,24 +120,24 @@ export class Progress {
    * stay committed, because it abstains from elections until it has them again.
    */
   lowerMatch(match: LogIndex): void {
-    this.hasLost = false;
+    this.hasUnconfirmedLoss = false;
     this.match = match;
   }
 
   /** Looks for the last common entry again, beginning with `next`. */
   probeFrom(next: LogIndex, nowMs: number): void {
     this.next = Math.max(next, this.match + 1);
-    this.#become('probe', nowMs);
+    this.#enterMode('probe', nowMs);
   }
 
   awaitSnapshot(nowMs: number): void {
-    this.#become('snapshot', nowMs);
+    this.#enterMode('snapshot', nowMs);
   }
 
-  #become(mode: ProgressMode, nowMs: number): void {
+  #enterMode(mode: ProgressMode, nowMs: number): void {
     this.mode = mode;
-    this.paused = false;
-    this.pendingProbes = 0;
+    this.isPaused = false;
+    this.pendingProbeCount = 0;
     this.advancedMs = nowMs;
     this.#inflight = [];
     this.#inflightBytes = 0;

@@ -13,8 +13,11 @@ import type { Progress } from './progress.ts';
 export class Quiescence {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
-  /** Since `round` began, the whole log, up to `last`, has been committed and on every member. */
-  #idlePeriod: { readonly last: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
+  /**
+   * The current idle period. Since `round` began, the whole log, which ends at `lastIndex`, has been committed and stored on
+   * every member.
+   */
+  #idlePeriod: { readonly lastIndex: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
 
   constructor(core: Core, progress: ReadonlyMap<NodeId, Progress>) {
     this.#core = core;
@@ -32,8 +35,8 @@ export class Quiescence {
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
     const { last } = log;
     if (!this.#isCaughtUp(last.index)) this.#idlePeriod = undefined;
-    else if (this.#idlePeriod?.last !== last.index)
-      this.#idlePeriod = { last: last.index, round: nextRound, sinceMs: nowMs };
+    else if (this.#idlePeriod?.lastIndex !== last.index)
+      this.#idlePeriod = { lastIndex: last.index, round: nextRound, sinceMs: nowMs };
     const idlePeriod = this.#idlePeriod;
     if (idlePeriod === undefined || nowMs - idlePeriod.sinceMs < config.quiesceAfterMs) return false;
     // Heartbeats carry the commit index, so a follower that has replied to one since then knows that the whole log is committed.
@@ -41,14 +44,19 @@ export class Quiescence {
     return true;
   }
 
-  #isCaughtUp(last: LogIndex): boolean {
+  #isCaughtUp(lastIndex: LogIndex): boolean {
     const { log } = this.#core;
-    if (log.commit < last || log.durable < last || isJoint(log.config) || log.config.promoting.length > 0)
+    if (
+      log.commit < lastIndex ||
+      log.durable < lastIndex ||
+      isJoint(log.config) ||
+      log.config.promoting.length > 0
+    )
       return false;
     // Only replies to heartbeats report that a node can write again, so heartbeats must continue while any node cannot.
     if (this.#core.isExhausted) return false;
     for (const progress of this.#progress.values())
-      if (progress.match < last || progress.isExhausted) return false;
+      if (progress.match < lastIndex || progress.isExhausted) return false;
     return true;
   }
 }
@@ -72,10 +80,10 @@ export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId
     case 'message':
     case 'persisted':
     case 'persistFailed':
-    case 'shortage':
-    case 'awaited':
+    case 'exhaustion':
+    case 'waitingRequest':
     case 'removedBefore':
-    case 'refused':
+    case 'rejectedByPeers':
     case 'applied':
     case 'busy':
     case 'compact':

@@ -19,16 +19,16 @@ export function computeQuorumValue(quorums: Quorums, getValue: (voter: NodeId) =
   let quorumValue = Infinity;
   for (const voters of quorums) {
     assert(voters.length > 0, 'A quorum needs voters');
-    // oxlint-disable-next-line no-array-sort -- the array is this call's own
+    // oxlint-disable-next-line no-array-sort -- `map` has just created the array
     const values = voters.map(getValue).sort((a, b) => b - a);
     quorumValue = Math.min(quorumValue, at(values, majority(voters.length) - 1));
   }
   return quorumValue;
 }
 
-/** Whether `includes` holds for a majority of every group. */
-export function isMajority(quorums: Quorums, includes: (voter: NodeId) => boolean): boolean {
-  return computeQuorumValue(quorums, (voter) => (includes(voter) ? 1 : 0)) === 1;
+/** Whether `predicate` holds for a majority of every group. */
+export function isMajority(quorums: Quorums, predicate: (voter: NodeId) => boolean): boolean {
+  return computeQuorumValue(quorums, (voter) => (predicate(voter) ? 1 : 0)) === 1;
 }
 
 /** An election is `won` with a majority in every group, and `lost` once rejections rule out a majority in any group. */

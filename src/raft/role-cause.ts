@@ -1,4 +1,4 @@
-/** The causes of the transitions between roles (Figure 4), as data and in words. */
+/** The causes of the transitions between roles (Figure 4), as data and as text. */
 import { unreachable } from '../lib/assert.ts';
 import type { NodeId, Term } from './entry.ts';
 
@@ -26,7 +26,9 @@ export type RoleCause =
   /** The leader has committed its own removal (§6). */
   | { readonly kind: 'removed' }
   | { readonly kind: 'diskFailed' }
-  /** The leader cannot write in time, or other members reject it. */
+  /**
+   * With `slowDisk`, the leader cannot write in time. With `refused`, other members reject it. `why` explains the cause to users.
+   */
   | { readonly kind: 'slowDisk' | 'refused'; readonly why: string };
 
 /** Describes a cause for traces and logs. */

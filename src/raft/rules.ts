@@ -1,6 +1,6 @@
 /**
- * The rules of Raft, each a small pure function with its source. The core calls them through one `Rules` object, so that tests
- * and lessons can break a single rule and show what it is for. Production uses only {@link RULES}.
+ * The rules of Raft. Each is a small pure function whose comment cites where the rule comes from. The core calls them through one
+ * `Rules` object, so that tests and lessons can break a single rule and show what it is for. Production uses only {@link RULES}.
  *
  * Section numbers refer to the paper (Ongaro and Ousterhout, extended version, 2014), and "thesis" to Ongaro's dissertation
  * (2014).
@@ -20,7 +20,7 @@ export interface Rules {
   /** A voter that has heard from a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6). */
   hasLiveLeader(state: {
     readonly nowMs: number;
-    readonly heardMs: number;
+    readonly leaderContactMs: number;
     readonly electionMs: number;
   }): boolean;
 
@@ -36,7 +36,7 @@ export interface Rules {
    */
   canChangeConfig(state: {
     readonly commit: LogIndex;
-    readonly noop: LogIndex;
+    readonly noopIndex: LogIndex;
     readonly configIndex: LogIndex;
   }): boolean;
 
@@ -62,11 +62,11 @@ export interface Rules {
   verifiedIndex(message: {
     readonly prevIndex: LogIndex;
     readonly entryCount: number;
-    readonly ownLast: LogIndex;
+    readonly ownLastIndex: LogIndex;
   }): LogIndex;
 
   /** A follower's commit index follows the leader's only as far as the log is verified (Figure 2). */
-  followerCommit(leaderCommit: LogIndex, verified: LogIndex, ownLast: LogIndex): LogIndex;
+  followerCommit(leaderCommit: LogIndex, verifiedIndex: LogIndex, ownLastIndex: LogIndex): LogIndex;
 
   /** A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8). */
   canSendReply(neededSeq: number, persistedSeq: number): boolean;
@@ -88,7 +88,7 @@ export interface Rules {
   matchAfterLoss(match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex;
 
   /** An entry is replicated once a majority stores it. Returns the last such index (§5.3). */
-  replicatedIndex(quorums: Quorums, match: (voter: NodeId) => LogIndex): LogIndex;
+  replicatedIndex(quorums: Quorums, getMatch: (voter: NodeId) => LogIndex): LogIndex;
 
   /** Only entries of the leader's own term are committed by counting copies, and older ones with them (§5.4.2, Figure 8). */
   canCommitByCounting(entryTerm: Term, currentTerm: Term): boolean;
@@ -104,13 +104,13 @@ export interface Rules {
    * A read must see everything committed before it, so the read index is at least that of this term's no-op. Until the no-op is
    * committed, a leader does not know what earlier terms committed (§8).
    */
-  readIndex(commit: LogIndex, noop: LogIndex): LogIndex;
+  readIndex(commit: LogIndex, noopIndex: LogIndex): LogIndex;
 
   /** A read at the leader or at a follower is confirmed only by a round that begins after the read arrived (thesis §6.4). */
-  readRound(lastSent: Round, asker: 'leader' | 'follower'): Round;
+  readRound(lastSent: Round, origin: 'leader' | 'follower'): Round;
 
   /** A round is confirmed once a majority has acknowledged it. Returns the newest such round (thesis §6.4). */
-  confirmedRound(quorums: Quorums, answered: (voter: NodeId) => Round): Round;
+  confirmedRound(quorums: Quorums, getAckedRound: (voter: NodeId) => Round): Round;
 
   /**
    * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). The timeout counts from when the
@@ -136,20 +136,20 @@ export interface Rules {
    * round from the leader. A later round means that the transfer was aborted, and a lease may be based on that round (thesis
    * §3.10, §6.4.1; raft-rs #234 lacks this check). The exception applies only to the election of the next term.
    *
-   * @param state its `term` is the term of the election
+   * @param state `term` is the term of the election
    */
   canBypassLease(state: {
     readonly term: Term;
     readonly transfer: LeaderRound;
-    readonly heard: LeaderRound;
+    readonly lastHeardRound: LeaderRound;
   }): boolean;
 
   /**
    * Returns when a voter last heard from a live leader, and so promised not to vote. A change of role or term does not end the
-   * promise, since a lease may rely on it (thesis §6.4.1). `roleMs` is the last contact in the current role, and `everMs` the
-   * last in any role.
+   * promise, since a lease may rely on it (thesis §6.4.1). `roleContactMs` is the last contact in the current role, and
+   * `anyContactMs` the last in any role.
    */
-  promisedMs(state: { readonly roleMs: number; readonly everMs: number }): number;
+  promisedMs(state: { readonly roleContactMs: number; readonly anyContactMs: number }): number;
 
   /** A lease is based only on rounds that began after the last transfer of leadership. */
   canBaseLeaseOnRound(round: Round, transferRound: Round): boolean;
@@ -158,11 +158,11 @@ export interface Rules {
    * Returns when a lease expires. Each voter withholds its vote for an election timeout by its own clock, starting when it heard
    * the round. So the leader counts from when it sent the round, and allows for clock drift (thesis §6.4.1).
    *
-   * @param state `answeredMs` is when a majority had replied, and `drift` is `RaftConfig.leaseDrift`
+   * @param state `confirmedMs` is when a majority had replied, and `drift` is `RaftConfig.leaseDrift`
    */
   leaseExpiry(state: {
     readonly sentMs: number;
-    readonly answeredMs: number;
+    readonly confirmedMs: number;
     readonly electionMs: number;
     readonly drift: number;
   }): number;
@@ -195,20 +195,20 @@ export interface Rules {
   /**
    * A node that is added with an empty log may be a former member that has lost its disk, and with it the votes and
    * acknowledgements that it gave under the same id. In the old part of the log it will find configurations that count on them.
-   * So it abstains like a node that has lost the log up to `joined`. Why that is enough:
+   * So it abstains like a node that has lost the log up to `joinPosition`. Why that is enough:
    *
    *   A member is added only after its removal is committed, so every leader that added it has the removal in its log. Such a
-   *   leader first probes this node right before the addition, or at the end of a longer log, so `joined` is at or after the
-   *   removal. A log that is as up to date as `joined` has the removal too (Leader Completeness, §5.4.3). Once this node has such
+   *   leader first probes this node right before the addition, or at the end of a longer log, so `joinPosition` is at or after the
+   *   removal. A log that is as up to date as `joinPosition` has the removal too (Leader Completeness, §5.4.3). Once this node has such
    *   a log, it votes only for candidates that have one, and in their configurations its id stands for the new member. For
    *   leaders and candidates from before the removal, the id stands for the former member: they reject this node's handshake
-   *   (node/handshakes.ts). One of their appends may still arrive, but no entries follow it. That is why `joined` is the latest
+   *   (node/handshakes.ts). One of their appends may still arrive, but no entries follow it. That is why `joinPosition` is the latest
    *   position received before the first entry.
    *
-   * @param joined the entry before an append, or the end of a snapshot: the latest that the node has received while its log is
+   * @param joinPosition the entry before an append, or the end of a snapshot: the latest that the node has received while its log is
    *   empty. Until it has received one, a position beyond every log
    */
-  lostBeforeJoining(joined: LogPosition): LostLog;
+  lostBeforeJoining(joinPosition: LogPosition): LostLog;
 
   /** A snapshot is ignored unless it ends after the commit index (§7). */
   shouldInstallSnapshot(snapshotIndex: LogIndex, commit: LogIndex): boolean;
@@ -222,9 +222,9 @@ export const RULES: Rules = {
   canGrantVote: (vote, candidate) => vote === 0 || vote === candidate,
   isUpToDate: (candidate, own) =>
     candidate.term > own.term || (candidate.term === own.term && candidate.index >= own.index),
-  hasLiveLeader: ({ nowMs, heardMs, electionMs }) => nowMs - heardMs < electionMs,
+  hasLiveLeader: ({ nowMs, leaderContactMs, electionMs }) => nowMs - leaderContactMs < electionMs,
   quorums: ({ voters, outgoing }) => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
-  canChangeConfig: ({ commit, noop, configIndex }) => commit >= noop && commit >= configIndex,
+  canChangeConfig: ({ commit, noopIndex, configIndex }) => commit >= noopIndex && commit >= configIndex,
   electionResult: computeVoteResult,
   isCurrentReply: (replyTerm, currentTerm) => replyTerm === currentTerm,
   matchesPrevious: (ownTerm, previousTerm) => ownTerm === previousTerm,
@@ -238,25 +238,26 @@ export const RULES: Rules = {
     ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
   replicatedIndex: computeQuorumValue,
   canCommitByCounting: (entryTerm, currentTerm) => entryTerm === currentTerm,
-  heartbeatCommit: (leaderCommit, { accTerm, index }, term) =>
-    accTerm === term ? Math.min(leaderCommit, index) : 0,
-  readIndex: (commit, noop) => Math.max(commit, noop),
+  heartbeatCommit: (leaderCommit, { acceptedTerm, index }, term) =>
+    acceptedTerm === term ? Math.min(leaderCommit, index) : 0,
+  readIndex: (commit, noopIndex) => Math.max(commit, noopIndex),
   readRound: (lastSent) => lastSent + 1,
   confirmedRound: computeQuorumValue,
   hasLostQuorum: ({ nowMs, quorumSentMs, electionMs }) => nowMs - quorumSentMs >= electionMs,
   isDiskTooSlow: (writeMs, storageStallMs) => writeMs > storageStallMs,
   canOthersFormWriteQuorum: isMajority,
-  canBypassLease: ({ term, transfer, heard }) =>
+  canBypassLease: ({ term, transfer, lastHeardRound }) =>
     term === transfer.term + 1 &&
-    (heard.term < transfer.term || (heard.term === transfer.term && heard.round <= transfer.round)),
-  promisedMs: ({ roleMs, everMs }) => Math.max(roleMs, everMs),
+    (lastHeardRound.term < transfer.term ||
+      (lastHeardRound.term === transfer.term && lastHeardRound.round <= transfer.round)),
+  promisedMs: ({ roleContactMs, anyContactMs }) => Math.max(roleContactMs, anyContactMs),
   canBaseLeaseOnRound: (round, transferRound) => round > transferRound,
   leaseExpiry: ({ sentMs, electionMs, drift }) => sentMs + electionMs * (1 - drift),
   noVoteUntilAfterRestart: ({ isFresh, nowMs, electionMs }) => (isFresh ? -Infinity : nowMs + electionMs),
   appliedAfterRestart: (snapshotIndex) => snapshotIndex,
   voteAfterRestart: (vote) => vote,
   mustAbstain: (lost, last) => last.term < lost.term || (last.term === lost.term && last.index < lost.index),
-  lostBeforeJoining: (joined) => joined,
+  lostBeforeJoining: (joinPosition) => joinPosition,
   shouldInstallSnapshot: (snapshotIndex, commit) => snapshotIndex > commit,
   shouldKeepLogAfterSnapshot: (ownTerm, snapshotTerm) => ownTerm === snapshotTerm,
 };

@@ -6,20 +6,20 @@ import type { VoteRejection } from './messages.ts';
  * Replies to a vote request of the current term, or to a pre-vote for a later term. A pre-vote changes no state on the voter. It
  * only finds out whether an election could be won, so that a node that was partitioned does not depose a healthy leader.
  *
- * @param heardMs when this replica last had proof of a live leader
+ * @param leaderContactMs when this replica last had proof of a live leader
  */
-export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, heardMs: number): void {
-  const rejection = findRejection(core, message, heardMs);
+export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leaderContactMs: number): void {
+  const rejection = findRejection(core, message, leaderContactMs);
   const granted = rejection === undefined;
-  core.event({
+  core.emitEvent({
     kind: 'vote',
     candidate: message.from,
     pre: message.pre,
     granted,
     rejection: rejection?.kind,
     term: message.term,
-    why:
-      rejection?.why ??
+    reason:
+      rejection?.reason ??
       (message.pre ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
   });
   if (message.pre) {
@@ -37,24 +37,24 @@ export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, heardM
 function findRejection(
   core: Core,
   message: MessageOf<'vote'>,
-  heardMs: number,
-): { readonly kind: VoteRejection; readonly why: string } | undefined {
+  leaderContactMs: number,
+): { readonly kind: VoteRejection; readonly reason: string } | undefined {
   const { rules, config, log, abstainReason } = core;
-  if (abstainReason !== undefined) return { kind: 'lostEntries', why: abstainReason };
+  if (abstainReason !== undefined) return { kind: 'lostEntries', reason: abstainReason };
   if (message.pre && message.term <= core.term)
-    return { kind: 'staleTerm', why: `pre-vote for term ${message.term}, already in ${core.term}` };
+    return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). A real vote was already checked
-  // when this node adopted its term. With lease reads it is checked again, because another message may have brought the term
-  // while the promise to the old leader still holds.
+  // when this node adopted its term. With lease reads it is checked again, because this node may have adopted the term from
+  // another message while its promise to the old leader still holds.
   if (message.pre || config.leaseReads) {
-    const reason = core.stickiness.findReasonNotToVote(heardMs, message.term, message.transfer);
-    if (reason !== undefined) return { kind: 'leaderAlive', why: reason };
+    const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
+    if (reason !== undefined) return { kind: 'leaderAlive', reason: reason };
   }
   if (!message.pre && !rules.canGrantVote(core.vote, message.from))
-    return { kind: 'alreadyVoted', why: `already voted for n${core.vote}` };
+    return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };
   if (!rules.isUpToDate(message.last, log.last)) {
-    const why = `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;
-    return { kind: 'logBehind', why };
+    const reason = `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;
+    return { kind: 'logBehind', reason };
   }
   return undefined;
 }

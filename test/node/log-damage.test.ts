@@ -41,12 +41,12 @@ function createDiskWithFourEntries(): CrashFileSystem {
   for (let index = 1; index <= 4; index++) {
     const term = index < 3 ? 1 : 2;
     const entry = makeEntry({ term, index, kind: 'noop', payload: new Uint8Array(0) });
-    const mark = { accTerm: term, index };
-    const hard = { term, vote: 2, commit: index - 1 };
-    store.write({ seq: index, mark, hard, append: { after: index - 1, entries: [entry] } });
+    const mark = { acceptedTerm: term, index };
+    const hardState = { term, vote: 2, commit: index - 1 };
+    store.write({ seq: index, mark, hardState, append: { after: index - 1, entries: [entry] } });
     store.sync();
   }
-  store.write({ seq: 5, mark: { accTerm: 2, index: 4 }, hard: { term: 3, vote: 3, commit: 3 } });
+  store.write({ seq: 5, mark: { acceptedTerm: 2, index: 4 }, hardState: { term: 3, vote: 3, commit: 3 } });
   store.sync();
   store.close();
   return fs;
@@ -67,8 +67,11 @@ function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore
 /** Writes and syncs the entries `from` to `to` of a term. A `segmentBytesMax` of 1 begins a new segment. */
 function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
   const write = { after: from - 1, entries: createPutEntries(term, from, to) };
-  const hard = { term, vote: 0, commit: 0 };
-  store.write({ seq: to, mark: { accTerm: term, index: to }, hard, append: write }, segmentBytesMax);
+  const hardState = { term, vote: 0, commit: 0 };
+  store.write(
+    { seq: to, mark: { acceptedTerm: term, index: to }, hardState, append: write },
+    segmentBytesMax,
+  );
   store.sync();
 }
 
@@ -116,8 +119,8 @@ describe('LogStore.open() of a damaged log', () => {
     const checkpoints = { position: { index: 0, term: 0 } };
     const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
     const entries = createPutEntries(3, 2, 5);
-    const hard = { term: 3, vote: 3, commit: 4 };
-    store.write({ seq: 1, mark: { accTerm: 3, index: 5 }, hard, append: { after: 1, entries } });
+    const hardState = { term: 3, vote: 3, commit: 4 };
+    store.write({ seq: 1, mark: { acceptedTerm: 3, index: 5 }, hardState, append: { after: 1, entries } });
     store.sync();
     store.close();
     expect(reopen(fs).lost).toBeUndefined();
@@ -174,10 +177,10 @@ describe('LogStore.open() of a damaged log', () => {
       const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
       // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
       for (let index = 2; index <= 4; index++) {
-        const hard = { term: 3, vote: 3, commit: Math.min(index, commit) };
+        const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
         const write = { after: index - 1, entries: createPutEntries(2, index, index) };
         store.write(
-          { seq: index, mark: { accTerm: 3, index }, hard, append: write },
+          { seq: index, mark: { acceptedTerm: 3, index }, hardState, append: write },
           index === 3 ? 1 : Infinity,
         );
       }

@@ -125,11 +125,11 @@ function entries(term: number, from: number, to: number): readonly Entry[] {
 let seq = 0;
 function write(fields: Omit<Write, 'seq' | 'mark'>): Write {
   seq += 1;
-  return { seq, mark: { accTerm: 0, index: 0 }, ...fields };
+  return { seq, mark: { acceptedTerm: 0, index: 0 }, ...fields };
 }
 
-function append(store: Replica, term: number, from: number, to: number, hard: HardState = HARD): void {
-  store.write(write({ hard, append: { after: from - 1, entries: entries(term, from, to) } }));
+function append(store: Replica, term: number, from: number, to: number, hardState: HardState = HARD): void {
+  store.write(write({ hardState, append: { after: from - 1, entries: entries(term, from, to) } }));
   store.sync();
 }
 
@@ -170,7 +170,7 @@ describe('LogStore', () => {
     const fs = newDisk();
     const { store } = open(fs);
     append(store, 1, 1, 3, { term: 1, vote: 3, commit: 0 });
-    store.write(write({ hard: { term: 4, vote: 2, commit: 3 } }));
+    store.write(write({ hardState: { term: 4, vote: 2, commit: 3 } }));
     store.sync();
     store.write(write({ append: { after: 3, entries: entries(4, 4, 4) } }));
     const recovered = recover(crashWorstCase(fs));
@@ -181,7 +181,7 @@ describe('LogStore', () => {
   test('repeats the last hard state in a write that has none', () => {
     const fs = newDisk();
     const { store } = open(fs);
-    store.write(write({ hard: { term: 7, vote: 3, commit: 0 } }));
+    store.write(write({ hardState: { term: 7, vote: 3, commit: 0 } }));
     store.write(write({ append: { after: 0, entries: entries(7, 1, 1) } }));
     store.sync();
     expect(recover(crashWorstCase(fs)).hardState).toEqual({ term: 7, vote: 3, commit: 0 });
@@ -344,7 +344,7 @@ describe('LogStore', () => {
       append(store, 1, 1, 6);
       const position = { index: 3, term: 1 };
       expect(install(store, position)).toEqual(EMPTY);
-      store.write(write({ snapshot: { position, keepLog }, hard: { ...HARD, commit: 3 } }));
+      store.write(write({ snapshot: { position, keepLog }, hardState: { ...HARD, commit: 3 } }));
       if (!keepLog) store.write(write({ append: { after: 3, entries: entries(1, 4, 4) } }));
       store.sync();
       const recovered = recover(crashWorstCase(fs));
@@ -359,9 +359,9 @@ describe('LogStore', () => {
     append(store, 1, 1, 6);
     const position = { index: 100, term: 3 };
     install(store, position);
-    const hard = { term: 3, vote: 0, commit: 100 };
-    store.write(write({ snapshot: { position, keepLog: false }, hard }));
-    for (let i = 101; i <= 130; i++) append(store, 3, i, i, hard);
+    const hardState = { term: 3, vote: 0, commit: 100 };
+    store.write(write({ snapshot: { position, keepLog: false }, hardState }));
+    for (let i = 101; i <= 130; i++) append(store, 3, i, i, hardState);
     store.compact(100);
     expect(log(recover(crashWorstCase(fs)))).toEqual(names(3, 101, 130));
   });
@@ -498,16 +498,16 @@ class Workload {
       this.hard = hard;
     };
     for (let round = 1; round <= 12; round++) {
-      const hard = { term: round, vote: 1, commit: 0 };
+      const hardState = { term: round, vote: 1, commit: 0 };
       const last = Number(expected.at(-1)?.split('@')[0] ?? this.base);
       const after = round % 4 === 0 ? last - 2 : last;
       const added = entries(round, after + 1, after + 4);
-      store.write(write({ hard, append: { after, entries: added } }));
+      store.write(write({ hardState, append: { after, entries: added } }));
       expected = [
         ...expected.filter((name) => Number(name.split('@')[0]) <= after),
         ...added.map(({ index, term }) => `${index}@${term}`),
       ];
-      promise(hard);
+      promise(hardState);
       if (round % 5 !== 0) continue;
       const index = after - 1;
       const term = Number(expected.find((name) => name.startsWith(`${index}@`))?.split('@')[1]);

@@ -65,7 +65,7 @@ describe('step() never throws on input from a peer', () => {
     [2, 'entry 2 of term 3 in the log of n2 stands where one of term 1 is committed here'],
     // Entry 1 is covered by a snapshot, so its term is no longer known.
     [1, 'entry 1 of term 3 in the log of n2 stands where another one is committed here'],
-  ])("stops permanently when a leader's entry %i differs from the committed one", (index, why) => {
+  ])("stops permanently when a leader's entry %i differs from the committed one", (index, reason) => {
     const raft = createFollower([entry(1, 1), entry(2, 1), entry(3, 1)], 3);
     raft.step(0, { kind: 'applied', index: 3 });
     raft.step(0, { kind: 'compact', index: index === 1 ? 2 : 0 });
@@ -82,7 +82,7 @@ describe('step() never throws on input from a peer', () => {
     raft.step(0, { kind: 'message', message });
     const events = drainAll(raft).flatMap((output) => output.events);
     expect(events.filter(({ kind }) => kind === 'corruption')).toEqual([
-      { kind: 'corruption', leader: 2, why },
+      { kind: 'corruption', leader: 2, reason },
     ]);
     expect(raft.status.last).toEqual({ index: 3, term: 1 });
     expect(raft.deadlineMs).toBe(Infinity);
@@ -170,7 +170,7 @@ function start(entries: readonly Entry[], commit: number, random: Random): Raft 
     id: 1,
     voters: VOTERS,
     nowMs: 0,
-    hard: { term, vote: 0, commit },
+    hardState: { term, vote: 0, commit },
     base: { index: 0, term: 0 },
     entries,
     random: random.fork('core'),
@@ -197,7 +197,7 @@ function drainAll(raft: Raft): readonly Output[] {
 function listDropReasons(outputs: readonly Output[]): readonly string[] {
   return outputs
     .flatMap((output) => output.events)
-    .flatMap((event) => (event.kind === 'drop' ? [event.why] : []));
+    .flatMap((event) => (event.kind === 'drop' ? [event.reason] : []));
 }
 
 /** Generates any message that the types allow. Its numbers are near the core's own, so that it passes the first checks. */

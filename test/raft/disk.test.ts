@@ -14,7 +14,7 @@ function createFollower(options: Partial<RaftOptions> = {}): Raft {
     id: 1,
     voters: [1, 2, 3],
     nowMs: 0,
-    hard: { term: 1, vote: 0, commit: 0 },
+    hardState: { term: 1, vote: 0, commit: 0 },
     base: { index: 0, term: 0 },
     entries: [],
     random: new Random(1),
@@ -84,11 +84,11 @@ function findStopReason(raft: Raft, term: number): string | undefined {
   raft.step(5000, { kind: 'message', message });
   const found = raft.drain()?.events.find(({ kind }) => kind === 'corruption');
   expect(raft.deadlineMs === Infinity).toBe(found !== undefined);
-  return found?.kind === 'corruption' ? found.why : undefined;
+  return found?.kind === 'corruption' ? found.reason : undefined;
 }
 
 describe('a heartbeat from a leader that cannot have been elected', () => {
-  const alone = { voters: [1], entries: [entry(1, 1)], hard: { term: 1, vote: 1, commit: 1 } } as const;
+  const alone = { voters: [1], entries: [entry(1, 1)], hardState: { term: 1, vote: 1, commit: 1 } } as const;
 
   it('stops another leader of the same term', () => {
     const raft = createFollower(alone);
@@ -105,7 +105,7 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
   it.each<[string, Partial<RaftOptions>]>([
     ['others vote', { voters: [1, 2, 3] }],
     ['it has no log, as when its disk was replaced', { entries: [] }],
-    ['it gets the log again, and is at an old part', { abstainBelow: { index: 9, term: 1 } }],
+    ['it gets the log again, and is at an old part', { lostLog: { index: 9, term: 1 } }],
   ])('is accepted if %s', (_why, options) => {
     expect(findStopReason(createFollower({ ...alone, ...options }), 2)).toBeUndefined();
   });
@@ -122,7 +122,7 @@ function collectRepliesAfterHang(
   again: (round: number) => MessageBody,
 ): Message[] {
   const raft = createFollower({
-    hard: { term: 0, vote: 0, commit: 0 },
+    hardState: { term: 0, vote: 0, commit: 0 },
     config: { leaseReads, storageStallMs: Infinity },
   });
   const sent: Message[] = [];
@@ -176,7 +176,9 @@ describe('a disk that hangs', () => {
     });
     expect(raft.drain()?.write?.seq).toBe(2);
     raft.step(501, { kind: 'persisted', seq: 1 });
-    expect(raft.drain()?.events).toMatchObject([{ kind: 'stall', why: 'its disk took 501 ms for a write' }]);
+    expect(raft.drain()?.events).toMatchObject([
+      { kind: 'stall', reason: 'its disk took 501 ms for a write' },
+    ]);
     raft.step(900, { kind: 'persisted', seq: 2 });
     expect(raft.drain()).toBeUndefined();
   });
@@ -199,7 +201,7 @@ describe('a disk that hangs', () => {
   });
 
   it('delays changes of the durable hard state until the write has finished', () => {
-    const raft = createFollower({ hard: { term: 1, vote: 3, commit: 0 } });
+    const raft = createFollower({ hardState: { term: 1, vote: 3, commit: 0 } });
     const entries = [makeEntry({ term: 2, index: 1, kind: 'command', payload: encodeUtf8('x') })];
     const message: MessageBody = {
       kind: 'append',
@@ -211,9 +213,9 @@ describe('a disk that hangs', () => {
     raft.step(0, { kind: 'message', message: withHeader(message, 2, 1, 2) });
     expect(raft.drain()?.write?.seq).toBe(1);
     expect(raft.status).toMatchObject({ term: 2, vote: 0, durable: 0 });
-    expect(raft.durable).toEqual({ term: 1, vote: 3, commit: 0 });
+    expect(raft.durableHardState).toEqual({ term: 1, vote: 3, commit: 0 });
     raft.step(1, { kind: 'persisted', seq: 1 });
-    expect(raft.durable).toEqual({ term: 2, vote: 0, commit: 1 });
+    expect(raft.durableHardState).toEqual({ term: 2, vote: 0, commit: 1 });
   });
 });
 

@@ -22,12 +22,12 @@ class Server {
 
   constructor(config: Partial<RaftConfig>) {
     const random = new Random(1);
-    const hard = { term: 0, vote: 0, commit: 0 };
+    const hardState = { term: 0, vote: 0, commit: 0 };
     this.raft = new Raft({
       id: 1,
       voters: [1, 2, 3],
       nowMs: 0,
-      hard,
+      hardState,
       base: EMPTY_LOG,
       entries: [],
       random,

@@ -77,7 +77,7 @@ class Voter {
       id: 1,
       voters: [1, 2, 3],
       nowMs: 0,
-      hard: { term: config.isFresh === true ? 0 : 1, vote: 0, commit: 0 },
+      hardState: { term: config.isFresh === true ? 0 : 1, vote: 0, commit: 0 },
       base: { index: 0, term: 0 },
       entries: [],
       random: new Random(1),

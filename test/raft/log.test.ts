@@ -97,11 +97,11 @@ describe('RaftLog', () => {
 
   it('a mark covers only the entries that were verified for its leader', () => {
     const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
-    log.accept(2, 1);
-    expect(log.mark).toEqual({ accTerm: 2, index: 1 });
-    log.accept(2, 3);
-    log.accept(2, 2);
-    expect(log.mark).toEqual({ accTerm: 2, index: 3 });
+    log.markVerified(2, 1);
+    expect(log.mark).toEqual({ acceptedTerm: 2, index: 1 });
+    log.markVerified(2, 3);
+    log.markVerified(2, 2);
+    expect(log.mark).toEqual({ acceptedTerm: 2, index: 3 });
   });
 
   it('reset() drops the log, or keeps the matching tail and a pending truncation', () => {

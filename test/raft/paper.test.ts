@@ -33,7 +33,7 @@ class SingleCore {
       id: 1,
       voters: Array.from({ length: options.voters }, (_, i) => i + 1),
       nowMs: 0,
-      hard: { term: Math.max(options.term ?? 0, terms.at(-1) ?? 0), vote: options.vote ?? 0, commit: 0 },
+      hardState: { term: Math.max(options.term ?? 0, terms.at(-1) ?? 0), vote: options.vote ?? 0, commit: 0 },
       base: { index: 0, term: 0 },
       entries: terms.map((term, i) => entry(i + 1, term)),
       random: new Random(options.seed ?? 1),
@@ -213,8 +213,16 @@ describe('§5.2 leader election', () => {
     core.timeOut();
     for (const from of [3, 3, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
     const told = core.outputs.flatMap(({ events }) => events);
-    expect(told).toContainEqual({ kind: 'noQuorum', by: [1, 2], needed: [3], why: '2 votes, 3 needed' });
-    expect(told.at(-1)).toMatchObject({ to: 'candidate', why: 'would win term 1: votes of n1 n3 n2 of 5' });
+    expect(told).toContainEqual({
+      kind: 'noQuorum',
+      voters: [1, 2],
+      majorities: [3],
+      reason: '2 votes, 3 needed',
+    });
+    expect(told.at(-1)).toMatchObject({
+      to: 'candidate',
+      reason: 'would win term 1: votes of n1 n3 n2 of 5',
+    });
   });
 
   it('a node grants one vote per term, first come first served', () => {
@@ -320,7 +328,7 @@ describe('§5.3 log replication', () => {
       const core = new SingleCore({ voters: 3, terms: [1, 2], term: 4 });
       const entries = more.map((of, i) => entry(index + 1 + i, of));
       core.receive(2, 4, { kind: 'append', prev: { index, term }, entries, commit: 0, round: 1 });
-      expect(core.raft.tail(10).map((own) => own.term)).toEqual(log);
+      expect(core.raft.getLastEntries(10).map((own) => own.term)).toEqual(log);
     },
   );
 
@@ -348,7 +356,7 @@ describe('§5.3 log replication', () => {
       round: 1,
     });
     const writes = core.outputs.flatMap(({ write }) => (write === undefined ? [] : [write]));
-    expect(writes).toMatchObject([{ seq: 1, hard: { term: 5, vote: 0 }, append: { after: 1 } }]);
+    expect(writes).toMatchObject([{ seq: 1, hardState: { term: 5, vote: 0 }, append: { after: 1 } }]);
   });
 
   // The leader of term 8 in Figure 7 and its followers (a) to (f).

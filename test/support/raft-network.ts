@@ -274,7 +274,7 @@ export class RaftNetwork {
         this.#send({ kind: 'snapshot', from: node.id, to, term: node.core.status.term, snapshot });
       },
       event: ({ id }, event, eventText) => {
-        const by = event.kind === 'commit' ? ` (${event.by.map((voter) => `n${voter}`).join(' ')})` : '';
+        const by = event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
         this.#onTrace?.(`n${id} ${eventText}${by}`, { node: id, event });
       },
       onOutcome: (node, outcome) => {

@@ -68,8 +68,8 @@ class CoreCommands implements ScriptCluster<Packet> {
     lease: ([node, ...names]) => this.#cores.read('lease', parseId(node), ...names),
     transfer: ([node, name = '', to]) =>
       this.#cores.transfer(parseId(node), name, to === 'best' ? 0 : parseId(to)),
-    short: (args) => this.#step(args, { kind: 'shortage', isShort: args[1] === 'on' }),
-    awaited: (args) => this.#step(args, { kind: 'awaited', isAwaited: args[1] === 'on' }),
+    short: (args) => this.#step(args, { kind: 'exhaustion', isExhausted: args[1] === 'on' }),
+    awaited: (args) => this.#step(args, { kind: 'waitingRequest', hasWaitingRequest: args[1] === 'on' }),
     unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: parseId(args[1]) }),
     compact: ([node, index]) => this.#cores.compact(parseId(node), Number(index)),
     damage: (args) => this.#damage(args),

@@ -74,7 +74,7 @@ export function formatWrite(write: Write): string {
     parts.push(
       `snapshot ${formatPosition(write.snapshot.position)}${write.snapshot.keepLog ? ' keeping the log' : ''}`,
     );
-  if (write.hard !== undefined) parts.push(`term=${write.hard.term} vote=${write.hard.vote}`);
+  if (write.hardState !== undefined) parts.push(`term=${write.hardState.term} vote=${write.hardState.vote}`);
   if (write.append !== undefined)
     parts.push(`after ${write.append.after} [${write.append.entries.map(formatPosition).join(' ')}]`);
   return parts.join(', ');

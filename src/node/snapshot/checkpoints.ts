@@ -6,7 +6,7 @@ import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
 import { CorruptionError } from '../../lib/errors.ts';
 import { tryValidate } from '../../lib/validate.ts';
-import { CONFIG, type Config, toPlainConfig } from '../../raft/membership.ts';
+import { CONFIG_VALIDATOR, type Config, toPlainConfig } from '../../raft/membership.ts';
 import type { LogPosition } from '../../raft/messages.ts';
 import type {
   CheckpointStore,
@@ -123,7 +123,7 @@ export class Checkpoints {
 
 /** @throws CorruptionError if the configuration in the checkpoint is invalid */
 export function parseSnapshotConfig(meta: SnapshotFields): Config {
-  const config = tryValidate(CONFIG, meta['config']);
+  const config = tryValidate(CONFIG_VALIDATOR, meta['config']);
   if (config === undefined)
     throw new CorruptionError(`Cannot read snapshot ${meta.index}: its configuration is invalid`);
   return config;

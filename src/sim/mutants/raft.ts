@@ -76,7 +76,10 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'acknowledges-its-own-tail',
     'A follower acknowledges its whole log, not only the entries that the append has verified.',
-    { verifiedIndex: ({ prevIndex, entryCount, ownLast }) => Math.max(prevIndex + entryCount, ownLast) },
+    {
+      verifiedIndex: ({ prevIndex, entryCount, ownLastIndex }) =>
+        Math.max(prevIndex + entryCount, ownLastIndex),
+    },
   ),
   // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last index.
   defineMutant(
@@ -205,7 +208,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'counts-the-lease-from-the-answer',
     'A lease starts when the replies arrive, not when the heartbeats were sent.',
     {
-      leaseExpiry: ({ answeredMs, electionMs, drift }) => answeredMs + electionMs * (1 - drift),
+      leaseExpiry: ({ confirmedMs, electionMs, drift }) => confirmedMs + electionMs * (1 - drift),
     },
   ),
   // etcd-io/raft #166: the quorum is checked once per election timeout, so that it may be outdated by up to two.
@@ -223,7 +226,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'forgets-its-promise-in-a-later-term',
     'A voter that learns of a later term forgets its promise to the leader, on which a lease may depend.',
-    { promisedMs: ({ roleMs }) => roleMs },
+    { promisedMs: ({ roleContactMs }) => roleContactMs },
   ),
   // etcd warns of this for ForgetLeader; a restart has the same effect.
   defineMutant(

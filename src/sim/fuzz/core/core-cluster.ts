@@ -133,8 +133,8 @@ export class CoreCluster {
       id: node.id,
       voters: config.voters,
       nowMs,
-      hard: disk.hard,
-      abstainBelow: disk.lost,
+      hardState: disk.hard,
+      lostLog: disk.lost,
       base: position,
       baseConfig: config,
       entries: disk.real?.recovered.entries ?? disk.log.entries,
@@ -427,7 +427,7 @@ export class CoreCluster {
       this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
       return false;
     }
-    for (const to of output.snapshotTo)
+    for (const to of output.snapshotRecipients)
       if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
       else this.#hooks.sendSnapshot(node, to);
     for (const outcome of output.outcomes) this.#handleOutcome(node, outcome);
@@ -444,7 +444,7 @@ export class CoreCluster {
     this.#stability.wrote(node, write.seq, node.clock.read(this.time.nowMs));
     node.memory.write(write, snapshot);
     if (snapshot !== undefined) node.effectiveConfig = node.memory.config;
-    node.term = write.hard?.term ?? node.term;
+    node.term = write.hardState?.term ?? node.term;
     if (snapshot !== undefined) node.waiting.push({ seq: write.seq, entries: [], snapshot });
     this.checker.checkWrite(node, write);
   }
@@ -460,9 +460,9 @@ export class CoreCluster {
     this.paths.add(node.disk.pendingCount > 0 ? `${text}, its disk behind` : text);
     this.#hooks?.event(node, event, text);
     this.#stability.event(node, event, node.clock.read(this.time.nowMs));
-    if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.why}`);
+    if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.reason}`);
     if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged)
-      fail('durable before reply', `n${event.node}: ${event.why}`);
+      fail('durable before reply', `n${event.node}: ${event.reason}`);
     if (event.kind === 'config') node.configChanged(event, installedIndex);
     if (event.kind === 'commit')
       this.checker.committed(node, event.index, (id, index) => this.requests.committed(id, index));
@@ -534,13 +534,13 @@ export class CoreCluster {
       this.#scheduleUnlessCrashed(node, this.plan.raft.electionMs / 4, () =>
         this.#finishSync(node, disk.submittedSeq),
       );
-      return [{ kind: 'shortage', isShort: true }];
+      return [{ kind: 'exhaustion', isExhausted: true }];
     }
     for (let write = disk.oldest; write !== undefined && write.seq <= seq; write = disk.oldest)
       this.#writeOldest(node);
     if (disk.real?.shouldTryRestart === true) compareLogs(node, disk.real.tryRestart());
     const persisted: Input = { kind: 'persisted', seq };
-    return wasDiskFull ? [{ kind: 'shortage', isShort: false }, persisted] : [persisted];
+    return wasDiskFull ? [{ kind: 'exhaustion', isExhausted: false }, persisted] : [persisted];
   }
 
   #writeOldest(node: Replica): void {

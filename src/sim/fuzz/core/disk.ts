@@ -76,8 +76,8 @@ export class ModelDisk {
     const { write, snapshot } = defined(this.#pending.shift(), 'a write');
     const lastUnchangedIndex = this.log.write(write, snapshot);
     if (snapshot !== undefined) this.snapshot = snapshot;
-    this.hard = write.hard ?? this.hard;
-    this.lost = write.lost ?? this.lost;
+    this.hard = write.hardState ?? this.hard;
+    this.lost = write.lostLog ?? this.lost;
     return lastUnchangedIndex;
   }
 

@@ -27,7 +27,7 @@ export function formatOutcome(outcome: RequestOutcome): string {
       return `refused: ${reason.problem} n${reason.node}`;
     case 'storageFailed':
       return 'refused: the disk failed';
-    case 'shortage':
+    case 'exhaustion':
       return reason.mayCommit ? 'unknown: no majority can write' : 'refused: no majority can write';
     case 'transferring':
       return `refused: leadership goes to n${reason.to}`;

@@ -20,15 +20,15 @@ function write(seq: number, after: number, ...entries: readonly ReturnType<typeo
   const index = after + entries.length;
   return {
     seq,
-    mark: { accTerm: term, index },
-    hard: { term, vote: 0, commit: 0 },
+    mark: { acceptedTerm: term, index },
+    hardState: { term, vote: 0, commit: 0 },
     append: { after, entries },
   };
 }
 
 /** Creates the event with which a core reports a configuration. */
 const members = (index: number, phase: 'appended' | 'rolledBack' | 'committed', ...voters: number[]) =>
-  ({ kind: 'config', phase, index, config: bootstrapConfig(voters), why: 'told' }) as const;
+  ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
 
 /** Returns a predicate that is true for exactly these nodes. */
 const agree =

@@ -40,13 +40,13 @@ class Follower {
     const random = this.#random;
     const isNew = random.chance(0.3);
     if (isNew) this.#term += 1;
-    const hard = { term: this.#term, vote: 0, commit: 0 };
+    const hardState = { term: this.#term, vote: 0, commit: 0 };
     const dropped = isNew ? random.int(0, 4) : 0;
     const after = Math.max(memory.baseIndex, memory.lastIndex - dropped);
     const entries = Array.from({ length: random.int(0, 4) }, (_, i) => this.#entry(after + 1 + i));
     const seq = disk.submittedSeq + 1;
-    const mark = { accTerm: this.#term, index: after + entries.length };
-    const write: Write = { seq, mark, hard, append: { after, entries } };
+    const mark = { acceptedTerm: this.#term, index: after + entries.length };
+    const write: Write = { seq, mark, hardState, append: { after, entries } };
     disk.submit(write, undefined);
     memory.write(write, undefined);
     this.checker.checkWrite(this.node, write);
@@ -146,13 +146,13 @@ describe('the comparison detects a log', () => {
   it('that keeps old entries before a snapshot that conflicts with them', () => {
     const { node, real } = new Follower('tail');
     const { disk } = node;
-    const mark = { accTerm: 2, index: 6 };
+    const mark = { acceptedTerm: 2, index: 6 };
     const old = { after: 0, entries: [1, 2, 3, 4, 5].map((index) => entry(index, 1)) };
-    disk.submit({ seq: 1, mark, hard: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
+    disk.submit({ seq: 1, mark, hardState: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
     const position = { index: 4, term: 2 };
     const snapshot = { position, config: initialConfig, keepLog: true };
     const append = { after: 4, entries: [entry(5, 2), entry(6, 2)] };
-    const write = { seq: 2, mark, hard: { term: 2, vote: 0, commit: 4 }, snapshot, append };
+    const write = { seq: 2, mark, hardState: { term: 2, vote: 0, commit: 4 }, snapshot, append };
     disk.submit(write, { position, hash: 1, config: initialConfig });
     expect(real.write(disk.listPendingUpTo(2))).toBe(true);
     while (disk.pendingCount > 0) disk.sync();
@@ -162,7 +162,12 @@ describe('the comparison detects a log', () => {
   it('that stores a commit index before its entries', () => {
     const { node, real, checker } = new Follower('commit');
     const append = { after: 0, entries: [entry(1, 1)] };
-    const write = { seq: 1, mark: { accTerm: 1, index: 1 }, hard: { term: 1, vote: 0, commit: 0 }, append };
+    const write = {
+      seq: 1,
+      mark: { acceptedTerm: 1, index: 1 },
+      hardState: { term: 1, vote: 0, commit: 0 },
+      append,
+    };
     node.disk.submit(write, undefined);
     node.memory.write(write, undefined);
     checker.checkWrite(node, write);
