@@ -2,7 +2,7 @@
  * Admission control (back-pressure) for one connection of any protocol. Memory is reserved before each step of a response is
  * encoded. A step is one result from the node, one page of a list, or one batch of changes. A step that does not fit is dropped,
  * and is read again when memory is available. The result of a write cannot be read again, so a result that does not fit is kept
- * unencoded until memory is available.
+ * unencoded until then.
  */
 import { type HistoryPosition, type Operation, RANGE_BYTES_MAX } from '../kv/operation.ts';
 import { Deque } from '../lib/deque.ts';
@@ -32,7 +32,7 @@ import { estimateMaxResultBytes, measureReply } from './response-bytes.ts';
 const CHUNK_OVERHEAD_BYTES = 256;
 /** The factor by which a connection's reservation per write shrinks after a smaller result. */
 const RESERVATION_DECAY = 7 / 8;
-/** Clients must not repeat the write, so the code is that of an unknown outcome. */
+/** The error code is `unknown`, because clients do not retry after it, and this write must not be repeated. */
 const RESULT_DROPPED = createErrorReply(
   'unknown',
   'The write was applied, but the node has no memory for its result: send fewer writes with large results at once',
@@ -48,18 +48,19 @@ interface OpenStream {
   readonly unsentBytes: number;
 }
 
-/** A permit for work that waits in admission control until memory is available. */
+/** A piece of work that waits in admission control until memory is available for its response. */
 export class Permit {
-  readonly begin: () => void;
+  /** Begins the work. */
+  readonly onGranted: () => void;
   /** The bytes of keys and values for which memory is reserved when the work begins. */
   readonly bytes: number;
   /** The unused part of that reservation. Only {@link AdmissionController} changes this field. */
-  heldBytes = 0;
+  reservedBytes = 0;
   /** Whether the work has begun and is not finished yet. Only {@link AdmissionController} changes this field. */
-  hasBegun = false;
+  isGranted = false;
 
-  constructor(begin: () => void, bytes = 0) {
-    this.begin = begin;
+  constructor(onGranted: () => void, bytes = 0) {
+    this.onGranted = onGranted;
     this.bytes = bytes;
   }
 }
@@ -107,7 +108,7 @@ export class ConnectionAdmission {
   /** Admits open-ended calls, such as watches. Their unread responses count only here, so that they delay no other request. */
   readonly streams: AdmissionController;
   readonly #openStreams: Set<OpenStream> = new Set();
-  #heldBytes = 0;
+  #reservedBytes = 0;
 
   /** @param budget the budget of all clients; by default, the connection gets its own */
   constructor(limits: ServerLimits, owner: AdmissionOwner, budget: MemoryBudget = new MemoryBudget(limits)) {
@@ -162,16 +163,16 @@ export class ConnectionAdmission {
    *
    * @returns the bytes to pass to {@link release}, or undefined if a limit is reached and the request must be rejected
    */
-  hold(chunkBytes: number): number | undefined {
+  reserve(chunkBytes: number): number | undefined {
     const bytes = chunkBytes + CHUNK_OVERHEAD_BYTES;
-    const isOverLimit = this.#heldBytes + bytes > this.limits.readBufferBytesMax;
-    if (isOverLimit || !this.budget.hold(bytes, this.#heldBytes)) return undefined;
-    this.#heldBytes += bytes;
+    const isOverLimit = this.#reservedBytes + bytes > this.limits.readBufferBytesMax;
+    if (isOverLimit || !this.budget.reserve(bytes, this.#reservedBytes)) return undefined;
+    this.#reservedBytes += bytes;
     return bytes;
   }
 
   release(bytes: number): void {
-    this.#heldBytes -= bytes;
+    this.#reservedBytes -= bytes;
     this.budget.release(bytes);
   }
 }
@@ -186,7 +187,7 @@ interface Submission {
 }
 
 /** The reply to a write, with the bytes of its keys and values. */
-interface KeptResult extends Pick<Submission, 'done' | 'bytes'> {
+interface DeferredResult extends Pick<Submission, 'done' | 'bytes'> {
   readonly reply: Reply;
 }
 
@@ -197,10 +198,13 @@ export class AdmissionController implements PoolMember {
   readonly #budget: MemoryBudget;
   readonly #pool: ResponsePool;
   readonly #waitingPermits: Set<Permit> = new Set();
-  /** The oldest waiting permit, and the iterator that found it. In V8, a new iterator has to skip all deleted entries again. */
+  /**
+   * The oldest waiting permit, and the iterator that found it. The iterator is kept because in V8 a new one would have to skip
+   * all deleted entries again.
+   */
   #oldestPermit: Permit | undefined;
   #cursor: Iterator<Permit, undefined> | undefined;
-  #begunCount = 0;
+  #grantedCount = 0;
   /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
   readonly #rereads: Deque<Submission> = new Deque(Infinity);
   #isRereading = false;
@@ -208,17 +212,19 @@ export class AdmissionController implements PoolMember {
   readonly #writes: Deque<Submission> = new Deque(Infinity);
   /**
    * The most bytes that a write reserves. The value falls while results are small, and rises with a large result. It only
-   * throttles writes so that few results must be kept. The memory limit does not depend on it.
+   * throttles writes so that few results must be deferred. The memory limit does not depend on it.
    */
   #writeBytesMax: number = RANGE_BYTES_MAX;
   /** Results of writes that wait for memory to be encoded. No further write begins until they are sent. */
-  readonly #keptResults: Deque<KeptResult> = new Deque(Infinity);
-  /** The size of `#keptResults`. It counts as request memory, so that the results never occupy the pool that they wait for. */
-  #keptBytes = 0;
+  readonly #deferredResults: Deque<DeferredResult> = new Deque(Infinity);
+  /**
+   * The size of `#deferredResults`. It counts as request memory, so that the results never occupy the pool that they wait for.
+   */
+  #deferredBytes = 0;
   /** The unread bytes at the last measurement, plus all steps reserved since then. */
   #unreadBytes = 0;
   /** The reservations for results that the node has not delivered yet. */
-  #heldBytes = 0;
+  #reservedBytes = 0;
   /** The memory of the connection's open watches. */
   #watchBytes = 0;
   #isAdmitting = false;
@@ -246,20 +252,20 @@ export class AdmissionController implements PoolMember {
   }
 
   get isStarved(): boolean {
-    if (this.#heldBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
-    const permit = this.#findOldest();
+    if (this.#reservedBytes > 0 || this.#unreadBytes > GUARANTEED_RESPONSE_BYTES) return false;
+    const permit = this.#findOldestPermit();
     const bytes =
-      (this.#keptResults.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? permit?.bytes;
+      (this.#deferredResults.peek() ?? this.#rereads.peek())?.bytes ?? this.#nextWriteBytes ?? permit?.bytes;
     return bytes !== undefined && !this.#fits(this.#estimateEncodedBytes(bytes), 0);
   }
 
-  /** Whether the connection may accept another request. If not, the connection can wait with {@link enter}. */
-  get isOpen(): boolean {
+  /** If this is false, the connection can wait for capacity with {@link acquire}. */
+  get canAcceptRequest(): boolean {
     return !this.#hasWaitingWrites && this.#canRead();
   }
 
-  /** Begins the work of a permit now, or once the limits allow it. The caller must call {@link leave} afterwards. */
-  enter(permit: Permit): void {
+  /** Grants a permit now, or once the limits allow it. The caller must call {@link release} afterwards. */
+  acquire(permit: Permit): void {
     if (this.#isClosed) return;
     // Most permits are granted at once, and never enter the waiting set.
     if (this.#isAdmitting || this.#waitingPermits.size > 0) this.#waitingPermits.add(permit);
@@ -272,12 +278,12 @@ export class AdmissionController implements PoolMember {
   }
 
   /** Frees the unused reservation of a permit whose work is done or canceled. */
-  leave(permit: Permit): void {
-    if (permit.hasBegun) this.#begunCount -= 1;
+  release(permit: Permit): void {
+    if (permit.isGranted) this.#grantedCount -= 1;
     else this.#stopWaiting(permit);
-    permit.hasBegun = false;
-    this.#adjustUsage(0, -permit.heldBytes);
-    permit.heldBytes = 0;
+    permit.isGranted = false;
+    this.#adjustUsage(0, -permit.reservedBytes);
+    permit.reservedBytes = 0;
     this.#admit();
   }
 
@@ -290,9 +296,9 @@ export class AdmissionController implements PoolMember {
    */
   reserve(bytes: number, permit?: Permit): boolean {
     const stepBytes = this.#estimateEncodedBytes(bytes);
-    const prereservedBytes = Math.min(stepBytes, permit?.heldBytes ?? 0);
+    const prereservedBytes = Math.min(stepBytes, permit?.reservedBytes ?? 0);
     if (prereservedBytes < stepBytes && !this.#fits(stepBytes - prereservedBytes, 0)) return false;
-    if (permit !== undefined) permit.heldBytes -= prereservedBytes;
+    if (permit !== undefined) permit.reservedBytes -= prereservedBytes;
     this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, -prereservedBytes);
     return true;
   }
@@ -311,19 +317,20 @@ export class AdmissionController implements PoolMember {
     operation: Operation | undefined = decodeWriteOperation(request)?.operation,
   ): void {
     if (request.kind === 'query') {
-      // In V8, an object spread with an extra field would add a tenth to the cost of a small read.
+      // The options are copied field by field, because in V8 an object spread with an extra field would make a small read about
+      // 10% slower.
       const { forward, timeoutMs } = options;
       return service.submit(request, { forward, timeoutMs, hasMemory: this.#canRead }, (reply) => {
         const bytes = measureReply(reply);
-        const isKept =
+        const canDeliver =
           reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_MEMORY;
-        if (isKept) done(reply);
-        else this.#queue(this.#rereads, { service, request, options, done, bytes });
+        if (canDeliver) done(reply);
+        else this.#enqueue(this.#rereads, { service, request, options, done, bytes });
       });
     }
     const bytes = operation === undefined ? 0 : estimateMaxResultBytes(operation);
     if (request.kind === 'write' && (bytes > 0 || this.#writes.length > 0))
-      return this.#queue(this.#writes, { service, request, options, done, bytes });
+      return this.#enqueue(this.#writes, { service, request, options, done, bytes });
     this.#adjustUsage(CHUNK_OVERHEAD_BYTES, 0);
     service.submit(request, options, done);
   }
@@ -336,7 +343,7 @@ export class AdmissionController implements PoolMember {
     onEvent: (event: WatchEvent) => void,
   ): Watch {
     let bytes = WATCH_BYTES + request.range.start.length + (request.range.end?.length ?? 0);
-    if (!this.#budget.holdWatch(bytes, this.#watchBytes)) {
+    if (!this.#budget.reserveForWatch(bytes, this.#watchBytes)) {
       onEvent(TOO_MANY_WATCHES);
       return ENDED_WATCH;
     }
@@ -354,15 +361,15 @@ export class AdmissionController implements PoolMember {
   }
 
   /**
-   * Replaces the reservations of past steps by the bytes that are really unread, and begins the waiting work that fits. This
-   * method must not be called between a reservation and the write of its step.
+   * Replaces the reservations of past steps with the number of bytes that are actually unread, and begins the waiting work that
+   * fits. This method must not be called between a reservation and the write of its step.
    */
   poll(): void {
     if (this.#isClosed) return;
-    const bytes = this.#owner.unsentBytes() - this.#unreadBytes;
-    this.#unreadBytes += bytes;
-    this.#pool.usedBytes += bytes;
-    if (bytes < 0) this.#pool.pollSooner();
+    const deltaBytes = this.#owner.unsentBytes() - this.#unreadBytes;
+    this.#unreadBytes += deltaBytes;
+    this.#pool.usedBytes += deltaBytes;
+    if (deltaBytes < 0) this.#pool.pollSooner();
     this.#admit();
     if (this.#unreadBytes > 0) this.#pool.add(this);
     else if (!this.isWaiting) this.#pool.remove(this);
@@ -373,20 +380,20 @@ export class AdmissionController implements PoolMember {
   }
 
   close(): void {
-    this.#adjustUsage(-this.#unreadBytes, -this.#heldBytes);
+    this.#adjustUsage(-this.#unreadBytes, -this.#reservedBytes);
     this.#isClosed = true;
     for (const permit of this.#waitingPermits) this.#stopWaiting(permit);
     this.#rereads.clear();
     this.#writes.clear();
-    this.#keptResults.clear();
-    this.#releaseKept(this.#keptBytes);
+    this.#deferredResults.clear();
+    this.#releaseDeferred(this.#deferredBytes);
     this.#pool.remove(this);
   }
 
   readonly #canRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
 
   get #hasWaitingWrites(): boolean {
-    return this.#writes.length > 0 || this.#keptResults.length > 0;
+    return this.#writes.length > 0 || this.#deferredResults.length > 0;
   }
 
   /** The reservation that the first waiting write needs. */
@@ -399,17 +406,22 @@ export class AdmissionController implements PoolMember {
     return this.#pool.clamp(bytes * (this.#owner.expansion ?? 1));
   }
 
-  /** @param heldBytes the connection's own reservations that count against it. Existing results pass 0, and so have priority. */
-  #fits(bytes: number, heldBytes: number): boolean {
+  /**
+   * Whether `bytes` more fit into the pool.
+   *
+   * @param reservedBytes the connection's existing reservations, which count against its share. Callers pass 0 for a result that
+   * has already arrived, which gives it priority over new work.
+   */
+  #fits(bytes: number, reservedBytes: number): boolean {
     if (this.#isClosed || this.#unreadBytes >= this.#limits.writeBufferBytesMax) return false;
-    return this.#pool.fits(bytes, this.#unreadBytes + (bytes > 0 ? heldBytes : 0));
+    return this.#pool.fits(bytes, this.#unreadBytes + (bytes > 0 ? reservedBytes : 0));
   }
 
-  #adjustUsage(unreadBytes: number, heldBytes: number): void {
+  #adjustUsage(unreadBytes: number, reservedBytes: number): void {
     if (this.#isClosed) return;
     this.#unreadBytes += unreadBytes;
-    this.#heldBytes += heldBytes;
-    this.#pool.usedBytes += unreadBytes + heldBytes;
+    this.#reservedBytes += reservedBytes;
+    this.#pool.usedBytes += unreadBytes + reservedBytes;
     // Small responses are measured only occasionally, which keeps them cheap.
     if (unreadBytes <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4)
       return;
@@ -424,14 +436,14 @@ export class AdmissionController implements PoolMember {
    * Reserves memory for a result that the node has yet to deliver. Returns the reserved bytes, or undefined if they do not fit.
    */
   #reserveForResult(bytes: number): number | undefined {
-    const heldBytes = this.#estimateEncodedBytes(bytes);
-    if (!this.#fits(heldBytes, this.#heldBytes)) return undefined;
-    this.#adjustUsage(0, heldBytes);
-    if (heldBytes > 0) this.#pool.markServed(this);
-    return heldBytes;
+    const reservedBytes = this.#estimateEncodedBytes(bytes);
+    if (!this.#fits(reservedBytes, this.#reservedBytes)) return undefined;
+    this.#adjustUsage(0, reservedBytes);
+    if (reservedBytes > 0) this.#pool.markServed(this);
+    return reservedBytes;
   }
 
-  #queue(queue: Deque<Submission>, submission: Submission): void {
+  #enqueue(queue: Deque<Submission>, submission: Submission): void {
     if (this.#isClosed) return;
     queue.push(submission);
     this.#admit();
@@ -442,23 +454,28 @@ export class AdmissionController implements PoolMember {
     // Work that completes synchronously re-enters this method. The outer call's loop then continues.
     if (this.#isAdmitting || !this.isWaiting) return;
     this.#isAdmitting = true;
-    while (this.#sendKeptResult() || this.#beginReread() || this.#beginWrite() || this.#grantWaitingPermit());
+    while (
+      this.#sendDeferredResult() ||
+      this.#beginReread() ||
+      this.#beginWrite() ||
+      this.#grantWaitingPermit()
+    );
     this.#isAdmitting = false;
     if (this.isWaiting) this.#pool.add(this);
   }
 
   #beginReread(): boolean {
     const read = this.#isRereading ? undefined : this.#rereads.peek();
-    const heldBytes = read && this.#reserveForResult(read.bytes);
-    if (read === undefined || heldBytes === undefined) return false;
+    const reservedBytes = read && this.#reserveForResult(read.bytes);
+    if (read === undefined || reservedBytes === undefined) return false;
     this.#isRereading = true;
     read.service.submit(read.request, read.options, (reply) => {
       this.#isRereading = false;
-      this.#adjustUsage(0, -heldBytes);
+      this.#adjustUsage(0, -reservedBytes);
       read.bytes = measureReply(reply);
       const stepBytes = this.#estimateEncodedBytes(read.bytes);
       // The result may have grown beyond its reservation.
-      if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
+      if (stepBytes <= reservedBytes || this.#fits(stepBytes, 0)) {
         this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         this.#rereads.shift();
         read.done(reply);
@@ -470,20 +487,20 @@ export class AdmissionController implements PoolMember {
 
   #beginWrite(): boolean {
     const write = this.#writes.peek();
-    if (write === undefined || this.#keptResults.length > 0) return false;
-    const heldBytes = this.#reserveForResult(this.#nextWriteBytes ?? 0);
-    if (heldBytes === undefined) return false;
+    if (write === undefined || this.#deferredResults.length > 0) return false;
+    const reservedBytes = this.#reserveForResult(this.#nextWriteBytes ?? 0);
+    if (reservedBytes === undefined) return false;
     this.#writes.shift();
     write.service.submit(write.request, write.options, (reply) => {
       const bytes = measureReply(reply);
       const stepBytes = this.#estimateEncodedBytes(bytes);
       if (write.bytes > 0 && reply.kind === 'done')
         this.#writeBytesMax = Math.max(bytes, Math.floor(this.#writeBytesMax * RESERVATION_DECAY));
-      this.#adjustUsage(0, -heldBytes);
-      if (stepBytes <= heldBytes || this.#fits(stepBytes, 0)) {
+      this.#adjustUsage(0, -reservedBytes);
+      if (stepBytes <= reservedBytes || this.#fits(stepBytes, 0)) {
         this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         write.done(reply);
-      } else this.#keepResult({ reply, bytes, done: write.done });
+      } else this.#deferResult({ reply, bytes, done: write.done });
       this.#admit();
     });
     return true;
@@ -493,29 +510,29 @@ export class AdmissionController implements PoolMember {
    * Keeps the result of a write until there is memory to encode it. The result counts with its full size, although it may share
    * its strings with a local in-memory store.
    */
-  #keepResult(result: KeptResult): void {
-    if (this.#isClosed || !this.#budget.hold(result.bytes, this.#keptBytes))
+  #deferResult(result: DeferredResult): void {
+    if (this.#isClosed || !this.#budget.reserve(result.bytes, this.#deferredBytes))
       return result.done(RESULT_DROPPED);
-    this.#keptBytes += result.bytes;
-    this.#keptResults.push(result);
+    this.#deferredBytes += result.bytes;
+    this.#deferredResults.push(result);
   }
 
-  #sendKeptResult(): boolean {
-    const result = this.#keptResults.peek();
+  #sendDeferredResult(): boolean {
+    const result = this.#deferredResults.peek();
     if (result === undefined || !this.reserve(result.bytes)) return false;
-    this.#keptResults.shift();
-    this.#releaseKept(result.bytes);
+    this.#deferredResults.shift();
+    this.#releaseDeferred(result.bytes);
     this.#pool.markServed(this);
     result.done(result.reply);
     return true;
   }
 
-  #releaseKept(bytes: number): void {
-    this.#keptBytes -= bytes;
+  #releaseDeferred(bytes: number): void {
+    this.#deferredBytes -= bytes;
     this.#budget.release(bytes);
   }
 
-  #findOldest(): Permit | undefined {
+  #findOldestPermit(): Permit | undefined {
     if (this.#waitingPermits.size === 0) return undefined;
     this.#cursor ??= this.#waitingPermits.values();
     this.#oldestPermit ??= this.#cursor.next().value;
@@ -530,20 +547,20 @@ export class AdmissionController implements PoolMember {
   }
 
   #grantWaitingPermit(): boolean {
-    const permit = this.#findOldest();
+    const permit = this.#findOldestPermit();
     return permit !== undefined && this.#grantPermit(permit);
   }
 
   #grantPermit(permit: Permit): boolean {
-    if (this.#begunCount >= this.#limits.inFlightMax) return false;
+    if (this.#grantedCount >= this.#limits.inFlightMax) return false;
     if (this.#rereads.length > 0 || this.#hasWaitingWrites) return false;
-    const heldBytes = this.#reserveForResult(permit.bytes);
-    if (heldBytes === undefined) return false;
+    const reservedBytes = this.#reserveForResult(permit.bytes);
+    if (reservedBytes === undefined) return false;
     this.#stopWaiting(permit);
-    if (!permit.hasBegun) this.#begunCount += 1;
-    permit.hasBegun = true;
-    permit.heldBytes = heldBytes;
-    permit.begin();
+    if (!permit.isGranted) this.#grantedCount += 1;
+    permit.isGranted = true;
+    permit.reservedBytes = reservedBytes;
+    permit.onGranted();
     return true;
   }
 }

@@ -13,35 +13,38 @@ import type { MemoryBudget } from './memory-budget.ts';
 
 /** Limits for untrusted clients. Times are in milliseconds, on a clock that stops while the thread is paused. */
 export const SERVER_LIMITS = {
-  /** The most connections served at once. A further connection gets an `overloaded` line and is closed. */
+  /** The maximum number of connections served at once. A further connection gets an `overloaded` line and is closed. */
   connectionsMax: 1024,
   /**
-   * The most connections from one remote address, so that one machine cannot lock out the others. A Kubernetes API server opens
+   * The maximum number of connections from one remote address, so that one machine cannot lock out the others. A Kubernetes API server opens
    * 125. Local clients are exempt.
    */
   connectionsPerAddressMax: 256,
-  /** The most rejected connections that wait for their client to read the reason. Further ones are reset. */
+  /** The maximum number of rejected connections that stay open for their client to read the reason. Further ones are reset. */
   refusedMax: 64,
-  /** The most unanswered requests of one connection. Further requests wait. */
+  /** The maximum number of pending requests of one connection. Further requests wait. */
   inFlightMax: 256,
-  // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- the exported type has to be seen here
+  // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- an exported constant needs an explicit type
   lineBytesMax: LIMITS.lineBytesMax as number,
-  /** The most bytes of incomplete or queued HTTP requests of one connection. Further requests are rejected. */
+  /** The maximum total size of the incomplete or queued HTTP requests of one connection. Further requests are rejected. */
   readBufferBytesMax: 67_108_864,
   /**
-   * The most bytes of unread responses of one connection. Above this limit, further requests wait. The limit exceeds the largest
+   * The maximum total size of the unread responses of one connection. Above this limit, further requests wait. The limit exceeds the largest
    * result, so that one slow response holds back no other. The messages of watches are counted separately.
    */
   writeBufferBytesMax: 16_777_216,
   /** How long a client may leave one write (at most 256 KiB) unread before its connection is reset. */
   writeStallMs: 30_000,
-  /** How long a connection may be silent with nothing in flight. */
+  /** How long a connection may have no traffic and no pending request before it is closed. */
   idleMs: 300_000,
   /** The timeout for the rest of a line, for a TLS handshake, for the headers of an HTTP request, and for a pause in its body. */
   lineMs: 10_000,
-  /** The most bytes of pending requests and unread responses of all clients together. See memory-budget.ts. */
+  /** The maximum total size of the pending requests and unread responses of all clients. See memory-budget.ts. */
   clientsBytesMax: 268_435_456,
-  /** How long a request waits for memory before connections that have left their responses unread for as long are closed. */
+  /**
+   * If a request has waited this long for memory, the server closes connections that have left their responses unread for equally
+   * long.
+   */
   evictionMs: 2_000,
   /** How long the client of a closing connection has to read its last response. */
   lingerMs: 1_000,
@@ -53,6 +56,7 @@ export interface ConnectionHost {
   /** The node's service, wrapped so that it counts requests in `metrics`. */
   readonly service: NodeService;
   readonly metrics: ServerMetrics;
+  /** Whether requests are forwarded to the leader. */
   readonly forward: boolean;
   /** If this field is set, the server accepts only TLS. */
   readonly handshaker: Handshaker | undefined;
@@ -81,7 +85,7 @@ export function isProbeRequest({ kind }: Request): boolean {
 export interface Connection {
   /** Closes the connection if the client is too slow or has been idle for too long. The server calls this periodically. */
   check(): void;
-  /** Stops accepting requests, and closes the connection once the pending ones are answered. */
+  /** Stops accepting requests, and closes the connection once the pending ones have their responses. */
   finish(): void;
   /** Closes the connection at once. Pending responses are lost. */
   destroy(): void;

@@ -13,19 +13,19 @@ const CLIENTS_REMEMBERED_MAX = 1024;
  * rates.
  */
 export class OutcomeCounters<Label extends string> {
-  begun = 0;
-  readonly ended: Map<Label, number>;
+  startedCount = 0;
+  readonly outcomeCounts: Map<Label, number>;
 
   constructor(outcomes: readonly Label[]) {
-    this.ended = new Map(outcomes.map((outcome) => [outcome, 0]));
+    this.outcomeCounts = new Map(outcomes.map((outcome) => [outcome, 0]));
   }
 
-  end(outcome: Label): void {
-    this.ended.set(outcome, (this.ended.get(outcome) ?? 0) + 1);
+  recordOutcome(outcome: Label): void {
+    this.outcomeCounts.set(outcome, (this.outcomeCounts.get(outcome) ?? 0) + 1);
   }
 
-  get pending(): number {
-    return [...this.ended.values()].reduce((rest, count) => rest - count, this.begun);
+  get pendingCount(): number {
+    return [...this.outcomeCounts.values()].reduce((rest, count) => rest - count, this.startedCount);
   }
 }
 
@@ -54,7 +54,10 @@ export class ServerMetrics {
   readonly #calls: Map<object, OutcomeCounters<CallOutcome>> = new Map();
   readonly traffic: ClientTraffic = new ClientTraffic();
 
-  /** Wraps a service so that it counts the requests of all protocols. */
+  /**
+   * Wraps a service so that it counts the requests of all protocols. If `findOverload` returns an error, that error replaces the
+   * reply to a readiness request.
+   */
   instrument(
     service: NodeService,
     findOverload: () => ErrorReply | undefined = () => undefined,
@@ -75,11 +78,11 @@ export class ServerMetrics {
       submit: (request, options, done) => {
         const { counters, durations } = this.requests[request.kind];
         const startMs = performance.now();
-        counters.begun += 1;
-        service.submit(request, options, (outcome) => {
-          const reply = request.kind === 'ready' ? (findOverload() ?? outcome) : outcome;
+        counters.startedCount += 1;
+        service.submit(request, options, (nodeReply) => {
+          const reply = request.kind === 'ready' ? (findOverload() ?? nodeReply) : nodeReply;
           durations.add(performance.now() - startMs);
-          counters.end(reply.kind === 'error' ? reply.code : 'ok');
+          counters.recordOutcome(reply.kind === 'error' ? reply.code : 'ok');
           done(reply);
         });
       },

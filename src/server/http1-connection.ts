@@ -18,12 +18,13 @@ const REQUEST_BYTES = 2048;
 /** Base64 adds a third to the size. The remainder allows for field names. */
 const BASE64_EXPANSION = 1.5;
 
+/** One request and its response. */
 interface Exchange {
   readonly listener: HttpListener;
   readonly output: HttpResponse;
   readonly response: ServerResponse;
   /** The part of the memory budget that the request's headers use. */
-  readonly heldBytes: number;
+  readonly reservedBytes: number;
 }
 
 export class Http1Connection implements Connection {
@@ -32,7 +33,10 @@ export class Http1Connection implements Connection {
   readonly #client: Client;
   readonly #idleTimeout: IdleTimeout;
   readonly #route: typeof serveHttp;
-  /** Requests without a complete response. Each waits for the earlier ones, and so sees their effects (RFC 9112, §9.3.2). */
+  /**
+   * The requests without a complete response. Each begins only after the earlier ones, and so sees their effects (RFC 9112,
+   * §9.3.2).
+   */
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
   /** The newest exchange, which is the only one whose request may be incomplete. */
   #newestExchange: Exchange | undefined;
@@ -77,18 +81,19 @@ export class Http1Connection implements Connection {
 
   check(): void {
     const { limits } = this.#host;
-    const inputMs = this.#client.nowMs();
+    const inputClockMs = this.#client.nowMs();
     this.#client.admission.poll();
     this.#endIfLate();
     const idleState = this.#idleTimeout.check();
     const isReceivingHeaders =
       this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
-    this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputMs) : undefined;
-    const isLate = inputMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
-    // So many requests may queue behind an endless response that Node.js stops reading, and misses the client's disconnect.
-    const isBlockedAndIdle = idleState === 'silent' && this.#socket.isBlocked;
+    this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputClockMs) : undefined;
+    const isLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
+    // Node.js stops reading when too many requests queue behind a response that never ends. It then misses the client's
+    // disconnect, so such a connection is closed once it is idle.
+    const isBlockedAndIdle = idleState === 'idle' && this.#socket.isBlocked;
     if (idleState === 'stalled' || isLate || isBlockedAndIdle) this.destroy();
-    else if (idleState === 'silent' && this.#exchanges.length === 0) this.finish();
+    else if (idleState === 'idle' && this.#exchanges.length === 0) this.finish();
   }
 
   /** Fails a request that does not arrive in time, and ends the connection. */
@@ -113,12 +118,12 @@ export class Http1Connection implements Connection {
     const output = new Http1Response(response);
     const { admission, context } = this.#client;
     context.authority = headers.host;
-    const heldBytes = admission.hold(REQUEST_BYTES + rawHeaders.join('').length);
+    const reservedBytes = admission.reserve(REQUEST_BYTES + rawHeaders.join('').length);
     const listener =
-      heldBytes === undefined
+      reservedBytes === undefined
         ? rejectHttp(output, getOverloadError(admission))
         : this.#route({ method, path, origin: headers.origin }, output, this.#client);
-    this.#newestExchange = { listener, output, response, heldBytes: heldBytes ?? 0 };
+    this.#newestExchange = { listener, output, response, reservedBytes: reservedBytes ?? 0 };
     this.#exchanges.push(this.#newestExchange);
     this.#limitPipeline();
     if (this.#exchanges.length === 1) listener.begin();
@@ -145,7 +150,7 @@ export class Http1Connection implements Connection {
   #endOldestExchange(): void {
     const first = this.#exchanges.shift();
     first?.listener.onClose();
-    this.#client.admission.release(first?.heldBytes ?? 0);
+    this.#client.admission.release(first?.reservedBytes ?? 0);
   }
 }
 
@@ -163,8 +168,8 @@ class Http1Response implements HttpResponse {
 
   get unsentBytes(): number {
     // A chunk retains the whole body in memory, including the part that was sent.
-    const keptBytes = this.#response.writableLength + (this.#chunks[0]?.byteOffset ?? 0);
-    return this.#chunks.reduce((sum, { length }) => sum + length, keptBytes);
+    const retainedBytes = this.#response.writableLength + (this.#chunks[0]?.byteOffset ?? 0);
+    return this.#chunks.reduce((sum, { length }) => sum + length, retainedBytes);
   }
 
   whenSent(callback: () => void): void {
@@ -172,7 +177,7 @@ class Http1Response implements HttpResponse {
     this.#writeSoon();
   }
 
-  head(status: number, contentType: string): void {
+  writeHead(status: number, contentType: string): void {
     this.#response.statusCode = status;
     this.#response.setHeader('content-type', contentType);
   }

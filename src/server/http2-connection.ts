@@ -14,8 +14,8 @@ import { IdleTimeout } from './idle-timeout.ts';
 import { NativeCall } from './native/stream.ts';
 import type { FairSocket } from './turns.ts';
 
-/** How long calls that require a leader survive without one. This equals three of etcd's election timeouts. */
-const LEADERLESS_MS = 3000;
+/** Calls that require a leader fail after this long without one. The value equals three of etcd's election timeouts. */
+const NO_LEADER_TIMEOUT_MS = 3000;
 /** The memory that an open stream and its call take, besides the request and the response. */
 const STREAM_BYTES = 2048;
 const IGNORE_STREAM: StreamListener = {
@@ -32,13 +32,16 @@ export class Http2ClientConnection implements Connection {
   readonly #idleTimeout: IdleTimeout;
   readonly #calls: Set<GrpcCall | NativeCall> = new Set();
   /** Requests other than gRPC. */
-  readonly #requests: Set<HttpListener> = new Set();
-  #openCount = 0;
+  readonly #httpRequests: Set<HttpListener> = new Set();
+  #openStreamCount = 0;
   #leaderSeenAtMs: number;
-  /** The last value of `Http2Connection.unfinished`, and since when it is unchanged. */
-  #unfinished: Http2Connection['partialFrameId'];
-  #unfinishedSinceMs = 0;
-  #finishedAtMs: number | undefined;
+  /**
+   * Identifies the partly received input at the last check (see {@link Http2Connection}), and records since when it has been
+   * incomplete.
+   */
+  #partialInput: Http2Connection['partialFrameId'];
+  #partialInputSinceMs = 0;
+  #finishBeganAtMs: number | undefined;
 
   /** @param socket a socket that has not been read yet */
   constructor(socket: FairSocket, host: ConnectionHost, context: Context) {
@@ -59,38 +62,39 @@ export class Http2ClientConnection implements Connection {
 
   check(): void {
     const { limits, nowMs } = this.#host;
-    const inputMs = this.#client.nowMs();
+    const inputClockMs = this.#client.nowMs();
     const idleState = this.#idleTimeout.check();
     const { summary, testControls } = this.#client.context.service;
     if (summary.leader !== 0) this.#leaderSeenAtMs = nowMs();
     // The test server has already waited for an election on its own clock when it reports no leader.
     const isLeaderless =
-      nowMs() - this.#leaderSeenAtMs > LEADERLESS_MS || (summary.leader === 0 && testControls !== undefined);
+      nowMs() - this.#leaderSeenAtMs > NO_LEADER_TIMEOUT_MS ||
+      (summary.leader === 0 && testControls !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
-    for (const request of this.#requests) if (request.isLate) request.fail(READ_TIMED_OUT);
+    for (const request of this.#httpRequests) if (request.isLate) request.fail(READ_TIMED_OUT);
     this.#client.admission.poll();
     const { partialFrameId } = this.#http2;
-    if (partialFrameId === undefined || partialFrameId !== this.#unfinished)
-      this.#unfinishedSinceMs = inputMs;
-    this.#unfinished = partialFrameId;
-    const isLate = inputMs - this.#unfinishedSinceMs > limits.lineMs;
-    const isDrained = this.#finishedAtMs !== undefined && this.#openCount === 0;
+    if (partialFrameId === undefined || partialFrameId !== this.#partialInput)
+      this.#partialInputSinceMs = inputClockMs;
+    this.#partialInput = partialFrameId;
+    const isLate = inputClockMs - this.#partialInputSinceMs > limits.lineMs;
+    const isDrained = this.#finishBeganAtMs !== undefined && this.#openStreamCount === 0;
     if (
       idleState === 'stalled' ||
       isLate ||
-      (isDrained && nowMs() - (this.#finishedAtMs ?? 0) > limits.lingerMs)
+      (isDrained && nowMs() - (this.#finishBeganAtMs ?? 0) > limits.lingerMs)
     )
       this.destroy();
-    else if (idleState === 'silent' && this.#isIdle) this.finish();
+    else if (idleState === 'idle' && this.#isIdle) this.finish();
   }
 
   get #isIdle(): boolean {
-    if (this.#requests.size > 0) return false;
+    if (this.#httpRequests.size > 0) return false;
     return Array.from(this.#calls).every((call) => call instanceof NativeCall && call.isIdle);
   }
 
   finish(): void {
-    this.#finishedAtMs ??= this.#host.nowMs();
+    this.#finishBeganAtMs ??= this.#host.nowMs();
     this.#http2.finish();
     for (const call of this.#calls) call.stop();
   }
@@ -102,8 +106,8 @@ export class Http2ClientConnection implements Connection {
   #open(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
     const { admission } = this.#client;
     const bytes = fields.reduce((sum, { value }) => sum + value.length, STREAM_BYTES);
-    const heldBytes = admission.hold(bytes);
-    if (heldBytes === undefined) {
+    const reservedBytes = admission.reserve(bytes);
+    if (reservedBytes === undefined) {
       // An error response could wait for the client's flow-control window, and would keep the stream open.
       stream.reset(Http2Code.refusedStream);
       return IGNORE_STREAM;
@@ -115,36 +119,36 @@ export class Http2ClientConnection implements Connection {
     // The gateway rejects requests from web pages, whatever content type they claim.
     const isGrpc = origin === undefined && getHeader('content-type')?.startsWith('application/grpc') === true;
     if (isGrpc && getHeader(':path') === CLIENT_STREAM_PATH)
-      return this.#trackListener(this.#calls, this.#openNativeCall(stream, getHeader), heldBytes);
+      return this.#trackListener(this.#calls, this.#openNativeCall(stream, getHeader), reservedBytes);
     if (isGrpc)
-      return this.#trackListener(this.#calls, new GrpcCall(stream, getHeader, this.#client), heldBytes);
+      return this.#trackListener(this.#calls, new GrpcCall(stream, getHeader, this.#client), reservedBytes);
     const request = { method: getHeader(':method') ?? '', path: getHeader(':path') ?? '', origin };
     const response = new Http2Response(stream, request.method === 'HEAD');
     const listener = serveHttp(request, response, this.#client);
     listener.begin();
-    return this.#trackListener(this.#requests, listener, heldBytes);
+    return this.#trackListener(this.#httpRequests, listener, reservedBytes);
   }
 
   #openNativeCall(stream: Http2Stream, getHeader: (name: string) => string | undefined): NativeCall {
-    const isSecond = Array.from(this.#calls).some((call) => call instanceof NativeCall);
-    return new NativeCall(stream, getHeader, this.#client, isSecond);
+    const hasNativeCall = Array.from(this.#calls).some((call) => call instanceof NativeCall);
+    return new NativeCall(stream, getHeader, this.#client, hasNativeCall);
   }
 
   /** Keeps a listener in its set, and its memory reserved, until its stream is closed. */
   #trackListener<L extends StreamListener>(
     listeners: Set<L>,
     listener: L,
-    heldBytes: number,
+    reservedBytes: number,
   ): StreamListener {
     listeners.add(listener);
-    this.#openCount += 1;
+    this.#openStreamCount += 1;
     return {
       onData: (chunk) => listener.onData(chunk),
       onEnd: () => listener.onEnd(),
       onClose: () => {
         listeners.delete(listener);
-        this.#openCount -= 1;
-        this.#client.admission.release(heldBytes);
+        this.#openStreamCount -= 1;
+        this.#client.admission.release(reservedBytes);
         listener.onClose();
       },
     };
@@ -169,7 +173,7 @@ class Http2Response implements HttpResponse {
     whenSent(this.#stream, callback);
   }
 
-  head(status: number, contentType: string): void {
+  writeHead(status: number, contentType: string): void {
     const fields = [
       { name: ':status', value: String(status) },
       { name: 'content-type', value: contentType },

@@ -26,11 +26,12 @@ export class IdleTimeout {
   }
 
   /**
-   * Compares the counters with the last ones.
+   * Compares the socket's counters with those of the previous call.
    *
-   * @returns `stalled` if the client has read none of the data in the socket for `writeStallMs`, `silent` without traffic for `idleMs`
+   * @returns `stalled` if the client has read none of the data in the socket for `writeStallMs`, `idle` if there has been no
+   * traffic for `idleMs`, and otherwise undefined
    */
-  check(): 'stalled' | 'silent' | undefined {
+  check(): 'stalled' | 'idle' | undefined {
     const { bytesRead, bytesWritten, writableLength } = this.#socket;
     const { idleMs, writeStallMs } = this.#host.limits;
     const nowMs = this.#host.nowMs();
@@ -40,7 +41,7 @@ export class IdleTimeout {
     [this.#sentBytes, this.#readBytes] = [sentBytes, bytesRead];
     if (writableLength === 0) {
       this.#waitingSinceMs = undefined;
-      return nowMs - this.#activeAtMs > idleMs ? 'silent' : undefined;
+      return nowMs - this.#activeAtMs > idleMs ? 'idle' : undefined;
     }
     if (hasClientRead || this.#waitingSinceMs === undefined) this.#waitingSinceMs = nowMs;
     return nowMs - this.#waitingSinceMs > writeStallMs ? 'stalled' : undefined;

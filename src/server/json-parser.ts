@@ -12,20 +12,22 @@ export type JsonValue =
   | { readonly [name: string]: JsonValue };
 
 export const JSON_DEPTH_MAX = 32;
-/** The most values in one text, which limits the memory for `[[],[],…`. A request has about a dozen. */
+/**
+ * The maximum number of values in one text, which limits the memory for input such as `[[],[],…`. A request has about a dozen.
+ */
 export const JSON_VALUES_MAX = 1024;
 
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const NUMBER_CHARS_MAX = 64;
-// oxlint-disable-next-line no-control-regex -- RFC 8259 §7 wants them escaped
-const CONTROL = /[\u0000-\u001f]/;
+// oxlint-disable-next-line no-control-regex -- RFC 8259 §7 requires these characters to be escaped
+const CONTROL_CHAR = /[\u0000-\u001f]/;
 const SURROGATE = /\p{Surrogate}/u;
 
 export interface JsonOptions {
   /** Overrides {@link JSON_VALUES_MAX}. */
   readonly valuesMax?: number;
   /** Returns integers beyond the safe range as strings, instead of rounding them. */
-  readonly keepsDigits?: boolean;
+  readonly largeIntegersAsStrings?: boolean;
 }
 
 /** Parses one JSON text. @throws OxideError `bad_request` with the position of the error, in UTF-16 units */
@@ -39,12 +41,12 @@ class Parser {
   #depth = 0;
   #valueCount = 0;
   readonly #valuesMax: number;
-  readonly #keepsDigits: boolean;
+  readonly #largeIntegersAsStrings: boolean;
 
-  constructor(text: string, { valuesMax = JSON_VALUES_MAX, keepsDigits = false }: JsonOptions) {
+  constructor(text: string, { valuesMax = JSON_VALUES_MAX, largeIntegersAsStrings = false }: JsonOptions) {
     this.#text = text;
     this.#valuesMax = valuesMax;
-    this.#keepsDigits = keepsDigits;
+    this.#largeIntegersAsStrings = largeIntegersAsStrings;
   }
 
   parse(): JsonValue {
@@ -118,16 +120,16 @@ class Parser {
     this.#position = end + 1;
     const raw = this.#text.slice(start + 1, end);
     if (!raw.includes('\\'))
-      return CONTROL.test(raw) ? this.#fail('a control character in a string', start) : raw;
-    // Escapes are left to the engine's own parser.
+      return CONTROL_CHAR.test(raw) ? this.#fail('a control character in a string', start) : raw;
+    // `JSON.parse` decodes the escape sequences.
     const value = parseJsonText(`"${raw}"`);
     if (typeof value !== 'string')
       return this.#fail('a control character or an invalid escape in a string', start);
-    // The text itself is well-formed: only an escape can bring in half of a surrogate pair.
+    // The text itself is well-formed, so only an escape sequence can produce half of a surrogate pair.
     return SURROGATE.test(value) ? this.#fail('a lone surrogate in a string', start) : value;
   }
 
-  /** Whether the quote at `index` follows an odd number of backslashes. Each run is counted once, so parsing stays linear. */
+  /** Whether the quote at `index` follows an odd number of backslashes. Each run of backslashes is counted once, so parsing stays linear. */
   #isEscaped(index: number): boolean {
     let first = index;
     while (this.#text[first - 1] === '\\') first -= 1;
@@ -146,7 +148,7 @@ class Parser {
     if (digits.length > NUMBER_CHARS_MAX || !Number.isFinite(value))
       this.#fail('a number out of range', start);
     const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
-    return this.#keepsDigits && isRounded ? digits : value;
+    return this.#largeIntegersAsStrings && isRounded ? digits : value;
   }
 
   #parseLiteral<T extends JsonValue>(word: string, value: T): T {
@@ -171,7 +173,7 @@ class Parser {
     }
   }
 
-  #fail(what: string, position: number = this.#position): never {
-    throw new OxideError('bad_request', `Cannot parse JSON: ${what} at position ${position}`);
+  #fail(problem: string, position: number = this.#position): never {
+    throw new OxideError('bad_request', `Cannot parse JSON: ${problem} at position ${position}`);
   }
 }

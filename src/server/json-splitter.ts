@@ -1,16 +1,17 @@
-/** Finds the objects in a stream of JSON texts, each as soon as it is complete. The parser validates them. */
+/** Splits a stream of JSON texts into objects, and emits each as soon as it is complete. It leaves validation to the parser. */
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 
-const [QUOTE, BACKSLASH, OPEN, CLOSE, OPEN_LIST, CLOSE_LIST] = Array.from('"\\{}[]', (char) =>
-  char.charCodeAt(0),
+const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE, OPEN_BRACKET, CLOSE_BRACKET] = Array.from(
+  '"\\{}[]',
+  (char) => char.charCodeAt(0),
 );
 const SPACES: ReadonlySet<number> = new Set(Array.from(' \t\r\n', (char) => char.charCodeAt(0)));
 
 export class JsonSplitter {
   readonly #bytesMax: number;
   readonly #onObject: (text: Uint8Array) => void;
-  /** The parts of the incomplete object. They are copies, as in {@link MessageSplitter}. */
+  /** The parts of the incomplete object. They are copies, because a view would keep its whole chunk in memory. */
   #parts: Uint8Array[] = [];
   #bytes = 0;
   #depth = 0;
@@ -27,7 +28,7 @@ export class JsonSplitter {
   }
 
   /** The number of bytes received of the incomplete object. */
-  get restBytes(): number {
+  get pendingBytes(): number {
     return this.#bytes;
   }
 
@@ -44,33 +45,33 @@ export class JsonSplitter {
       if (this.#depth === 0) {
         start = i;
         if (SPACES.has(byte)) continue;
-        if (byte !== OPEN)
+        if (byte !== OPEN_BRACE)
           throw new OxideError('bad_request', 'Cannot parse JSON: a message must begin with {');
       }
-      this.#read(byte);
+      this.#scanByte(byte);
       if (this.#depth > 0) continue;
-      this.#keep(chunk.subarray(start, i + 1));
+      this.#bufferPart(chunk.subarray(start, i + 1));
       const text = concatBytes(this.#parts);
       this.#parts = [];
       this.#bytes = 0;
       count += 1;
       this.#onObject(text);
     }
-    if (this.#depth > 0) this.#keep(chunk.subarray(start));
+    if (this.#depth > 0) this.#bufferPart(chunk.subarray(start));
     return count;
   }
 
-  #read(byte: number): void {
+  #scanByte(byte: number): void {
     if (this.#isEscaped) this.#isEscaped = false;
     else if (this.#isInString) {
       if (byte === QUOTE) this.#isInString = false;
       this.#isEscaped = byte === BACKSLASH;
     } else if (byte === QUOTE) this.#isInString = true;
-    else if (byte === OPEN || byte === OPEN_LIST) this.#depth += 1;
-    else if (byte === CLOSE || byte === CLOSE_LIST) this.#depth -= 1;
+    else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) this.#depth += 1;
+    else if (byte === CLOSE_BRACE || byte === CLOSE_BRACKET) this.#depth -= 1;
   }
 
-  #keep(part: Uint8Array): void {
+  #bufferPart(part: Uint8Array): void {
     this.#parts.push(new Uint8Array(part));
     this.#bytes += part.length;
     if (this.#bytes > this.#bytesMax)

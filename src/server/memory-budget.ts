@@ -40,7 +40,10 @@ export class MemoryBudget {
     return this.#requestBytes + this.responses.usedBytes + this.streams.usedBytes;
   }
 
-  /** Whether new requests of all clients are rejected. Requests that have begun to arrive may use the last quarter. */
+  /**
+   * Whether new requests of all clients are rejected. That begins when requests take three quarters of the whole budget, so that
+   * the requests that have begun to arrive can complete.
+   */
   get isFull(): boolean {
     return this.#requestBytes >= 0.75 * this.#bytesMax || this.usedBytes >= this.#bytesMax;
   }
@@ -51,7 +54,7 @@ export class MemoryBudget {
    * @param ownBytes the bytes that the connection holds already
    * @returns false if the bytes do not fit, and the request must be rejected
    */
-  hold(bytes: number, ownBytes = 0): boolean {
+  reserve(bytes: number, ownBytes = 0): boolean {
     if (this.usedBytes + bytes > this.#bytesMax) return false;
     const isGuaranteed = ownBytes + bytes <= Math.min(GUARANTEED_REQUEST_BYTES, this.#bytesMax / 16);
     if (!isGuaranteed && this.#requestBytes + bytes > this.#bytesMax / 4) return false;
@@ -61,13 +64,13 @@ export class MemoryBudget {
 
   /**
    * Reserves memory for a watch until {@link release}. Watches count against the quarter of the budget that is meant for
-   * requests. They have no deadline, so a connection's watches may use only as much of that quarter as remains free.
+   * requests. They can stay open indefinitely, so a connection's watches may use only as much of that quarter as remains free.
    *
    * @param ownBytes the bytes that the connection's watches hold already
    */
-  holdWatch(bytes: number, ownBytes: number): boolean {
+  reserveForWatch(bytes: number, ownBytes: number): boolean {
     const freeBytes = this.#bytesMax / 4 - this.#requestBytes;
-    return ownBytes + bytes <= Math.max(GUARANTEED_RESPONSE_BYTES, freeBytes) && this.hold(bytes);
+    return ownBytes + bytes <= Math.max(GUARANTEED_RESPONSE_BYTES, freeBytes) && this.reserve(bytes);
   }
 
   release(bytes: number): void {
@@ -96,6 +99,7 @@ export interface PoolMember {
 
 /** The times of the periodic checks at which a member was first seen in each state; Infinity while it is not in that state. */
 interface MemberTimes {
+  /** A member is behind while its unread responses exceed the guaranteed share. */
   behindSinceMs: number;
   starvedSinceMs: number;
 }
@@ -157,7 +161,8 @@ export class ResponsePool {
   }
 
   /**
-   * While a member has starved for too long, evicts the members that have left responses unread for as long, the largest first.
+   * If a member has been starved for `evictionMs`, or the whole budget is full, evicts the members that have left responses
+   * unread for `evictionMs`. Those with the most unread bytes go first.
    */
   check(nowMs: number, isFull: () => boolean): void {
     const starvedMembers: PoolMember[] = [];

@@ -10,11 +10,11 @@ import { ETCD_VERSION } from '../lib/version.ts';
 import { METHODS } from './etcd/methods.ts';
 import type { ServerMetrics } from './counters.ts';
 
-export const METRICS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
+export const METRICS_CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
 type Labels = Readonly<Record<string, string | number>>;
 type Sample = readonly [labels: Labels, value: number];
-type Kind = 'gauge' | 'counter' | 'histogram';
+type MetricType = 'gauge' | 'counter' | 'histogram';
 
 /** Renders the whole page. `node` is undefined for a node without counters. */
 export function formatMetrics(
@@ -102,10 +102,12 @@ function formatNodeMetrics(
   { raft, members }: NodeStatus,
 ): readonly string[] {
   const peers = members.filter(({ id }) => id !== raft.id);
-  const trips = peers.map(({ id }) => [{ To: id }, roundTripTimes.get(id) ?? new Histogram()] as const);
+  const roundTripSeries = peers.map(
+    ({ id }) => [{ To: id }, roundTripTimes.get(id) ?? new Histogram()] as const,
+  );
   const collectSamples = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
     peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NO_TRAFFIC)[name]]);
-  const [sent, received, failed] = [
+  const [sentSamples, receivedSamples, failureSamples] = [
     collectSamples('To', 'sentBytes'),
     collectSamples('From', 'receivedBytes'),
     collectSamples('To', 'failedCount'),
@@ -118,34 +120,41 @@ function formatNodeMetrics(
       'Batches of entries applied to the store',
       [[{}, applyDurations]],
     ),
-    ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sent),
+    ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sentSamples),
     ...formatFamily(
       'etcd_network_peer_received_bytes_total',
       'counter',
       'Bytes received from a peer',
-      received,
+      receivedSamples,
     ),
     ...formatFamily(
       'etcd_network_peer_sent_failures_total',
       'counter',
       'Batches dropped because a peer is unreachable or does not read',
-      failed,
+      failureSamples,
     ),
-    ...formatHistogram('etcd_network_peer_round_trip_time_seconds', 'Round-trip time of heartbeats', trips),
+    ...formatHistogram(
+      'etcd_network_peer_round_trip_time_seconds',
+      'Round-trip time of heartbeats',
+      roundTripSeries,
+    ),
   ];
 }
 
 function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
   const writes = requests.write.counters;
-  const ended = [...writes.ended];
-  const failedCount = ended.reduce((sum, [outcome, count]) => sum + (outcome === 'ok' ? 0 : count), 0);
+  const writeOutcomes = [...writes.outcomeCounts];
+  const failedCount = writeOutcomes.reduce(
+    (sum, [outcome, count]) => sum + (outcome === 'ok' ? 0 : count),
+    0,
+  );
   const kinds = Object.entries(requests);
   const outcomes = kinds.map(([kind, { counters }]) =>
-    Array.from(counters.ended, ([outcome, count]): Sample => [{ kind, outcome }, count]),
+    Array.from(counters.outcomeCounts, ([outcome, count]): Sample => [{ kind, outcome }, count]),
   );
-  const times = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
+  const durationSeries = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
   return [
-    ...formatGauge('etcd_server_proposals_pending', 'Pending client writes', writes.pending),
+    ...formatGauge('etcd_server_proposals_pending', 'Pending client writes', writes.pendingCount),
     ...formatCounter(
       'etcd_server_proposals_failed_total',
       'Writes of clients that ended in an error',
@@ -157,26 +166,31 @@ function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
       'Answered requests, of all protocols',
       outcomes.flat(),
     ),
-    ...formatHistogram('oxide_kv_request_duration_seconds', 'Latency of requests', times),
+    ...formatHistogram('oxide_kv_request_duration_seconds', 'Latency of requests', durationSeries),
   ];
 }
 
 /** Formats the counters for calls of etcd's API, over both gRPC and HTTP. */
 function formatCallMetrics(metrics: ServerMetrics): readonly string[] {
-  const started: Sample[] = [];
-  const handled: Sample[] = [];
+  const startedSamples: Sample[] = [];
+  const handledSamples: Sample[] = [];
   for (const [path, method] of METHODS) {
     const counters = metrics.getCallCounters(method);
     const [, service = '', name = ''] = path.split('/');
     const type = method.isStream ? 'bidi_stream' : 'unary';
     const labels = { grpc_type: type, grpc_service: service, grpc_method: name };
-    started.push([labels, counters.begun]);
-    for (const [outcome, count] of counters.ended)
-      handled.push([{ ...labels, grpc_code: formatGrpcCode(outcome) }, count]);
+    startedSamples.push([labels, counters.startedCount]);
+    for (const [outcome, count] of counters.outcomeCounts)
+      handledSamples.push([{ ...labels, grpc_code: formatGrpcCode(outcome) }, count]);
   }
   return [
-    ...formatFamily('grpc_server_started_total', 'counter', "Calls of etcd's API", started),
-    ...formatFamily('grpc_server_handled_total', 'counter', "Calls of etcd's API that have ended", handled),
+    ...formatFamily('grpc_server_started_total', 'counter', "Calls of etcd's API", startedSamples),
+    ...formatFamily(
+      'grpc_server_handled_total',
+      'counter',
+      "Calls of etcd's API that have ended",
+      handledSamples,
+    ),
   ];
 }
 
@@ -188,11 +202,11 @@ function formatGrpcCode(outcome: CallOutcome): string {
 function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
   const { total, rejectedCount } = traffic;
   const clients = [...traffic.clients];
-  const collectPerClient = (count: (one: typeof total) => number): readonly Sample[] =>
-    clients.map(([client, each]) => [{ client }, count(each)]);
-  const received = collectPerClient(({ receivedBytes }) => receivedBytes);
-  const sent = collectPerClient(({ sentBytes }) => sentBytes);
-  const open = collectPerClient(({ connections }) => connections);
+  const collectPerClient = (getValue: (clientTraffic: typeof total) => number): readonly Sample[] =>
+    clients.map(([client, each]) => [{ client }, getValue(each)]);
+  const receivedSamples = collectPerClient(({ receivedBytes }) => receivedBytes);
+  const sentSamples = collectPerClient(({ sentBytes }) => sentBytes);
+  const connectionSamples = collectPerClient(({ connections }) => connections);
   return [
     ...formatCounter(
       'etcd_network_client_grpc_received_bytes_total',
@@ -200,14 +214,19 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
       total.receivedBytes,
     ),
     ...formatCounter('etcd_network_client_grpc_sent_bytes_total', 'Bytes sent to clients', total.sentBytes),
-    ...formatFamily('oxide_kv_client_connections', 'gauge', 'Open connections, by address', open),
+    ...formatFamily(
+      'oxide_kv_client_connections',
+      'gauge',
+      'Open connections, by address',
+      connectionSamples,
+    ),
     ...formatFamily(
       'oxide_kv_client_received_bytes_total',
       'counter',
       'Bytes received, by address',
-      received,
+      receivedSamples,
     ),
-    ...formatFamily('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sent),
+    ...formatFamily('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sentSamples),
     ...formatCounter('oxide_kv_connections_refused_total', 'Connections beyond the limits', rejectedCount),
   ];
 }
@@ -229,7 +248,12 @@ function formatCounter(name: string, help: string, value: number): readonly stri
   return formatFamily(name, 'counter', help, [[{}, value]]);
 }
 
-function formatFamily(name: string, kind: Kind, help: string, samples: readonly Sample[]): readonly string[] {
+function formatFamily(
+  name: string,
+  kind: MetricType,
+  help: string,
+  samples: readonly Sample[],
+): readonly string[] {
   return [...formatHeader(name, kind, help), ...samples.map((sample) => formatSample(name, sample))];
 }
 
@@ -254,7 +278,7 @@ function formatHistogram(
   return lines;
 }
 
-function formatHeader(name: string, kind: Kind, help: string): readonly string[] {
+function formatHeader(name: string, kind: MetricType, help: string): readonly string[] {
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`];
 }
 

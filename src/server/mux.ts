@@ -12,32 +12,32 @@ import { FairSocket } from './turns.ts';
 
 type Protocol = 'json' | 'http1' | 'http2' | 'tls';
 
-const METHODS = ['GET', 'POST', 'HEAD', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'TRACE', 'CONNECT'];
+const HTTP_METHODS = ['GET', 'POST', 'HEAD', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'TRACE', 'CONNECT'];
 /** The first bytes of all protocols but JSON. */
 const PROTOCOL_PREFIXES: readonly (readonly [text: string, protocol: Protocol])[] = [
   ['PRI * HTTP/2', 'http2'],
   // These bytes begin a handshake record in any version of TLS.
   ['\u0016\u0003', 'tls'],
-  ...METHODS.map((method) => [`${method} `, 'http1'] as const),
+  ...HTTP_METHODS.map((method) => [`${method} `, 'http1'] as const),
 ];
 
 /**
- * Detects the protocol of a client that has sent `text`, or returns undefined if more bytes are needed. A client of an unknown
- * protocol is answered in JSON lines, which people can read.
+ * Detects the protocol of a client that has sent `text`, or returns undefined if more bytes are needed. An unknown protocol is
+ * treated as JSON lines, so that the client gets an error that people can read.
  */
 export function detectProtocol(text: string): Protocol | undefined {
-  const known = PROTOCOL_PREFIXES.find(([beginning]) => text.startsWith(beginning));
-  if (known !== undefined) return known[1];
-  return PROTOCOL_PREFIXES.some(([beginning]) => beginning.startsWith(text)) ? undefined : 'json';
+  const match = PROTOCOL_PREFIXES.find(([prefix]) => text.startsWith(prefix));
+  if (match !== undefined) return match[1];
+  return PROTOCOL_PREFIXES.some(([prefix]) => prefix.startsWith(text)) ? undefined : 'json';
 }
 
 /** A connection that detects its protocol, and then delegates to that protocol's connection. */
-export class AnyConnection implements Connection {
+export class MuxConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
   /** When the connection was opened, or its first byte arrived. */
-  #sinceMs: number;
-  readonly #onReadable = (): void => this.#read();
+  #waitingSinceMs: number;
+  readonly #onReadable = (): void => this.#readFirstBytes();
   #firstBytes: Buffer = Buffer.alloc(0);
   /** The protocol's connection, once the protocol is known. */
   #inner: Connection | undefined;
@@ -45,7 +45,7 @@ export class AnyConnection implements Connection {
   constructor(socket: Socket, host: ConnectionHost) {
     this.#socket = socket;
     this.#host = host;
-    this.#sinceMs = host.nowMs();
+    this.#waitingSinceMs = host.nowMs();
     socket.on('error', () => {
       // A client may reset its connection. The 'close' event follows and cleans up.
     });
@@ -59,7 +59,7 @@ export class AnyConnection implements Connection {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, lineMs } = this.#host.limits;
     const timeoutMs = this.#firstBytes.length === 0 && !this.#needsTls ? idleMs : lineMs;
-    if (this.#host.nowMs() - this.#sinceMs > timeoutMs) this.finish();
+    if (this.#host.nowMs() - this.#waitingSinceMs > timeoutMs) this.finish();
   }
 
   finish(): void {
@@ -75,8 +75,8 @@ export class AnyConnection implements Connection {
     return this.#host.handshaker !== undefined && !('encrypted' in this.#socket);
   }
 
-  #read(): void {
-    if (this.#firstBytes.length === 0) this.#sinceMs = this.#host.nowMs();
+  #readFirstBytes(): void {
+    if (this.#firstBytes.length === 0) this.#waitingSinceMs = this.#host.nowMs();
     const parts = [this.#firstBytes];
     for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read())
       parts.push(part);
@@ -98,7 +98,7 @@ export class AnyConnection implements Connection {
   #createConnection(protocol: Protocol): Connection {
     const host = this.#host;
     if (protocol === 'tls' && this.#needsTls)
-      return new SecureConnection(this.#socket, host, (tlsSocket) => new AnyConnection(tlsSocket, host));
+      return new SecureConnection(this.#socket, host, (tlsSocket) => new MuxConnection(tlsSocket, host));
     const socket = new FairSocket(this.#socket, host.scheduler);
     if (protocol !== 'tls' && this.#needsTls) return new PlainTextRejection(socket, host, protocol);
     const context = new Context(host.service, host.forward, this.#socket, host.metrics);

@@ -7,7 +7,7 @@ import { type Address, ListenError } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
 import { type ErrorReply, type NodeService, createErrorReply } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
-import { AnyConnection } from './mux.ts';
+import { MuxConnection } from './mux.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
 import { ServerMetrics } from './counters.ts';
 import { JsonConnection } from './json-lines/connection.ts';
@@ -29,7 +29,7 @@ export interface ServerSettings {
   readonly connectionsPerAddress?: number;
   /** Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text. */
   readonly tls?: Certificates;
-  /** See {@link ProbePort}. Default: none. */
+  /** The addresses of the probe ports (see {@link ProbePort}). Default: none. */
   readonly probes?: Address | readonly Address[];
   /** Overrides some of {@link SERVER_LIMITS}. */
   readonly limits?: Partial<ServerLimits>;
@@ -38,7 +38,7 @@ export interface ServerSettings {
 const BACKLOG = 1024;
 const SWEEP_MS_MAX = 1_000;
 const KEEP_ALIVE_MS = 60_000;
-const RETRY_MS = 2;
+const LISTEN_RETRY_MS = 2;
 
 /** A listening server. It owns its port, its connections and one timer until {@link close}. */
 export class NodeServer {
@@ -46,18 +46,23 @@ export class NodeServer {
   readonly #server: Server;
   readonly #host: ConnectionHost;
   /** Maps each open connection to the address whose limit it counts against. */
-  readonly #connections: Map<AnyConnection, string> = new Map();
+  readonly #connections: Map<MuxConnection, string> = new Map();
   readonly #addressCounts: AddressCounts;
   readonly #rejectedConnections: Set<Connection> = new Set();
-  readonly #probes: ProbePort[] = [];
+  readonly #probePorts: ProbePort[] = [];
   readonly #sweepMs: number;
   readonly #sweepTimer: NodeJS.Timeout;
   #nowMs = 0;
   #sweptAtMs: number = performance.now();
-  #closing: Promise<void> | undefined;
+  #closePromise: Promise<void> | undefined;
   #onEmpty: (() => void) | undefined;
 
-  /** Opens the port. @throws ListenError when the system refuses it; OxideError `bad_request` for certificates that cannot be used */
+  /**
+   * Opens the port.
+   *
+   * @throws ListenError if the port cannot be opened
+   * @throws OxideError `bad_request` if the certificates cannot be used
+   */
   static async listen(options: ServerSettings): Promise<NodeServer> {
     const { tls, probes = [], portWaitMs = 0 } = options;
     const handshaker = tls === undefined ? undefined : new Handshaker(tls);
@@ -73,7 +78,7 @@ export class NodeServer {
     const server = new NodeServer(listener, port, options, handshaker);
     try {
       for (const address of [probes].flat())
-        server.#probes.push(
+        server.#probePorts.push(
           await retryWhilePortInUse(portWaitMs, () => ProbePort.listen(address, server.#host)),
         );
       return server;
@@ -108,23 +113,23 @@ export class NodeServer {
     server.on('connection', (socket) => this.#accept(socket));
     const shortestMs = Math.min(limits.idleMs, limits.lineMs, limits.writeStallMs, limits.lingerMs);
     this.#sweepMs = Math.max(5, Math.min(SWEEP_MS_MAX, shortestMs / 4));
-    this.#sweepTimer = setInterval(() => this.#check(), this.#sweepMs);
+    this.#sweepTimer = setInterval(() => this.#sweep(), this.#sweepMs);
     this.#sweepTimer.unref();
   }
 
   /** The first probe port, or undefined if there is none. */
   get probePort(): number | undefined {
-    return this.#probes[0]?.port;
+    return this.#probePorts[0]?.port;
   }
 
-  get connections(): number {
+  get connectionCount(): number {
     return this.#connections.size;
   }
 
   /** Closes the port. Pending requests have `lingerMs` for their replies, then connections are reset. Idempotent. */
   close(lingerMs: number = this.#host.limits.lingerMs): Promise<void> {
-    this.#closing ??= this.#close(lingerMs);
-    return this.#closing;
+    this.#closePromise ??= this.#close(lingerMs);
+    return this.#closePromise;
   }
 
   async #close(lingerMs: number): Promise<void> {
@@ -136,7 +141,11 @@ export class NodeServer {
       for (const connection of [...this.#connections.keys(), ...this.#rejectedConnections])
         connection.destroy();
     }, lingerMs);
-    await Promise.all([portClosed, connectionsClosed, ...this.#probes.map((probes) => probes.close())]);
+    await Promise.all([
+      portClosed,
+      connectionsClosed,
+      ...this.#probePorts.map((probePort) => probePort.close()),
+    ]);
     clearTimeout(lingerTimer);
     clearInterval(this.#sweepTimer);
   }
@@ -155,25 +164,25 @@ export class NodeServer {
   }
 
   #accept(socket: Socket): void {
-    if (this.#closing !== undefined) return void socket.destroy();
+    if (this.#closePromise !== undefined) return void socket.destroy();
     const { connectionsMax, connectionsPerAddressMax } = this.#host.limits;
     if (this.#connections.size >= connectionsMax)
       return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
-    const address = this.#addressCounts.enter(socket);
+    const address = this.#addressCounts.add(socket);
     if (address === undefined)
       return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
     this.#host.metrics.traffic.add(socket);
-    const connection = new AnyConnection(socket, this.#host);
+    const connection = new MuxConnection(socket, this.#host);
     this.#connections.set(connection, address);
     socket.once('close', () => {
-      this.#addressCounts.leave(address);
+      this.#addressCounts.remove(address);
       this.#connections.delete(connection);
       this.#resolveIfEmpty();
     });
   }
 
   /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
-  #reject(socket: Socket, why: string): void {
+  #reject(socket: Socket, reason: string): void {
     this.#host.metrics.traffic.rejectedCount += 1;
     if (this.#rejectedConnections.size >= this.#host.limits.refusedMax) return void socket.destroy();
     const connection = new JsonConnection(socket, this.#host);
@@ -182,27 +191,27 @@ export class NodeServer {
       this.#rejectedConnections.delete(connection);
       this.#resolveIfEmpty();
     });
-    connection.reject({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${why}` });
+    connection.reject({ kind: 'error', code: 'overloaded', message: `Cannot accept connection: ${reason}` });
   }
 
   /**
-   * Checks all timeouts. The clock advances by at most two intervals, so that input is not late just because the thread was
-   * paused.
+   * Checks all timeouts. The server's clock advances by at most two sweep intervals per call, so that clients do not time out
+   * just because the thread was paused.
    */
-  #check(): void {
+  #sweep(): void {
     const nowMs = performance.now();
     this.#nowMs += Math.min(nowMs - this.#sweptAtMs, 2 * this.#sweepMs);
     this.#sweptAtMs = nowMs;
     for (const connection of this.#connections.keys()) connection.check();
     for (const connection of this.#rejectedConnections) connection.check();
-    for (const probes of this.#probes) probes.check();
+    for (const probePort of this.#probePorts) probePort.check();
     this.#host.budget.check(this.#nowMs);
   }
 }
 
 /** Opens a port, and retries while it is in use, because its previous owner may be about to release it. */
-async function retryWhilePortInUse<T>(patienceMs: number, open: () => Promise<T>): Promise<T> {
-  const untilMs = performance.now() + patienceMs;
+async function retryWhilePortInUse<T>(waitMs: number, open: () => Promise<T>): Promise<T> {
+  const untilMs = performance.now() + waitMs;
   for (;;) {
     try {
       return await open();
@@ -210,7 +219,7 @@ async function retryWhilePortInUse<T>(patienceMs: number, open: () => Promise<T>
       const isTaken = error instanceof ListenError && error.code === 'EADDRINUSE';
       if (!isTaken || performance.now() > untilMs) throw error;
     }
-    await new Promise<void>((resolve) => void setTimeout(resolve, RETRY_MS));
+    await new Promise<void>((resolve) => void setTimeout(resolve, LISTEN_RETRY_MS));
   }
 }
 
@@ -223,8 +232,8 @@ export class AddressCounts {
     this.#perAddressMax = perAddressMax;
   }
 
-  /** Counts a connection. Returns the address to pass to {@link leave}, or undefined if that address has reached its limit. */
-  enter({
+  /** Counts a connection. Returns the address to pass to {@link remove}, or undefined if that address has reached its limit. */
+  add({
     remoteAddress = '',
     localAddress = '',
   }: Pick<Socket, 'remoteAddress' | 'localAddress'>): string | undefined {
@@ -235,8 +244,8 @@ export class AddressCounts {
     return remoteAddress;
   }
 
-  /** Undoes one {@link enter}. */
-  leave(address: string): void {
+  /** Stops counting a connection that {@link add} has counted. */
+  remove(address: string): void {
     const count = this.#counts.get(address) ?? 0;
     if (count > 1) this.#counts.set(address, count - 1);
     else this.#counts.delete(address);

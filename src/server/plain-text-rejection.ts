@@ -27,7 +27,7 @@ const GRPC_REPLY = encodeFields([
   ...createRejectionTrailers(REJECTION),
 ]);
 const PREFACE_BYTES = 24;
-const FRAME_HEAD_BYTES = 9;
+const FRAME_HEADER_BYTES = 9;
 /** The first request of an HTTP/2 client must arrive within this many bytes. */
 const INPUT_BYTES_MAX = 4096;
 
@@ -35,12 +35,12 @@ const INPUT_BYTES_MAX = 4096;
 export class PlainTextRejection implements Connection {
   readonly #socket: FairSocket;
   readonly #host: ConnectionHost;
-  readonly #begunAtMs: number;
+  readonly #openedAtMs: number;
 
   constructor(socket: FairSocket, host: ConnectionHost, protocol: 'json' | 'http1' | 'http2') {
     this.#socket = socket;
     this.#host = host;
-    this.#begunAtMs = host.nowMs();
+    this.#openedAtMs = host.nowMs();
     if (protocol === 'http2') rejectHttp2(socket);
     else socket.end(TEXT_REPLIES[protocol]);
     // Further input is discarded. Unread input would turn the close into a reset, and the client could lose the reply.
@@ -48,7 +48,7 @@ export class PlainTextRejection implements Connection {
   }
 
   check(): void {
-    if (this.#host.nowMs() - this.#begunAtMs > this.#host.limits.lingerMs) this.destroy();
+    if (this.#host.nowMs() - this.#openedAtMs > this.#host.limits.lingerMs) this.destroy();
   }
 
   finish(): void {
@@ -60,7 +60,10 @@ export class PlainTextRejection implements Connection {
   }
 }
 
-/** A gRPC client shows a message only as the status of a call, and may wait for SETTINGS before it begins that call. */
+/**
+ * Rejects the first request of an HTTP/2 client. A gRPC client shows an error message only as the status of a call, and may wait
+ * for SETTINGS before it begins that call. So the server sends SETTINGS, and then waits for the request.
+ */
 function rejectHttp2(socket: FairSocket): void {
   const writer = new FrameWriter(socket);
   writer.writeIntegers(FrameType.settings, 0, 6);
@@ -80,11 +83,11 @@ function rejectHttp2(socket: FairSocket): void {
 
 /** Finds the first HEADERS frame. Returns undefined if it is incomplete or malformed. */
 function findFirstRequest(input: Buffer): { readonly id: number; readonly isGrpc: boolean } | undefined {
-  for (let offset = PREFACE_BYTES, end; offset + FRAME_HEAD_BYTES <= input.length; offset = end) {
-    end = offset + FRAME_HEAD_BYTES + input.readUIntBE(offset, 3);
+  for (let offset = PREFACE_BYTES, end; offset + FRAME_HEADER_BYTES <= input.length; offset = end) {
+    end = offset + FRAME_HEADER_BYTES + input.readUIntBE(offset, 3);
     if (input[offset + 3] !== FrameType.headers || end > input.length) continue;
     const id = input.readUInt32BE(offset + 5);
-    const payload = input.subarray(offset + FRAME_HEAD_BYTES, end);
+    const payload = input.subarray(offset + FRAME_HEADER_BYTES, end);
     try {
       const fields = new FieldReader().read(
         unwrapPayload(FrameType.headers, input.readUInt8(offset + 4), id, payload),

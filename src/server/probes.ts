@@ -12,7 +12,7 @@ import { Http1Connection } from './http1-connection.ts';
 import { MemoryBudget } from './memory-budget.ts';
 import { FairSocket } from './turns.ts';
 
-/** Beyond this number the oldest connection is closed, so that silent connections cannot keep a probe out. */
+/** Beyond this number the oldest connection is closed, so that idle connections cannot lock out a probe. */
 const CONNECTIONS_MAX = 64;
 /**
  * The port has its own budget, so that unauthenticated peers cannot use the memory of clients, and probes work under overload.
@@ -34,7 +34,11 @@ export class ProbePort {
     server.on('connection', (socket) => this.#accept(socket));
   }
 
-  /** Opens the port. @throws ListenError when the system refuses it */
+  /**
+   * Opens the port.
+   *
+   * @throws ListenError if the port cannot be opened
+   */
   static async listen(address: Address, host: ConnectionHost): Promise<ProbePort> {
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     return new ProbePort(server, await listenOn(server, address), host);

@@ -8,63 +8,68 @@ export class ReadDeadline {
   /**
    * When the incomplete request began. It is undefined between the requests of a stream, and Infinity once no more are expected.
    */
-  #sinceMs: number | undefined;
+  #startedAtMs: number | undefined;
   /** The bytes received of the incomplete request, and the time of its last chunk. */
-  #bytes = 0;
-  #activeAtMs = 0;
-  /** See {@link ConnectionAdmission.hold}. */
-  #heldBytes = 0;
+  #receivedBytes = 0;
+  #lastChunkAtMs = 0;
+  /** The memory that was reserved with {@link ConnectionAdmission.reserve}. */
+  #reservedBytes = 0;
 
-  /** @param isAwaited whether a request must arrive; a stream may stay silent */
-  constructor(admission: ConnectionAdmission, nowMs: () => number, isAwaited: boolean) {
+  /** @param isRequestRequired whether the deadline starts at once; a stream may stay open without sending any request */
+  constructor(admission: ConnectionAdmission, nowMs: () => number, isRequestRequired: boolean) {
     this.#admission = admission;
     this.#nowMs = nowMs;
-    this.#sinceMs = isAwaited ? nowMs() : undefined;
+    this.#startedAtMs = isRequestRequired ? nowMs() : undefined;
   }
 
   /** Whether a request has stalled or is too slow. Each byte received extends the deadline by a millisecond. */
   get isLate(): boolean {
-    const sinceMs = this.#sinceMs ?? Infinity;
-    const beginMs = Math.max(sinceMs, Math.min(this.#activeAtMs, sinceMs + this.#bytes));
-    return this.#nowMs() - beginMs > this.#admission.limits.lineMs;
+    const startedAtMs = this.#startedAtMs ?? Infinity;
+    const timeoutStartMs = Math.max(
+      startedAtMs,
+      Math.min(this.#lastChunkAtMs, startedAtMs + this.#receivedBytes),
+    );
+    return this.#nowMs() - timeoutStartMs > this.#admission.limits.lineMs;
   }
 
   /** Reserves memory for a chunk. Returns false if the memory limit is reached, and the request must be rejected. */
-  take(bytes: number): boolean {
-    const heldBytes = this.#admission.hold(bytes);
-    if (heldBytes === undefined) return false;
-    this.#heldBytes += heldBytes;
-    this.#bytes += bytes;
-    this.#activeAtMs = this.#nowMs();
-    this.#sinceMs ??= this.#activeAtMs;
+  reserveChunk(bytes: number): boolean {
+    const reservedBytes = this.#admission.reserve(bytes);
+    if (reservedBytes === undefined) return false;
+    this.#reservedBytes += reservedBytes;
+    this.#receivedBytes += bytes;
+    this.#lastChunkAtMs = this.#nowMs();
+    this.#startedAtMs ??= this.#lastChunkAtMs;
     return true;
   }
 
   /** Restarts the deadline of an incomplete request, because the server keeps the client from sending the rest. */
   postpone(): void {
-    if (this.#sinceMs !== undefined) this.#sinceMs = Math.max(this.#sinceMs, this.#nowMs());
+    if (this.#startedAtMs !== undefined) this.#startedAtMs = Math.max(this.#startedAtMs, this.#nowMs());
   }
 
   /** Clears the deadline once the only request is complete. The request holds its memory until {@link release}. */
   complete(): void {
-    this.#sinceMs = Infinity;
+    this.#startedAtMs = Infinity;
   }
 
-  /** Frees the memory of a stream's complete requests. `restBytes` is the part of the next request that has already arrived. */
-  leave(restBytes: number): void {
-    this.#release(Math.max(0, this.#heldBytes - restBytes));
-    this.#bytes = restBytes;
-    this.#sinceMs = restBytes === 0 ? undefined : this.#nowMs();
+  /**
+   * Frees the memory of a stream's complete requests. `pendingBytes` is the part of the next request that has already arrived.
+   */
+  releaseCompleted(pendingBytes: number): void {
+    this.#release(Math.max(0, this.#reservedBytes - pendingBytes));
+    this.#receivedBytes = pendingBytes;
+    this.#startedAtMs = pendingBytes === 0 ? undefined : this.#nowMs();
   }
 
   /** Frees the memory when no further chunk is expected. */
   release(): void {
-    this.#release(this.#heldBytes);
+    this.#release(this.#reservedBytes);
     this.complete();
   }
 
   #release(bytes: number): void {
     this.#admission.release(bytes);
-    this.#heldBytes -= bytes;
+    this.#reservedBytes -= bytes;
   }
 }

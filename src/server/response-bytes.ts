@@ -14,7 +14,7 @@ import { LIMITS, type Reply } from '../net/protocol.ts';
 
 /** The overhead of a change besides its key and values. */
 const CHANGE_BYTES = 64;
-/** The most bytes of changes that the watches of one call read again at a time, after their client was slow. */
+/** The maximum size of the changes that the watches of one call read again at a time, after their client was slow. */
 const BATCH_BYTES_MAX = 1_048_576;
 
 export function measureChanges(changes: readonly Change[]): number {
@@ -25,14 +25,14 @@ export function measureChange({ key, value, previous }: Change): number {
   return CHANGE_BYTES + key.length + value.length + (previous?.value.length ?? 0);
 }
 
-/** Selects the paused watches to resume together. `paused` maps each watch to the size of the changes that it has dropped. */
-export function selectBatch<W>(paused: ReadonlyMap<W, number>): {
+/** Selects the watches to resume together. `pausedWatches` maps each watch to the size of the changes that it has dropped. */
+export function selectBatch<W>(pausedWatches: ReadonlyMap<W, number>): {
   readonly watches: readonly W[];
   readonly bytes: number;
 } {
   const watches: W[] = [];
   let bytes = 0;
-  for (const [watch, droppedBytes] of paused) {
+  for (const [watch, droppedBytes] of pausedWatches) {
     if (watches.length > 0 && bytes + droppedBytes > BATCH_BYTES_MAX) break;
     watches.push(watch);
     bytes += droppedBytes;

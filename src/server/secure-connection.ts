@@ -6,7 +6,7 @@ import type { Connection, ConnectionHost } from './connection.ts';
 export class SecureConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
-  readonly #begunAtMs: number;
+  readonly #openedAtMs: number;
   /** The decrypted connection, which exists after the handshake. */
   #inner: Connection | undefined;
 
@@ -17,8 +17,8 @@ export class SecureConnection implements Connection {
   constructor(socket: Socket, host: ConnectionHost, createConnection: (tlsSocket: Socket) => Connection) {
     this.#socket = socket;
     this.#host = host;
-    this.#begunAtMs = host.nowMs();
-    // A handshake costs a signature, and many clients may begin theirs at once.
+    this.#openedAtMs = host.nowMs();
+    // The handshake goes through the scheduler, because it computes an expensive signature and many clients may connect at once.
     host.scheduler.run(() => {
       if (!socket.destroyed)
         host.handshaker?.begin(socket, (tlsSocket) => (this.#inner = createConnection(tlsSocket)));
@@ -27,7 +27,7 @@ export class SecureConnection implements Connection {
 
   check(): void {
     if (this.#inner !== undefined) this.#inner.check();
-    else if (this.#host.nowMs() - this.#begunAtMs > this.#host.limits.lineMs) this.destroy();
+    else if (this.#host.nowMs() - this.#openedAtMs > this.#host.limits.lineMs) this.destroy();
   }
 
   finish(): void {

@@ -63,13 +63,13 @@ export class FairSocket extends Duplex {
   readonly #scheduler: TurnScheduler;
   /** Work for input that was already handed over. No further input is handed over until this work is done. */
   readonly #tasks: Deque<Task> = new Deque(Infinity);
-  /** The unprocessed rest of the last read. The socket is paused until it is empty. */
+  /** The unprocessed rest of the last read. The socket is paused until this buffer is empty. */
   #input: Buffer = EMPTY_BUFFER;
   #hasInputEnded = false;
   #wantsInput = false;
-  #isHeld = false;
+  #isInputHeld = false;
   #isScheduled = false;
-  /** How long the input has waited for the server, and the server's time at the last {@link readInputClock}. */
+  /** How long the input has waited for the server, and the server's time at the last call of {@link readInputClock}. */
   #waitedMs = 0;
   #clockReadAtMs: number | undefined;
 
@@ -99,12 +99,12 @@ export class FairSocket extends Duplex {
 
   /** Whether the server has stopped reading, so that missing input is not the client's fault. */
   get isBlocked(): boolean {
-    return this.#isHeld || this.isPaused();
+    return this.#isInputHeld || this.isPaused();
   }
 
   /**
    * Returns the time for the deadlines of input. This clock stops while the input is blocked or waits for its turn, so that a
-   * busy server does not blame the client. Call it whenever the server's clock, `nowMs`, has advanced.
+   * client does not time out because the server is busy. Call it whenever the server's clock, `nowMs`, has advanced.
    */
   readInputClock(nowMs: number): number {
     if (this.#isScheduled || this.isBlocked) this.#waitedMs += nowMs - (this.#clockReadAtMs ?? nowMs);
@@ -114,7 +114,7 @@ export class FairSocket extends Duplex {
 
   /** Stops or continues the input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls itself. */
   holdInput(isHeld: boolean): void {
-    this.#isHeld = isHeld;
+    this.#isInputHeld = isHeld;
     this.#schedule();
   }
 
@@ -155,7 +155,7 @@ export class FairSocket extends Duplex {
   get #hasWork(): boolean {
     if (this.destroyed) return false;
     if (this.#tasks.length > 0) return true;
-    return this.#wantsInput && !this.#isHeld && (this.#input.length > 0 || this.#hasInputEnded);
+    return this.#wantsInput && !this.#isInputHeld && (this.#input.length > 0 || this.#hasInputEnded);
   }
 
   #schedule(): void {

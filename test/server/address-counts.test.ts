@@ -11,22 +11,22 @@ describe('AddressCounts', () => {
   test('admits connections up to the limit of each address, and another one after one closes', () => {
     const counts = new AddressCounts(2);
     const enter = (remoteAddress: string): string | undefined =>
-      counts.enter({ remoteAddress, localAddress: here });
+      counts.add({ remoteAddress, localAddress: here });
     expect([enter('10.0.0.2'), enter('10.0.0.2'), enter('10.0.0.2')]).toEqual([
       '10.0.0.2',
       '10.0.0.2',
       undefined,
     ]);
     expect(enter('10.0.0.3')).toBe('10.0.0.3');
-    counts.leave('10.0.0.2');
+    counts.remove('10.0.0.2');
     expect([enter('10.0.0.2'), enter('10.0.0.2')]).toEqual(['10.0.0.2', undefined]);
   });
 
   test('does not count connections from this machine', () => {
     const counts = new AddressCounts(1);
-    for (let i = 0; i < 100; i++) expect(counts.enter({ remoteAddress: here, localAddress: here })).toBe('');
-    counts.leave('');
-    expect(counts.enter({ remoteAddress: '10.0.0.2', localAddress: here })).toBe('10.0.0.2');
+    for (let i = 0; i < 100; i++) expect(counts.add({ remoteAddress: here, localAddress: here })).toBe('');
+    counts.remove('');
+    expect(counts.add({ remoteAddress: '10.0.0.2', localAddress: here })).toBe('10.0.0.2');
   });
 });
 
@@ -64,9 +64,9 @@ describe('a server with remote clients', () => {
       '{"status":"error","code":"overloaded","message":"Cannot accept connection: connectionsPerAddressMax is 2"}\n',
     ]);
     visits.push(await visit(server.port, '127.0.0.1'), await visit(server.port, '127.0.0.3'));
-    expect(server.connections).toBe(4);
+    expect(server.connectionCount).toBe(4);
     visits[0]?.leave();
-    while (server.connections === 4) await new Promise((resolve) => setImmediate(resolve));
+    while (server.connectionCount === 4) await new Promise((resolve) => setImmediate(resolve));
     visits.push(await visit(server.port, '127.0.0.2'));
     expect(visits.at(-1)?.text).toBe('');
     for (const { leave } of visits) leave();

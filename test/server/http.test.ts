@@ -152,7 +152,7 @@ describe('pipelined requests', () => {
     await wire.waitLines(7);
     expect(service.watches).toBe(1);
     wire.socket.destroy();
-    while (server.connections > 0) await new Promise((resolve) => void setImmediate(resolve));
+    while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
     expect(service.watches).toBe(0);
   });
 
@@ -162,7 +162,7 @@ describe('pipelined requests', () => {
     wire.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
     await wire.waitLines(7);
     wire.socket.destroy();
-    while (server.connections > 0) await new Promise((resolve) => void setImmediate(resolve));
+    while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
     expect(service.watches).toBe(0);
   });
 
@@ -226,6 +226,6 @@ describe('timeouts', () => {
   test('a connection that never sends anything is counted until it closes', async () => {
     const socket = connect(server.port, '127.0.0.1');
     await new Promise((resolve) => void socket.once('close', resolve).resume());
-    while (server.connections > 0) await new Promise((resolve) => void setImmediate(resolve));
+    while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
   });
 });

@@ -61,9 +61,9 @@ test.each(CLIENTS)('clients that leave %s unread stay within the budget', async 
   const before = measureLiveBytes();
   for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++)
     sockets.push(startGreedyClient(server.port, bytes));
-  await expect.poll(() => server.connections).toBe(sockets.length);
+  await expect.poll(() => server.connectionCount).toBe(sockets.length);
   await settle();
-  expect(server.connections).toBe(sockets.length);
+  expect(server.connectionCount).toBe(sockets.length);
   expect(measureLiveBytes() - before).toBeLessThan(BUDGET_BYTES + 8 * MIB);
 });
 

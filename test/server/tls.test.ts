@@ -222,7 +222,7 @@ async function measureTimeUntilClose(port: number, text: string): Promise<number
   await once(socket, 'secureConnect');
   const begunMs = performance.now();
   socket.write(text);
-  await expect.poll(() => servers.at(-1)?.connections).toBe(0);
+  await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
   socket.destroy();
   return performance.now() - begunMs;
 }
@@ -311,6 +311,6 @@ test('corrupted and abandoned handshakes do not affect other clients', LONG, asy
     socket.write('{"Get"');
     socket.destroy();
   }
-  await expect.poll(() => servers.at(-1)?.connections).toBe(0);
+  await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
   expect(await setAndGet(port, { ca: AUTHORITY, ...NODE })).toBe('1');
 });

@@ -190,7 +190,7 @@ test('open streams take memory from the budget until they close, and leave room 
       expect.stringContaining('"ok"'),
     ]);
     socket.destroy();
-    await expect.poll(() => server.connections).toBe(0);
+    await expect.poll(() => server.connectionCount).toBe(0);
   }
 });
 
@@ -214,7 +214,7 @@ test.each([
     const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
     send(socket, input);
     await once(socket, 'end');
-    await expect.poll(() => server.connections).toBe(0);
+    await expect.poll(() => server.connectionCount).toBe(0);
     expect(service.requests).toEqual([]);
   },
 );

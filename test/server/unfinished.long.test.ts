@@ -200,7 +200,7 @@ describe('the memory budget of all clients', () => {
       await closed;
     };
     await Promise.all(Array.from({ length: 50 }, hangUp));
-    await expect.poll(() => server.connections).toBe(0);
+    await expect.poll(() => server.connectionCount).toBe(0);
     expect(await putByHttp()).toBe(200);
   });
 });

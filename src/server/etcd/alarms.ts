@@ -21,16 +21,16 @@ export const Alarm = unary(
   m.AlarmResponse,
   (context, { action, memberID, alarm }, output) => {
     const raisedAlarms = context.service.testControls?.noSpaceAlarms;
-    let members: readonly bigint[] = [];
+    let memberIds: readonly bigint[] = [];
     if (action === 'ACTIVATE') {
       if (raisedAlarms === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
       if (raisedAlarms.size >= ALARMS_MAX) throw TOO_MANY_REQUESTS;
       raisedAlarms.add(memberID);
-      members = [memberID];
+      memberIds = [memberID];
     } else if (action === 'DEACTIVATE') {
-      if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) members = [memberID];
-    } else if (alarm === 'NONE' || alarm === 'NOSPACE') members = [...(raisedAlarms ?? [])];
-    const alarms = members.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
-    respond(output, { header: context.header(), alarms });
+      if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) memberIds = [memberID];
+    } else if (alarm === 'NONE' || alarm === 'NOSPACE') memberIds = [...(raisedAlarms ?? [])];
+    const alarms = memberIds.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
+    respond(output, { header: context.createHeader(), alarms });
   },
 );

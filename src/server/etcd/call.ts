@@ -67,39 +67,39 @@ export function openCall(
   output: CallOutput,
 ): Required<Input<unknown>> {
   const counters = context.metrics.getCallCounters(method);
-  counters.begun += 1;
+  counters.startedCount += 1;
   const input = method.open(context, output);
   if (isOpenEnded(method)) admission.openStream(output);
-  const steps = method.isStream ? new StepRunner(runInTurn) : undefined;
+  const stepRunner = method.isStream ? new StepRunner(runInTurn) : undefined;
   let hasRequest = false;
   let permit: Permit | undefined;
-  const take = (request: unknown): void => {
+  const deliver = (request: unknown): void => {
     try {
-      if (!output.isOver) input.take(request);
+      if (!output.isEnded) input.receive(request);
     } catch (error) {
       output.fail(toClientError(error));
     }
   };
   return {
-    take(request) {
-      if (steps !== undefined) return steps.run(() => take(request));
+    receive(request) {
+      if (stepRunner !== undefined) return stepRunner.run(() => deliver(request));
       // A unary call has only one request, so further ones are ignored.
       if (hasRequest) return;
       hasRequest = true;
-      if (isOpenEnded(method)) return take(request);
-      permit = new Permit(() => take(request));
-      admission.requests.enter(permit);
+      if (isOpenEnded(method)) return deliver(request);
+      permit = new Permit(() => deliver(request));
+      admission.requests.acquire(permit);
     },
     end() {
-      if (steps !== undefined) steps.run(() => (output.isOver ? undefined : input.end?.()));
+      if (stepRunner !== undefined) stepRunner.run(() => (output.isEnded ? undefined : input.end?.()));
       else if (hasRequest) input.end?.();
       else output.fail(NO_REQUEST);
     },
     close() {
-      if (permit !== undefined) admission.requests.leave(permit);
+      if (permit !== undefined) admission.requests.release(permit);
       input.close?.();
       admission.closeStream(output);
-      counters.end(output.outcome);
+      counters.recordOutcome(output.outcome);
     },
   };
 }

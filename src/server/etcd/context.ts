@@ -12,12 +12,13 @@ import { createWriteRequest } from '../../net/request-kinds.ts';
 import { ServerMetrics } from '../counters.ts';
 import type { AdmissionController } from '../admission.ts';
 import { type EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
-import { UNEXPECTED, toEtcdError } from './errors.ts';
+import { UNEXPECTED_REPLY, toEtcdError } from './errors.ts';
 import type { Header } from '../../net/etcd-messages.ts';
 
 /** Encodes and decodes a message of etcd's API in Protobuf and JSON. */
 export type Codec<T> = ProtobufCodec<T> & JsonCodec<T>;
 
+/** The party on whose behalf a request is submitted to the node. */
 export interface Caller {
   /** The client's timeout, or undefined if it has set none. */
   readonly timeoutMs: number | undefined;
@@ -29,7 +30,7 @@ export interface Caller {
 }
 
 /** Receives the responses of a call. Responses after {@link finish}, {@link fail} or the end of the call are dropped. */
-export interface Output<A> extends Caller {
+export interface Output<Res> extends Caller {
   /** Bytes of responses that the client has not read yet. */
   readonly unsentBytes: number;
   /**
@@ -37,41 +38,41 @@ export interface Output<A> extends Caller {
    * another.
    */
   readonly admission: AdmissionController;
-  /** Calls `callback` once when no response is left unsent, which may be at once. */
+  /** Calls `callback` once, as soon as all responses have been sent. That may be immediately. */
   whenSent(callback: () => void): void;
   /** Whether the call has ended, so that the client no longer waits. */
-  readonly isOver: boolean;
-  send(message: Sparse<A>): void;
+  readonly isEnded: boolean;
+  send(message: Sparse<Res>): void;
   /**
-   * Only transports that prefix a message with its length have this method. All parts must then be measured before any is sent.
+   * Adds a part to the total length of the message. Only transports that prefix a message with its length have this method. All
+   * parts must then be measured before any is sent.
    */
-  measurePart?(part: Sparse<A>): void;
-  /** Sends a part of the only message, which {@link finish} completes. A list may continue in the following parts. */
-  sendPart(part: Sparse<A>): void;
+  measurePart?(part: Sparse<Res>): void;
+  /** Sends a part of a unary call's response, which {@link finish} completes. A list may continue in the following parts. */
+  sendPart(part: Sparse<Res>): void;
   /** Ends the call successfully. */
   finish(): void;
 }
 
 /** Receives the requests of a call, the end of those requests, and the end of the call. */
-export interface Input<Q> {
+export interface Input<Req> {
   /** @throws EtcdError if the request is rejected */
-  take(request: Q): void;
+  receive(request: Req): void;
   end?(): void;
-  /** Is called exactly once when the call ends, for any reason. */
+  /** Called exactly once when the call ends, for any reason. */
   close?(): void;
 }
 
-export interface Method<Q, A> {
-  readonly request: Codec<Q>;
-  readonly response: Codec<A>;
+export interface Method<Req, Res> {
+  readonly request: Codec<Req>;
+  readonly response: Codec<Res>;
   /** Whether the method may send any number of responses. Otherwise it is unary. */
   readonly isStream: boolean;
   /**
-   * Is set if the response may wait indefinitely for other clients, as for a lock. Other requests must not queue behind such a
-   * call.
+   * Set if the response may wait indefinitely for other clients, as for a lock. Other requests must not queue behind such a call.
    */
   readonly mayWait?: true;
-  open(context: Context, output: Output<A>): Input<Q>;
+  open(context: Context, output: Output<Res>): Input<Req>;
 }
 
 /** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
@@ -83,21 +84,21 @@ export function isOpenEnded({
 }
 
 /** Defines a method with one request and one response. */
-export function unary<Q, A>(
-  request: Codec<Q>,
-  response: Codec<A>,
-  run: (context: Context, request: Q, output: Output<A>) => void,
-): Method<Q, A> {
+export function unary<Req, Res>(
+  request: Codec<Req>,
+  response: Codec<Res>,
+  run: (context: Context, request: Req, output: Output<Res>) => void,
+): Method<Req, Res> {
   return {
     request,
     response,
     isStream: false,
-    open: (context, output) => ({ take: (message) => run(context, message, output) }),
+    open: (context, output) => ({ receive: (message) => run(context, message, output) }),
   };
 }
 
 /** Sends the response of a unary call, and ends the call. */
-export function respond<A>(output: Output<A>, value: Sparse<A>): void {
+export function respond<Res>(output: Output<Res>, value: Sparse<Res>): void {
   output.send(value);
   output.finish();
 }
@@ -142,8 +143,8 @@ export class Context {
     this.#clusterId = fnv64(encodeUtf8(service.summary.cluster));
   }
 
-  /** Builds a response header. The revision defaults to the newest that this node has. */
-  header(revision?: number): TypeOf<typeof Header> {
+  /** The revision defaults to the newest that this node has. */
+  createHeader(revision?: number): TypeOf<typeof Header> {
     const { id, term, revision: newestRevision } = this.service.summary;
     return {
       cluster_id: this.#clusterId,
@@ -168,19 +169,20 @@ export class Context {
     return { forward: this.forward, timeoutMs, isInternal };
   }
 
-  /** Sends an operation through the log. Calls `done` with the result, or fails the caller. */
+  /** Submits a write operation to the Raft log. Calls `done` with the result, or fails the caller. */
   write<O extends Operation>(
     operation: O,
     caller: Caller,
     done: (result: OfKind<OperationResult, O['kind']>) => void,
   ): void {
-    // Clients of etcd have no sessions. Without `repeat`, the outcome of their writes would be unknown after a leader change.
+    // Clients of etcd have no sessions, so they cannot retry a write safely. With `repeat`, the node retries it for them;
+    // otherwise its outcome would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
     const options = { forward: this.forward, timeoutMs, repeat: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
         this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
-      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
+      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
     };
     if (caller.admission === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
     else caller.admission.submit(this.service, createWriteRequest(operation), options, onReply, operation);
@@ -199,7 +201,7 @@ export class Context {
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'read')
         this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
-      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
+      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
     };
     if (caller.admission === undefined) this.service.submit(request, this.getSubmitOptions(caller), onReply);
     else caller.admission.submit(this.service, request, this.getSubmitOptions(caller), onReply);
@@ -213,6 +215,6 @@ export class Context {
   ): void {
     if (result.kind === 'refused') caller.fail(REJECTIONS[result.reason]);
     else if (hasKind(result, kind)) done(result);
-    else caller.fail(UNEXPECTED);
+    else caller.fail(UNEXPECTED_REPLY);
   }
 }

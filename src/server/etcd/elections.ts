@@ -20,11 +20,11 @@ const NOT_LEADER = new EtcdError('unknown', 'election: not leader');
 const NO_ELECTED_LEADER = new EtcdError('unknown', 'election: no leader');
 
 /** Defines a method that responds when its client reaches the front of a queue. */
-function defineQueuedMethod<Q extends Parameters<QueueWaiter['take']>[0], A>(
-  request: Codec<Q>,
-  response: Codec<A>,
-  buildResponse: (context: Context, entry: QueueEntry, revision: number) => Sparse<A>,
-): Method<Q, A> {
+function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], Res>(
+  request: Codec<Req>,
+  response: Codec<Res>,
+  buildResponse: (context: Context, entry: QueueEntry, revision: number) => Sparse<Res>,
+): Method<Req, Res> {
   return {
     request,
     response,
@@ -40,12 +40,12 @@ function defineQueuedMethod<Q extends Parameters<QueueWaiter['take']>[0], A>(
 /** Implements the service `v3lockpb.Lock`. */
 export const Lock = {
   Lock: defineQueuedMethod(m.LockRequest, m.LockResponse, (context, { key }, revision) => ({
-    header: context.header(revision),
+    header: context.createHeader(revision),
     key,
   })),
   Unlock: unary(m.UnlockRequest, m.HeaderOnly, (context, { key }, output) =>
     context.write(createDelete(requireKey(key)), wrapLockCaller(output), ({ revision }) =>
-      respond(output, { header: context.header(revision) }),
+      respond(output, { header: context.createHeader(revision) }),
     ),
   ),
 };
@@ -54,7 +54,7 @@ export const Lock = {
 export const Election = {
   Campaign: defineQueuedMethod(m.CampaignRequest, m.CampaignResponse, (context, entry) => {
     const { name, key, lease, createRevision: rev, enteredRevision } = entry;
-    return { header: context.header(enteredRevision), leader: { name, key, rev, lease } };
+    return { header: context.createHeader(enteredRevision), leader: { name, key, rev, lease } };
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
@@ -64,7 +64,7 @@ export const Election = {
       createTxn([compareLockToken(key, rev)], [put]),
       wrapLockCaller(output),
       ({ revision, succeeded }) => {
-        if (succeeded) respond(output, { header: context.header(revision) });
+        if (succeeded) respond(output, { header: context.createHeader(revision) });
         else output.fail(NOT_LEADER);
       },
     );
@@ -76,7 +76,7 @@ export const Election = {
       { ...wrapLockCaller(output), admission: output.admission },
       ({ revision, rows: [leader] }) => {
         if (leader === undefined) output.fail(NO_ELECTED_LEADER);
-        else respond(output, { header: context.header(revision), kv: toEtcdKeyValue(leader) });
+        else respond(output, { header: context.createHeader(revision), kv: toEtcdKeyValue(leader) });
       },
     ),
   ),
@@ -92,14 +92,14 @@ export const Election = {
     context.write(
       createTxn([compareLockToken(key, rev)], [createDelete(key)]),
       wrapLockCaller(output),
-      ({ revision }) => respond(output, { header: context.header(revision) }),
+      ({ revision }) => respond(output, { header: context.createHeader(revision) }),
     );
   }),
 };
 
-type Leader = NonNullable<TypeOf<typeof m.ResignRequest>['leader']>;
+type LeaderKey = NonNullable<TypeOf<typeof m.ResignRequest>['leader']>;
 
-function requireLeader(leader: Leader | undefined): Leader {
+function requireLeader(leader: LeaderKey | undefined): LeaderKey {
   if (leader === undefined) throw NO_LEADER_KEY;
   requireKey(leader.key);
   return leader;

@@ -3,7 +3,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { CODES, EtcdError } from '../../net/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
-import { NO_LEADER as NOBODY_LEADS, TIMED_OUT } from '../../net/request-kinds.ts';
+import { NO_LEADER as NO_LEADER_REPLY, TIMED_OUT } from '../../net/request-kinds.ts';
 
 /** How a call ended. `canceled` means that the client disconnected. */
 export type CallOutcome = 'ok' | 'canceled' | keyof typeof CODES;
@@ -41,11 +41,15 @@ export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
   'etcdserver: authentication is not enabled',
 );
 /** The store's reply does not match the request. */
-export const UNEXPECTED: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
+export const UNEXPECTED_REPLY: EtcdError = new EtcdError(
+  'unknown',
+  'etcdserver: unexpected answer of the store',
+);
 
 /**
- * Converts an error to the form in which etcd's lock and election services return it. Those services are clients of the others,
- * and pass on only the text. The code is kept only if a retry may succeed, later or at another node.
+ * Converts an error to the one that etcd's lock and election services would return. Those services are themselves clients of
+ * etcd's other services, and pass on only the text of an error. The code is kept only if a retry may succeed, later or at another
+ * node.
  */
 export function toLockServiceError(error: EtcdError): EtcdError {
   const isRejection = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
@@ -53,7 +57,7 @@ export function toLockServiceError(error: EtcdError): EtcdError {
 }
 
 /** The messages that etcd would report as a timeout, with or without a leader. */
-const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NOBODY_LEADS.message]);
+const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEADER_REPLY.message]);
 
 /** Converts a node's error to etcd's. After `unavailable`, clients retry reads, but not writes that may have taken effect. */
 export function toEtcdError({ code, message }: ErrorReply): EtcdError {

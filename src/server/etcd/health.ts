@@ -15,8 +15,8 @@ const POLL_MS = 1000;
 const UNKNOWN_SERVICE = new EtcdError('notFound', 'unknown service');
 
 /**
- * Maps each service name to the request that checks it. etcd has only the first name. `liveness` checks only the node itself,
- * because Kubernetes restarts a pod that is not live, which does not help a node that waits for its peers.
+ * Maps each service name to the request that checks it. etcd supports only the empty name. `liveness` checks only the node
+ * itself, because Kubernetes restarts a pod that is not live, which does not help a node that waits for its peers.
  */
 const SERVICES: ReadonlyMap<string, ProbeKind> = new Map([
   ['', 'ready'],
@@ -38,7 +38,7 @@ export const Health = {
     open(context: Context, output: Output<Response>): Input<Request> {
       let stop: (() => void) | undefined;
       return {
-        take({ service }): void {
+        receive({ service }): void {
           if (stop !== undefined) return;
           stop = () => undefined;
           const probe = SERVICES.get(service);
@@ -66,7 +66,7 @@ export function findHealthProblem(reply: Reply): string | undefined {
 }
 
 /** Checks a node at intervals while there are listeners, once for all of them, and notifies them of changes. */
-class Monitor {
+class HealthMonitor {
   readonly #service: NodeService;
   readonly #probe: ProbeKind;
   /** Maps each listener to the last status that it received. */
@@ -102,12 +102,12 @@ class Monitor {
   }
 }
 
-const monitors: WeakMap<NodeService, Map<ProbeKind, Monitor>> = new WeakMap();
+const monitors: WeakMap<NodeService, Map<ProbeKind, HealthMonitor>> = new WeakMap();
 
-function getMonitor(service: NodeService, probe: ProbeKind): Monitor {
-  const monitorsByProbe = monitors.get(service) ?? new Map<ProbeKind, Monitor>();
+function getMonitor(service: NodeService, probe: ProbeKind): HealthMonitor {
+  const monitorsByProbe = monitors.get(service) ?? new Map<ProbeKind, HealthMonitor>();
   monitors.set(service, monitorsByProbe);
-  const monitor = monitorsByProbe.get(probe) ?? new Monitor(service, probe);
+  const monitor = monitorsByProbe.get(probe) ?? new HealthMonitor(service, probe);
   monitorsByProbe.set(probe, monitor);
   return monitor;
 }

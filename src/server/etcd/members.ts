@@ -11,13 +11,13 @@ import {
 } from '../../net/protocol.ts';
 import { type Caller, type Context, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
-import { UNEXPECTED, toEtcdError } from './errors.ts';
+import { UNEXPECTED_REPLY, toEtcdError } from './errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 
 const BAD_URLS = new EtcdError('invalidArgument', 'etcdserver: given member URLs are invalid');
 const URL_TAKEN = new EtcdError('failedPrecondition', 'etcdserver: Peer URLs already exists');
-const NO_MEMBER = new EtcdError('notFound', 'etcdserver: member not found');
-const NO_LEARNER = new EtcdError('failedPrecondition', 'etcdserver: can only promote a learner member');
+const MEMBER_NOT_FOUND = new EtcdError('notFound', 'etcdserver: member not found');
+const NOT_A_LEARNER = new EtcdError('failedPrecondition', 'etcdserver: can only promote a learner member');
 const LAST_MEMBER = new EtcdError(
   'failedPrecondition',
   'etcdserver: re-configuration failed due to not enough started members',
@@ -26,13 +26,13 @@ const ADDRESS_CANNOT_CHANGE = new EtcdError(
   'unimplemented',
   'the address of a member cannot change: run "oxide-kv member remove", then add it with the new address',
 );
-const NOT_READY = new EtcdError(
+const LEARNER_NOT_READY = new EtcdError(
   'failedPrecondition',
   'etcdserver: can only promote a learner member which is in sync with leader',
 );
 /**
- * How long a change waits for the previous change, or a promotion for the learner. The wait is at most half of the client's
- * timeout.
+ * How long a change waits for the previous change to complete, and how long a promotion waits for the learner to catch up. The
+ * wait is at most half of the client's timeout.
  */
 const CHANGE_WAIT_MS = 2500;
 const RETRY_MS = 100;
@@ -43,7 +43,7 @@ type Member = TypeOf<typeof m.Member>;
 /** Implements the service `etcdserverpb.Cluster`. */
 export const Cluster = {
   MemberList: unary(m.Empty, m.MembersResponse, (context, _request, output) =>
-    listMembers(context, output, (members) => respond(output, { header: context.header(0), members })),
+    listMembers(context, output, (members) => respond(output, { header: context.createHeader(0), members })),
   ),
   // In etcd the cluster chooses a new member's id. Here the member gets the next free id, and its node must be started with that
   // id.
@@ -61,7 +61,7 @@ export const Cluster = {
           { kind: asLearner ? 'addLearner' : 'add', node, address },
           (members) => {
             const member = members.find(({ ID }) => ID === BigInt(node));
-            respond(output, { header: context.header(0), member, members });
+            respond(output, { header: context.createHeader(0), member, members });
           },
         );
       });
@@ -69,25 +69,25 @@ export const Cluster = {
   ),
   MemberRemove: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>
     changeMembers(context, output, { kind: 'remove', node: toNodeId(ID) }, (members) =>
-      respond(output, { header: context.header(0), members }),
+      respond(output, { header: context.createHeader(0), members }),
     ),
   ),
   MemberUpdate: unary(m.MemberUpdateRequest, m.MembersResponse, (context, { ID, peerURLs }, output) => {
     const address = parsePeerUrls(peerURLs);
     readStatus(context, output, (status) => {
       const member = status.members.find(({ id }) => BigInt(id) === ID);
-      if (member === undefined) output.fail(NO_MEMBER);
+      if (member === undefined) output.fail(MEMBER_NOT_FOUND);
       else if (member.address !== address) output.fail(ADDRESS_CANNOT_CHANGE);
       else
         respond(output, {
-          header: context.header(0),
+          header: context.createHeader(0),
           members: status.members.map((each) => toEtcdMember(context, each)),
         });
     });
   }),
   MemberPromote: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>
     changeMembers(context, output, { kind: 'promote', node: toNodeId(ID) }, (members) =>
-      respond(output, { header: context.header(0), members }),
+      respond(output, { header: context.createHeader(0), members }),
     ),
   ),
 };
@@ -95,7 +95,7 @@ export const Cluster = {
 export function readStatus(context: Context, caller: Caller, done: (status: NodeStatus) => void): void {
   context.service.submit({ kind: 'status' }, context.getSubmitOptions(caller), (reply) => {
     if (reply.kind === 'status') done(reply.status);
-    else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED);
+    else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
   });
 }
 
@@ -104,7 +104,8 @@ function listMembers(context: Context, caller: Caller, done: (members: readonly 
 }
 
 function toEtcdMember(context: Context, { id, role, address, client }: MemberStatus): Member {
-  // All nodes of the test server share its address. A member that a client has added by a peer URL has no node there.
+  // All nodes of the test server share the server's address. The exception is a member that a client has added with a peer URL,
+  // for which the test server runs no node.
   const tests = address === '' ? context.service.testControls : undefined;
   const ownUrls = client === '' ? [] : [context.buildUrl(client)];
   // A wildcard address is of no use to a client.
@@ -128,11 +129,11 @@ function changeMembers(
 ): void {
   const untilMs = performance.now() + Math.min(CHANGE_WAIT_MS, (output.timeoutMs ?? Infinity) / 2);
   const attempt = (): void => {
-    if (output.isOver) return;
+    if (output.isEnded) return;
     const request = { kind: 'changeMembers', changes: [change] } as const;
     context.service.submit(request, context.getSubmitOptions(output), (reply) => {
       if (reply.kind === 'ok') listMembers(context, output, done);
-      else if (reply.kind !== 'error') output.fail(UNEXPECTED);
+      else if (reply.kind !== 'error') output.fail(UNEXPECTED_REPLY);
       else if (reply.code === 'change_pending' && performance.now() < untilMs) setTimeout(attempt, RETRY_MS);
       else output.fail(toMemberChangeError(reply, change));
     });
@@ -141,14 +142,14 @@ function changeMembers(
 }
 
 function toMemberChangeError(reply: ErrorReply, { kind }: MemberChange): EtcdError {
-  if (kind === 'promote' && reply.code === 'already_member') return NO_LEARNER;
-  if (kind === 'promote' && reply.code === 'change_pending') return NOT_READY;
+  if (kind === 'promote' && reply.code === 'already_member') return NOT_A_LEARNER;
+  if (kind === 'promote' && reply.code === 'change_pending') return LEARNER_NOT_READY;
   return reply.code === 'cannot_remove_last_server' ? LAST_MEMBER : toEtcdError(reply);
 }
 
 /** Converts a 64-bit member id of etcd's API to a node id, which has a smaller range. */
 function toNodeId(id: bigint): number {
-  if (id < 1n || id > LIMITS.nodeIdMax) throw NO_MEMBER;
+  if (id < 1n || id > LIMITS.nodeIdMax) throw MEMBER_NOT_FOUND;
   return Number(id);
 }
 

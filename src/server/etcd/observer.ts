@@ -1,6 +1,6 @@
 /**
- * Sends a client the leader of an election, and each value that the leader announces. A slow client skips values: it gets the newest one
- * when it has read the rest.
+ * Sends a client the leader of an election, and each value that the leader announces. A slow client skips values: once it has
+ * read the earlier responses, it gets only the newest value.
  */
 import { type KeyValue, type RangeQuery, createRangeQuery } from '../../kv/operation.ts';
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
@@ -43,7 +43,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   }
 
   /** Only the first request of a call counts. */
-  take({ name }: TypeOf<typeof LeaderRequest>): void {
+  receive({ name }: TypeOf<typeof LeaderRequest>): void {
     if (this.#name !== undefined) return;
     this.#name = name;
     this.#readLeader(name);
@@ -59,7 +59,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     this.#watch.cancel();
     const permit = new Permit(() =>
       this.#context.read(createLeaderQuery(name), false, this.#output, ({ revision, rows: [leader] }) => {
-        if (this.#output.isOver) return;
+        if (this.#output.isEnded) return;
         if (leader !== undefined) this.#send(leader, revision);
         this.#releasePermit();
         this.#watchLeader(name, leader?.key, revision);
@@ -67,47 +67,47 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     );
     this.#permit = permit;
     this.#output.whenSent(() => {
-      if (this.#permit === permit) this.#output.admission.enter(permit);
+      if (this.#permit === permit) this.#output.admission.acquire(permit);
     });
   }
 
   #releasePermit(): void {
     const permit = this.#permit;
     this.#permit = undefined;
-    if (permit !== undefined) this.#output.admission.leave(permit);
+    if (permit !== undefined) this.#output.admission.release(permit);
   }
 
   #send(leader: KeyValue, revision: number): void {
     const { key, modRevision } = leader;
     if (this.#lastSent?.key === key && this.#lastSent.modRevision === modRevision) return;
     this.#lastSent = { key, modRevision };
-    this.#output.send({ header: this.#context.header(revision), kv: toEtcdKeyValue(leader) });
+    this.#output.send({ header: this.#context.createHeader(revision), kv: toEtcdKeyValue(leader) });
   }
 
-  /** Watches for changes after a revision. `leader` is the leader's key, or undefined while there is no leader. */
-  #watchLeader(name: string, leader: string | undefined, after: number): void {
+  /** Watches for changes after a revision. `leaderKey` is undefined while there is no leader. */
+  #watchLeader(name: string, leaderKey: string | undefined, after: number): void {
     const { service, forward } = this.#context;
-    const range = leader === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leader);
+    const range = leaderKey === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leaderKey);
     const watch = this.#output.admission.watch(
       service,
       { range, prevKv: false, after },
       { forward },
       (event) => {
-        if (!this.#output.isOver) this.#onEvent(name, leader, event);
+        if (!this.#output.isEnded) this.#onEvent(name, leaderKey, event);
       },
     );
-    if (this.#output.isOver) watch.cancel();
+    if (this.#output.isEnded) watch.cancel();
     else this.#watch = watch;
   }
 
-  #onEvent(name: string, leader: string | undefined, event: WatchEvent): void {
+  #onEvent(name: string, leaderKey: string | undefined, event: WatchEvent): void {
     if (event.kind === 'begun') return;
     if (event.kind === 'error')
       return this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
     if (event.kind === 'refused') return this.#readLeader(name);
     for (const change of event.changes) {
       const { unsentBytes, admission } = this.#output;
-      const canSend = leader !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;
+      const canSend = leaderKey !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;
       if (!canSend || !admission.reserve(measureChange(change))) return this.#readLeader(name);
       this.#send(change, event.revision);
     }

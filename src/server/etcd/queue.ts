@@ -19,7 +19,7 @@ import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /** The TTL of the lease for a client that supplies none. The client does not know this lease, so it cannot renew it. */
-const TTL_SECONDS = 60;
+const DEFAULT_TTL_SECONDS = 60;
 const SESSION_EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The caller for the cleanup after a canceled call, whose errors are ignored. */
 const CLEANUP_CALLER: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
@@ -29,8 +29,7 @@ export function wrapLockCaller(output: Caller): Caller {
   return { timeoutMs: output.timeoutMs, fail: (error) => output.fail(toLockServiceError(error)) };
 }
 
-/** A client's request to join a queue. */
-interface Candidate {
+interface JoinRequest {
   readonly name: string;
   /** The value 0n asks for a new lease. */
   readonly lease: bigint;
@@ -52,31 +51,35 @@ export interface QueueEntry {
  * One call that waits for its turn. The call watches its own key and the preceding key, which costs nothing until either is
  * deleted.
  */
-export class QueueWaiter implements Input<Candidate> {
+export class QueueWaiter implements Input<JoinRequest> {
   readonly #context: Context;
   readonly #output: Output<never>;
   readonly #caller: Caller;
-  readonly #done: (entry: QueueEntry, revision: number) => void;
+  readonly #onFront: (entry: QueueEntry, revision: number) => void;
   /** The queue entry that this call must delete if its client gives up. */
   #entry: QueueEntry | undefined;
   #endWait: () => void = () => undefined;
 
   /**
-   * @param done called when the key reaches the front of the queue, with the revision of that moment. The key stays there until
-   * it is deleted or its lease expires
+   * @param onFront called when the key reaches the front of the queue, with the revision of that moment. The key stays there
+   * until it is deleted or its lease expires.
    */
-  constructor(context: Context, output: Output<never>, done: (entry: QueueEntry, revision: number) => void) {
+  constructor(
+    context: Context,
+    output: Output<never>,
+    onFront: (entry: QueueEntry, revision: number) => void,
+  ) {
     this.#context = context;
     this.#output = output;
     this.#caller = wrapLockCaller(output);
-    this.#done = done;
+    this.#onFront = onFront;
   }
 
-  take({ name, lease, value = '' }: Candidate): void {
-    if (lease !== 0n) return this.#enter(name, lease, value);
-    const grant = { kind: 'leaseGrant', id: generateLeaseId(), ttlSeconds: TTL_SECONDS } as const;
+  receive({ name, lease, value = '' }: JoinRequest): void {
+    if (lease !== 0n) return this.#enqueue(name, lease, value);
+    const grant = { kind: 'leaseGrant', id: generateLeaseId(), ttlSeconds: DEFAULT_TTL_SECONDS } as const;
     this.#context.write(grant, this.#caller, ({ id }) => {
-      if (!this.#output.isOver) this.#enter(name, id, value);
+      if (!this.#output.isEnded) this.#enqueue(name, id, value);
     });
   }
 
@@ -86,8 +89,8 @@ export class QueueWaiter implements Input<Candidate> {
     const entry = this.#entry;
     this.#entry = undefined;
     if (entry === undefined) return;
-    // Another call with the same lease, perhaps at another node, may have taken over the key. That call has then rewritten the
-    // key.
+    // Another call with the same lease, perhaps at another node, may have taken over the key by rewriting it. So the key is
+    // deleted only if it is unchanged.
     const ownershipCompare = compareModRevision(entry.key, entry.enteredRevision);
     this.#context.write(
       createTxn([ownershipCompare], [createDelete(entry.key)]),
@@ -99,7 +102,7 @@ export class QueueWaiter implements Input<Candidate> {
   /**
    * Puts the client's key into the queue. A lease has only one key there, which keeps its position when the client asks again.
    */
-  #enter(name: string, lease: bigint, value: string): void {
+  #enqueue(name: string, lease: bigint, value: string): void {
     if (lease < KEY_LEASE_IDS_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
     const key = `${name}/${lease.toString(16)}`;
     const put = createPut(key, value, lease);
@@ -114,7 +117,7 @@ export class QueueWaiter implements Input<Candidate> {
         const entry = { name, key, lease, createRevision, enteredRevision: revision };
         // An existing key may already hold the lock from an earlier call, so this call must not delete it.
         if (createRevision === revision) this.#entry = entry;
-        if (this.#output.isOver) this.close();
+        if (this.#output.isEnded) this.close();
         else if (isFirst) this.#finish(entry, revision);
         else this.#checkPredecessor(entry, false);
       },
@@ -138,9 +141,9 @@ export class QueueWaiter implements Input<Candidate> {
       false,
       caller,
       ({ revision, responses }) => {
-        if (this.#output.isOver) return;
-        const [ownKey, predecessor] = responses.map((found) =>
-          found.kind === 'range' ? found.rows[0] : undefined,
+        if (this.#output.isEnded) return;
+        const [ownKey, predecessor] = responses.map((response) =>
+          response.kind === 'range' ? response.rows[0] : undefined,
         );
         if (ownKey?.createRevision !== entry.createRevision) {
           this.#entry = undefined;
@@ -159,19 +162,19 @@ export class QueueWaiter implements Input<Candidate> {
   /** Completes the call and leaves its key in the store. */
   #finish(entry: QueueEntry, revision: number): void {
     this.#entry = undefined;
-    this.#done(entry, revision);
+    this.#onFront(entry, revision);
   }
 
   /** Calls `onDeleted` once one of the keys is deleted after a revision. */
   #waitForDeletion(keys: readonly string[], after: number, onDeleted: () => void): void {
     const watches: Watch[] = [];
-    let isOver = false;
+    let isEnded = false;
     this.#endWait = () => {
-      isOver = true;
+      isEnded = true;
       for (const watch of watches) watch.cancel();
     };
     const onEvent = (event: WatchEvent, watch: Watch | undefined): void => {
-      if (isOver || event.kind === 'begun') return;
+      if (isEnded || event.kind === 'begun') return;
       if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0))
         return watch?.requestMore();
       this.#endWait();
@@ -185,14 +188,14 @@ export class QueueWaiter implements Input<Candidate> {
         onEvent(event, watches[i]),
       );
       watches.push(watch);
-      if (isOver) return watch.cancel();
+      if (isEnded) return watch.cancel();
     }
   }
 }
 
 /**
  * Generates a random lease id. The id is a safe integer, because gateway clients write ids as plain numbers, which are rounded
- * from 2^53 on. The highest bit is set, so that all ids have the same length in hexadecimal.
+ * from 2^53 on. The highest of its 53 bits is set, so that all ids have the same length in hexadecimal.
  */
 export function generateLeaseId(): bigint {
   const [id = 0n] = crypto.getRandomValues(new BigUint64Array(1));

@@ -15,7 +15,11 @@ type RangeOutput = Output<Response>;
 
 const EMPTY_VALUE = new Uint8Array(0);
 
-/** Answers a range query. @param isLocal see {@link Context.read} */
+/**
+ * Responds to a range query.
+ *
+ * @param isLocal see {@link Context.read}
+ */
 export function readRange(context: Context, query: RangeQuery, isLocal: boolean, output: RangeOutput): void {
   const caller: Caller = {
     timeoutMs: output.timeoutMs,
@@ -27,7 +31,7 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     },
   };
   context.read(query, isLocal, caller, ({ revision, rows, more, count }) => {
-    output.send({ header: context.header(revision), kvs: rows.map(toEtcdKeyValue), more, count });
+    output.send({ header: context.createHeader(revision), kvs: rows.map(toEtcdKeyValue), more, count });
     output.finish();
   });
 }
@@ -41,13 +45,13 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
   context.read({ ...query, countOnly: true }, isLocal, output, ({ revision: newestRevision, count }) => {
     const revision = query.revision > 0 ? query.revision : newestRevision;
     const keyCount = query.limit > 0 ? Math.min(query.limit, count) : count;
-    const head = { header: context.header(newestRevision), count, more: keyCount < count };
+    const firstPart = { header: context.createHeader(newestRevision), count, more: keyCount < count };
     const readParts = (onPart: (part: Sparse<Response>) => void, done: () => void): void => {
       const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
         const limit = Math.min(keysLeft, PAGE_KEYS_MAX);
         context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ rows }) => {
-          if (output.isOver) return;
+          if (output.isEnded) return;
           const kvs = rows.map(toEtcdKeyValue);
           onPart({
             kvs: query.keysOnly ? kvs.map((keyValue) => ({ ...keyValue, value: EMPTY_VALUE })) : kvs,
@@ -55,11 +59,11 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
           const lastKey = rows.at(-1)?.key;
           const remainingCount = keysLeft - rows.length;
           if (lastKey === undefined || remainingCount === 0) done();
-          // A closure would retain the key-values of this page until the client reads.
+          // This uses `bind`, because a closure would retain the key-values of this page until the client has read them.
           else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));
         });
       };
-      onPart(head);
+      onPart(firstPart);
       if (keyCount === 0) done();
       else readFrom(query.range.start, keyCount);
     };

@@ -1,5 +1,5 @@
 /**
- * Implements etcd's `Snapshot`, which sends the state of this node as a file for `snapshot restore`, followed by its SHA-256. The
+ * Implements etcd's `SnapshotStream`, which sends the state of this node as a file for `snapshot restore`, followed by its SHA-256. The
  * node pauses while the client leaves too many parts unread, so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
@@ -12,12 +12,12 @@ import { Permit } from '../admission.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
 import { toEtcdError } from './errors.ts';
 
-/** How long the call waits for the leader, which ensures that the snapshot includes all acknowledged writes. */
+/** How long the call waits for a linearizable read, which ensures that the snapshot includes all acknowledged writes. */
 const LEADER_TIMEOUT_MS = 1000;
 /** Once this many bytes are unread, the next part waits for the client. */
 const UNREAD_BYTES_MAX = 1_048_576;
 /** How long a client may leave parts unread. The node must retain old versions during that time. */
-const STALL_MS = 300_000;
+const STALL_TIMEOUT_MS = 300_000;
 
 const STALLED = new EtcdError(
   'deadlineExceeded',
@@ -28,7 +28,7 @@ const UNSUPPORTED_IN_DEMO = new EtcdError(
   'the demo cannot stream a snapshot: use "oxide-kv export"',
 );
 
-export class Snapshot implements Input<unknown> {
+export class SnapshotStream implements Input<unknown> {
   readonly #context: Context;
   readonly #output: Output<TypeOf<typeof SnapshotResponse>>;
   readonly #hash = createHash('sha256');
@@ -45,7 +45,7 @@ export class Snapshot implements Input<unknown> {
   }
 
   /** Only the first request of a call counts. */
-  take(): void {
+  receive(): void {
     if (this.#hasRequest) return;
     this.#hasRequest = true;
     // Without a leader, the client gets this node's local state, as it would from etcd.
@@ -56,11 +56,11 @@ export class Snapshot implements Input<unknown> {
   close(): void {
     clearTimeout(this.#timer);
     this.#backup?.close();
-    if (this.#permit !== undefined) this.#output.admission.leave(this.#permit);
+    if (this.#permit !== undefined) this.#output.admission.release(this.#permit);
   }
 
   #begin(): void {
-    if (this.#output.isOver) return;
+    if (this.#output.isEnded) return;
     this.#backup = this.#context.service.openBackup?.();
     if (this.#backup === undefined) this.#output.fail(UNSUPPORTED_IN_DEMO);
     else this.#scheduleNextPart(this.#backup);
@@ -69,7 +69,7 @@ export class Snapshot implements Input<unknown> {
   /** @param pauseMs the pause that lets other work use the thread; callers pass the duration of the last slice */
   #scheduleNextPart(backup: Backup, pauseMs = 0): void {
     clearTimeout(this.#timer);
-    if (!this.#output.isOver) this.#timer = setTimeout(() => this.#readNextPart(backup), pauseMs);
+    if (!this.#output.isEnded) this.#timer = setTimeout(() => this.#readNextPart(backup), pauseMs);
   }
 
   #readNextPart(backup: Backup): void {
@@ -79,15 +79,15 @@ export class Snapshot implements Input<unknown> {
     if (step === undefined) return this.#scheduleNextPart(backup, elapsedMs);
     if (step.kind === 'error') return this.#output.fail(toEtcdError(step));
     // A part cannot be read again, so each backup keeps one part while it waits. A node runs only a few backups at once.
-    this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_MS).unref();
+    this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_TIMEOUT_MS).unref();
     const { admission } = this.#output;
     const permit: Permit = new Permit(() => {
       admission.reserve(permit.bytes, permit);
-      admission.leave(permit);
+      admission.release(permit);
       this.#send(backup, step, elapsedMs);
     }, step.bytes.length);
     this.#permit = permit;
-    admission.enter(permit);
+    admission.acquire(permit);
   }
 
   #send(backup: Backup, { bytes: blob, remainingBytes }: BackupPart, elapsedMs: number): void {

@@ -13,7 +13,7 @@
  *   {"BeginTx":{"tx_id":"t","ops":[{"Put":{"key":"a","value":"1"}},{"Delete":{"key":"b"}}]}}
  *                                                          {"status":"ok","tx_id":"t","decision":"commit","begin_index":5,"decide_index":5} |
  *                                                          {"status":"aborted","tx_id":"t","reason":"…"}
- *   {"DecideTx":{"tx_id":"t","decision":{"Abort":null}}}   {"status":"ok","index":7}; {"Commit":null} only confirms
+ *   {"DecideTx":{"tx_id":"t","decision":{"Abort":null}}}   {"status":"ok","index":7}; {"Commit":null} only confirms an earlier commit
  *   {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
  *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
  *   {"Unlock":{"name":"a","token":7}}                      the same
@@ -23,7 +23,7 @@
  *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
  *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
  *
- *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}, "learner":true: no promotion
+ *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}; "learner":true is not promoted
  *   {"PromoteNode":{"node_id":"4"}}                        {"status":"ok","index":12}
  *   {"RemoveNode":{"node_id":"4"}}                         {"status":"ok","index":14}
  *   "TransferLeader" | {"TransferLeader":{"node_id":"2"}}  {"status":"ok","leader":2}
@@ -31,10 +31,10 @@
  *
  * Names on the wire are snake_case. `"ttl_ms":30000` in a Set or Cas makes the key expire; without it, a Set makes the key
  * permanent, and a Cas keeps its remaining time. `"session":{"id":17,"seq":3,"acked_below":2}` in a write makes a retry harmless.
- * `"encoding":"base64"` in a body makes its key, prefix, value and expected base64, and the reply's data too; without it, data
+ * `"encoding":"base64"` means that `key`, `prefix`, `value`, `expected` and the reply's data are base64. Without it, only data
  * that is not UTF-8 comes back as base64. A reply with base64 in it says `"encoding":"base64"`. `"serializable":true` in a Get or
- * Scan reads this node's own state, which may be stale, even without a leader. A request about keys waits for those
- * that were sent before it, but not with `"concurrent":true`. Other requests never wait.
+ * Scan reads this node's own state, which may be stale, even without a leader. A request about keys waits for the requests
+ * that were sent before it, unless it has `"concurrent":true`. Other requests never wait.
  */
 import { toLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../lib/errors.ts';
@@ -106,9 +106,9 @@ function limitSize<T>(
   limit: keyof typeof LIMITS,
 ): Validator<T> {
   return (value, name) => {
-    const found = validator(value, name);
-    const size = getSize(found);
-    if (size <= LIMITS[limit]) return found;
+    const validated = validator(value, name);
+    const size = getSize(validated);
+    if (size <= LIMITS[limit]) return validated;
     throw new OxideError(
       'too_large',
       `Cannot accept request: ${name} is ${size}, ${limit} is ${LIMITS[limit]}`,
@@ -175,7 +175,7 @@ type Operations = Readonly<Record<string, Validator<Request | ParsedRequest | Pa
 function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolean): Operations {
   const key = limitSize(data, ({ length }) => length, 'keyBytesMax');
   const value = limitSize(data, ({ length }) => length, 'requestBytesMax');
-  const limit = allowMissing(limitSize(expectNatural(1), (rows) => rows, 'scanRowsMax'));
+  const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanRowsMax'));
   return {
     Set: mapValidator(
       expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }),
@@ -287,7 +287,7 @@ function createTaggedValidator<T>(kinds: Readonly<Record<string, Validator<T>>>)
 
 /** Also accepts null, which stands for an absent key. */
 function allowNull(value: Validator<Uint8Array>): Validator<Uint8Array | null> {
-  return (found, name) => (found === null ? null : value(found, name));
+  return (input, name) => (input === null ? null : value(input, name));
 }
 
 function createTxnValidator(
@@ -302,7 +302,7 @@ function createTxnValidator(
   );
   const compare: Validator<Compare> = (input, name) =>
     (isObject(input) && input['token'] !== undefined ? tokenCompare : valueCompare)(input, name);
-  /** Each step has the same form as the request of the same name. */
+  /** Each step has the same fields as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), toPut),
     Get: mapValidator(expectFields({ key }), (fields) =>
@@ -313,7 +313,7 @@ function createTxnValidator(
   const branch = expectList(createTaggedValidator(steps), TXN_OPERATIONS_MAX);
   const txn = expectFields({
     if: allowMissing(expectList(compare, TXN_OPERATIONS_MAX)),
-    // oxlint-disable-next-line no-thenable -- a list is never taken for a promise
+    // oxlint-disable-next-line no-thenable -- this `then` is the protocol's field, and the object is never awaited
     then: branch,
     else: allowMissing(branch),
     session,
@@ -380,9 +380,9 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
       `unknown operation ${describeValue(operation)}, known are ${Object.keys(OPERATIONS.text).join(', ')}`,
     );
   try {
-    const found = validator(body, operation);
-    if ('watch' in found) return found;
-    const parsed = 'request' in found ? found : { request: found, encode: encodeReply };
+    const decoded = validator(body, operation);
+    if ('watch' in decoded) return decoded;
+    const parsed = 'request' in decoded ? decoded : { request: decoded, encode: encodeReply };
     const isConcurrent = concurrent === true || Object.hasOwn(CLUSTER_OPERATIONS, operation);
     return { isConcurrent, ...parsed };
   } catch (error) {
@@ -406,6 +406,6 @@ function splitTag(value: unknown): { readonly operation: string; readonly body: 
 }
 
 /** The message is sanitized because it includes names and values from the client. */
-function reject(what: string): never {
-  throw new OxideError('bad_request', `Cannot read request: ${sanitize(what)}`);
+function reject(problem: string): never {
+  throw new OxideError('bad_request', `Cannot read request: ${sanitize(problem)}`);
 }

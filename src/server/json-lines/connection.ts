@@ -1,6 +1,6 @@
 /**
  * Serves a client that speaks JSON lines. Requests go to the node, and replies are sent in the order of the requests.
- * Socket events only feed the splitter and the queue of replies; the server periodically calls {@link JsonConnection.check}.
+ * The connection has no timers. To enforce timeouts, the server periodically calls {@link JsonConnection.check}.
  *
  *   socket ─► LineSplitter ─► decodeRequest ─► NodeService.submit
  *                                   │                 │ done
@@ -30,8 +30,8 @@ import type { ParsedRequest, ParsedWatch } from './operations.ts';
 import { encodeReply } from './replies.ts';
 import { measureChanges } from '../response-bytes.ts';
 
-/** The position of one request in the order of replies. */
-interface Slot {
+/** Reserves the place of a reply in the output, so that replies are sent in the order of the requests. */
+interface ReplySlot {
   /** The encoded reply, or undefined until there is one. */
   text: string | undefined;
   /** The memory that is reserved for the request until there is a reply. */
@@ -39,16 +39,16 @@ interface Slot {
 }
 
 /**
- * While the input is `open`, the connection reads requests. It has `ended` when the client half-closes or the server closes, and
- * pending replies are still sent. Further input is ignored after a malformed line (`refused`) and during a watch (`watching`).
+ * In state `open`, the connection reads requests. The state becomes `ended` when the client half-closes or the server shuts down;
+ * pending replies are still sent. Further input is ignored after a malformed line (`rejected`) and during a watch (`watching`).
  */
-type Input = 'open' | 'ended' | 'refused' | 'watching';
+type InputState = 'open' | 'ended' | 'rejected' | 'watching';
 
-/** The node answers requests of the same phase in their order. */
-type Phase = 'write' | 'read' | 'serializableRead';
+/** The node executes requests of the same class in order, so only those may be in flight together. */
+type RequestClass = 'write' | 'read' | 'serializableRead';
 
 const WRITE_BYTES_MAX = 262_144;
-/** Once unanswered requests take this many bytes, further lines wait. */
+/** Once the pending requests occupy this many bytes, the connection stops reading. */
 const REQUEST_BYTES_MAX = 8_388_608;
 /** JSON escapes a control character in six bytes, as in `\u0001`. */
 const ESCAPE_EXPANSION = 6;
@@ -58,37 +58,38 @@ export class JsonConnection implements Connection {
   readonly #socket: Duplex;
   readonly #admission: ConnectionAdmission;
   readonly #lines: LineSplitter;
-  readonly #slots: Deque<Slot>;
-  /** Requests that wait for those before them. */
-  readonly #waitingRequests: { readonly parsed: ParsedRequest; readonly slot: Slot }[] = [];
-  /** The number of requests in flight at the node, not counting concurrent ones. They all belong to one {@link Phase}. */
+  readonly #slots: Deque<ReplySlot>;
+  /** The requests that cannot be submitted until earlier requests have completed. */
+  readonly #waitingRequests: { readonly parsed: ParsedRequest; readonly slot: ReplySlot }[] = [];
+  /** The number of requests in flight at the node, except those marked `isConcurrent`. They all belong to `#inFlightClass`. */
   #inFlightCount = 0;
-  #phase: Phase = 'write';
+  #inFlightClass: RequestClass = 'write';
   #requestBytes = 0;
-  /** Whether the connection is waiting in admission control. */
   #isAwaitingAdmission = false;
-  #input: Input = 'open';
-  #peerEnded = false;
-  #outputEnded = false;
+  #inputState: InputState = 'open';
+  #hasPeerEnded = false;
+  #hasOutputEnded = false;
   #isDestroyed = false;
   /** The length of the replies that are complete but not yet written. */
-  #waitingChars = 0;
+  #queuedReplyChars = 0;
   #isWriting = false;
   /** The rest of a batch that is longer than one write. */
   #unwrittenRest: Buffer | undefined;
   #watch: Watch | undefined;
+  /** Starts the requested watch. It is set while the watch waits for earlier requests to complete. */
   #beginWatch: (() => void) | undefined;
   /**
-   * Whether changes of the watch are still unwritten. The watch gets no more until then, so a slow reader costs no extra memory.
+   * Whether changes of the watch are waiting to be written. The connection requests no more changes until they are written, so a
+   * slow reader costs no extra memory.
    */
   #hasUnwrittenChanges = false;
   #isFlushScheduled = false;
-  #activeAtMs: number;
-  #lineBegunAtMs: number | undefined;
+  #lastActivityMs: number;
+  #lineStartMs: number | undefined;
   /** The part of the memory budget that the unfinished line takes. */
-  #heldBytes = 0;
-  #writeBegunAtMs = 0;
-  #endedAtMs = 0;
+  #reservedLineBytes = 0;
+  #writeStartMs = 0;
+  #outputEndMs = 0;
 
   constructor(socket: Duplex, host: ConnectionHost) {
     this.#host = host;
@@ -102,7 +103,7 @@ export class JsonConnection implements Connection {
     this.#lines = new LineSplitter(host.limits.lineBytesMax);
     // The extra slots hold the rejection of a malformed line, or the changes and the end of a watch.
     this.#slots = new Deque(host.limits.inFlightMax + 2);
-    this.#activeAtMs = host.nowMs();
+    this.#lastActivityMs = host.nowMs();
     socket.on('data', (chunk) => this.#onData(chunk));
     socket.on('end', () => this.#onEnd());
     socket.on('error', () => {
@@ -119,12 +120,12 @@ export class JsonConnection implements Connection {
 
   /** Sends `reply` without a request and closes the connection. The server calls this when it has too many clients. */
   reject(reply: Reply): void {
-    this.#input = 'refused';
+    this.#inputState = 'rejected';
     this.#respond(reply);
   }
 
   finish(): void {
-    if (this.#input !== 'refused') this.#input = 'ended';
+    if (this.#inputState !== 'rejected') this.#inputState = 'ended';
     this.#endIfDone();
   }
 
@@ -135,44 +136,47 @@ export class JsonConnection implements Connection {
   get #unsentBytes(): number {
     // The unwritten rest of a batch retains the whole batch in memory.
     const batchBytes = this.#unwrittenRest?.buffer.byteLength ?? 0;
-    return this.#waitingChars + batchBytes + this.#socket.writableLength;
+    return this.#queuedReplyChars + batchBytes + this.#socket.writableLength;
   }
 
   check(): void {
     const { limits } = this.#host;
     const nowMs = this.#host.nowMs();
-    const inputMs = this.#readInputClock();
+    const inputClockMs = this.#readInputClock();
     this.#admission.poll();
-    if (this.#outputEnded) {
-      if (nowMs - this.#endedAtMs > limits.lingerMs) this.destroy();
+    if (this.#hasOutputEnded) {
+      if (nowMs - this.#outputEndMs > limits.lingerMs) this.destroy();
     } else if (this.#isWriting) {
-      if (nowMs - this.#writeBegunAtMs > limits.writeStallMs) this.destroy();
-    } else if (this.#input === 'open' && this.#lineBegunAtMs !== undefined) {
-      if (inputMs - this.#lineBegunAtMs > limits.lineMs)
-        this.#fail(`line not finished within ${limits.lineMs} ms`);
-    } else if (this.#input === 'watching') {
+      if (nowMs - this.#writeStartMs > limits.writeStallMs) this.destroy();
+    } else if (this.#inputState === 'open' && this.#lineStartMs !== undefined) {
+      if (inputClockMs - this.#lineStartMs > limits.lineMs)
+        this.#rejectAsMalformed(`line not finished within ${limits.lineMs} ms`);
+    } else if (this.#inputState === 'watching') {
       // A client that has half-closed may be gone. If so, writing an empty line provokes a reset.
-      if (this.#peerEnded && nowMs - this.#activeAtMs > limits.writeStallMs) this.#write('\n');
-    } else if (this.#slots.length === 0 && nowMs - this.#activeAtMs > limits.idleMs) {
+      if (this.#hasPeerEnded && nowMs - this.#lastActivityMs > limits.writeStallMs) this.#write('\n');
+    } else if (this.#slots.length === 0 && nowMs - this.#lastActivityMs > limits.idleMs) {
       this.finish();
     }
   }
 
-  /** A rejected connection has a plain socket, whose input never waits for a turn. */
+  /**
+   * Returns a time that excludes the periods in which the input waited for other connections. A rejected connection has a plain
+   * socket, which never waits.
+   */
   #readInputClock(): number {
     const nowMs = this.#host.nowMs();
     return this.#socket instanceof FairSocket ? this.#socket.readInputClock(nowMs) : nowMs;
   }
 
   #onData(chunk: Buffer): void {
-    this.#activeAtMs = this.#host.nowMs();
-    if (this.#input !== 'open') return; // Discard it: unread bytes would turn the close into a reset.
+    this.#lastActivityMs = this.#host.nowMs();
+    if (this.#inputState !== 'open') return; // Discard it: unread bytes would turn the close into a reset.
     this.#lines.push(chunk);
     this.#processLines();
   }
 
   #onEnd(): void {
-    this.#peerEnded = true;
+    this.#hasPeerEnded = true;
     this.#processLines();
     this.#endIfDone();
   }
@@ -180,18 +184,18 @@ export class JsonConnection implements Connection {
   /** Processes requests while the limits allow, and otherwise pauses the socket. */
   #processLines(): void {
     if (this.#isDestroyed) return;
-    while (this.#input === 'open' && this.#canAcceptRequest()) {
+    while (this.#inputState === 'open' && this.#canAcceptRequest()) {
       const line = this.#lines.next();
       if (line === undefined) {
         this.#checkUnfinishedLine();
         break;
       }
-      this.#lineBegunAtMs = undefined;
+      this.#lineStartMs = undefined;
       this.#handleLine(line);
       this.#reserveLineBytes(0);
     }
-    if (this.#input === 'open' && !this.#canAcceptRequest()) {
-      this.#lineBegunAtMs = undefined; // The client is not late while the server does not read.
+    if (this.#inputState === 'open' && !this.#canAcceptRequest()) {
+      this.#lineStartMs = undefined; // The client is not late while the server does not read.
       this.#socket.pause();
       this.#awaitAdmission();
     } else {
@@ -201,15 +205,15 @@ export class JsonConnection implements Connection {
 
   #awaitAdmission(): void {
     const admission = this.#admission.requests;
-    if (admission.isOpen || this.#isAwaitingAdmission) return;
+    if (admission.canAcceptRequest || this.#isAwaitingAdmission) return;
     this.#isAwaitingAdmission = true;
     const permit: Permit = new Permit(() => {
       this.#isAwaitingAdmission = false;
-      admission.leave(permit);
+      admission.release(permit);
       // The permit may be granted while a line is being handled.
       queueMicrotask(() => this.#processLines());
     });
-    admission.enter(permit);
+    admission.acquire(permit);
   }
 
   /** Checks the size and the first byte of a line that has no newline yet, and reserves memory for the line. */
@@ -219,31 +223,32 @@ export class JsonConnection implements Connection {
       const message = `Cannot read request: the line is over lineBytesMax, which is ${limits.lineBytesMax}`;
       return this.#rejectInput('too_large', message);
     }
-    const rest = this.#lines.unfinishedLine;
-    if (!this.#reserveLineBytes(rest.length))
+    const partialLine = this.#lines.unfinishedLine;
+    if (!this.#reserveLineBytes(partialLine.length))
       return this.#rejectInput(MEMORY_EXHAUSTED.code, MEMORY_EXHAUSTED.message);
-    if (rest.length === 0) this.#lineBegunAtMs = undefined;
-    else if (!canBeginLine(rest[0])) return this.#fail(describeUnknownProtocol(rest));
-    else this.#lineBegunAtMs ??= this.#readInputClock();
-    if (!this.#peerEnded) return;
+    if (partialLine.length === 0) this.#lineStartMs = undefined;
+    else if (!canBeginLine(partialLine[0]))
+      return this.#rejectAsMalformed(describeUnknownProtocol(partialLine));
+    else this.#lineStartMs ??= this.#readInputClock();
+    if (!this.#hasPeerEnded) return;
     // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
-    this.#handleLine(rest);
-    if (this.#input === 'open') this.#input = 'ended';
+    this.#handleLine(partialLine);
+    if (this.#inputState === 'open') this.#inputState = 'ended';
   }
 
   #handleLine(line: Uint8Array): void {
     if (line.every(isSpace)) return;
-    if (!canBeginLine(line[0])) return this.#fail(describeUnknownProtocol(line));
+    if (!canBeginLine(line[0])) return this.#rejectAsMalformed(describeUnknownProtocol(line));
     const parsed = this.#decode(line);
     if (parsed === undefined) return;
     // A line that has already reserved memory is served even if the budget is now full.
-    const isExempt = this.#heldBytes > 0 || ('request' in parsed && isProbeRequest(parsed.request));
+    const isExempt = this.#reservedLineBytes > 0 || ('request' in parsed && isProbeRequest(parsed.request));
     const { budget } = this.#host;
     if (!isExempt && budget.isFull) return this.#respond(MEMORY_EXHAUSTED);
-    if ('watch' in parsed) return this.#awaitWatch(parsed, this.#claimSlot());
+    if ('watch' in parsed) return this.#queueWatch(parsed, this.#claimSlot());
     this.#reserveLineBytes(0);
     const requestBytes = isProbeRequest(parsed.request) ? 0 : line.length;
-    if (requestBytes > 0 && !budget.hold(requestBytes, this.#requestBytes))
+    if (requestBytes > 0 && !budget.reserve(requestBytes, this.#requestBytes))
       return this.#respond(MEMORY_EXHAUSTED);
     this.#requestBytes += requestBytes;
     this.#submit(parsed, this.#claimSlot(requestBytes));
@@ -252,80 +257,80 @@ export class JsonConnection implements Connection {
   /** Replaces the reservation for the unfinished line. Returns false if the memory budget is exhausted. */
   #reserveLineBytes(lineBytes: number): boolean {
     const { budget } = this.#host;
-    budget.release(this.#heldBytes);
-    const isHeld = budget.hold(lineBytes, this.#requestBytes);
-    this.#heldBytes = isHeld ? lineBytes : 0;
-    return isHeld;
+    budget.release(this.#reservedLineBytes);
+    const isReserved = budget.reserve(lineBytes, this.#requestBytes);
+    this.#reservedLineBytes = isReserved ? lineBytes : 0;
+    return isReserved;
   }
 
-  /** Begins a watch once everything that was sent before it is done. */
-  #awaitWatch({ watch, encode }: ParsedWatch, first: Slot): void {
+  /** Starts a watch once all earlier requests of this connection have completed. */
+  #queueWatch({ watch, encode }: ParsedWatch, firstSlot: ReplySlot): void {
     const { service, forward } = this.#host;
-    this.#input = 'watching';
-    let slot: Slot | undefined = first;
+    this.#inputState = 'watching';
+    let slot: ReplySlot | undefined = firstSlot;
     const admission = this.#admission.streams;
     const { after, skip = 0 } = watch;
-    let sent: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
+    let sentPosition: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
     let permit: Permit | undefined;
     const onEvent = (event: WatchEvent): void => {
       // The server is closing, so only the first line of the watch is still sent.
-      if (slot === undefined && this.#input !== 'watching') return;
+      if (slot === undefined && this.#inputState !== 'watching') return;
       const bytes = event.kind === 'changes' ? measureChanges(event.changes) : 0;
       const isDropped = event.kind === 'changes' && !admission.reserve(bytes, permit);
-      if (permit !== undefined) admission.leave(permit);
+      if (permit !== undefined) admission.release(permit);
       // The node does not queue changes for a watch, so it reads dropped changes again from the store.
       permit = isDropped
-        ? new Permit(() => queueMicrotask(() => this.#watch?.requestMore(sent)), bytes)
+        ? new Permit(() => queueMicrotask(() => this.#watch?.requestMore(sentPosition)), bytes)
         : undefined;
-      if (permit !== undefined) return admission.enter(permit);
+      if (permit !== undefined) return admission.acquire(permit);
       if (event.kind === 'changes') {
         this.#hasUnwrittenChanges = true;
-        sent = { after: event.revision, skip: event.skip ?? 0 };
-      } else if (event.kind === 'begun') sent ??= { after: event.revision };
-      else this.#input = 'ended';
-      this.#complete(slot ?? this.#claimSlot(), encode(event));
+        sentPosition = { after: event.revision, skip: event.skip ?? 0 };
+      } else if (event.kind === 'begun') sentPosition ??= { after: event.revision };
+      else this.#inputState = 'ended';
+      this.#fillSlot(slot ?? this.#claimSlot(), encode(event));
       slot = undefined;
     };
-    const measure = (): number => this.#unsentBytes;
+    const getUnsentBytes = (): number => this.#unsentBytes;
     this.#beginWatch = () => {
       this.#beginWatch = undefined;
       this.#admission.openStream({
         get unsentBytes() {
-          return measure();
+          return getUnsentBytes();
         },
       });
       if (!this.#isDestroyed) this.#watch = admission.watch(service, watch, { forward }, onEvent);
     };
-    this.#submitNext();
+    this.#submitWaitingRequests();
   }
 
-  #submit(parsed: ParsedRequest, slot: Slot): void {
+  #submit(parsed: ParsedRequest, slot: ReplySlot): void {
     const { service, forward } = this.#host;
     if (parsed.isConcurrent === true)
       return this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) =>
-        this.#complete(slot, parsed.encode(reply)),
+        this.#fillSlot(slot, parsed.encode(reply)),
       );
     this.#waitingRequests.push({ parsed, slot });
-    this.#submitNext();
+    this.#submitWaitingRequests();
   }
 
   /**
    * Requests take effect in the order in which they were sent: a Get sent right after a Set must read its value.
    * The node keeps the order of writes, so they may be in flight together, and so may reads.
    */
-  #submitNext(): void {
+  #submitWaitingRequests(): void {
     const { service, forward } = this.#host;
     for (let next = this.#waitingRequests[0]; next !== undefined; next = this.#waitingRequests[0]) {
       const { parsed, slot } = next;
-      const phase = classify(parsed.request);
-      if (this.#inFlightCount > 0 && phase !== this.#phase) return;
+      const requestClass = classifyRequest(parsed.request);
+      if (this.#inFlightCount > 0 && requestClass !== this.#inFlightClass) return;
       this.#waitingRequests.shift();
-      this.#phase = phase;
+      this.#inFlightClass = requestClass;
       this.#inFlightCount += 1;
       this.#admission.requests.submit(service, parsed.request, { forward, repeat: true }, (reply) => {
         this.#inFlightCount -= 1;
-        this.#complete(slot, parsed.encode(reply));
-        this.#submitNext();
+        this.#fillSlot(slot, parsed.encode(reply));
+        this.#submitWaitingRequests();
       });
     }
     if (this.#inFlightCount === 0) this.#beginWatch?.();
@@ -344,35 +349,35 @@ export class JsonConnection implements Connection {
   }
 
   /** Takes the next slot in the order of replies. */
-  #claimSlot(requestBytes = 0): Slot {
-    const slot: Slot = { text: undefined, requestBytes };
+  #claimSlot(requestBytes = 0): ReplySlot {
+    const slot: ReplySlot = { text: undefined, requestBytes };
     const isClaimed = this.#slots.push(slot);
-    assert(isClaimed, 'A request was taken beyond the limit of replies');
+    assert(isClaimed, 'A request was accepted although no reply slot is free');
     return slot;
   }
 
-  #fail(what: string): void {
-    this.#rejectInput('bad_request', `Cannot read request: ${what}`);
+  #rejectAsMalformed(reason: string): void {
+    this.#rejectInput('bad_request', `Cannot read request: ${reason}`);
   }
 
   /** Sends the last response of this connection. Nothing after the offending bytes is executed. */
   #rejectInput(code: ErrorReply['code'], message: string): void {
-    this.#input = 'refused';
+    this.#inputState = 'rejected';
     this.#respond({ kind: 'error', code, message });
   }
 
   /** Sends a reply that does not come from the node. */
   #respond(reply: Reply): void {
-    this.#complete(this.#claimSlot(), encodeReply(reply));
+    this.#fillSlot(this.#claimSlot(), encodeReply(reply));
   }
 
-  #complete(slot: Slot, text: string): void {
+  #fillSlot(slot: ReplySlot, text: string): void {
     assert(slot.text === undefined, 'A request was answered twice');
     if (this.#isDestroyed) return;
     this.#requestBytes -= slot.requestBytes;
     this.#host.budget.release(slot.requestBytes);
     slot.text = text;
-    this.#waitingChars += text.length;
+    this.#queuedReplyChars += text.length;
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     queueMicrotask(() => {
@@ -389,12 +394,12 @@ export class JsonConnection implements Connection {
       const slot = this.#slots.peek();
       if (slot?.text === undefined) break;
       this.#slots.shift();
-      this.#waitingChars -= slot.text.length;
+      this.#queuedReplyChars -= slot.text.length;
       // The changes of a watch may be an empty list.
       if (slot.text !== '') batch += `${slot.text}\n`;
     }
     if (batch === '') {
-      if (this.#input !== 'watching' || !this.#hasUnwrittenChanges) return this.#endIfDone();
+      if (this.#inputState !== 'watching' || !this.#hasUnwrittenChanges) return this.#endIfDone();
       this.#hasUnwrittenChanges = false;
       return this.#watch?.requestMore();
     }
@@ -407,7 +412,7 @@ export class JsonConnection implements Connection {
     const isLong = typeof batch !== 'string' && batch.length > WRITE_BYTES_MAX;
     this.#unwrittenRest = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;
     this.#isWriting = true;
-    this.#writeBegunAtMs = this.#host.nowMs();
+    this.#writeStartMs = this.#host.nowMs();
     this.#socket.write(isLong ? batch.subarray(0, WRITE_BYTES_MAX) : batch, (error) =>
       this.#onWritten(error),
     );
@@ -416,7 +421,7 @@ export class JsonConnection implements Connection {
   #onWritten(error: Error | null | undefined): void {
     this.#isWriting = false;
     if (error) return; // The socket is being destroyed.
-    this.#activeAtMs = this.#host.nowMs();
+    this.#lastActivityMs = this.#host.nowMs();
     const rest = this.#unwrittenRest;
     if (rest === undefined) return this.#flush();
     // With a fast reader every write completes at once, so the connection must yield or it would block the thread's other work.
@@ -425,10 +430,10 @@ export class JsonConnection implements Connection {
   }
 
   #endIfDone(): void {
-    if (this.#input === 'open' || this.#input === 'watching') return;
-    if (this.#outputEnded || this.#isWriting || this.#slots.length > 0) return;
-    this.#outputEnded = true;
-    this.#endedAtMs = this.#host.nowMs();
+    if (this.#inputState === 'open' || this.#inputState === 'watching') return;
+    if (this.#hasOutputEnded || this.#isWriting || this.#slots.length > 0) return;
+    this.#hasOutputEnded = true;
+    this.#outputEndMs = this.#host.nowMs();
     this.#socket.end();
     this.#socket.resume();
   }
@@ -436,11 +441,11 @@ export class JsonConnection implements Connection {
   #canAcceptRequest(): boolean {
     const isBusy =
       this.#slots.length >= this.#host.limits.inFlightMax || this.#requestBytes >= REQUEST_BYTES_MAX;
-    return !isBusy && this.#admission.requests.isOpen;
+    return !isBusy && this.#admission.requests.canAcceptRequest;
   }
 }
 
-function classify(request: Request): Phase {
+function classifyRequest(request: Request): RequestClass {
   if (getEffectName(request) !== undefined) return 'write';
   return request.kind === 'query' && request.serializable === true ? 'serializableRead' : 'read';
 }

@@ -20,29 +20,30 @@ const RECORD_TTL_MS = 86_400_000;
 type Decision = 'committed' | 'aborted';
 
 /**
- * Decides a transaction, unless it is already decided.
+ * Builds a request that records the decision for a transaction, unless a decision is already recorded.
  *
- * @param outcome the decision to record, or undefined to only read the record
+ * @param decision the decision to record, or undefined to only read the record
  * @param buildResponse builds the response from the recorded decision, which is undefined if there is no record
  */
-function decide(
+function createDecisionRequest(
   id: string,
-  outcome: Decision | undefined,
+  decision: Decision | undefined,
   writes: readonly (Put | DeleteRange)[],
-  buildResponse: (found: Decision | undefined, revision: number) => object,
+  buildResponse: (recorded: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const record = outcome === undefined ? [] : [createPut(key, outcome, encodeKeyLeaseTtl(RECORD_TTL_MS))];
+  const recordWrites =
+    decision === undefined ? [] : [createPut(key, decision, encodeKeyLeaseTtl(RECORD_TTL_MS))];
   const txn = {
     kind: 'txn',
     compares: [compareValue(key, undefined)],
-    success: [...writes, ...record],
+    success: [...writes, ...recordWrites],
     failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;
   return createParsedWrite(txn, undefined, false, ({ responses, succeeded, revision }) => {
-    const [found] = responses;
-    const keyValue = !succeeded && found?.kind === 'range' ? found.rows[0] : undefined;
-    if (keyValue === undefined) return JSON.stringify(buildResponse(outcome, revision));
+    const [firstResponse] = responses;
+    const keyValue = !succeeded && firstResponse?.kind === 'range' ? firstResponse.rows[0] : undefined;
+    if (keyValue === undefined) return JSON.stringify(buildResponse(decision, revision));
     return JSON.stringify(
       buildResponse(toLatin1(keyValue.value) === 'aborted' ? 'aborted' : 'committed', keyValue.modRevision),
     );
@@ -54,8 +55,8 @@ export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): Par
   const lastWrites = new Map(
     writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]),
   );
-  return decide(id, 'committed', [...lastWrites.values()], (found, revision) =>
-    found === 'aborted'
+  return createDecisionRequest(id, 'committed', [...lastWrites.values()], (recorded, revision) =>
+    recorded === 'aborted'
       ? { status: 'aborted', tx_id: id, reason: 'It was aborted before' }
       : { status: 'ok', tx_id: id, decision: 'commit', begin_index: revision, decide_index: revision },
   );
@@ -63,22 +64,27 @@ export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): Par
 
 /** Implements `DecideTx`, which aborts a transaction before it commits, or confirms that it has committed. */
 export function decideTx(id: string, requestedDecision: Decision): ParsedRequest {
-  return decide(id, requestedDecision === 'aborted' ? requestedDecision : undefined, [], (found, index) =>
-    found === requestedDecision ? { status: 'ok', index } : createRejection(id, found),
+  return createDecisionRequest(
+    id,
+    requestedDecision === 'aborted' ? requestedDecision : undefined,
+    [],
+    (recorded, index) =>
+      recorded === requestedDecision ? { status: 'ok', index } : createRejection(id, recorded),
   );
 }
 
 /** Implements `AbortTx`, which only confirms that a transaction was aborted, because no transaction is ever pending. */
 export function abortTx(id: string): ParsedRequest {
-  return decide(id, undefined, [], (found, revision) =>
-    found === 'aborted'
+  return createDecisionRequest(id, undefined, [], (recorded, revision) =>
+    recorded === 'aborted'
       ? { status: 'ok', tx_id: id, decision: 'abort', decide_index: revision }
-      : createRejection(id, found),
+      : createRejection(id, recorded),
   );
 }
 
-function createRejection(id: string, found: Decision | undefined): object {
+function createRejection(id: string, recorded: Decision | undefined): object {
   const error = { status: 'error', tx_id: id };
-  if (found === undefined) return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
-  return { ...error, code: 'compare_failed', message: `The transaction is ${found}` };
+  if (recorded === undefined)
+    return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
+  return { ...error, code: 'compare_failed', message: `The transaction is ${recorded}` };
 }

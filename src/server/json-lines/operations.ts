@@ -50,8 +50,8 @@ export function createParsedWrite(
     encode(reply) {
       if (reply.kind !== 'done') return encodeReply(reply);
       const { index, result } = reply;
-      const isCustom = result.kind === 'txn' && encodeTxn !== undefined;
-      return isCustom ? encodeTxn(result, index) : encodeResult(result, index, isBase64);
+      const hasCustomEncoder = result.kind === 'txn' && encodeTxn !== undefined;
+      return hasCustomEncoder ? encodeTxn(result, index) : encodeResult(result, index, isBase64);
     },
   };
 }
@@ -89,7 +89,7 @@ export function createLockRequest(
 }
 
 interface ReadOptions {
-  /** See `ReadRequest`. */
+  /** Whether the node may respond from its local state, which may be stale. */
   readonly serializable?: boolean;
 }
 
@@ -152,22 +152,22 @@ export function createWatchRequest(
 }
 
 /** Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, all of them are in base64. */
-function encodeChange(change: Change, isBase64: boolean, hasPrevious: boolean): string {
+function encodeChange(change: Change, isBase64: boolean, includePrevious: boolean): string {
   const { version, previous } = change;
-  const { revision, ...facts } = toKeyMetadata(change);
-  const data = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
-  const texts = data.map((bytes) => (bytes === undefined ? null : decodeUtf8(bytes)));
-  const inBase64 = isBase64 || texts.includes(undefined);
-  const [key, value, previousValue] = inBase64
-    ? data.map((bytes) => (bytes ? toBase64(bytes) : null))
+  const { revision, ...metadata } = toKeyMetadata(change);
+  const byteFields = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
+  const texts = byteFields.map((bytes) => (bytes === undefined ? null : decodeUtf8(bytes)));
+  const needsBase64 = isBase64 || texts.includes(undefined);
+  const [key, value, previousValue] = needsBase64
+    ? byteFields.map((bytes) => (bytes ? toBase64(bytes) : null))
     : texts;
   return JSON.stringify({
     revision,
     key,
     value,
-    ...facts,
-    ...(hasPrevious ? { previous: previousValue } : {}),
-    ...(inBase64 ? { encoding: 'base64' } : {}),
+    ...metadata,
+    ...(includePrevious ? { previous: previousValue } : {}),
+    ...(needsBase64 ? { encoding: 'base64' } : {}),
   });
 }
 

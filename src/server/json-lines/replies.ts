@@ -62,8 +62,8 @@ export function encodeMismatch(actual: Uint8Array | undefined, isBase64: boolean
 
 /** Converts a status to its public form, which is in snake_case and has no internal fields. */
 export function toStatusDocument({ raft, ...status }: NodeStatus): Readonly<Record<string, unknown>> {
-  const { config: _config, isQuiesced: _isQuiesced, role, ...others } = raft;
-  return convertFieldsToSnakeCase({ raft: { ...others, role: toSnakeCase(role) }, ...status });
+  const { config: _config, isQuiesced: _isQuiesced, role, ...raftFields } = raft;
+  return convertFieldsToSnakeCase({ raft: { ...raftFields, role: toSnakeCase(role) }, ...status });
 }
 
 /** Converts all field names to snake_case, and undefined to null. */

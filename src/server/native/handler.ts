@@ -17,25 +17,27 @@ import { measureChanges, selectBatch } from '../response-bytes.ts';
 
 interface OpenWatch {
   readonly id: number;
+  /** The watch at the node, which produces the events. */
   source: Watch;
   /**
    * The client was sent everything before this position. For a watch without a start revision, it is undefined until the watch
    * begins.
    */
-  sent: HistoryPosition | undefined;
+  sentPosition: HistoryPosition | undefined;
 }
 
 export interface NativeHandlerOptions {
-  /** Is called when there are items to send. See {@link NativeHandler.takeItems}. */
+  /** Called when there are items to send. See {@link NativeHandler.takeItems}. */
   readonly onItems: () => void;
   /**
-   * Whether too much output is unread. The client then gets no further changes until {@link NativeHandler.resume}. Default: never.
+   * Returns true if the client has too much unread output. The client then gets no further changes until
+   * {@link NativeHandler.resume} is called. By default, there is no limit.
    */
-  readonly isFull?: () => boolean;
+  readonly isOutputFull?: () => boolean;
   /** Reserves memory for changes. Default: there is no limit. */
   readonly admission?: AdmissionController;
   /** By default, requests are forwarded to the leader. */
-  readonly submit?: SubmitOptions;
+  readonly submitOptions?: SubmitOptions;
 }
 
 export class NativeHandler {
@@ -45,7 +47,10 @@ export class NativeHandler {
   readonly #watches: Map<number, OpenWatch> = new Map();
   /** The watches that dropped their last changes because the client reads too slowly, with the size of those changes. */
   readonly #pausedWatches: Map<OpenWatch, number> = new Map();
-  /** The watches in `#pausedWatches` wait for this permit, and those in `#resumedWatches` read their changes again under it. */
+  /**
+   * The admission permit that reserves memory for a batch of paused watches. Once it is granted, the batch moves to
+   * `#resumedWatches` and reads its changes again.
+   */
   #permit: Permit | undefined;
   readonly #resumedWatches: Set<OpenWatch> = new Set();
   #items: NodeItem[] = [];
@@ -53,7 +58,7 @@ export class NativeHandler {
   constructor(service: Pick<NodeService, 'submit' | 'watch'>, options: NativeHandlerOptions) {
     this.#service = service;
     this.#options = options;
-    this.#submitOptions = options.submit ?? { forward: true };
+    this.#submitOptions = options.submitOptions ?? { forward: true };
   }
 
   get watchCount(): number {
@@ -61,7 +66,7 @@ export class NativeHandler {
   }
 
   /** Processes the items that the client has sent. */
-  take(items: readonly ClientItem[]): void {
+  handleItems(items: readonly ClientItem[]): void {
     for (const item of items) this.#handleItem(item);
   }
 
@@ -71,18 +76,18 @@ export class NativeHandler {
       return this.#service.submit(item.request, this.#submitOptions, (reply) =>
         this.enqueue({ kind: 'reply', id, reply }),
       );
-    if (item.kind === 'watch') return this.#open(id, item.watch);
+    if (item.kind === 'watch') return this.#openWatch(id, item.watch);
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
     if (item.kind === 'more') return this.#pausedWatches.has(watch) ? undefined : watch.source.requestMore();
-    this.#forget(watch);
+    this.#removeWatch(watch);
     watch.source.cancel();
   }
 
-  #open(id: number, request: WatchRequest): void {
+  #openWatch(id: number, request: WatchRequest): void {
     const { after, skip = 0 } = request;
-    const sent = after === undefined ? undefined : { after, skip };
-    const watch: OpenWatch = { id, source: ENDED_WATCH, sent };
+    const sentPosition = after === undefined ? undefined : { after, skip };
+    const watch: OpenWatch = { id, source: ENDED_WATCH, sentPosition };
     // If a client gives two watches the same id, the second replaces the first.
     this.#handleItem({ kind: 'cancel', id });
     this.#watches.set(id, watch);
@@ -92,22 +97,22 @@ export class NativeHandler {
 
   #onEvent(watch: OpenWatch, event: WatchEvent): void {
     if (event.kind === 'changes') {
-      if (!this.#reserve(watch, event.changes)) return this.resume();
-      watch.sent = { after: event.revision, skip: event.skip ?? 0 };
-    } else if (event.kind === 'begun') watch.sent ??= { after: event.revision };
-    else this.#forget(watch);
+      if (!this.#reserveChanges(watch, event.changes)) return this.resume();
+      watch.sentPosition = { after: event.revision, skip: event.skip ?? 0 };
+    } else if (event.kind === 'begun') watch.sentPosition ??= { after: event.revision };
+    else this.#removeWatch(watch);
     this.enqueue({ kind: 'event', id: watch.id, event });
   }
 
   /**
    * Reserves memory for changes. If they do not fit, they are dropped and the watch is paused. The node reads them again later.
    */
-  #reserve(watch: OpenWatch, changes: readonly Change[]): boolean {
-    const { admission, isFull } = this.#options;
+  #reserveChanges(watch: OpenWatch, changes: readonly Change[]): boolean {
+    const { admission, isOutputFull } = this.#options;
     if (admission === undefined) return true;
     const bytes = measureChanges(changes);
     const permit = this.#resumedWatches.has(watch) ? this.#permit : undefined;
-    const isReserved = isFull?.() !== true && admission.reserve(bytes, permit);
+    const isReserved = isOutputFull?.() !== true && admission.reserve(bytes, permit);
     if (!isReserved) this.#pausedWatches.set(watch, bytes);
     this.#finishResume(watch);
     return isReserved;
@@ -121,31 +126,35 @@ export class NativeHandler {
   #releasePermit(): void {
     const permit = this.#permit;
     this.#permit = undefined;
-    if (permit !== undefined) this.#options.admission?.leave(permit);
+    if (permit !== undefined) this.#options.admission?.release(permit);
   }
 
-  #forget(watch: OpenWatch): void {
+  #removeWatch(watch: OpenWatch): void {
     this.#watches.delete(watch.id);
     this.#pausedWatches.delete(watch);
     this.#finishResume(watch);
     this.resume();
   }
 
-  /** Resumes some of the paused watches, once the client has caught up. Call it again after their next events. */
+  /** Resumes a batch of paused watches if the client has caught up. Call it again after that batch has delivered its events. */
   resume(): void {
-    if (this.#pausedWatches.size === 0 || this.#permit !== undefined || this.#options.isFull?.() === true)
+    if (
+      this.#pausedWatches.size === 0 ||
+      this.#permit !== undefined ||
+      this.#options.isOutputFull?.() === true
+    )
       return;
     const { watches, bytes } = selectBatch(this.#pausedWatches);
     this.#permit = new Permit(() => {
       for (const watch of watches.filter((each) => this.#pausedWatches.delete(each))) {
         this.#resumedWatches.add(watch);
-        watch.source.requestMore(watch.sent);
+        watch.source.requestMore(watch.sentPosition);
       }
       if (this.#resumedWatches.size > 0) return;
       this.#releasePermit();
       this.resume();
     }, bytes);
-    this.#options.admission?.enter(this.#permit);
+    this.#options.admission?.acquire(this.#permit);
   }
 
   enqueue(item: NodeItem): void {

@@ -27,7 +27,7 @@ import type { Client } from '../etcd/call.ts';
 import { Permit } from '../admission.ts';
 import { toStatusDocument } from '../json-lines/replies.ts';
 
-/** Once this many bytes of responses are unread, watches wait for the client. */
+/** Once this many bytes of responses are unread, watches are paused until the client catches up. */
 const UNREAD_BYTES_MAX = 1_048_576;
 /** How many items are processed before other connections get their turn. One message can hold many thousands. */
 const ITEMS_PER_STEP = 64;
@@ -45,35 +45,38 @@ export class NativeCall implements StreamListener {
   readonly #client: Client;
   readonly #handler: NativeHandler;
   readonly #readDeadline: ReadDeadline;
-  readonly #messages = new MessageSplitter(CLIENT_MESSAGE_BYTES_MAX, (message) => this.#receive(message));
-  /** The items of the current message, and how many of them were processed. */
+  readonly #messages = new MessageSplitter(CLIENT_MESSAGE_BYTES_MAX, (message) => this.#onMessage(message));
+  /** The items of the message that is being processed. */
   #items: readonly ClientItem[] = [];
-  #takenCount = 0;
+  #nextItemIndex = 0;
   /** The queued messages, each with the reservation to pass to `ConnectionAdmission.release`. */
   readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
     Infinity,
   );
-  /** The number of requests whose responses are not handed to the connection yet. */
+  /** The number of requests whose responses have not been written to the stream yet. */
   #inFlightCount = 0;
-  /** The part of the unsent bytes that may be events of watches. */
+  /** An upper bound on how many of the stream's unsent bytes belong to watch events. */
   #eventBytes = 0;
   /** The permit with which the call waits in admission control. */
   #permit: Permit | undefined;
   #isFlushScheduled = false;
-  /** How many more items may be taken before the call waits for its next turn. */
+  /** How many more items may be processed before the call yields to other connections. */
   #stepItemsLeft = ITEMS_PER_STEP;
-  /** In state `ended`, the client sends nothing more. In state `stopping`, the node accepts no further requests. */
-  #state: 'open' | 'ended' | 'stopping' | 'over' = 'open';
+  /**
+   * In state `ended`, the client sends nothing more. In state `stopping`, the node accepts no further requests. In state
+   * `closed`, the call has finished.
+   */
+  #state: 'open' | 'ended' | 'stopping' | 'closed' = 'open';
 
   /**
    * @param getHeader returns the value of a request header
-   * @param isSecond whether the connection already has such a call
+   * @param isDuplicate whether the connection already has a native call
    */
   constructor(
     stream: Http2Stream,
     getHeader: (name: string) => string | undefined,
     client: Client,
-    isSecond: boolean,
+    isDuplicate: boolean,
   ) {
     const { service, forward } = client.context;
     this.#stream = stream;
@@ -87,14 +90,14 @@ export class NativeCall implements StreamListener {
     };
     this.#handler = new NativeHandler(admittedService, {
       admission: admission.streams,
-      onItems: () => this.#flushSoon(),
-      isFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
-      submit: { forward, repeat: true },
+      onItems: () => this.#scheduleFlush(),
+      isOutputFull: () => stream.unsentBytes >= UNREAD_BYTES_MAX,
+      submitOptions: { forward, repeat: true },
     });
     stream.sendHeaders(RESPONSE_HEADERS);
-    stream.onDrained = () => this.#continue();
+    stream.onDrained = () => this.#resumeProcessing();
     const { cluster } = service.summary;
-    if (isSecond) this.#reject(DUPLICATE_CALL);
+    if (isDuplicate) this.#reject(DUPLICATE_CALL);
     else if (!acceptsCluster(cluster, getHeader))
       this.#reject(
         createErrorReply('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`),
@@ -116,20 +119,20 @@ export class NativeCall implements StreamListener {
     // While items wait, the stream is paused, and its flow-control window may end in the middle of a message.
     if (this.#hasUnprocessedItems) this.#readDeadline.postpone();
     if (this.#readDeadline.isLate) this.#fail('Timed out waiting for the rest of a message');
-    else this.#continue();
+    else this.#resumeProcessing();
   }
 
-  /** Ends the call once its pending requests are answered. */
+  /** Ends the call once its pending requests have completed. */
   stop(): void {
-    if (this.#state !== 'over') this.#state = 'stopping';
+    if (this.#state !== 'closed') this.#state = 'stopping';
     this.#endIfDone();
   }
 
   onData(chunk: Uint8Array): void {
-    if (this.#state === 'over') return;
-    if (!this.#readDeadline.take(chunk.length)) return this.#fail(MEMORY_EXHAUSTED.message);
+    if (this.#state === 'closed') return;
+    if (!this.#readDeadline.reserveChunk(chunk.length)) return this.#fail(MEMORY_EXHAUSTED.message);
     try {
-      if (this.#messages.push(chunk) > 0) this.#readDeadline.leave(this.#messages.pendingBytes);
+      if (this.#messages.push(chunk) > 0) this.#readDeadline.releaseCompleted(this.#messages.pendingBytes);
     } catch (error) {
       this.#failWithError(error);
     }
@@ -141,7 +144,7 @@ export class NativeCall implements StreamListener {
   }
 
   onClose(): void {
-    this.#state = 'over';
+    this.#state = 'closed';
     this.#readDeadline.release();
     this.#client.admission.closeStream(this);
     this.#releasePermit();
@@ -151,16 +154,16 @@ export class NativeCall implements StreamListener {
   }
 
   /** @param message a view of the receive buffer */
-  #receive(message: Uint8Array): void {
-    if (this.#state === 'over') return;
+  #onMessage(message: Uint8Array): void {
+    if (this.#state === 'closed') return;
     // Log entries are views of the message, and would retain the whole receive buffer without this copy.
     const copy = new Uint8Array(message);
     if (!this.#hasUnprocessedItems) {
       this.#items = decodeClientItems(copy);
-      this.#takenCount = 0;
+      this.#nextItemIndex = 0;
       return this.#processItems();
     }
-    const heldBytes = this.#client.admission.hold(copy.length);
+    const heldBytes = this.#client.admission.reserve(copy.length);
     if (heldBytes === undefined) return this.#fail(MEMORY_EXHAUSTED.message);
     this.#waitingMessages.push({ message: copy, heldBytes });
   }
@@ -168,9 +171,9 @@ export class NativeCall implements StreamListener {
   /** Processes the client's items while the limits allow. */
   #processItems(): void {
     while (this.#stepItemsLeft > 0 && this.#canAcceptRequest) {
-      const item = this.#items[this.#takenCount];
+      const item = this.#items[this.#nextItemIndex];
       if (item !== undefined) {
-        this.#takenCount += 1;
+        this.#nextItemIndex += 1;
         this.#handleItem(item);
         this.#stepItemsLeft -= 1;
         if (this.#stepItemsLeft === 0) queueMicrotask(() => this.#client.runInTurn(() => this.#beginStep()));
@@ -180,42 +183,42 @@ export class NativeCall implements StreamListener {
       if (next === undefined) return this.#stream.resume();
       this.#client.admission.release(next.heldBytes);
       this.#items = decodeClientItems(next.message);
-      this.#takenCount = 0;
+      this.#nextItemIndex = 0;
     }
     if (!this.#hasUnprocessedItems) return;
     this.#stream.pause();
     const admission = this.#client.admission.requests;
-    if (admission.isOpen || this.#permit !== undefined) return;
+    if (admission.canAcceptRequest || this.#permit !== undefined) return;
     this.#permit = new Permit(() => {
       this.#releasePermit();
-      this.#continue();
+      this.#resumeProcessing();
     });
-    admission.enter(this.#permit);
+    admission.acquire(this.#permit);
   }
 
   #releasePermit(): void {
     const permit = this.#permit;
     this.#permit = undefined;
-    if (permit !== undefined) this.#client.admission.requests.leave(permit);
+    if (permit !== undefined) this.#client.admission.requests.release(permit);
   }
 
   get #canAcceptRequest(): boolean {
     const { limits, requests } = this.#client.admission;
-    return this.#inFlightCount < limits.inFlightMax && requests.isOpen;
+    return this.#inFlightCount < limits.inFlightMax && requests.canAcceptRequest;
   }
 
   /** Whether some received items are not processed yet. */
   get #hasUnprocessedItems(): boolean {
-    return this.#takenCount < this.#items.length || this.#waitingMessages.length > 0;
+    return this.#nextItemIndex < this.#items.length || this.#waitingMessages.length > 0;
   }
 
   #handleItem(item: ClientItem): void {
     const { kind, id } = item;
-    const why = this.#findRejection(item);
+    const rejection = this.#findRejection(item);
     if (kind === 'request') this.#inFlightCount += 1;
-    if (why === undefined) this.#handler.take([item]);
-    else if (kind === 'request') this.#handler.enqueue({ kind: 'reply', id, reply: why });
-    else this.#handler.enqueue({ kind: 'event', id, event: why });
+    if (rejection === undefined) this.#handler.handleItems([item]);
+    else if (kind === 'request') this.#handler.enqueue({ kind: 'reply', id, reply: rejection });
+    else this.#handler.enqueue({ kind: 'event', id, event: rejection });
   }
 
   #findRejection(item: ClientItem): ErrorReply | undefined {
@@ -225,8 +228,8 @@ export class NativeCall implements StreamListener {
     return this.#client.admission.budget.isFull && !isExempt ? MEMORY_EXHAUSTED : undefined;
   }
 
-  /** Sends all items of the node's current turn together, at the end of that turn. */
-  #flushSoon(): void {
+  /** Schedules a flush, so that all items that the node produces synchronously are sent together. */
+  #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     queueMicrotask(() => {
@@ -236,14 +239,14 @@ export class NativeCall implements StreamListener {
   }
 
   #flush(): void {
-    if (this.#state === 'over') return;
+    if (this.#state === 'closed') return;
     const items = this.#handler.takeItems().map(toRemoteItem);
     const replies = items.filter(({ kind }) => kind === 'reply');
     this.#send(replies);
     if (replies.length < items.length)
       this.#eventBytes = this.unsentBytes + this.#send(items.filter(({ kind }) => kind === 'event'));
     this.#inFlightCount -= replies.length;
-    this.#continue();
+    this.#resumeProcessing();
   }
 
   /** Sends items, and returns their encoded size in bytes. */
@@ -258,12 +261,12 @@ export class NativeCall implements StreamListener {
 
   #beginStep(): void {
     this.#stepItemsLeft = ITEMS_PER_STEP;
-    this.#continue();
+    this.#resumeProcessing();
   }
 
-  /** Continues the work after the client has read something or a request was answered. */
-  #continue(): void {
-    if (this.#state === 'over') return;
+  /** Resumes watches and request processing after the client has read something or a request has completed. */
+  #resumeProcessing(): void {
+    if (this.#state === 'closed') return;
     this.#handler.resume();
     try {
       this.#processItems();
@@ -285,24 +288,24 @@ export class NativeCall implements StreamListener {
   }
 
   /** Rejects the call before any of its requests is processed. */
-  #reject(why: ErrorReply): void {
-    this.#finish(createRejectionTrailers(why));
+  #reject(rejection: ErrorReply): void {
+    this.#finish(createRejectionTrailers(rejection));
   }
 
   /** Fails the call. Its requests may have taken effect. */
-  #fail(why: string): void {
-    this.#finish(createTrailers(RESOURCE_EXHAUSTED, why));
+  #fail(reason: string): void {
+    this.#finish(createTrailers(RESOURCE_EXHAUSTED, reason));
   }
 
   #finish(fields: readonly HeaderField[]): void {
-    if (this.#state === 'over') return;
-    this.#state = 'over';
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
     this.#handler.close();
     this.#stream.end(encodeFields(fields));
   }
 }
 
-/** A status is sent as a JSON document. See {@link RemoteReply}. */
+/** Converts an item to its wire form, in which a status is a JSON document. See {@link RemoteReply}. */
 function toRemoteItem(item: NodeItem): NodeItem<RemoteReply> {
   if (item.kind === 'event') return item;
   const { id, reply } = item;

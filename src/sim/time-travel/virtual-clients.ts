@@ -260,7 +260,7 @@ export class VirtualClients {
     const client = new NativeHandler({ submit, watch }, { onItems });
     return {
       postMessage: (frame) => {
-        if (program.isConnected) client.take(CLIENT_FRAME_CODEC.decode(frame));
+        if (program.isConnected) client.handleItems(CLIENT_FRAME_CODEC.decode(frame));
       },
       on: (event: 'message' | 'close', listener: (frame: unknown) => void) => {
         if (event === 'message') listeners.push(listener);

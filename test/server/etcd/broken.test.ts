@@ -67,7 +67,7 @@ class Counter implements CallOutput {
   readonly timeoutMs = undefined;
   readonly unsentBytes = 0;
   readonly admission = new ConnectionAdmission(SERVER_LIMITS, READER).requests;
-  isOver = false;
+  isEnded = false;
   answers = 0;
   failure: EtcdError | undefined;
 
@@ -81,10 +81,10 @@ class Counter implements CallOutput {
     this.answers += 1;
   }
   finish(): void {
-    this.isOver = true;
+    this.isEnded = true;
   }
   fail(error: EtcdError): void {
-    this.isOver = true;
+    this.isEnded = true;
     this.failure = error;
   }
 }
@@ -116,14 +116,14 @@ test('every method answers every request', () => {
       const bytes = method.request.encode(isObject(request) ? request : {}).slice();
       // About one request in three is corrupted.
       if (random.chance(0.3) && bytes.length > 0) bytes[random.int(0, bytes.length - 1)] = random.int(0, 255);
-      call.take(method.request.decode(bytes));
+      call.receive(method.request.decode(bytes));
     } catch (error) {
       output.fail(toClientError(error));
       counts.unreadable += 1;
     }
     call.end();
     call.close();
-    if (!isOpenEnded(method)) expect(output.isOver, `${path} ${JSON.stringify(json)}`).toBe(true);
+    if (!isOpenEnded(method)) expect(output.isEnded, `${path} ${JSON.stringify(json)}`).toBe(true);
     if (output.failure === undefined) counts.answered += 1;
     else counts.refused += 1;
   }

@@ -79,7 +79,7 @@ describe('a client that waits for a lock', () => {
     call.send({ name: b('l'), lease: 8 });
     await until(() => service.machine.get('l/8') !== undefined);
     client.close();
-    await until(() => server.connections === 0);
+    await until(() => server.connectionCount === 0);
     service.deliver = (reply) => reply();
     for (const reply of held) reply();
     await until(() => service.machine.get('l/8') === undefined);
@@ -104,7 +104,7 @@ describe('a client that waits for a lock', () => {
     other.open(LOCK).send({ name: b('l'), lease: 7 });
     await until(() => held.length > 0);
     other.close();
-    await until(() => server.connections === 1);
+    await until(() => server.connectionCount === 1);
     service.deliver = (reply) => reply();
     for (const reply of held) reply();
     await client.call('/etcdserverpb.KV/Put', { key: b('a') });

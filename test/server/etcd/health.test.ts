@@ -80,7 +80,7 @@ test('watchers receive each change once, and share one check of the node', async
   for (const call of calls)
     expect(await waitForStatuses(call, 2)).toEqual([{ status: 'SERVING' }, { status: 'NOT_SERVING' }]);
   client.close();
-  while (server.connections > 0) await new Promise((resolve) => void setImmediate(resolve));
+  while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
   const after = service.requests.length;
   vi.advanceTimersByTime(2000);
   expect(service.requests).toHaveLength(after);

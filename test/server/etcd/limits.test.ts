@@ -52,14 +52,14 @@ describe('admission control', () => {
     const controller = createAdmission().requests;
     const begun: number[] = [];
     const permits = Array.from({ length: 12 }, (_, i) => new Permit(() => void begun.push(i)));
-    for (const permit of permits) controller.enter(permit);
+    for (const permit of permits) controller.acquire(permit);
     expect(begun).toEqual([0, 1, 2, 3]);
     // A request that is canceled before it begins is skipped.
-    for (const i of [5, 0, 1]) controller.leave(permits[i] ?? expect.fail());
+    for (const i of [5, 0, 1]) controller.release(permits[i] ?? expect.fail());
     expect(begun).toEqual([0, 1, 2, 3, 4, 6]);
     // The client does not read.
     expect([2, 2, 2].map((count) => controller.reserve(count * MIB))).toEqual([true, true, false]);
-    for (const i of [2, 3, 4, 6]) controller.leave(permits[i] ?? expect.fail());
+    for (const i of [2, 3, 4, 6]) controller.release(permits[i] ?? expect.fail());
     expect(begun).toHaveLength(6);
     controller.poll();
     expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
@@ -73,9 +73,9 @@ describe('admission control', () => {
     for (let i = 0; i < 20_000; i++) {
       const permit: Permit = new Permit(() => {
         count += 1;
-        controller.leave(permit);
+        controller.release(permit);
       });
-      controller.enter(permit);
+      controller.acquire(permit);
     }
     expect(count).toBe(0);
     unsentBytes = 0;
@@ -85,10 +85,10 @@ describe('admission control', () => {
 
   test('holds chunks of requests up to a limit, including small chunks', () => {
     const admission = createAdmission();
-    const heldBytes = admission.hold(700) ?? expect.fail();
-    expect(admission.hold(100)).toBeUndefined();
+    const heldBytes = admission.reserve(700) ?? expect.fail();
+    expect(admission.reserve(100)).toBeUndefined();
     admission.release(heldBytes);
-    expect(admission.hold(100)).toBeDefined();
+    expect(admission.reserve(100)).toBeDefined();
   });
 
   test('counts the memory overhead of tiny chunks', () => {
@@ -104,7 +104,7 @@ describe('admission control', () => {
     collect();
     const pieceBytes = (process.memoryUsage().heapUsed - before) / count;
     expect(splitter.pendingBytes).toBe(count + 5);
-    expect(createAdmission().hold(1)).toBeGreaterThan(pieceBytes);
+    expect(createAdmission().reserve(1)).toBeGreaterThan(pieceBytes);
   });
 });
 
@@ -121,7 +121,7 @@ describe('responses', () => {
     for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
     while (service.requests.length === 0) await tick();
     client.socket.pause();
-    while (server.connections > 0) await tick();
+    while (server.connectionCount > 0) await tick();
     expect(service.requests.length).toBeLessThan(40);
   });
 
@@ -185,7 +185,7 @@ describe('timeouts', () => {
     watch.send({ create_request: { key: b('k') } });
     await client.call('/etcdserverpb.KV/Range', { key: b('k') });
     await new Promise((resolve) => void client.socket.once('close', resolve));
-    expect(server.connections).toBe(1);
+    expect(server.connectionCount).toBe(1);
     other.close();
   });
 

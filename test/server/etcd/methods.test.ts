@@ -5,7 +5,7 @@ import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { GATEWAY, METHODS } from '../../../src/server/etcd/methods.ts';
+import { GATEWAY_METHODS, METHODS } from '../../../src/server/etcd/methods.ts';
 import { STATUS } from '../fake-service.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
@@ -292,7 +292,7 @@ describe('unary methods', () => {
     // The health check is not part of the gateway, and has its own tests.
     expect(untried.map(([path]) => path)).toEqual(['/grpc.health.v1.Health/Check']);
     const paths = new Set(CALLS.map(([, path]) => path));
-    expect([...GATEWAY].filter(([path, { isStream }]) => !isStream && !paths.has(path))).toEqual([
+    expect([...GATEWAY_METHODS].filter(([path, { isStream }]) => !isStream && !paths.has(path))).toEqual([
       ['/kv/lease/leases', METHODS.get('/etcdserverpb.Lease/LeaseLeases')],
     ]);
   });

@@ -131,7 +131,7 @@ class Client implements Output<Response> {
     this.stream = new WatchStream(new Context(service, true), this);
   }
 
-  get isOver(): boolean {
+  get isEnded(): boolean {
     return this.failure !== undefined;
   }
 
@@ -140,7 +140,7 @@ class Client implements Output<Response> {
   }
 
   ask(request: Partial<TypeOf<typeof WatchRequest>>): void {
-    this.stream.take(WatchRequest.decode(WatchRequest.encode(request)));
+    this.stream.receive(WatchRequest.decode(WatchRequest.encode(request)));
   }
 
   create(create: Partial<TypeOf<typeof WatchCreateRequest>>): void {
@@ -458,7 +458,7 @@ describe('a watch', () => {
     const client = new Client(network.host(follower).running);
     client.create(EVERYTHING);
     network.isolate(follower);
-    expect(network.runUntil(() => client.isOver, 3000)).toBe(true);
+    expect(network.runUntil(() => client.isEnded, 3000)).toBe(true);
     expect(client.failure).toMatchObject({ code: 'unavailable', message: 'etcdserver: unhealthy cluster' });
   });
 

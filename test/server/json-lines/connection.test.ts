@@ -492,12 +492,12 @@ describe('json lines: the server', () => {
     const wire = await open(server.port);
     wire.socket.write(line({ Set: { key: 'a', value: '1' } }));
     while (sends.length < 1) await new Promise(setImmediate);
-    expect(server.connections).toBe(1);
+    expect(server.connectionCount).toBe(1);
     const closed = server.close();
     sends[0]?.();
     expect(await wire.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
     await closed;
-    expect(server.connections).toBe(0);
+    expect(server.connectionCount).toBe(0);
     await expect(open(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 

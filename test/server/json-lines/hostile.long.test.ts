@@ -78,7 +78,7 @@ afterEach(async ({ task }) => {
   expect(await ask(server.port, '{"Get":{"key":"honest"}}\n')).toEqual(['{"status":"not_found"}']);
   expect(service.data.has('smuggled')).toBe(false);
   await server.close();
-  expect(server.connections).toBe(0);
+  expect(server.connectionCount).toBe(0);
   const growthMib = measureGrowthMib();
   report.push(`${growthMib.toFixed(1).padStart(7)} MiB  ${task.name}`);
   expect(growthMib).toBeLessThan(GROWTH_MIB_MAX);
@@ -326,7 +326,7 @@ describe('hostile: timeouts', () => {
     wire.socket.write('{bad}\n');
     await wire.ended;
     await flood(wire, Buffer.from(SET.repeat(1_000)), 1_024 * MIB);
-    while (server.connections > 0) await tick();
+    while (server.connectionCount > 0) await tick();
     wire.socket.destroy();
   });
 });
@@ -362,10 +362,10 @@ describe('hostile: connections', () => {
         });
       }
     });
-    expect(server.connections).toBe(1_024);
+    expect(server.connectionCount).toBe(1_024);
     expect(told).toBeGreaterThanOrEqual(64);
     for (const socket of sockets) socket.destroy();
-    while (server.connections > 0) await tick();
+    while (server.connectionCount > 0) await tick();
   });
 
   test('a client over the connection limit gets an error, and its requests are not executed', async () => {
@@ -373,7 +373,7 @@ describe('hostile: connections', () => {
     const first = await open(server.port);
     expect(await untilClosed(server.port, SET)).toContain('"code":"overloaded"');
     first.socket.destroy();
-    while (server.connections > 0) await tick();
+    while (server.connectionCount > 0) await tick();
   });
 
   test('the server survives 200 resets in the middle of a request or before its response', async () => {
@@ -384,7 +384,7 @@ describe('hostile: connections', () => {
       if (i % 4 > 1) await tick();
       wire.socket.resetAndDestroy();
     }
-    while (server.connections > 0) await tick();
+    while (server.connectionCount > 0) await tick();
     service.deliver = (send) => send();
   });
 });
@@ -448,7 +448,7 @@ describe('hostile: pipelining', () => {
     // Each reply has one megabyte, so the limit on unread bytes stops the reading long before 256 requests are in flight.
     expect(taken).toBeLessThan(64);
     expect(usedMib() - beforeMib).toBeLessThan(48);
-    while (server.connections > 0) await tick();
+    while (server.connectionCount > 0) await tick();
     expect(service.requests.length).toBeLessThan(64);
     wire.socket.destroy();
     await written;

@@ -168,7 +168,7 @@ test('Watch fetches no more than its client reads, and disconnects a client that
   wire.socket.pause();
   wire.socket.write('{"Watch":{"prefix":""}}\n');
   await expect.poll(() => service.wanted).toBeGreaterThan(2);
-  await expect.poll(() => server.connections).toBe(0);
+  await expect.poll(() => server.connectionCount).toBe(0);
   // The kernel's socket buffers absorb some batches.
   expect(service.wanted).toBeLessThan(32);
   expect(service.watches).toBe(0);
@@ -181,7 +181,7 @@ test('Watch ends when its client is gone, even if nothing changes', async () => 
   const limits = { writeStallMs: 40 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
   await ask(server.port, '{"Watch":{"prefix":"a"}}\n');
-  await expect.poll(() => server.connections).toBe(0);
+  await expect.poll(() => server.connectionCount).toBe(0);
   expect(service.watches).toBe(0);
   await server.close();
 });

@@ -234,7 +234,7 @@ describe('a client costs a bounded amount of memory', () => {
     const call = wire.call('test').ask(createGetRequest('k'), 500);
     await until(() => service.requests.length > 0);
     wire.socket.pause();
-    await until(() => server.connections === 0);
+    await until(() => server.connectionCount === 0);
     expect(service.requests.length).toBeLessThan(40);
     expect(call.heard.length).toBeLessThan(40);
   });
