@@ -66,7 +66,9 @@ export function describeFailure(
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
   const shrinkText =
-    shrinkResult === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrinkResult.runs} runs`;
+    shrinkResult === undefined
+      ? ''
+      : `, shrunk from ${failure.script.length} in ${shrinkResult.runCount} runs`;
   lines.push(`Script (${script.length} faults${shrinkText}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [

@@ -16,7 +16,7 @@ function read(fs: FileSystem): string {
 /** Overwrites a file in place, never syncs, and acknowledges the write even if it failed. */
 export const BROKEN_SCENARIO: Scenario = {
   name: 'careless',
-  setUp: (fs) => fs.poke(PATH, encodeUtf8('old')),
+  setUp: (fs) => fs.overwriteFile(PATH, encodeUtf8('old')),
   recover: read,
   run: (fs, story) => {
     story.addCandidate('new');

@@ -87,10 +87,10 @@ class CrashAttack {
     const recording = new RecordingFileSystem(fs, image.files.keys());
     const first = restart(scenario, restoreDisk(image));
     const oracle = new Oracle(first, (legal) => recording.recordLegalRange(legal));
-    const callsBefore = fs.calls;
+    const callsBefore = fs.callCount;
     limitCalls(fs);
     scenario.run(recording, oracle);
-    const calls = fs.calls - callsBefore;
+    const calls = fs.callCount - callsBefore;
     const { perPoint, statesMax } = this.#limits;
     const share = Math.ceil(statesMax / recording.effects.length);
     this.#checkCrashStates(oracle, image, recording, Math.min(perPoint, share));

@@ -53,8 +53,8 @@ function formatPeers(peerStore: PeerStore): string {
 /** Sets up a directory with this process's lock file and the temporary file of an interrupted creation. */
 function setUpInterruptedCreation(fs: CrashFileSystem): void {
   fs.makeDirectory(PATH);
-  fs.poke(`${PATH}/${LOCK}`, new Uint8Array(0));
-  fs.poke(`${PATH}/node.json.tmp`, new Uint8Array(30));
+  fs.overwriteFile(`${PATH}/${LOCK}`, new Uint8Array(0));
+  fs.overwriteFile(`${PATH}/node.json.tmp`, new Uint8Array(30));
 }
 
 function setUpDirectory(fs: CrashFileSystem): void {

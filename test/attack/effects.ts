@@ -41,7 +41,7 @@ export class RecordingFileSystem implements FileSystem {
 
   /** The number of calls so far, including those that change nothing. */
   get calls(): number {
-    return this.#fs.calls;
+    return this.#fs.callCount;
   }
 
   recordLegalRange(legal: LegalRange): void {

@@ -87,9 +87,9 @@ class ExhaustionAttack {
   #scheduleFaults(): boolean {
     const random = this.#random;
     const [errno, failingCalls] = random.pick(EXHAUSTION_ERRORS);
-    const begin = this.#fs.calls + random.int(1, CALLS);
+    const begin = this.#fs.callCount + random.int(1, CALLS);
     const end = begin + random.pick([1, 25, Infinity]);
-    let crashAt = this.#fs.calls + random.int(1, 2 * CALLS);
+    let crashAt = this.#fs.callCount + random.int(1, 2 * CALLS);
     this.#fs.intercept = ({ number, kind }) => {
       // A crashed process makes no more calls.
       if (number >= crashAt) throw new PowerCut();

@@ -3,7 +3,12 @@
  * report the error or recover. It must never return wrong data, fail in another way, or lose anything that it has acknowledged.
  * SQLite calls this "anomaly testing".
  */
-import { type Call, type CrashFileSystem, type Fault, type Intercept } from '../../src/sim/engine/disk.ts';
+import {
+  type Call,
+  type CrashFileSystem,
+  type Fault,
+  type CallInterceptor,
+} from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
 import { createInitialImage } from './crash-attack.ts';
 import { type Image, restoreDisk } from './images.ts';
@@ -67,9 +72,9 @@ class FaultAttack {
 
   run(stride: number): FaultResult {
     const fs = restoreDisk(this.#image);
-    const before = fs.calls;
+    const before = fs.callCount;
     this.#scenario.run(fs, new Oracle(this.#first));
-    const calls = fs.calls - before;
+    const calls = fs.callCount - before;
     this.#callsMax = 20 * calls + 1000;
     let shift = 0;
     for (const kind of KINDS) {
@@ -91,7 +96,11 @@ class FaultAttack {
   #attack(n: number, kind: FaultKind, isPermanent: boolean): void {
     if (this.#violations.length >= VIOLATIONS_MAX) return;
     const fs = restoreDisk(this.#image);
-    const faults = new FaultInjector(kind, { first: fs.calls + n, isPermanent, callsMax: this.#callsMax });
+    const faults = new FaultInjector(kind, {
+      first: fs.callCount + n,
+      isPermanent,
+      callsMax: this.#callsMax,
+    });
     fs.intercept = faults.intercept;
     const oracle = new Oracle(this.#first, undefined, 1 + (n % TRIES_MAX));
     try {
@@ -100,8 +109,8 @@ class FaultAttack {
       if (faults.firstFailedCall === undefined) return;
       this.#runs += 1;
       if (isDone) this.#survived += 1;
-      if (!isDone && fs.openFiles > 0 && this.#scenario.isProcess !== true)
-        throw new Violation(`it leaves ${fs.openFiles} files open`);
+      if (!isDone && fs.openFileCount > 0 && this.#scenario.isProcess !== true)
+        throw new Violation(`it leaves ${fs.openFileCount} files open`);
       const legal = oracle.legal;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
       const after = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
@@ -132,7 +141,7 @@ class FaultAttack {
 class FaultInjector {
   /** The first call that failed. */
   firstFailedCall: string | undefined;
-  readonly intercept: Intercept;
+  readonly intercept: CallInterceptor;
 
   constructor(
     kind: FaultKind,

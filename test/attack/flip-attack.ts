@@ -111,7 +111,7 @@ class FlipAttack {
       else if (this.#violations.length < VIOLATIONS_MAX)
         this.#violations.push(`${name}: ${what()}: ${formatError(error)}`);
     }
-    if (fs.openFiles > 0 && this.#violations.length < VIOLATIONS_MAX)
-      this.#violations.push(`${name}: ${what()}: ${fs.openFiles} files are left open`);
+    if (fs.openFileCount > 0 && this.#violations.length < VIOLATIONS_MAX)
+      this.#violations.push(`${name}: ${what()}: ${fs.openFileCount} files are left open`);
   }
 }

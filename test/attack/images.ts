@@ -29,7 +29,7 @@ export function restoreDisk(image: Image): CrashFileSystem {
     fs.makeDirectory(directory);
     fs.syncDirectory(getDirectory(directory));
   }
-  for (const [path, bytes] of image.files) fs.poke(path, bytes);
+  for (const [path, bytes] of image.files) fs.overwriteFile(path, bytes);
   return fs;
 }
 
@@ -54,7 +54,7 @@ export function captureImage(fs: CrashFileSystem): Image {
 
 function peekFile(fs: CrashFileSystem, path: string): Uint8Array | undefined {
   try {
-    return fs.peek(path);
+    return fs.peekFile(path);
   } catch {
     return undefined; // The path is a directory.
   }

@@ -122,11 +122,11 @@ function writeSegments(fs: CrashFileSystem, count: number): void {
 function writeTornLog(fs: CrashFileSystem): void {
   writeSegments(fs, 2);
   const path = `${DIRECTORY}/000002.wal`;
-  const originalBytes = fs.peek(path);
+  const originalBytes = fs.peekFile(path);
   const longer = new Uint8Array(originalBytes.length + 700);
   longer.set(originalBytes);
   longer.set(encodeUtf8('half a record'), originalBytes.length + 300);
-  fs.poke(path, longer);
+  fs.overwriteFile(path, longer);
 }
 
 export const LOG_SCENARIOS: readonly Scenario[] = [

@@ -230,7 +230,7 @@ export function createExampleNode(bytes: number): {
   node.becomeLeader();
   const contents = [node.rows()];
   const path = 'data/wal/000001.wal';
-  for (let i = 0; fs.peek(path).length < bytes; i++) {
+  for (let i = 0; fs.peekFile(path).length < bytes; i++) {
     node.ask([createWriteRequest(createPut(`k${i}`, 'v'.repeat(50)))]);
     contents.push(node.rows());
   }

@@ -23,7 +23,7 @@ export function formatError(error: unknown): string {
 
 /** Makes the disk throw a violation after `callsMax` further calls. */
 export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void {
-  const last = fs.calls + callsMax;
+  const last = fs.callCount + callsMax;
   fs.intercept = ({ number }) => {
     if (number > last) throw new Violation(`it makes more than ${callsMax} calls and never ends`);
     return undefined;
@@ -53,10 +53,10 @@ export function restart(scenario: Scenario, fs: CrashFileSystem): string {
 /** Runs one recovery, which must succeed and close all of its files. */
 function recoverOnce(scenario: Scenario, fs: CrashFileSystem, what: string): string {
   limitCalls(fs);
-  const openBefore = fs.openFiles;
+  const openBefore = fs.openFileCount;
   try {
     const found = scenario.recover(fs);
-    const left = fs.openFiles - openBefore;
+    const left = fs.openFileCount - openBefore;
     if (left > 0) throw new Violation(`${what} leaves ${left} files open`);
     return found;
   } catch (error) {

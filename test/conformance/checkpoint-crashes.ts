@@ -173,7 +173,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
         first.intercept = nthCall(n, { kind: 'powerCut' });
         try {
           readContents(open(first));
-          isThrough = first.calls < n;
+          isThrough = first.callCount < n;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
         }

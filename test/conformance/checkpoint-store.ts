@@ -154,7 +154,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
       for (let nth = 1; nth <= 40; nth++) {
         const { fs, store } = createStoreWithCheckpoint();
-        fs.intercept = nthCall(fs.calls + nth, { kind: 'error', errno: 'EMFILE' });
+        fs.intercept = nthCall(fs.callCount + nth, { kind: 'error', errno: 'EMFILE' });
         try {
           save(store, { index: 9, term: 1 }, ['second']);
         } catch (error) {
@@ -369,12 +369,12 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       for (let i = 0; i < 60; i++) {
         const files = listFiles(fs);
         const path = files[random.int(0, files.length - 1)] ?? expect.fail('no files');
-        const originalBytes = fs.peek(path);
+        const originalBytes = fs.peekFile(path);
         if (originalBytes.length === 0) continue;
         const damaged = originalBytes.slice();
         const damageOffset = random.int(0, originalBytes.length - 1);
         damaged[damageOffset] = (damaged[damageOffset] ?? 0) ^ (1 << random.int(0, 7));
-        fs.poke(path, damaged);
+        fs.overwriteFile(path, damaged);
         try {
           const reopenedStore = open(copyDisk(fs));
           expect(readContents(reopenedStore), `${path}, byte ${damageOffset}`).toEqual(right);
@@ -382,7 +382,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
           if (!(error instanceof CorruptionError || error instanceof StorageError)) throw error;
           found += 1;
         }
-        fs.poke(path, originalBytes);
+        fs.overwriteFile(path, originalBytes);
       }
       expect(found).toBeGreaterThan(10);
     });

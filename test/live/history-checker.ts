@@ -34,9 +34,9 @@ export class HistoryChecker {
   }
 
   /** Checks the deferred groups with a higher step limit, and returns their violations. */
-  checkDeferred(isOver: () => boolean): readonly string[] {
+  checkDeferred(shouldStop: () => boolean): readonly string[] {
     return this.#deferred.splice(0).flatMap((operations) => {
-      const verdict = checkHistory(operations, { stepsMax: HARD_STEPS_MAX, isOver });
+      const verdict = checkHistory(operations, { stepsMax: HARD_STEPS_MAX, shouldStop });
       if (verdict.kind !== 'undecided') return this.#recordVerdict(operations, verdict);
       this.#undecided += 1;
       return [];

@@ -64,7 +64,7 @@ describe('BootIds', () => {
       let fs = createDisk();
       const told: number[] = [];
       for (let run = 1; run <= 4; run++) {
-        const atCall = fs.calls + random.int(1, 6);
+        const atCall = fs.callCount + random.int(1, 6);
         fs.intercept = (call) => (call.number === atCall ? { kind: 'powerCut' } : undefined);
         try {
           const { all } = new BootIds(fs, 'data', run);

@@ -37,7 +37,7 @@ describe('a node after a handshake', () => {
 describe('handshakes in a cluster', () => {
   test('complete even if hellos are lost', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 4 });
-    for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, { loss: 0.7 });
+    for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, { lossChance: 0.7 });
     network.run(2000);
     network.heal();
     network.runUntilElected();

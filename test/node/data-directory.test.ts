@@ -37,7 +37,7 @@ function copyTree(fs: CrashFileSystem, from: string, to: string): void {
   fs.makeDirectory(to);
   for (const name of fs.list(from)) {
     if (FOLDERS.includes(name)) copyTree(fs, `${from}/${name}`, `${to}/${name}`);
-    else fs.poke(`${to}/${name}`, fs.peek(`${from}/${name}`));
+    else fs.overwriteFile(`${to}/${name}`, fs.peekFile(`${from}/${name}`));
   }
 }
 

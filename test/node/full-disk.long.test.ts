@@ -100,7 +100,7 @@ describe('Node without space for its log', () => {
     expect(segments()).toBe(2);
     solo.fs.capacityBytes = Infinity;
     expect(withoutHandshakes(solo.turn(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
-    const opening = solo.fs.peek('data/wal/000002.wal')[24 + 8];
+    const opening = solo.fs.peekFile('data/wal/000002.wal')[24 + 8];
     expect(opening, 'type of the first record').toBe(2);
   });
 });

@@ -195,10 +195,10 @@ describe('Handshakes', () => {
   ])('rejects a node %s, and records nothing about it', (_name, odd, says) => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
-    const { calls } = fs;
+    const { callCount } = fs;
     expect(getRejectReason(handshakes, 2, { ...createHello(2), ...odd })).toBe(says);
     expect(handshakes.isAccepted(2)).toBe(false);
-    expect(fs.calls).toBe(calls);
+    expect(fs.callCount).toBe(callCount);
   });
 
   test('rejects a peer on a new data directory, even after a restart, and accepts its old directory again', () => {
@@ -314,9 +314,9 @@ describe('Handshakes', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
     handshakes.handleHello(2, createHello(2));
-    const { calls } = fs;
+    const { callCount } = fs;
     handshakes.handleHello(2, createHello(2));
-    expect(fs.calls).toBe(calls);
+    expect(fs.callCount).toBe(callCount);
   });
 
   test.each(['EIO', 'ENOSPC'] as const)('does not accept a peer that it could not record: %s', (errno) => {
@@ -331,7 +331,7 @@ describe('Handshakes', () => {
     'rejects a damaged peers.json: %j',
     (text) => {
       const fs = createDurableDisk();
-      fs.poke(
+      fs.overwriteFile(
         'data/peers.json',
         Uint8Array.from(text, (c) => c.charCodeAt(0)),
       );
@@ -360,16 +360,16 @@ describe('Handshakes', () => {
   test('detects a single flipped bit in peers.json', () => {
     const fs = createDurableDisk();
     open(fs).handleHello(2, createHello(2, 'first'));
-    const whole = fs.peek('data/peers.json');
+    const whole = fs.peekFile('data/peers.json');
     expect(decodeUtf8(whole)).toContain('"first"');
     for (let bit = 0; bit < 8 * whole.length; bit += getStride()) {
       const bytes = whole.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      fs.poke('data/peers.json', bytes);
+      fs.overwriteFile('data/peers.json', bytes);
       expect(() => open(fs), `bit ${bit}`).toThrow(CorruptionError);
       expect(() => open(fs), `bit ${bit}`).toThrow(/^Cannot read "data\/peers.json": /);
     }
-    fs.poke('data/peers.json', whole);
+    fs.overwriteFile('data/peers.json', whole);
     expect(getRejectReason(open(fs), 2, createHello(2, 'second'))).toContain('is on a new data directory');
   });
 
@@ -389,7 +389,7 @@ describe('Handshakes during membership changes', () => {
   test('accepts a node that waits to be added, and records nothing about it', () => {
     const fs = createDurableDisk();
     const handshakes = open(fs);
-    const { calls } = fs;
+    const { callCount } = fs;
     expect(handshakes.handleHello(4, joining)).toEqual({
       rejection: undefined,
       isAccepted: true,
@@ -397,7 +397,7 @@ describe('Handshakes during membership changes', () => {
     });
     expect(handshakes.isAccepted(4)).toBe(true);
     expect(handshakes.members).toEqual([2, 3]);
-    expect(fs.calls).toBe(calls);
+    expect(fs.callCount).toBe(callCount);
   });
 
   test('repeats the handshake with a node that was added, and then records its directory', () => {

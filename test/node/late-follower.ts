@@ -64,7 +64,7 @@ export function startWithSnapshot(
   network.restored(POSITION);
   for (const id of [1, 2]) {
     network.crash(id);
-    network.host(id).fs.poke(`data/snapshots/${SNAPSHOT_NAME}`, bytes);
+    network.host(id).fs.overwriteFile(`data/snapshots/${SNAPSHOT_NAME}`, bytes);
     network.start(id);
   }
   return { network, watch: new SnapshotObserver(network), totalBytes: bytes.length };
@@ -81,7 +81,7 @@ function buildSnapshot(rows: number, rowBytes: number): Uint8Array {
   finishCheckpoint(
     new Checkpoints(store).begin(POSITION, bootstrapConfig([1, 2, 3]), machine.formatStateLines()),
   );
-  return fs.peek(`${DIRECTORY}/${SNAPSHOT_NAME}`);
+  return fs.peekFile(`${DIRECTORY}/${SNAPSHOT_NAME}`);
 }
 
 export function isInstalled(network: NodeNetwork): boolean {
@@ -104,7 +104,7 @@ export function degradeLinks(network: NodeNetwork, condition: Parameters<NodeNet
 /** Checks that a snapshot of `rows` values of 64 KiB arrives although every tenth frame is lost, and delays no heartbeat. */
 export function expectTransferDespiteLosses(rows: number): void {
   const { network, watch, totalBytes } = startWithSnapshot({ rows, rowBytes: 65_536 });
-  degradeLinks(network, { loss: 0.1 });
+  degradeLinks(network, { lossChance: 0.1 });
   expect(totalBytes).toBeGreaterThan(rows * 65_536);
   expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
   expect(watch.longestGapMs).toBeLessThanOrEqual(2 * HEARTBEAT_MS);

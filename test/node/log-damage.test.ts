@@ -21,12 +21,12 @@ const FIRST = 'data/wal/000001.wal';
 
 /** Flips a bit in one record of a segment. Records are numbered from 0. */
 function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
-  const bytes = fs.peek(path);
+  const bytes = fs.peekFile(path);
   const { records } = scanSegment(bytes, Number(/(\d+)\.wal/.exec(path)?.[1]));
   const payload = records[record]?.payload;
   expect(payload).toBeDefined();
   if (payload !== undefined) payload[payload.length - 1] = (payload.at(-1) ?? 0) ^ 1;
-  fs.poke(path, bytes);
+  fs.overwriteFile(path, bytes);
 }
 
 const OPTIONS = { directory: 'data', safetyHooks: SAFETY_HOOKS, canRestoreFromPeers: (): boolean => false };
@@ -102,10 +102,10 @@ describe('LogStore.open() of a damaged log', () => {
   test('fails if no peer can restore the log', () => {
     const fs = createDiskWithFourEntries();
     damage(fs, 1);
-    const before = fs.peek(FIRST);
+    const before = fs.peekFile(FIRST);
     expect(() => reopen(fs, false)).toThrow(CorruptionError);
     expect(() => reopen(fs, false)).toThrow(/offset \d+/);
-    expect([fs.peek(FIRST), fs.exists('data/lost.json'), fs.exists('data/damaged')]).toEqual([
+    expect([fs.peekFile(FIRST), fs.exists('data/lost.json'), fs.exists('data/damaged')]).toEqual([
       before,
       false,
       false,
@@ -202,7 +202,7 @@ describe('LogStore.open() of a damaged log', () => {
     for (let n = 1; ; n++) {
       const fs = createDiskWithFourEntries();
       damage(fs, 1);
-      fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
+      fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
         reopen(fs);
         expect(n).toBeGreaterThan(20);

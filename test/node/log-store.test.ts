@@ -284,7 +284,7 @@ describe('LogStore', () => {
       const hard = { term: 7, vote: 3, commit: 0 };
       append(store, 1, 1, 5, hard);
       fs.intercept = ({ kind, path }) => {
-        const isRecord = kind === 'write' && path.endsWith('2.wal') && fs.peek(path).length > 0;
+        const isRecord = kind === 'write' && path.endsWith('2.wal') && fs.peekFile(path).length > 0;
         if (!isRecord) return undefined;
         return what === 'a crash' ? { kind: 'powerCut' } : { kind: 'error', errno: 'ENOSPC' };
       };
@@ -310,7 +310,7 @@ describe('LogStore', () => {
         const { store } = open(fs, 100);
         append(store, 1, 1, 8, { term: 1, vote: 2, commit: 5 });
         // The next leader replaces the uncommitted entries. This write begins a new segment.
-        fs.intercept = nthCall(fs.calls + call, fault);
+        fs.intercept = nthCall(fs.callCount + call, fault);
         try {
           append(store, 2, 6, 8, { term: 2, vote: 3, commit: 8 });
         } catch (error) {
@@ -467,13 +467,14 @@ describe('LogStore', () => {
 function clone(fs: CrashFileSystem, seed: number): CrashFileSystem {
   const copy = newDisk();
   for (const directory of ['data/wal', 'data/snapshots'])
-    for (const name of fs.list(directory)) copy.poke(`${directory}/${name}`, fs.peek(`${directory}/${name}`));
+    for (const name of fs.list(directory))
+      copy.overwriteFile(`${directory}/${name}`, fs.peekFile(`${directory}/${name}`));
   const random = new Random(seed);
   const last = copy.list('data/wal').at(-1);
   if (last === undefined) return copy;
   const path = `data/wal/${last}`;
-  const bytes = copy.peek(path);
-  copy.poke(path, bytes.subarray(0, bytes.length - random.int(0, 40)));
+  const bytes = copy.peekFile(path);
+  copy.overwriteFile(path, bytes.subarray(0, bytes.length - random.int(0, 40)));
   return copy;
 }
 
@@ -538,9 +539,9 @@ class Workload {
 describe('LogStore when a file system call fails', () => {
   const calls = ((): number => {
     const life = new Workload(newDisk());
-    const before = life.fs.calls;
+    const before = life.fs.callCount;
     life.run();
-    return life.fs.calls - before;
+    return life.fs.callCount - before;
   })();
 
   const faults: readonly Fault[] = [
@@ -554,7 +555,7 @@ describe('LogStore when a file system call fails', () => {
     let failed = 0;
     for (let call = 1; call <= calls; call++) {
       const life = new Workload(newDisk());
-      const start = life.fs.calls;
+      const start = life.fs.callCount;
       life.fs.intercept = (each) => {
         if (each.number !== start + call) return undefined;
         if (fault.kind === 'dropPages' && each.kind !== 'sync') return undefined;
@@ -577,7 +578,7 @@ describe('LogStore when a file system call fails', () => {
   test('loses nothing that was synced when the power fails', () => {
     for (let call = 1; call <= calls; call++) {
       const life = new Workload(newDisk());
-      life.fs.intercept = nthCall(life.fs.calls + call, { kind: 'powerCut' });
+      life.fs.intercept = nthCall(life.fs.callCount + call, { kind: 'powerCut' });
       expect(() => life.run(), `call ${call}`).toThrow(PowerCut);
       for (let seed = 1; seed <= 3; seed++) life.check(recover(life.fs.crash(new Random(seed))));
     }
@@ -590,9 +591,9 @@ describe('LogStore when a file system call fails', () => {
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     expect(() => append(store, 1, 4, 4)).toThrow(StorageError);
     fs.intercept = undefined;
-    const syncs = fs.calls;
+    const syncs = fs.callCount;
     expect(() => store.sync()).toThrow('it failed before and is not trusted');
     expect(() => append(store, 1, 5, 5)).toThrow('it failed before and is not trusted');
-    expect(fs.calls).toBe(syncs);
+    expect(fs.callCount).toBe(syncs);
   });
 });

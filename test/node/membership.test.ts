@@ -190,11 +190,11 @@ describe('a membership change', () => {
     const leader = cluster.runUntilElected().id;
     cluster.run(cluster.nowMs + 500);
     const asked = other(leader);
-    cluster.messages.lose(({ envelope }) => envelope.kind === 'forwarded');
+    cluster.messages.startDropping(({ envelope }) => envelope.kind === 'forwarded');
     const submission = cluster.submit(asked, { kind: 'changeMembers', changes: [add(4)] });
     cluster.run(cluster.nowMs + 3);
     cluster.crash(leader);
-    cluster.messages.stopLosing();
+    cluster.messages.stopDropping();
     expect(cluster.runUntil(() => submission.outcome !== undefined, 10_000)).toBe(true);
     expect(submission.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
     const again = change(cluster, asked, add(4));
@@ -444,13 +444,13 @@ describe('a node that lost its directory', () => {
     const leader = cluster.runUntilElected().id;
     const lost = other(leader);
     const { messages } = cluster;
-    messages.copy(
+    messages.startCopying(
       ({ from, to, envelope }) =>
         from === lost && to === leader && envelope.kind === 'raft' && envelope.message.kind === 'appendReply',
     );
     for (let i = 0; i < 50; i++) set(cluster, leader, `k${i}`);
     messages.stopHolding();
-    const late = messages.held.slice(-1);
+    const late = messages.heldMessages.slice(-1);
     expect(late).toHaveLength(1);
     cluster.wipe(lost);
     expect(change(cluster, leader, remove(lost)).kind).toBe('ok');
@@ -472,7 +472,7 @@ describe('hellos', () => {
     (lostIndex) => {
       const cluster = new NodeNetwork({ nodes: 3, seed: 17 });
       let count = 0;
-      cluster.messages.lose(
+      cluster.messages.startDropping(
         ({ from, to, envelope }) =>
           from === 1 && to === 2 && envelope.kind === 'hello' && count++ === lostIndex,
       );

@@ -4,12 +4,12 @@ import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut, encodeKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
-import type { Intercept } from '../../src/sim/engine/disk.ts';
+import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, createHello, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const EIO: Intercept = () => ({ kind: 'error', errno: 'EIO' });
+const EIO: CallInterceptor = () => ({ kind: 'error', errno: 'EIO' });
 
 describe('Node with a snapshot from a leader', () => {
   test("reports the snapshot's index as applied", () => {
@@ -117,12 +117,12 @@ describe('Node whose disk fails', () => {
     solo.deliverRaft(2, { ...append, round: 1 });
     expect(withoutHandshakes(solo.turn())).toEqual([]);
     solo.fs.intercept = undefined;
-    const { calls } = solo.fs;
+    const { callCount } = solo.fs;
     solo.deliverRaft(2, { ...append, round: 2 }, { kind: 'heartbeat', term: 1, commit: 2, round: 3 });
     solo.deliver(2, snapshotPart(1, { index: 10, term: 1 }));
     expect(withoutHandshakes(solo.turn(5000))).toEqual([]);
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
-    expect(solo.fs.calls).toBe(calls);
+    expect(solo.fs.callCount).toBe(callCount);
   });
 
   test('tells each client whether its request may have taken effect', () => {
@@ -166,10 +166,10 @@ describe('Node whose disk fails', () => {
     solo.turn();
     expect(solo.node.status().storage).toBe('failed');
     solo.fs.intercept = undefined;
-    const { calls } = solo.fs;
+    const { callCount } = solo.fs;
     solo.deliver(3, createHello(3));
     solo.turn();
-    expect(solo.fs.calls).toBe(calls);
+    expect(solo.fs.callCount).toBe(callCount);
   });
 
   test('stops cleanly if it cannot read the snapshot that a follower needs', () => {
@@ -287,11 +287,11 @@ describe('Node and forwarded requests', () => {
     const leader = network.leader?.id ?? 0;
     const other = leader === 1 ? 2 : 1;
     const { messages } = network;
-    messages.hold(
+    messages.startHolding(
       ({ from, to, envelope }) => from === leader && to === other && envelope.kind === 'forwarded',
     );
     const first = network.submit(other, SET);
-    expect(network.runUntil(() => messages.held.length === 1, 1000)).toBe(true);
+    expect(network.runUntil(() => messages.heldMessages.length === 1, 1000)).toBe(true);
     network.crash(other);
     expect(first.outcome).toBe('lost');
     network.start(other);

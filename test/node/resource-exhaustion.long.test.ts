@@ -169,9 +169,9 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
   test('waits for a descriptor, reports the remedy, and continues by itself', () => {
     const { network } = cluster({ storage, nodes: 1, segmentBytesMax: 2000 });
     const { fs, running } = network.host(1);
-    const filesMax = fs.openFiles;
+    const filesMax = fs.openFileCount;
     fs.intercept = (call) =>
-      needsDescriptor(call) && fs.openFiles >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
+      needsDescriptor(call) && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
     const replies = Array.from({ length: 30 }, (_one, i) => network.ask(1, set(`more ${i}`)));
     expect(replies.at(-1)).toMatchObject({
       code: 'overloaded',
@@ -200,7 +200,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
       for (let nth = 1; nth < 400; nth += 41) {
         const { network } = cluster({ storage, nodes: 1, segmentBytesMax: 2000 });
         const { fs, running } = network.host(1);
-        const first = fs.calls + nth;
+        const first = fs.callCount + nth;
         const mayFail = (call: Call): boolean =>
           errno.endsWith('MFILE') || errno === 'ENFILE'
             ? needsDescriptor(call)

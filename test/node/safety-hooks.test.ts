@@ -32,9 +32,9 @@ describe('mutants of the safety hooks', () => {
   });
 
   it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
-    for (const { name, safetyHooks, what } of SAFETY_HOOK_MUTANTS) {
+    for (const { name, safetyHooks, description } of SAFETY_HOOK_MUTANTS) {
       expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
-      expect(what, name).toMatch(/^[A-Z].*\.$/);
+      expect(description, name).toMatch(/^[A-Z].*\.$/);
     }
     expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());
   });

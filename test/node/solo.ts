@@ -210,7 +210,7 @@ export function snapshotPart(
       new StateMachine(store.engine).formatStateLines(),
     ),
   );
-  const bytes = fs.peek(`${DIRECTORY}/snapshots/${fs.list(`${DIRECTORY}/snapshots`).at(-1) ?? ''}`);
+  const bytes = fs.peekFile(`${DIRECTORY}/snapshots/${fs.list(`${DIRECTORY}/snapshots`).at(-1) ?? ''}`);
   const sum = crc32(bytes);
   return {
     kind: 'snapshotPart',

@@ -39,9 +39,9 @@ const TREE = {
 } satisfies StorageChoice;
 
 function flip(fs: CrashFileSystem, path: string, offset: number): void {
-  const bytes = fs.peek(path).slice();
+  const bytes = fs.peekFile(path).slice();
   bytes[offset] = (bytes[offset] ?? 0) ^ 4;
-  fs.poke(path, bytes);
+  fs.overwriteFile(path, bytes);
 }
 
 /** Flips a bit in every file whose name starts or ends with `part`, and returns the name of one of those files. */
@@ -181,7 +181,7 @@ function readFiles(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap
   const paths = folders
     .filter((folder) => fs.exists(`${home}/${folder}`))
     .flatMap((folder) => fs.list(`${home}/${folder}`).map((name) => `${home}/${folder}/${name}`));
-  return new Map(paths.map((path) => [path, crc32(fs.peek(path))]));
+  return new Map(paths.map((path) => [path, crc32(fs.peekFile(path))]));
 }
 
 function expectNothingSetAside(fs: CrashFileSystem): void {
@@ -284,7 +284,7 @@ function cutManifest(fs: CrashFileSystem, directory: string): void {
   const found = findManifest({ fs, directory }) ?? expect.fail('no manifest');
   const path = `${directory}/${formatManifestName(found.number)}`;
   expect(found.end).toBeGreaterThan(found.baseBytes);
-  fs.poke(path, fs.peek(path).slice(0, found.baseBytes));
+  fs.overwriteFile(path, fs.peekFile(path).slice(0, found.baseBytes));
 }
 
 function listTables(fs: CrashFileSystem, folder: string): readonly string[] {
@@ -342,7 +342,7 @@ describe('a manifest whose last records fail their checksums, like a torn write'
       const { number, baseBytes, end } = findManifest({ fs, directory }) ?? expect.fail('no manifest');
       const path = `${directory}/${formatManifestName(number)}`;
       const start = baseBytes + Math.floor((end - baseBytes) * (1 - share));
-      fs.poke(path, fs.peek(path).slice().fill(0, start));
+      fs.overwriteFile(path, fs.peekFile(path).slice().fill(0, start));
       expect(network.start(rotten)).toBe(true);
       network.run(network.nowMs + 3000);
       expectRepaired(network, rotten);
@@ -384,8 +384,8 @@ describe('a node that sets its damaged data aside', () => {
   test('keeps its term, vote and last index through a power cut at any call', LONG, () => {
     for (let n = 1; ; n++) {
       const fs = createDiskWithAcknowledgedLog();
-      const log = fs.peek('data/wal/000001.wal').slice();
-      fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
+      const log = fs.peekFile('data/wal/000001.wal').slice();
+      fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
         new Solo({ fs }).node.stop();
         expect(n).toBeGreaterThan(25);
@@ -401,7 +401,7 @@ describe('a node that sets its damaged data aside', () => {
       expect(after.exists('data/damage.json'), `call ${n}`).toBe(false);
       expect(after.list('data/damaged-data').length, `call ${n}`).toBeGreaterThan(0);
       // An operator can still find the original log.
-      expect(after.peek('data/damaged/000001.wal'), `call ${n}`).toEqual(log);
+      expect(after.peekFile('data/damaged/000001.wal'), `call ${n}`).toEqual(log);
     }
   });
 });

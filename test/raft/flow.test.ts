@@ -97,35 +97,35 @@ describe('replication', () => {
   it('limits the number of appends in flight to the window', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
-    expect(filterAppends(network.messages.held, 2)).toHaveLength(4);
+    expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(4);
     network.settle();
-    expect(network.node(2).memory.last.index).toBe(21);
+    expect(network.node(2).memoryLog.last.index).toBe(21);
   });
 
   it('limits the bytes in flight to the window', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
-    expect(filterAppends(network.messages.held, 2)).toHaveLength(5);
+    expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(5);
     network.settle();
-    expect(network.node(2).memory.last.index).toBe(21);
+    expect(network.node(2).memoryLog.last.index).toBe(21);
   });
 
   it('splits a long log into appends of bounded size', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
-    for (const packet of filterAppends(network.messages.held, 2)) {
+    for (const packet of filterAppends(network.messages.heldMessages, 2)) {
       if (packet.kind !== 'message' || packet.message.kind !== 'append') continue;
       expect(packet.message.entries.length).toBe(4);
     }
     network.settle();
-    expect(network.node(2).memory.last.index).toBe(41);
+    expect(network.node(2).memoryLog.last.index).toBe(41);
   });
 
   it('probes a silent follower once per heartbeat, with entries only the first time', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1 });
     let sent: Packet[] = [];
-    network.messages.lose((packet) => {
+    network.messages.startDropping((packet) => {
       if (packet.to === 3) sent.push(packet);
       return packet.to === 3;
     });
@@ -165,7 +165,7 @@ describe('replication', () => {
     network.step(1, { kind: 'campaign' });
     network.settle();
     expect(network.leader?.id).toBe(1);
-    expect(network.node(2).memory.last.hash).toBe(network.node(1).memory.last.hash);
+    expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
     expect(rejections).toBeLessThanOrEqual(4);
     // The limit allows for the probes, and for 40,001 entries of about 30 bytes in appends of 1 MiB.
     expect(sent).toBeLessThanOrEqual(8);

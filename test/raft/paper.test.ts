@@ -389,8 +389,8 @@ describe('§5.3 log replication', () => {
       network.step(1, { kind: 'campaign' });
       network.settle();
       expect(network.leader?.id).toBe(1);
-      expect(network.node(2).memory.entries.map(({ term }) => term)).toEqual([...LEADER, 8]);
-      expect(network.node(2).memory.last.hash).toBe(network.node(1).memory.last.hash);
+      expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER, 8]);
+      expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
       expect(rejections).toBeLessThanOrEqual(rejectionsMax);
     },
   );

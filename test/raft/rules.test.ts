@@ -86,9 +86,9 @@ describe('broken rules', () => {
 
   it('every mutant has a unique name, breaks exactly one rule, and has a script', () => {
     expect(new Set(RULE_MUTANTS.map((twin) => twin.name)).size).toBe(RULE_MUTANTS.length);
-    for (const { name, rules, what } of RULE_MUTANTS) {
+    for (const { name, rules, description } of RULE_MUTANTS) {
       expect(listDifferences(rules, RULES), name).toHaveLength(1);
-      expect(what, name).toMatch(/^[A-Z].*\.$/);
+      expect(description, name).toMatch(/^[A-Z].*\.$/);
       expect(CAUGHT.has(name), name).toBe(true);
     }
     expect(CAUGHT.size).toBe(RULE_MUTANTS.length);

@@ -32,7 +32,7 @@ function open(fs: FileSystem, changes: Partial<DataDirectoryOptions> = {}): Data
 function formatSealedJson(fields: Readonly<Record<string, unknown>>): string {
   const fs = new CrashFileSystem();
   writeSealedJson(fs, '.', 'file', fields);
-  return toLatin1(fs.peek('file'));
+  return toLatin1(fs.peekFile('file'));
 }
 
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
@@ -46,7 +46,7 @@ describe('DataDirectory', () => {
     expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', fresh: true });
     const after = crashWorstCase(fs);
     expect(after.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
-    expect(Buffer.from(after.peek(`${PATH}/node.json`)).toString()).toBe(
+    expect(Buffer.from(after.peekFile(`${PATH}/node.json`)).toString()).toBe(
       '{"format":3,"cluster":"demo","nodeId":1,"incarnation":"first","crc32":"58db6765"}\n',
     );
   });
@@ -145,12 +145,12 @@ describe('DataDirectory', () => {
       const fs = new CrashFileSystem();
       fs.makeDirectory(PATH);
       const bytes = Buffer.from(text, 'latin1');
-      fs.poke(`${PATH}/node.json`, bytes);
+      fs.overwriteFile(`${PATH}/node.json`, bytes);
       expect(() => open(fs), text).toThrow(kind);
       expect(() => open(fs), text).toThrow(message);
       expect(() => open(fs), text).toThrow(`"${PATH}/node.json"`);
       expect(fs.list(PATH)).toEqual(['node.json']);
-      expect(fs.peek(`${PATH}/node.json`)).toEqual(new Uint8Array(bytes));
+      expect(fs.peekFile(`${PATH}/node.json`)).toEqual(new Uint8Array(bytes));
     }
   });
 
@@ -158,13 +158,13 @@ describe('DataDirectory', () => {
     for (const name of ['photo.jpg', 'wal', '.bashrc', 'LOCK']) {
       const fs = new CrashFileSystem();
       fs.makeDirectory(PATH);
-      fs.poke(`${PATH}/${name}`, encodeUtf8('x'));
+      fs.overwriteFile(`${PATH}/${name}`, encodeUtf8('x'));
       fs.intercept = (call) => (call.kind === 'create' ? expect.fail(`created ${call.path}`) : undefined);
       expect(() => open(fs), name).toThrow(`it contains "${name}" but no "node.json"`);
       expect(fs.list(PATH)).toEqual([name]);
     }
     const fs = new CrashFileSystem();
-    fs.poke('file', encodeUtf8('x'));
+    fs.overwriteFile('file', encodeUtf8('x'));
     expect(() => open(fs, { path: 'file' })).toThrow(StorageError);
   });
 
@@ -179,7 +179,7 @@ describe('DataDirectory', () => {
   test('open() accepts an empty directory that is locked, and the root of a new volume', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory(`${PATH}/lost+found`);
-    fs.poke(`${PATH}/LOCK.7.local.0a1b2c3d.host`, new Uint8Array(0));
+    fs.overwriteFile(`${PATH}/LOCK.7.local.0a1b2c3d.host`, new Uint8Array(0));
     expect(open(fs).fresh).toBe(true);
   });
 
@@ -187,17 +187,17 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     open(fs);
     const path = `${PATH}/node.json`;
-    const intactBytes = fs.peek(path);
+    const intactBytes = fs.peekFile(path);
     expect(intactBytes.length).toBeGreaterThan(80);
     for (let bit = 0; bit < 8 * intactBytes.length; bit += getStride()) {
       const bytes = intactBytes.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      fs.poke(path, bytes);
+      fs.overwriteFile(path, bytes);
       expect(() => open(fs), `bit ${bit}`).toThrow(CorruptionError);
       expect(() => open(fs), `bit ${bit}`).toThrow(/^Cannot read "[^"]*": /);
-      expect(fs.peek(path)).toEqual(bytes);
+      expect(fs.peekFile(path)).toEqual(bytes);
     }
-    fs.poke(path, intactBytes);
+    fs.overwriteFile(path, intactBytes);
     expect(open(fs).incarnation).toBe('first');
   });
 
@@ -254,7 +254,7 @@ describe('DataDirectory', () => {
         expect(error).toBeInstanceOf(StorageError);
       }
       fs.intercept = undefined;
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
       const second = open(fs, { newIncarnation: () => 'second' });
       expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(second.incarnation);
       if (isDone) break;

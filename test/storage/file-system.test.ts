@@ -41,7 +41,7 @@ fileSystemConformance('CrashFileSystem', () => {
   fs.makeDirectory('/share/data');
   fs.intercept = ({ kind, path }) =>
     kind === 'syncDirectory' && path === '/share' ? { kind: 'error', errno: 'EINVAL' } : undefined;
-  return { fs, root: '/disk/root', unsyncable: '/share', dispose: () => expect(fs.openFiles).toBe(0) };
+  return { fs, root: '/disk/root', unsyncable: '/share', dispose: () => expect(fs.openFileCount).toBe(0) };
 });
 
 describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {
@@ -107,7 +107,7 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
   file.write(encodeUtf8('old'), 0);
   file.sync();
   fs.syncDirectory('.');
-  expect(fs.hasPending).toBe(false);
+  expect(fs.hasPendingChanges).toBe(false);
   return { fs, file };
 }
 
@@ -115,7 +115,7 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
 function captureImageAfterCut(seed: string): string {
   const { fs, file } = createDiskWithFile();
   for (let i = 0; i < 20; i++) file.write(new Uint8Array(700).fill(i + 65), i * 700);
-  return Buffer.from(fs.crash(new Random(seed)).peek('f')).toString();
+  return Buffer.from(fs.crash(new Random(seed)).peekFile('f')).toString();
 }
 
 describe('CrashFileSystem', () => {
@@ -124,11 +124,11 @@ describe('CrashFileSystem', () => {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('newer'), 0);
       fs.open('g', 'create').close();
-      expect(fs.hasPending).toBe(true);
+      expect(fs.hasPendingChanges).toBe(true);
       const after = fs.crash(new Random(0), mode);
-      expect(after.peek('f')).toEqual(encodeUtf8(mode === 'worst' ? 'old' : 'newer'));
+      expect(after.peekFile('f')).toEqual(encodeUtf8(mode === 'worst' ? 'old' : 'newer'));
       expect(after.list('.')).toEqual(mode === 'worst' ? ['f'] : ['f', 'g']);
-      expect(after.hasPending).toBe(false);
+      expect(after.hasPendingChanges).toBe(false);
     }
   });
 
@@ -159,7 +159,7 @@ describe('CrashFileSystem', () => {
       file.write(encodeUtf8('AB'), 0);
       file.write(encodeUtf8('CD'), 2);
       seen.add(
-        Buffer.from(fs.crash(new Random(seed)).peek('f'))
+        Buffer.from(fs.crash(new Random(seed)).peekFile('f'))
           .toString()
           .replaceAll('\0', '.'),
       );
@@ -173,7 +173,7 @@ describe('CrashFileSystem', () => {
     for (let seed = 0; seed < 50; seed++) {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('++'), 3);
-      const after = fs.crash(new Random(seed)).peek('f');
+      const after = fs.crash(new Random(seed)).peekFile('f');
       expect(Buffer.from(after.subarray(0, 3)).toString()).toBe('old');
     }
   });
@@ -188,7 +188,7 @@ describe('CrashFileSystem', () => {
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'write');
     expect(() => file.write(encodeUtf8('NEW'), 0)).toThrow(PowerCut);
     expect(() => fs.list('.')).toThrow(PowerCut);
-    expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(encodeUtf8('NEW'));
+    expect(fs.crash(new Random(0), 'best').peekFile('f')).toEqual(encodeUtf8('NEW'));
     expect(() => fs.exists('f')).toThrow(PowerCut);
   });
 
@@ -197,7 +197,7 @@ describe('CrashFileSystem', () => {
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'sync');
     file.write(encodeUtf8('NEW'), 0);
     expect(() => file.sync()).toThrow(PowerCut);
-    expect(crashWorstCase(fs).peek('f')).toEqual(encodeUtf8('old'));
+    expect(crashWorstCase(fs).peekFile('f')).toEqual(encodeUtf8('old'));
   });
 
   test('after a failed sync, reads show the new bytes and the next sync succeeds, but the disk keeps the old bytes', () => {
@@ -206,8 +206,8 @@ describe('CrashFileSystem', () => {
     file.write(encodeUtf8('NEW'), 0);
     expect(() => file.sync()).toThrow('Cannot sync "f": EIO: i/o error');
     file.sync();
-    expect(fs.peek('f')).toEqual(encodeUtf8('NEW'));
-    expect(fs.crash(new Random(0), 'best').peek('f')).toEqual(encodeUtf8('old'));
+    expect(fs.peekFile('f')).toEqual(encodeUtf8('NEW'));
+    expect(fs.crash(new Random(0), 'best').peekFile('f')).toEqual(encodeUtf8('old'));
   });
 
   test('a file that is extended in advance takes space only for the bytes written to it', () => {
@@ -240,7 +240,7 @@ describe('CrashFileSystem', () => {
       file.write(encodeUtf8('AB'), 0);
       file.write(encodeUtf8('CD'), 2);
       const after = fs.crash(new Random(seed));
-      seen.add(Buffer.from(after.peek('f')).toString().replaceAll('\0', '.'));
+      seen.add(Buffer.from(after.peekFile('f')).toString().replaceAll('\0', '.'));
     }
     for (const image of ['', '......', 'AB....', '..CD..', 'ABCD..', 'A.CD..', 'AB', '..CD', 'ABCD'])
       expect(seen).toContain(image);
@@ -255,7 +255,7 @@ describe('CrashFileSystem', () => {
       for (const size of sizes) file.truncate(size);
       file.sync();
       expect(file.size()).toBe(1);
-      expect(crashWorstCase(fs).peek('f')).toEqual(encodeUtf8(sizes.length === 1 ? 'old' : 'o'));
+      expect(crashWorstCase(fs).peekFile('f')).toEqual(encodeUtf8(sizes.length === 1 ? 'old' : 'o'));
     }
   });
 
@@ -266,10 +266,10 @@ describe('CrashFileSystem', () => {
     expect(file.size()).toBe(5);
     file.truncate(0);
     file.write(encodeUtf8('12345'), 0);
-    expect(fs.peek('f')).toEqual(encodeUtf8('12345'));
+    expect(fs.peekFile('f')).toEqual(encodeUtf8('12345'));
     fs.intercept = nthCall(4, { kind: 'shortWrite', errno: 'ENOSPC', bytes: 2 }, 'write');
     expect(() => file.write(encodeUtf8('abc'), 0)).toThrow(/ENOSPC/);
-    expect(fs.peek('f')).toEqual(encodeUtf8('ab345'));
+    expect(fs.peekFile('f')).toEqual(encodeUtf8('ab345'));
   });
 });
 
@@ -281,7 +281,7 @@ describe('files', () => {
       fs.makeDirectory('d');
       fs.syncDirectory('.');
       replaceFile(fs, 'd', 'f', [encodeUtf8('old')]);
-      const start = fs.calls;
+      const start = fs.callCount;
       fs.intercept = nthCall(start + n, { kind: 'powerCut' });
       let done = false;
       try {
@@ -308,12 +308,12 @@ describe('files', () => {
     expect(() => replaceFile(fs, '.', 'f', [encodeUtf8('brand new')])).toThrow(/ENOSPC/);
     expect(fs.list('.')).toEqual(['f']);
     expect(readTextFile(fs, 'f')).toBe('old');
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('readTextFile() rejects a file that is not UTF-8', () => {
     const fs = new CrashFileSystem();
-    fs.poke('f', Uint8Array.of(0xff));
+    fs.overwriteFile('f', Uint8Array.of(0xff));
     expect(() => readTextFile(fs, 'f')).toThrow(CorruptionError);
   });
 

@@ -53,7 +53,7 @@ describe('IncomingSnapshot', () => {
     expect(() => incoming.verify()).toThrow('Only a complete snapshot');
     take(300, bytes.length);
     expect(verifyAll(incoming)).toBe('whole');
-    expect(equalBytes(fs.peek(incoming.path), bytes)).toBe(true);
+    expect(equalBytes(fs.peekFile(incoming.path), bytes)).toBe(true);
   });
 
   test.each(['size', 'truncate'] as const)(
@@ -64,7 +64,7 @@ describe('IncomingSnapshot', () => {
       open(fs, bytes).close();
       fs.intercept = nthCall(1, { kind: 'error', errno: 'EIO' }, kind);
       expect(() => open(fs, bytes)).toThrow(StorageError);
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
     },
   );
 
@@ -84,7 +84,7 @@ describe('IncomingSnapshot', () => {
       else fs = fs.crash(random);
       incoming = open(fs, bytes);
       if (incoming.received > 0) resumed += 1;
-      const held = fs.peek(incoming.path).subarray(0, incoming.received);
+      const held = fs.peekFile(incoming.path).subarray(0, incoming.received);
       if (!equalBytes(held, bytes.subarray(0, incoming.received))) expect.fail(`run ${run}`);
       for (const slice of slices) incoming.write(...slice);
       expect(verifyAll(incoming)).toBe('whole');
@@ -139,6 +139,6 @@ describe('IncomingSnapshot', () => {
     incoming.discard();
     incoming.close();
     expect(fs.list(DIRECTORY)).toEqual([]);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 });

@@ -22,7 +22,10 @@ function getSnapshotPath(index: number): string {
 /** Creates a disk with one checkpoint that consists of these lines. */
 function createDisk(index: number, lines: readonly string[], header: object = {}): CrashFileSystem {
   const fs = newDisk();
-  fs.poke(getSnapshotPath(index), buildSnapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
+  fs.overwriteFile(
+    getSnapshotPath(index),
+    buildSnapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines),
+  );
   return fs;
 }
 
@@ -43,7 +46,7 @@ describe('MemoryStore', () => {
     writer.delete('size');
     save(store, { index: 3, term: 1, config: [1] }, ['{"sessions":0}']);
     expect(
-      Buffer.from(fs.peek(getSnapshotPath(3)))
+      Buffer.from(fs.peekFile(getSnapshotPath(3)))
         .toString()
         .split('\n')
         .slice(0, -2),
@@ -65,7 +68,7 @@ describe('MemoryStore', () => {
       store.engine.compact(200);
       if (isWorkedOut) finishWork(store.engine);
       save(store, { index: 3, term: 1 });
-      return Buffer.from(fs.peek(getSnapshotPath(3))).toString();
+      return Buffer.from(fs.peekFile(getSnapshotPath(3))).toString();
     });
     expect(files[0]).toBe(files[1]);
   });
@@ -135,7 +138,7 @@ describe('MemoryStore', () => {
       end(steps);
       finishWork(store.engine);
       expect(store.engine.versions).toBeLessThan(held);
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
     }
   });
 
@@ -160,7 +163,7 @@ describe('MemoryStore', () => {
     const scan = store.engine.scan(ALL_KEYS, NOW);
     steps.advance();
     store.close();
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
     expect(scan.next().done).toBe(true);
     expect(open(fs).newest).toBeUndefined();
   });

@@ -43,7 +43,7 @@ describe('a newer format', () => {
     view.setUint32(20, crc32(header, 0, 20), true);
     const fs = new CrashFileSystem();
     fs.makeDirectory('wal');
-    fs.poke('wal/000001.wal', header);
+    fs.overwriteFile('wal/000001.wal', header);
     expect(() => Wal.open({ fs, directory: 'wal' })).toThrow(
       new StorageError(
         'Cannot open segment "wal/000001.wal": its format is 9, this program reads up to 1; start a later version of it',

@@ -14,7 +14,7 @@ fileSystemConformance('OverlayFileSystem', () => {
     fs: new OverlayFileSystem(base),
     root: '/disk/root',
     unsyncable: '/share',
-    dispose: () => expect(base.openFiles).toBe(0),
+    dispose: () => expect(base.openFileCount).toBe(0),
   };
 });
 
@@ -22,7 +22,7 @@ describe('OverlayFileSystem', () => {
   test('shows the files of the base until they are changed, and never writes to the base', () => {
     const base = new CrashFileSystem();
     base.makeDirectory('d');
-    for (const name of ['a', 'b', 'c']) base.poke(`d/${name}`, encodeUtf8(`old ${name}`));
+    for (const name of ['a', 'b', 'c']) base.overwriteFile(`d/${name}`, encodeUtf8(`old ${name}`));
     const fs = new OverlayFileSystem(base);
     replaceFile(fs, 'd', 'a', [encodeUtf8('new a')]);
     fs.remove('d/b');

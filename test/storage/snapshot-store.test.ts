@@ -64,7 +64,7 @@ describe('SnapshotStore', () => {
     save(store, { index: 1, term: 1 }, []);
     fs.intercept = nthCall(1, { kind: 'error', errno: 'EIO' }, 'size');
     expect(() => store.open(1)).toThrow(StorageError);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('save() writes a durable, human-readable file that reads back unchanged', () => {
@@ -76,7 +76,7 @@ describe('SnapshotStore', () => {
       meta: { index: 12, term: 3, sessions: [1, { id: 2 }] },
       lines,
     });
-    const text = Buffer.from(after.peek(getSnapshotPath(12))).toString();
+    const text = Buffer.from(after.peekFile(getSnapshotPath(12))).toString();
     expect(text).toMatch(
       /^\{"format":2,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
     );
@@ -95,7 +95,7 @@ describe('SnapshotStore', () => {
     };
     save(store, { index: 2, term: 1 }, lines);
     expect(readNewest(store)?.lines.join('\n') === lines.join('\n')).toBe(true);
-    const size = fs.peek(getSnapshotPath(2)).length;
+    const size = fs.peekFile(getSnapshotPath(2)).length;
     expect(writes).toBe(Math.ceil(size / 65_536) + 1);
   });
 
@@ -108,7 +108,7 @@ describe('SnapshotStore', () => {
     expect([abortedWriter.advance(), abortedWriter.advance()]).toEqual([false, false]);
     abortedWriter.abort();
     expect(store.indexes()).toEqual([1]);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
     const writer = new CheckpointSteps(store.save({ index: 3, term: 1 }, lines));
     let steps = 1;
     for (; !writer.advance(); steps++) expect(readNewest(store)?.lines).toEqual(['old']);
@@ -143,7 +143,7 @@ describe('SnapshotStore', () => {
         const store = openStore(fs);
         save(store, { index: 1, term: 1 }, ['first']);
         save(store, { index: 5, term: 1 }, ['old']);
-        fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
+        fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
         let saved = false;
         try {
           save(store, { index: 9, term: 2 }, ['n'.repeat(100_000), 'e', 'w']);
@@ -169,7 +169,7 @@ describe('SnapshotStore', () => {
       const fs = newDisk();
       const store = openStore(fs);
       save(store, { index: 5, term: 1 }, ['old']);
-      fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'ENOSPC' });
+      fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'ENOSPC' });
       let saved = false;
       try {
         save(store, { index: 9, term: 2 }, ['new']);
@@ -178,7 +178,7 @@ describe('SnapshotStore', () => {
         expect(error).toBeInstanceOf(StorageError);
       }
       fs.intercept = undefined;
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
       const shown = readNewest(openStore(fs));
       expect(saved ? [9] : [5, 9]).toContain(shown?.meta.index);
       // The snapshot that a store returns is durable, even if the save that wrote it failed at its last call.
@@ -196,20 +196,20 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     save(store, { index: 9, term: 2 }, ['{"k":"a"}', '{"k":"b"}']);
-    const intactBytes = fs.peek(getSnapshotPath(9));
+    const intactBytes = fs.peekFile(getSnapshotPath(9));
     for (let bit = 0; bit < intactBytes.length * 8; bit++) {
       const damaged = intactBytes.slice();
       damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      fs.poke(getSnapshotPath(9), damaged);
+      fs.overwriteFile(getSnapshotPath(9), damaged);
       expect(() => readNewest(store), `bit ${bit}`).toThrow(CorruptionError);
     }
     for (let length = 0; length < intactBytes.length; length++) {
-      fs.poke(getSnapshotPath(9), intactBytes.slice(0, length));
+      fs.overwriteFile(getSnapshotPath(9), intactBytes.slice(0, length));
       expect(() => readNewest(store), `length ${length}`).toThrow(
         /^Cannot open snapshot "snapshots\/snapshot-0+9.jsonl": /,
       );
     }
-    fs.poke(getSnapshotPath(9), Buffer.concat([intactBytes, encodeUtf8('\n')]));
+    fs.overwriteFile(getSnapshotPath(9), Buffer.concat([intactBytes, encodeUtf8('\n')]));
     expect(() => readNewest(store)).toThrow(CorruptionError);
   });
 
@@ -217,16 +217,16 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
-    fs.poke(getSnapshotPath(6), fs.peek(getSnapshotPath(5)));
+    fs.overwriteFile(getSnapshotPath(6), fs.peekFile(getSnapshotPath(5)));
     expect(() => readNewest(store)).toThrow(/snapshot-0+6.jsonl": its header names snapshot 5$/);
     fs.remove(getSnapshotPath(6));
-    fs.poke(`${DIRECTORY}/notes.txt`, encodeUtf8('x'));
+    fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('x'));
     expect(() => readNewest(store)).toThrow(/"notes.txt" does not belong there/);
   });
 
   test('a new store removes unfinished files', () => {
     const fs = newDisk();
-    fs.poke(`${getSnapshotPath(7)}.tmp`, encodeUtf8('{"index":7'));
+    fs.overwriteFile(`${getSnapshotPath(7)}.tmp`, encodeUtf8('{"index":7'));
     expect(readNewest(openStore(fs))).toBeUndefined();
     expect(fs.list(DIRECTORY)).toEqual([]);
   });
@@ -241,7 +241,7 @@ describe('SnapshotStore', () => {
     file.close();
     const after = readNewest(openStore(crashWorstCase(fs)));
     expect(after).toEqual({ meta: { index: 9, term: 2, config: [1, 2, 3] }, lines: ['a', 'b'] });
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('install() rejects a snapshot that is not completely verified', () => {
@@ -261,7 +261,7 @@ describe('SnapshotStore', () => {
         const fs = newDisk();
         const store = openStore(fs);
         save(store, { index: 5, term: 1 }, ['old']);
-        fs.intercept = nthCall(fs.calls + n, fault);
+        fs.intercept = nthCall(fs.callCount + n, fault);
         try {
           store.install(deliverSnapshot(store, { index: 9, term: 2 }, bytes)).close();
           isDone = true;
@@ -309,7 +309,10 @@ describe('SnapshotStore', () => {
   test('rejects a snapshot with a newer format with a clear error', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.poke(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
+    fs.overwriteFile(
+      getSnapshotPath(9),
+      buildSnapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']),
+    );
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
       /^Cannot open snapshot ".*9.jsonl": its format is 3, this program reads up to 2; start a later version of it$/,
@@ -320,7 +323,7 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
-    for (const name of names) fs.poke(`${DIRECTORY}/${name}`, encodeUtf8('x'));
+    for (const name of names) fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('x'));
     expect(store.indexes()).toEqual([]);
     save(store, { index: 5, term: 1 }, []);
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.part'))).toEqual(names.slice(1));

@@ -54,7 +54,7 @@ export function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   for (const path of listFiles(fs)) {
     copy.makeDirectory(path.slice(0, path.lastIndexOf('/')));
-    copy.poke(path, fs.peek(path));
+    copy.overwriteFile(path, fs.peekFile(path));
   }
   return copy;
 }

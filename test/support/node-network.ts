@@ -17,7 +17,7 @@ import type { CrashFileSystem, CrashMode } from '../../src/sim/engine/disk.ts';
 import type { HostResult, NodePlan } from '../../src/sim/engine/host.ts';
 import type { MessageControl } from '../../src/sim/engine/message-control.ts';
 import { FAULTLESS_LINK, type LinkQuality } from '../../src/sim/engine/network.ts';
-import { Invariants } from '../../src/sim/fuzz/invariants.ts';
+import { InvariantChecker } from '../../src/sim/fuzz/invariants.ts';
 import { type ClientResponse, Scheduler } from '../../src/sim/engine/scheduler.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { InProcessHost } from '../../src/sim/engine/in-process-host.ts';
@@ -35,7 +35,7 @@ export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'
 export interface Submission {
   readonly node: NodeId;
   readonly request: Request;
-  /** The outcome is undefined until the response arrives, and `lost` if the node crashed first. */
+  /** The outcome is undefined until the response arrives, and `onRequestLost` if the node crashed first. */
   outcome: ClientResponse | undefined;
 }
 
@@ -103,7 +103,7 @@ export class NodeNetwork {
   readonly #hosts: readonly TestNode[];
   readonly #simHost: InProcessHost;
   readonly #scheduler: Scheduler;
-  readonly #invariants: Invariants;
+  readonly #invariants: InvariantChecker;
   readonly #responseChecker: ResponseChecker = new ResponseChecker();
   #checksInvariants = true;
   #count: number;
@@ -119,33 +119,39 @@ export class NodeNetwork {
     const { nodes, seed, rules = RULES, safetyHooks = SAFETY_HOOKS, raft = {}, ...plan } = options;
     const ids = Array.from({ length: nodes + SPARES }, (_, i) => i + 1);
     const { voters = ids.slice(0, nodes) } = plan;
-    this.#invariants = new Invariants({ voters });
-    this.#simHost = new InProcessHost({ seed: String(seed), breaker: () => ({ rules, safetyHooks }) });
+    this.#invariants = new InvariantChecker({ voters });
+    this.#simHost = new InProcessHost({ seed: String(seed), mutantRegistry: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
       plan: { ...DEFAULTS, ...plan, voters, seed: String(seed), raft },
       nodeSeed: String(seed),
-      pace: { turnMs: 0.05, turnJitterMs: 0.5, clientMs: 0, timersFirst: false, dropsOldFrames: false },
+      timing: {
+        turnMs: 0.05,
+        turnJitterMs: 0.5,
+        clientMs: 0,
+        runsTimersFirst: false,
+        dropsFramesOnRestart: false,
+      },
       quality: QUALITY,
       host: this.#simHost,
       observer: {
-        started: (node, bootId) => {
-          if (this.#checksInvariants) this.#invariants.started(node, bootId);
+        onNodeStarted: (node, bootId) => {
+          if (this.#checksInvariants) this.#invariants.recordStart(node, bootId);
         },
-        observed: (node, result) => {
+        onTurnFinished: (node, result) => {
           const host = this.host(node);
           host.events.push(...result.events);
-          if (this.#checksInvariants) this.#invariants.observed(node, result);
+          if (this.#checksInvariants) this.#invariants.checkNode(node, result);
           if (!this.#isStarting) this.afterTurn(host);
         },
-        wentDown: (node, result, inTurn) => this.#wentDown(this.host(node), result, inTurn),
-        submitted: (id, _node, request) => this.#responseChecker.submitted(id, request),
-        replied: (id, reply) => {
-          this.#responseChecker.replied(id, reply);
+        onNodeDown: (node, result, inTurn) => this.#wentDown(this.host(node), result, inTurn),
+        onRequestSubmitted: (id, _node, request) => this.#responseChecker.recordRequest(id, request),
+        onReply: (id, reply) => {
+          this.#responseChecker.checkResponse(id, reply);
           this.#settle(id, reply);
         },
-        lost: (id) => {
-          this.#responseChecker.lost(id);
+        onRequestLost: (id) => {
+          this.#responseChecker.forgetRequest(id);
           this.#settle(id, 'lost');
         },
       },
@@ -233,7 +239,7 @@ export class NodeNetwork {
 
   /** Repairs every link, and drops no more messages. */
   heal(): void {
-    this.messages.stopLosing();
+    this.messages.stopDropping();
     this.#scheduler.network.heal(QUALITY);
   }
 
@@ -272,9 +278,9 @@ export class NodeNetwork {
     this.#checksInvariants = false;
   }
 
-  /** See {@link Invariants.restored}. */
+  /** See {@link InvariantChecker.restored}. */
   restored(position: LogPosition): void {
-    this.#invariants.restored(position);
+    this.#invariants.recordRestore(position);
   }
 
   /** Makes a copy of a node's disk. */
@@ -336,7 +342,7 @@ export class NodeNetwork {
 
   #wentDown(host: TestNode, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void {
     host.stalledUntilMs = 0;
-    if (this.#checksInvariants) this.#invariants.wentDown(host.id, result, inTurn);
+    if (this.#checksInvariants) this.#invariants.recordDown(host.id, result, inTurn);
     this.#down = result;
     const { cause, reason } = result;
     if (!inTurn) host.reason = reason;

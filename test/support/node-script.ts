@@ -115,22 +115,22 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       const { fs } = this.#host(node);
       const { path, bytes, offset } = findFile(fs, directory, text);
       const corruptedBytes = bytes.map((byte, i) => (i === offset ? byte ^ 1 : byte));
-      fs.poke(path, corruptedBytes);
+      fs.overwriteFile(path, corruptedBytes);
     },
     tear: ([node, directory = '', count]) => {
       const { fs } = this.#host(node);
       const { path, bytes } = findFile(fs, directory, '');
       // A log file is longer than its records.
       const { end } = scanSegment(bytes, parseSegmentNumber(path.replace(/.*\//, '')) ?? 0);
-      fs.poke(path, bytes.subarray(0, end - Number(count)));
+      fs.overwriteFile(path, bytes.subarray(0, end - Number(count)));
       this.#nodes.stopChecking();
     },
     slow: ([link = '', time]) => {
       const [from, to] = link.split('>').map(parseId);
       this.#nodes.link(parseId(String(from)), parseId(String(to)), { jitterMs: parseMilliseconds(time) });
     },
-    copy: (args) => this.#nodes.messages.copy(this.#script.parseChoice(args)),
-    held: () => this.#printNow(...this.#nodes.messages.held.map(formatEnvelope)),
+    copy: (args) => this.#nodes.messages.startCopying(this.#script.parseChoice(args)),
+    held: () => this.#printNow(...this.#nodes.messages.heldMessages.map(formatEnvelope)),
     release: ([order]) => this.#nodes.messages.release(order === 'reversed'),
   };
   readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) =>

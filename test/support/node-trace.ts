@@ -81,7 +81,7 @@ export function formatData(host: TestNode): string {
 /** Lists the files in one directory of a node, with their sizes. */
 export function listFiles(host: TestNode, directory: string): readonly string[] {
   const path = `data/${directory}`;
-  return host.fs.list(path).map((name) => `${name} ${host.fs.peek(`${path}/${name}`).length}`);
+  return host.fs.list(path).map((name) => `${name} ${host.fs.peekFile(`${path}/${name}`).length}`);
 }
 
 /** Finds the first file below `data/<directory>` that contains `text`, and the offset. An empty `text` selects the last file. */
@@ -93,7 +93,7 @@ export function findFile(
   const path = `data/${directory}`;
   const names = fs.list(path);
   for (const name of text === '' ? names.toReversed() : names) {
-    const bytes = fs.peek(`${path}/${name}`);
+    const bytes = fs.peekFile(`${path}/${name}`);
     const offset = toLatin1(bytes).indexOf(toLatin1(fromLatin1(text)));
     if (offset >= 0) return { path: `${path}/${name}`, bytes, offset };
   }

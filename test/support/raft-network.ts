@@ -82,7 +82,7 @@ export class RaftNetwork {
   }
 
   get running(): readonly Replica[] {
-    return this.#cluster.running;
+    return this.#cluster.runningNodes;
   }
 
   /** The leader of the highest term among running nodes. */
@@ -105,7 +105,7 @@ export class RaftNetwork {
 
   /** All entries that a node has applied. */
   appliedBy(node: Replica): readonly Entry[] {
-    return this.#history.slice(1, node.applied + 1);
+    return this.#history.slice(1, node.appliedIndex + 1);
   }
 
   /** Steps a running node with all inputs in one turn, and then handles all its output. */
@@ -132,12 +132,12 @@ export class RaftNetwork {
   /** Cuts every link between different groups, in addition to earlier cuts. */
   partition(groups: Groups): void {
     const findGroup = (node: NodeId): number => groups.findIndex((group) => group.includes(node));
-    this.messages.lose(({ from, to }) => findGroup(from) !== findGroup(to));
+    this.messages.startDropping(({ from, to }) => findGroup(from) !== findGroup(to));
   }
 
   /** Ends every cut. */
   heal(): void {
-    this.messages.stopLosing();
+    this.messages.stopDropping();
   }
 
   /** Returns the time at which the timer of a running node fires, on the clock of the network. */
@@ -147,14 +147,14 @@ export class RaftNetwork {
 
   /** Fires the timers of every running node up to `untilMs`, in order; `then` runs after each. */
   advance(untilMs: number, then: () => void = () => undefined): void {
-    while (this.#cluster.time.next(untilMs)) then();
+    while (this.#cluster.time.runNext(untilMs)) then();
   }
 
   /** Delivers matching packets, the oldest first, until none is left except held ones. */
   settle(matches: MessageFilter<Packet> = () => true): void {
     const { messages } = this;
     for (let steps = 0; steps < STEPS_PER_SETTLE_MAX; steps++) {
-      const ready = messages.held.find((packet) => matches(packet) && !messages.isHeld(packet));
+      const ready = messages.heldMessages.find((packet) => matches(packet) && !messages.shouldHold(packet));
       if (ready === undefined) return;
       messages.deliver([ready]);
     }
@@ -214,7 +214,7 @@ export class RaftNetwork {
 
   /** Lets writes of a node wait for {@link persist}, or makes them durable at once again. */
   holdWrites(id: NodeId, isHeld: boolean): void {
-    this.node(id).isStuck = isHeld;
+    this.node(id).isDiskStalled = isHeld;
     if (!isHeld) this.persist(id);
   }
 
@@ -232,7 +232,7 @@ export class RaftNetwork {
   /** Stops the timer of a node, or lets it fire again. */
   freeze(id: NodeId, isFrozen: boolean): void {
     if (isFrozen) this.node(id).isFrozen = true;
-    else this.#cluster.thaw(this.node(id));
+    else this.#cluster.unfreezeTimer(this.node(id));
   }
 
   /** Crashes a node. The oldest `kept` of its pending writes become durable, the others are lost. */
@@ -240,7 +240,7 @@ export class RaftNetwork {
     const node = this.node(id);
     const lost = node.disk.pendingCount - kept;
     if (lost > 0) this.#onTrace?.(`n${id} loses ${lost} ${lost === 1 ? 'write' : 'writes'}`, {});
-    for (const number of node.pendingRequests)
+    for (const number of node.pendingRequestIds)
       this.#cluster.requests.get(number).outcome = {
         id: number,
         ok: false,
@@ -262,7 +262,7 @@ export class RaftNetwork {
   /** Takes a snapshot at `index`, at most the applied one, and compacts the log before it. */
   compact(id: NodeId, index: LogIndex): void {
     const node = this.node(id);
-    this.#cluster.compactAt(node, Math.min(index, node.applied), 0);
+    this.#cluster.compactAt(node, Math.min(index, node.appliedIndex), 0);
   }
 
   #hooks(options: NetworkOptions): ScriptHooks {
@@ -273,14 +273,14 @@ export class RaftNetwork {
         const { snapshot } = node.disk;
         this.#send({ kind: 'snapshot', from: node.id, to, term: node.core.status.term, snapshot });
       },
-      event: ({ id }, event, eventText) => {
+      onEvent: ({ id }, event, eventText) => {
         const by = event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
         this.#onTrace?.(`n${id} ${eventText}${by}`, { node: id, event });
       },
       onOutcome: (node, outcome) => {
         this.#onTrace?.(`n${node.id} ${this.#names.get(outcome.id)}: ${formatOutcome(outcome)}`, {});
       },
-      applied: (node, entries) => {
+      onApplied: (node, entries) => {
         for (const entry of entries) this.#history[entry.index] = entry;
         this.#onTrace?.(
           `n${node.id} applies ${entries.map((entry) => `${entry.index}=${formatPayload(entry)}`).join(' ')}`,
@@ -294,7 +294,7 @@ export class RaftNetwork {
 
   #request(node: NodeId, kind: TrackedRequest['kind'], name: string): number {
     assert(!this.#ids.has(name), `A request named ${name} was made before`);
-    const id = this.#cluster.begin(kind, this.node(node));
+    const id = this.#cluster.registerRequest(kind, this.node(node));
     this.#names.set(id, name);
     this.#ids.set(name, id);
     return id;
@@ -311,7 +311,7 @@ export class RaftNetwork {
       case 'snapshot': {
         const { from, term, snapshot } = packet;
         const { position, config } = snapshot;
-        this.#cluster.transfers.keep(snapshot);
+        this.#cluster.transfers.storeReceived(snapshot);
         this.#report(packet, true);
         return [{ kind: 'snapshotArrived', snapshot: { from, term, position, config } }];
       }
@@ -326,13 +326,13 @@ export class RaftNetwork {
 
   #report({ from, to }: Packet, ok: boolean): void {
     const report: Packet = { kind: 'report', from: to, to: from, ok, life: this.node(from).bootId };
-    this.messages.take(report);
+    this.messages.holdMessage(report);
   }
 
   #send(packet: Packet): void {
-    const lost = this.messages.isLost(packet);
+    const lost = this.messages.shouldDrop(packet);
     this.#onTrace?.(formatPacket(packet, lost ? '⇥' : '→'), { packet });
-    if (!lost) this.messages.take(packet);
+    if (!lost) this.messages.holdMessage(packet);
     else if (packet.kind === 'snapshot') this.#report(packet, false);
   }
 }
@@ -345,30 +345,36 @@ function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions)
     const payload = encodeCommand(0, encodeUtf8(`${i + 1}@${each}`));
     disk.log.push(makeEntry({ term: each, index: i + 1, kind: 'command', payload }));
   }
-  disk.hard = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };
+  disk.hardState = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };
 }
 
 /** Builds a plan without randomness. */
-function createPlan({ nodes, seed, config, timeoutOffsets, voters = nodes }: NetworkOptions): CorePlan {
+function createPlan({
+  nodes: nodeCount,
+  seed,
+  config,
+  timeoutOffsets,
+  voters: voterCount = nodeCount,
+}: NetworkOptions): CorePlan {
   const own = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
   return {
     seed: 0,
     name: String(seed),
-    nodes,
-    voters,
+    nodeCount,
+    voterCount,
     raft: { ...RAFT_CONFIG, ...config },
-    timeoutOffsets: Array.from({ length: nodes }, (_, i) => own(i + 1)),
+    timeoutOffsets: Array.from({ length: nodeCount }, (_, i) => own(i + 1)),
     clockSpread: 0,
     snapshotEntries: Infinity,
-    snapshotKeeps: 0,
+    trailingEntries: 0,
     turnMs: 0,
     isOrdered: true,
     linkMinMs: 0,
     linkSpanMs: 0,
     sync: { minMs: 0, spanMs: 0 },
     transferMs: 0,
-    transferFailure: 0,
-    clients: 0,
+    transferFailureChance: 0,
+    clientCount: 0,
     thinkMs: 0,
     readShare: 0,
     payloadBytesMax: 0,

@@ -102,7 +102,7 @@ class CoreCommands implements ScriptCluster<Packet> {
       if (hidden.has('heartbeat')) hidden.add('heartbeatReply');
     },
     packets: () => {
-      for (const packet of this.#cores.messages.held)
+      for (const packet of this.#cores.messages.heldMessages)
         this.#script.lines.push(`${formatPacket(packet, '→')}${this.#isHeld(packet) ? ' (held)' : ''}`);
     },
     log: (args) => {
@@ -208,24 +208,24 @@ class CoreCommands implements ScriptCluster<Packet> {
     node.disk.damage(after, how);
     if (!args.includes('reverted')) return;
     const first = defined(this.#firstLogs.get(parseId(args[0])), 'the first log of the node');
-    node.disk.hard = { ...node.disk.hard, commit: Math.min(node.disk.hard.commit, after) };
+    node.disk.hardState = { ...node.disk.hardState, commit: Math.min(node.disk.hardState.commit, after) };
     for (const entry of first.slice(after)) node.disk.log.push(entry);
   }
 
   #isHeld(packet: Packet): boolean {
-    return this.#cores.messages.isHeld(packet);
+    return this.#cores.messages.shouldHold(packet);
   }
 }
 
 function hasConverged(nodes: readonly Replica[]): boolean {
   const [first] = nodes;
   if (first === undefined) return true;
-  const { last } = first.memory;
+  const { last } = first.memoryLog;
   return nodes.every(
     (node) =>
-      node.memory.last.hash === last.hash &&
+      node.memoryLog.last.hash === last.hash &&
       node.status?.commit === last.index &&
-      node.applied === last.index,
+      node.appliedIndex === last.index,
   );
 }
 
@@ -236,7 +236,7 @@ function findCoreMismatch(node: Replica, wanted: readonly string[]): string | un
     getConditionFields(status, {
       transfer: status.transferTo,
       asleep: status.isQuiesced,
-      log: node.memory.entries.map(position),
+      log: node.memoryLog.entries.map(position),
     }),
     wanted,
   );

@@ -43,8 +43,8 @@ export function classifyPacket(packet: Packet): string {
 /** Formats a node's log, as in `(..3@1) 4@1=x 5@2=no-op ¦ 6@2=y`. The entries before `¦` are committed. */
 export function formatLog(node: Replica): string {
   const { log } = node.disk;
-  const { baseIndex, baseTerm, entries } = node.raft === undefined ? log : node.memory;
-  const commit = node.status?.commit ?? node.disk.hard.commit;
+  const { baseIndex, baseTerm, entries } = node.raft === undefined ? log : node.memoryLog;
+  const commit = node.status?.commit ?? node.disk.hardState.commit;
   const done = entries.filter((entry) => entry.index <= commit).map(formatEntry);
   const open = entries.filter((entry) => entry.index > commit).map(formatEntry);
   const start = baseIndex > 0 ? [`(..${baseIndex}@${baseTerm})`] : [];

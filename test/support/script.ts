@@ -98,7 +98,10 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   /** Selects messages in flight. A selector that matches none is a mistake in the script. */
   pick(args: Words, isFree: MessageFilter<M> = () => true): readonly M[] {
     const matches = this.parseChoice(args);
-    const found = this.#messages.pick((message) => matches(message) && isFree(message), selector(args).which);
+    const found = this.#messages.selectAndHold(
+      (message) => matches(message) && isFree(message),
+      selector(args).selection,
+    );
     if (found.length === 0) throw new ExpectationFailure(`Nothing on its way matches "${args.join(' ')}"`);
     return found;
   }
@@ -118,7 +121,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
 
   #createCommonCommands(cluster: ScriptCluster<M>): Commands {
     const { lines, hidden } = this;
-    const lose = (args: Words): void => this.#messages.lose(this.parseChoice(args));
+    const lose = (args: Words): void => this.#messages.startDropping(this.parseChoice(args));
     return {
       crash: (args) => this.#network.crash(parseId(args[0]), Number(getOption(args, 'kept') ?? 0)),
       elect: (args) => this.#elect(parseId(args[0])),
@@ -126,7 +129,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       cut: lose,
       lose,
       heal: () => this.#network.heal(),
-      hold: (args) => this.#messages.hold(this.parseChoice(args)),
+      hold: (args) => this.#messages.startHolding(this.parseChoice(args)),
       deliver: (args) => this.#messages.deliver(this.pick(args)),
       drop: (args) => this.#messages.drop(this.pick(args)),
       duplicate: (args) => this.#messages.duplicate(this.pick(args)),

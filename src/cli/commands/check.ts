@@ -49,7 +49,7 @@ export const command: CliCommand = {
     const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
     const result = checkHistory(history, {
       stepsMax: budgetMs === undefined ? STEPS_MAX : Number.MAX_SAFE_INTEGER,
-      isOver: () => performance.now() > deadlineMs,
+      shouldStop: () => performance.now() > deadlineMs,
       onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
     });
     progress.clear();
@@ -72,7 +72,7 @@ async function readHistory(
   for await (const chunk of createReadStream(path)) {
     const bytes: unknown = chunk;
     if (bytes instanceof Uint8Array) reader.push(bytes);
-    progress.show(`Read ${reader.count} operations`);
+    progress.show(`Read ${reader.operationCount} operations`);
   }
   return reader.finish();
 }
@@ -91,7 +91,7 @@ function convertResultToJson(result: CheckResult, history: readonly Operation[])
     case 'linearizable':
       return { result: 'linearizable', operations };
     case 'undecided':
-      return { result: 'undecided', operations, keys: result.keys, steps: result.after };
+      return { result: 'undecided', operations, keys: result.keys, steps: result.steps };
     case 'violation': {
       const { keys, explanation } = result;
       const explanationSteps = explanation.lines.map(({ operation, text }) => {
@@ -118,7 +118,7 @@ function formatResult(result: CheckResult, history: readonly Operation[]): reado
     case 'linearizable':
       return [`Linearizable: ${countText}${formatOutcomes(history)}`];
     case 'undecided': {
-      const steps = result.after.toLocaleString('en');
+      const steps = result.steps.toLocaleString('en');
       return [
         `Undecided after ${steps} steps: ${formatKeys(result.keys)}`,
         'The other keys have no violation. For a verdict, use fewer concurrent clients on each key, or a larger --budget-ms',

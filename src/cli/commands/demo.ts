@@ -134,13 +134,13 @@ async function startPausedSimulation(options: ClusterOptions): Promise<ShownClus
   return await VirtualCluster.start({
     ...options,
     seed: options.seed ?? DEFAULT_SEED,
-    breaker: mutantRegistry,
+    mutantRegistry: mutantRegistry,
   });
 }
 
 /** Starts a simulated cluster whose time runs at the speed of real time. */
 async function startRunningSimulation(options: ClusterOptions): Promise<ShownCluster> {
   const cluster = await startPausedSimulation(options);
-  cluster.time?.steer('run');
+  cluster.time?.control('run');
   return cluster;
 }

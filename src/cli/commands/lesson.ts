@@ -78,7 +78,7 @@ async function runLevelCheck(level: Level, isJson: boolean, context: Context): P
     }
   };
   const start = (): Promise<ShownCluster> =>
-    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, breaker: mutantRegistry });
+    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, mutantRegistry: mutantRegistry });
   await runUntilStopped(start, context, async (cluster, stopped) => {
     const isDone = await Promise.race([cluster.then(printFindings).then(() => true), stopped]);
     if (isDone !== true) throw new CommandError('stopped', 'The check was stopped');

@@ -73,9 +73,9 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     if (args.text('broken') === 'list') {
-      for (const { name, what } of MUTANTS)
-        if (args.has('json')) context.out.json({ name, description: what });
-        else context.out.line(`${name.padEnd(32)} ${what}`);
+      for (const { name, description } of MUTANTS)
+        if (args.has('json')) context.out.json({ name, description: description });
+        else context.out.line(`${name.padEnd(32)} ${description}`);
       return EXIT.ok;
     }
     const fuzzRun = parseFuzzRun(args);
@@ -183,7 +183,7 @@ async function runBatches(
   context: Context,
   onProgress: (totals: Totals) => void,
 ): Promise<{ readonly totals: Totals; readonly isStopped: boolean }> {
-  const { profile, broken, doubledEvery } = fuzzRun;
+  const { profile, broken, doubledEvery: rerunEvery } = fuzzRun;
   const pool = await openPool<Batch, Totals>('seeds', {
     minThreads: fuzzRun.jobs,
     maxThreads: fuzzRun.jobs,
@@ -199,7 +199,7 @@ async function runBatches(
   const runWorker = async (): Promise<void> => {
     for (const seeds of batches) {
       if (isDone()) return;
-      const batch: Batch = { profile, seeds, broken, doubledEvery, stopsAtFailure: broken !== undefined };
+      const batch: Batch = { profile, seeds, broken, rerunEvery, stopsAtFailure: broken !== undefined };
       const batchTotals = await pool.run(batch);
       // The totals must be read after the wait, because other workers add to them in the meantime.
       state.totals = addTotals(state.totals, batchTotals);

@@ -46,7 +46,7 @@ export function createTrace(failure: LinkedFailure): Trace {
       ...sent.map((message) => ({ message, status: 'inFlight' as const, selector: undefined })),
     ].slice(-PENDING_MESSAGES_MAX);
     const sortedServers = [...servers.values()].toSorted((a, b) => a.id - b.id);
-    const otherFields = { links: [], occurrences: [], received: received === undefined ? [] : [received] };
+    const otherFields = { links: [], events: [], received: received === undefined ? [] : [received] };
     frames.push({ atMs, servers: sortedServers, pending: pendingMessages, sent, ...otherFields });
   };
 

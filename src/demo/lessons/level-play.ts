@@ -56,7 +56,7 @@ export async function playLevel(
   await startLesson({ ...level, prelude: [] }, executor);
   for (const line of level.prelude) await playLine(line, (action) => performAction(action, executor));
   const goals = parseGoals(level);
-  if (executor.evidence(goals) !== undefined)
+  if (executor.findEvidence(goals) !== undefined)
     throw new OxideError(
       'bad_request',
       `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the learner does anything`,
@@ -66,14 +66,14 @@ export async function playLevel(
     await playLine(line, (action) =>
       action.kind === 'runFor' ? runUntilConditionOrGoals(action, goals, executor) : executor.perform(action),
     );
-    if (executor.evidence(goals) !== undefined) break;
+    if (executor.findEvidence(goals) !== undefined) break;
   }
-  return { evidence: executor.evidence(goals), elapsedMs: executor.clock.nowMs() - startMs, outcomes };
+  return { evidence: executor.findEvidence(goals), elapsedMs: executor.clock.nowMs() - startMs, outcomes };
 }
 
 /** Describes the state of the cluster in which a condition does not hold. Returns undefined if it holds. */
 export function explainMismatch(condition: Condition, executor: Executor): string | undefined {
-  const mismatch = executor.mismatch(condition);
+  const mismatch = executor.findMismatch(condition);
   if (mismatch === undefined) return undefined;
   const { leader, term } = executor.cluster.view();
   return mismatch === `leader n${leader}` ? `n${leader} leads term ${term}` : `found ${mismatch}`;
@@ -86,7 +86,8 @@ async function runUntilConditionOrGoals(
   executor: Executor,
 ): Promise<void> {
   const isDone = (): boolean =>
-    goals.every((goal) => executor.holds(goal)) || (until !== undefined && executor.holds(until));
+    goals.every((goal) => executor.isConditionMet(goal)) ||
+    (until !== undefined && executor.isConditionMet(until));
   if (!(await executor.time.runFor(ms, isDone)) && until !== undefined)
     throw new ExpectationFailure(`after ${ms} ms, ${explainMismatch(until, executor)}`);
 }

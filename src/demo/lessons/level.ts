@@ -238,12 +238,12 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
  * one.
  */
 function parseTool(tool: Line): CommandDefinition {
-  const names = new Set(COMMANDS.flatMap(({ form }) => [form, form.split(' ')[0] ?? form]));
+  const names = new Set(COMMANDS.flatMap(({ syntax }) => [syntax, syntax.split(' ')[0] ?? syntax]));
   return findCommand(tool.value) ?? throwUnknownWord(tool, 'command', [...names]);
 }
 
 function validateGoal(goal: Line): string {
-  const forms = CONDITIONS.map(({ form }) => form);
+  const forms = CONDITIONS.map(({ syntax }) => syntax);
   return parseCondition(goal.value) === undefined ? throwUnknownWord(goal, 'condition', forms) : goal.value;
 }
 
@@ -270,7 +270,7 @@ function parseNearMiss({ value, lineNumber }: Line): NearMiss {
 
 function validateCommand({ value, lineNumber }: Line): string {
   const parsed = parseCommand(value);
-  if (parsed.kind === 'error') throw new ScriptFailure(lineNumber, parsed.why);
+  if (parsed.kind === 'error') throw new ScriptFailure(lineNumber, parsed.message);
   return value;
 }
 

@@ -4,7 +4,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
-import type { ConditionResult } from '../../sim/script/conditions.ts';
+import type { RequestStatus } from '../../sim/script/conditions.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
@@ -36,7 +36,7 @@ const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 /**
  * The reason for a pause after a request has ended, by the result of the latest request. The page shows the response beside it.
  */
-const RESPONSE_REASONS: Readonly<Record<ConditionResult, string>> = {
+const RESPONSE_REASONS: Readonly<Record<RequestStatus, string>> = {
   ok: 'The client has received a response.',
   refused: 'The request has failed, and has had no effect.',
   unknown: 'The client got no response, so the outcome of its request is unknown.',
@@ -68,7 +68,7 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
     const eventText =
       executor.responseCount === startResponseCount
         ? electionText
-        : RESPONSE_REASONS[executor.lastVerdict ?? 'waiting'];
+        : RESPONSE_REASONS[executor.lastRequestStatus ?? 'waiting'];
     if (wasSolutionWaiting && findNextSolutionStep(level, moves, executor) === 'move')
       return `${eventText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     if (eventText !== undefined) return eventText;
@@ -113,7 +113,7 @@ function isLeader({ role, status }: ServerState): boolean {
 /** Returns the text of the level's first near miss whose conditions all hold now. */
 export function findNearMiss({ nearMisses }: Level, executor: Executor): string | undefined {
   return nearMisses.find(({ conditions }) =>
-    parseGoals({ goals: conditions }).every((each) => executor.holds(each)),
+    parseGoals({ goals: conditions }).every((each) => executor.isConditionMet(each)),
   )?.text;
 }
 
@@ -151,7 +151,7 @@ function findNextSolutionStep(
       index += 1;
     } else if (
       index === moves.length &&
-      (step.until === undefined ? elapsedMs < step.ms : !executor.holds(step.until))
+      (step.until === undefined ? elapsedMs < step.ms : !executor.isConditionMet(step.until))
     )
       return 'wait';
   }

@@ -4,7 +4,7 @@ import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';
 import { RULE_MUTANTS } from '../../sim/mutants/raft.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
-import type { Frame, Message, Reception, ServerState } from '../../sim/time-travel/trace.ts';
+import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
 
 /** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
 export interface ReceptionContext {
@@ -32,7 +32,7 @@ interface DeliveryContext {
 }
 
 /** Predicts the effect of a message if it were delivered in the state of `frame`. */
-export function explainReception(message: Message, frame: Frame, context: ReceptionContext): Reception {
+export function explainReception(message: Message, frame: Frame, context: ReceptionContext): DeliveryPreview {
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
@@ -47,11 +47,11 @@ export function explainReception(message: Message, frame: Frame, context: Recept
       `n${to} would ignore it now`,
       `It has not accepted the connection from n${from}`,
     );
-  const checks: Reception['checks'][number][] = [];
-  const check: DeliveryContext['check'] = (holds, passText, failText, isAccepted = holds) => {
+  const checks: DeliveryPreview['checks'][number][] = [];
+  const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
-      holds,
-      text: `${holds ? passText : failText}${holds === isAccepted ? '' : ', but this rule is off'}`,
+      isMet,
+      text: `${isMet ? passText : failText}${isMet === isAccepted ? '' : ', but this rule is off'}`,
     });
     return isAccepted;
   };
@@ -70,8 +70,8 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   };
 }
 
-function createUndeliveredReception(summary: string, text: string): Reception {
-  return { summary, checks: [{ holds: false, text }] };
+function createUndeliveredReception(summary: string, text: string): DeliveryPreview {
+  return { summary, checks: [{ isMet: false, text }] };
 }
 
 function predictEffect(delivery: DeliveryContext): string {

@@ -100,11 +100,11 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
 function listSteps(trace: Trace): readonly ServerStep[] {
   const steps: ServerStep[] = [];
   const requestTextById = new Map<number, string>();
-  for (const [i, { atMs, servers, occurrences }] of trace.entries()) {
+  for (const [i, { atMs, servers, events }] of trace.entries()) {
     for (const server of servers)
       for (const [key, explain] of listChanges(findServer(trace[i - 1], server.id) ?? server, server))
         steps.push({ serverId: server.id, key, atMs, explain });
-    for (const each of occurrences) {
+    for (const each of events) {
       if (each.kind === 'request') requestTextById.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
       const request = requestTextById.get(each.id) ?? '';
@@ -159,8 +159,8 @@ function explainVote(
   trace: Trace,
 ): string | undefined {
   if (candidate === undefined || voter.votedFor === candidate.id) return undefined;
-  const isWiped = trace.some(({ occurrences }) =>
-    occurrences.some((each) => each.kind === 'command' && each.text === `wipe n${voter.id}`),
+  const isWiped = trace.some(({ events }) =>
+    events.some((each) => each.kind === 'command' && each.text === `wipe n${voter.id}`),
   );
   if (isWiped)
     return `n${voter.id} has lost its persistent state, so the others no longer accept it as a member. n${candidate.id} does not get its vote.`;
@@ -220,7 +220,7 @@ function explainRejection(id: number, previousEntry: LogEntry, { servers }: Fram
 }
 
 function explainResponse(request: string, server: ServerState, trace: Trace): string | undefined {
-  const occurrences = trace.flatMap((frame) => frame.occurrences);
+  const occurrences = trace.flatMap((frame) => frame.events);
   const requestEvent = occurrences.findLast((each) => each.kind === 'request' && each.text === request);
   if (requestEvent?.kind !== 'request') return undefined;
   const response = occurrences.find((each) => each.kind === 'response' && each.id === requestEvent.id);

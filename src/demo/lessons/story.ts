@@ -267,8 +267,8 @@ interface Operation extends Step {
 function listOperations({ trace }: History): readonly Operation[] {
   const requests = new Map<number, Pick<Operation, 'command' | 'sentFrame'>>();
   const firstAttemptFrames = new Map<string, number>();
-  return trace.flatMap(({ occurrences }, frameIndex) =>
-    occurrences.flatMap((each) => {
+  return trace.flatMap(({ events }, frameIndex) =>
+    events.flatMap((each) => {
       if (each.kind === 'request') {
         const command = each.text.replace(/ \(retry\)$/, '');
         if (command === each.text) firstAttemptFrames.set(command, frameIndex);
@@ -324,9 +324,8 @@ function listExecutions(
   { command, sentFrame, server, entry }: Operation,
 ): readonly LogEntry[] {
   const isAmbiguous = history.trace.some(
-    ({ occurrences }, frameIndex) =>
-      frameIndex !== sentFrame &&
-      occurrences.some((each) => each.kind === 'request' && each.text === command),
+    ({ events }, frameIndex) =>
+      frameIndex !== sentFrame && events.some((each) => each.kind === 'request' && each.text === command),
   );
   if (isAmbiguous) return [];
   return server.log

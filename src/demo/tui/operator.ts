@@ -30,7 +30,7 @@ export class CommandRunner {
   /** Executes a command, and never rejects. `onWait` is called first if the response has to wait for a commit. */
   async run(command: string, onWait: (action: Action) => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command);
-    if (parsed.kind === 'error') return { failure: parsed.why };
+    if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
     if (parsedAction.kind === 'tour') {
       this.tour.open();

@@ -141,11 +141,11 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
 
 function listCommands({ time }: ShownCluster): readonly string[] {
   const usableCommands = COMMANDS.filter(
-    ({ form, isSimulatedOnly }) =>
-      !form.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
+    ({ syntax, isSimulatedOnly }) =>
+      !syntax.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
   );
   return [
     'status: describe the cluster. end tour: leave the tour. quit: end the demo',
-    ...usableCommands.map(({ form, does }) => `${form}: ${does}`),
+    ...usableCommands.map(({ syntax, description }) => `${syntax}: ${description}`),
   ];
 }

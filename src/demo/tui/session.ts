@@ -39,7 +39,7 @@ export class Session {
     this.#keyspaceReader = new KeyspaceWindowReader(cluster);
     this.#onQuit = onQuit;
     // A replay has played its commands already, and may have left a load running.
-    if (cluster.time !== undefined) this.#commandRunner.executor.resume();
+    if (cluster.time !== undefined) this.#commandRunner.executor.syncWithClock();
     const timer = setInterval(() => void this.#tick(timer), PUBLISH_INTERVAL_MS);
     this.#cleanups = [
       () => clearInterval(timer),

@@ -10,7 +10,7 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
     () =>
       trace
         .slice(0, trace.lastIndexOf(frame) + 1)
-        .flatMap(({ atMs, occurrences }) => occurrences.map((each) => ({ ...each, atMs })))
+        .flatMap(({ atMs, events: occurrences }) => occurrences.map((each) => ({ ...each, atMs })))
         .filter((each) => each.kind !== 'command'),
     [frame],
   );

@@ -1,6 +1,6 @@
 /** The selected server or message, with its fields as Figure 2 of the paper names them. */
 import type { ReactNode } from 'react';
-import type { Frame, PendingMessage, Reception, ServerState } from '../../sim/time-travel/trace.ts';
+import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
 import { describeRole } from './cluster.tsx';
 import { Glyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
 import { findLogEnd } from './log-columns.ts';
@@ -11,7 +11,7 @@ export interface InspectorProps {
   readonly frame: Frame;
   readonly selection: Selection;
   /** What the receiver will do with the selected message. */
-  readonly reception?: Reception | undefined;
+  readonly reception?: DeliveryPreview | undefined;
   readonly actions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
   /**
@@ -116,7 +116,10 @@ function describeSituation(server: ServerState, frame: Frame): string {
   return `As far as n${id} knows, index ${index} (term ${term}) is on ${replicaCount} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
 }
 
-function MessageDetails(props: { pending: PendingMessage; reception: Reception | undefined }): ReactNode {
+function MessageDetails(props: {
+  pending: PendingMessage;
+  reception: DeliveryPreview | undefined;
+}): ReactNode {
   const { message, status } = props.pending;
   const { term, from, to, entries, note } = message;
   const [firstEntry] = entries;
@@ -142,10 +145,10 @@ function MessageDetails(props: { pending: PendingMessage; reception: Reception |
           <small>
             <Prose text={props.reception.summary} />
           </small>
-          {props.reception.checks.map(({ holds, text }) => (
-            <p key={text} className={holds ? undefined : 'no'}>
-              <span role="img" aria-label={holds ? 'Yes:' : 'No:'}>
-                <Icon name={holds ? 'check' : 'crash'} />
+          {props.reception.checks.map(({ isMet, text }) => (
+            <p key={text} className={isMet ? undefined : 'no'}>
+              <span role="img" aria-label={isMet ? 'Yes:' : 'No:'}>
+                <Icon name={isMet ? 'check' : 'crash'} />
               </span>
               <span>
                 <Prose text={text} />

@@ -84,7 +84,7 @@ function describeScene({ kind, lesson }: Scene, story: Story | undefined): strin
 
 function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Level }): ReactNode {
   const goal = parseGoals(level)
-    .map(({ says }) => says)
+    .map(({ description }) => description)
     .join(', and ');
   const solutionMoveCount = countSolutionActions(level);
   return (

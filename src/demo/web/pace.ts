@@ -30,10 +30,10 @@ function isRoutine({ rpc, kind }: Message): boolean {
 
 /** Whether anything other than routine heartbeats happens in a frame. */
 export function isNotable(
-  { occurrences, received, sent, servers }: Frame,
+  { events, received, sent, servers }: Frame,
   previousFrame: Frame | undefined,
 ): boolean {
-  if (occurrences.length > 0 || !received.every(isRoutine) || !sent.every(isRoutine)) return true;
+  if (events.length > 0 || !received.every(isRoutine) || !sent.every(isRoutine)) return true;
   return servers.some(({ role, status, currentTerm, commitIndex }, i) => {
     const previousState = previousFrame?.servers[i];
     return (

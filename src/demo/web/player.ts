@@ -195,7 +195,7 @@ export class Player {
         else
           await run.advance(
             action.ms,
-            () => hasMetGoals() || (action.until !== undefined && run.executor.holds(action.until)),
+            () => hasMetGoals() || (action.until !== undefined && run.executor.isConditionMet(action.until)),
           );
       }
       const moves = run.moves.map(({ text }) => `\`${text}\``).join(', ');
@@ -326,7 +326,7 @@ export class Player {
       const remainingMs = this.#script.startMs + action.ms - run.nowMs;
       const isDone = await run.advance(
         Math.min(ms, remainingMs),
-        () => action.until !== undefined && run.executor.holds(action.until),
+        () => action.until !== undefined && run.executor.isConditionMet(action.until),
       );
       if (!isDone && remainingMs > ms) return this.#showLatestState(run);
     } else if (action !== undefined) await this.#perform(run, action);
@@ -354,7 +354,7 @@ export class Player {
   }
 
   #meetsGoals({ executor }: Run, { lesson }: Scene): boolean {
-    return lesson.goals.length > 0 && parseGoals(lesson).every((goal) => executor.holds(goal));
+    return lesson.goals.length > 0 && parseGoals(lesson).every((goal) => executor.isConditionMet(goal));
   }
 
   /** Publishes the newest state of the run. Time stops when the scene is solved or a safety property is violated. */

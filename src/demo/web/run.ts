@@ -22,7 +22,7 @@ const REPLAY_SLICE_MS = 250;
 /** Parses a command that changes the run. @throws OxideError for any other text */
 export function parseMove(text: string): Action {
   const parsed = parseCommand(text);
-  if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.why);
+  if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
   if (isReadOnly(parsed.action)) throw new OxideError('bad_request', 'Use the timeline to control time');
   return parsed.action;
 }
@@ -58,7 +58,7 @@ export class Run {
     const run = new Run(
       await VirtualCluster.start({
         ...setup,
-        breaker: mutantRegistry,
+        mutantRegistry: mutantRegistry,
         isForReplay: true,
         isTraced: true,
         isManual: true,
@@ -122,7 +122,11 @@ export class Run {
       const atMs = Math.min(recording.position.atMs, playthrough.moves[0]?.atMs ?? playthrough.endMs);
       const acts = recording.acts.filter((each) => each.position.atMs <= atMs);
       const hash = atMs === recording.position.atMs ? recording.position.hash : '';
-      await this.#cluster.play({ ...recording, acts, position: { ...recording.position, atMs, hash } });
+      await this.#cluster.playSharedRun({
+        ...recording,
+        acts,
+        position: { ...recording.position, atMs, hash },
+      });
     }
     const advanceTo = async (atMs: number): Promise<void> => {
       while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted)

@@ -63,8 +63,8 @@ export async function parseAddress(
   const scene = await findScene(address);
   if (runText === undefined) return { scene };
   const run = await decodeRun(runText);
-  const moves = run.acts.flatMap(({ act, position }) =>
-    act.kind === 'command' ? [{ atMs: position.atMs, text: act.text }] : [],
+  const moves = run.acts.flatMap(({ action, position }) =>
+    action.kind === 'command' ? [{ atMs: position.atMs, text: action.text }] : [],
   );
   const endMs = run.position.atMs;
   if (moves.length > MOVES_MAX || endMs > RUN_MS_MAX)

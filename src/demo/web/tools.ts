@@ -81,8 +81,8 @@ export function listServerActions(
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
   const hardwareFaults = (isLevel(scene.lesson) ? scene.lesson.tools : [])
-    .filter(({ form }) => /^(?:disk|clock) /.test(form))
-    .map(({ form }) => ({ label: form.replace(' n1', ''), command: form.replace('n1', `n${id}`) }));
+    .filter(({ syntax }) => /^(?:disk|clock) /.test(syntax))
+    .map(({ syntax }) => ({ label: syntax.replace(' n1', ''), command: syntax.replace('n1', `n${id}`) }));
   const requests = listRequests(scene, moveCount).filter(({ key }) => isUp && (hasAllTools || key === 'w'));
   return [
     ...candidates.flatMap(([isPossible, label, key]) =>

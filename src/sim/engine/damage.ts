@@ -12,8 +12,8 @@ import {
 } from '../../storage/wal/segment.ts';
 import type { CrashFileSystem } from './disk.ts';
 
-/** The choices for how far from the end of the log a record may be and still count as recent. */
-const RECENT_BYTES: readonly number[] = [100, 400, 1500];
+/** The possible sizes of the log's tail in which {@link flipRecentBit} flips a bit. One is picked at random. */
+const TAIL_SIZES_BYTES: readonly number[] = [100, 400, 1500];
 
 /**
  * Flips one bit in a file below `directory`. The end of the log is spared, because damage looks like a torn write unless a later
@@ -36,7 +36,7 @@ export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Ra
   );
   const totalBytes = segments.reduce((sum, { end }) => sum + end, 0);
   if (totalBytes === 0) return 'found nothing to damage';
-  let offset = totalBytes - random.int(1, Math.min(totalBytes, random.pick(RECENT_BYTES)));
+  let offset = totalBytes - random.int(1, Math.min(totalBytes, random.pick(TAIL_SIZES_BYTES)));
   let i = 0;
   while (offset >= at(segments, i).end) offset -= at(segments, i++).end;
   return flipBitAt(fs, at(segments, i), offset, random);
@@ -51,7 +51,7 @@ function flipBitAt(
   const bit = random.int(0, 7);
   const damaged = bytes.slice();
   damaged[offset] = at(bytes, offset) ^ (1 << bit);
-  fs.poke(path, damaged);
+  fs.overwriteFile(path, damaged);
   return `flipped bit ${bit} at offset ${offset} of "${path}"`;
 }
 
@@ -63,18 +63,18 @@ function flipBitAt(
 export function truncateLog(fs: CrashFileSystem, directory: string, random: Random): string {
   const name = fs.list(`${directory}/wal`).findLast((each) => parseSegmentNumber(each) !== undefined) ?? '';
   const path = `${directory}/wal/${name}`;
-  const number = parseSegmentNumber(name) ?? 0;
-  const bytes = fs.peek(path);
-  const { records } = scanSegment(bytes, number);
+  const segmentNumber = parseSegmentNumber(name) ?? 0;
+  const bytes = fs.peekFile(path);
+  const { records } = scanSegment(bytes, segmentNumber);
   if (records.length < 2) return 'found nothing to cut';
   // The first record of a segment is kept, because it holds the state on which the other records depend.
-  const kept = records.slice(0, random.int(1, records.length - 1));
-  const end = kept.reduce(
+  const keptRecords = records.slice(0, random.int(1, records.length - 1));
+  const end = keptRecords.reduce(
     (sum, { payload }) => sum + RECORD_HEADER_BYTES + payload.length,
     SEGMENT_HEADER_BYTES,
   );
-  fs.poke(path, bytes.slice(0, end));
-  return `cut ${records.length - kept.length} records off the end of "${path}"`;
+  fs.overwriteFile(path, bytes.slice(0, end));
+  return `cut ${records.length - keptRecords.length} records off the end of "${path}"`;
 }
 
 interface DamageableFile {
@@ -91,11 +91,12 @@ function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly 
     return fs.exists(path) ? fs.list(path).map((each) => ({ name: each, path: `${path}/${each}` })) : [];
   };
   const segments = listFiles('wal').filter(({ name }) => parseSegmentNumber(name) !== undefined);
-  const last = segments.at(-1);
+  const lastSegment = segments.at(-1);
   const targets = [...segments, ...listFiles('snapshots'), ...listFiles('lsm')].map(
     (file): DamageableFile => {
-      const bytes = fs.peek(file.path);
-      const end = file === last ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
+      const bytes = fs.peekFile(file.path);
+      const end =
+        file === lastSegment ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
       return { path: file.path, bytes, end };
     },
   );
@@ -103,7 +104,7 @@ function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly 
 }
 
 /** Returns the offset up to which the records of the last segment prove that its bytes were durable. */
-function findDurableEnd(bytes: Uint8Array, number: number): number {
-  if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, number)) return 0;
-  return scanSegment(bytes, number).proven;
+function findDurableEnd(bytes: Uint8Array, segmentNumber: number): number {
+  if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, segmentNumber)) return 0;
+  return scanSegment(bytes, segmentNumber).proven;
 }

@@ -5,7 +5,7 @@ export type DataChange =
   | { readonly kind: 'truncate'; readonly size: number };
 
 /** The bytes of a file, in a buffer that grows by doubling. All bytes beyond `size` are zero. */
-export interface Content {
+export interface FileContent {
   bytes: Uint8Array;
   size: number;
   /** The offset of the hole at the end of the file, which reads as zeros and takes no space. It is at most `size`. */
@@ -13,7 +13,7 @@ export interface Content {
 }
 
 /** The bytes that a change replaced. */
-interface Undo {
+interface UndoRecord {
   readonly size: number;
   readonly holeStart: number;
   readonly offset: number;
@@ -23,14 +23,14 @@ interface Undo {
 /** A change to a file. A `dropped` change is visible to reads, but a power cut will certainly lose it. */
 interface LoggedChange {
   readonly change: DataChange;
-  readonly undo: Undo;
+  readonly undo: UndoRecord;
   state: 'pending' | 'durable' | 'dropped';
 }
 
 export interface DiskFile {
   readonly kind: 'file';
   /** The bytes that reads return. */
-  readonly content: Content;
+  readonly content: FileContent;
   /** Changes since the whole file was last durable, oldest first. */
   changes: LoggedChange[];
 }
@@ -41,12 +41,12 @@ export function createFile(bytes: Uint8Array = new Uint8Array(0)): DiskFile {
 }
 
 /** Creates a durable file, which takes ownership of `content`. */
-export function createFileFromContent(content: Content): DiskFile {
+export function createFileFromContent(content: FileContent): DiskFile {
   return { kind: 'file', content, changes: [] };
 }
 
 /** Whether a power cut now could lose something. */
-export function hasPending({ changes }: DiskFile): boolean {
+export function hasPendingChanges({ changes }: DiskFile): boolean {
   return changes.some(({ state }) => state === 'pending');
 }
 
@@ -70,24 +70,29 @@ export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'droppe
 }
 
 /**
- * Computes the content of a file after a power cut. `survive` is called for each pending change, oldest first, and applies
+ * Computes the content of a file after a power cut. `applySurviving` is called for each pending change, oldest first, and applies
  * whatever part of it survives. By default all pending changes are lost.
  */
 export function computeContentAfterPowerCut(
   file: DiskFile,
-  survive: (change: DataChange, content: Content) => void = () => undefined,
-): Content {
+  applySurviving: (change: DataChange, content: FileContent) => void = () => undefined,
+): FileContent {
   const content = copyContent(file.content);
   for (const { undo } of file.changes.toReversed()) revert(content, undo);
   for (const { change, state } of file.changes) {
     if (state === 'durable') applyChange(content, change);
-    else if (state === 'pending') survive(change, content);
+    else if (state === 'pending') applySurviving(change, content);
   }
   return content;
 }
 
 /** Reads a range of bytes into `into` if that buffer is large enough, and otherwise into a new one. */
-export function read(content: Content, offset: number, length: number, into?: Uint8Array): Uint8Array {
+export function readRange(
+  content: FileContent,
+  offset: number,
+  length: number,
+  into?: Uint8Array,
+): Uint8Array {
   const end = Math.min(offset + length, content.size);
   if (into === undefined || into.length < end - offset) return content.bytes.slice(offset, end);
   const bytes = content.bytes.subarray(offset, end);
@@ -96,20 +101,20 @@ export function read(content: Content, offset: number, length: number, into?: Ui
 }
 
 /** Returns a copy of all bytes. */
-export function readAll(content: Content): Uint8Array {
-  return read(content, 0, content.size);
+export function readAll(content: FileContent): Uint8Array {
+  return readRange(content, 0, content.size);
 }
 
-export function copyContent(content: Content): Content {
+export function copyContent(content: FileContent): FileContent {
   return { ...content, bytes: readAll(content) };
 }
 
 /** Applies a change and returns the data that is needed to undo it. */
-export function applyChange(content: Content, change: DataChange): Undo {
+export function applyChange(content: FileContent, change: DataChange): UndoRecord {
   const { size, holeStart } = content;
   const offset = change.kind === 'truncate' ? change.size : change.offset;
   const replacedByteCount = change.kind === 'truncate' ? size - offset : change.bytes.length;
-  const undo = { size, holeStart, offset, bytes: read(content, offset, Math.max(0, replacedByteCount)) };
+  const undo = { size, holeStart, offset, bytes: readRange(content, offset, Math.max(0, replacedByteCount)) };
   if (change.kind === 'truncate') resize(content, change.size);
   else if (change.bytes.length > 0) {
     resize(content, Math.max(size, offset + change.bytes.length));
@@ -120,14 +125,14 @@ export function applyChange(content: Content, change: DataChange): Undo {
 }
 
 /** Undoes a change. Changes must be undone from the newest to the oldest. */
-function revert(content: Content, { size, holeStart, offset, bytes }: Undo): void {
+function revert(content: FileContent, { size, holeStart, offset, bytes }: UndoRecord): void {
   resize(content, size);
   content.holeStart = holeStart;
   if (bytes.length > 0) content.bytes.set(bytes, offset);
 }
 
 /** Truncates the bytes, or appends a hole. */
-export function resize(content: Content, size: number): void {
+export function resize(content: FileContent, size: number): void {
   if (size > content.bytes.length) {
     const largerBuffer = new Uint8Array(Math.max(size, content.bytes.length * 2));
     largerBuffer.set(content.bytes.subarray(0, content.size));

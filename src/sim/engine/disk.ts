@@ -7,7 +7,7 @@
 import { SYNC_UNSUPPORTED_CODES, StorageError } from '../../lib/errors.ts';
 import type { Random } from '../../lib/random.ts';
 import {
-  type Content,
+  type FileContent,
   type DataChange,
   type DiskFile,
   computeContentAfterPowerCut,
@@ -15,9 +15,9 @@ import {
   changeFile,
   copyContent,
   createFileFromContent,
-  hasPending,
+  hasPendingChanges,
   createFile,
-  read,
+  readRange,
   readAll,
   resize,
   resolvePendingChanges,
@@ -49,9 +49,9 @@ export type CallKind =
 
 /** A file system call that is about to happen. */
 export interface Call {
-  /** Counts the calls on this disk, starting at 1. */
+  /** The sequence number of the call among all calls on this disk, starting at 1. */
   readonly number: number;
-  /** Counts the calls of this kind, starting at 1. */
+  /** The sequence number of the call among the calls of its kind, starting at 1. */
   readonly numberOfKind: number;
   readonly kind: CallKind;
   readonly path: string;
@@ -73,7 +73,7 @@ export type Fault =
   | { readonly kind: 'lie' };
 
 /** Returns the fault to inject into a call, or undefined to let the call succeed. */
-export type Intercept = (call: Call) => Fault | undefined;
+export type CallInterceptor = (call: Call) => Fault | undefined;
 
 /**
  * A planned fault. It hits call number `atCall`, counted from now. If `kind` is set, it hits the first call of that kind from
@@ -123,31 +123,30 @@ export interface Directory {
 export interface DiskImage {
   readonly root: Directory;
   /** The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is atomic. */
-  readonly pendingNames: readonly (readonly NameChange[])[];
+  readonly pendingNameChanges: readonly (readonly NameChange[])[];
 }
 
-/** A listener that is notified when changes become durable. */
-export interface DurableListener {
+export interface SyncListener {
   /** Called with the changes that a sync of `file` has made durable, oldest first. */
-  fileSynced(file: DiskFile, changes: readonly DataChange[]): void;
+  onFileSynced(file: DiskFile, changes: readonly DataChange[]): void;
   /** Called when directory entries below `root` have become durable. */
-  directorySynced(root: Directory): void;
+  onDirectorySynced(root: Directory): void;
 }
 
 /** The simulated disk. After {@link CrashFileSystem.crash} or a power cut, only the disk that `crash` returned works. */
 export class CrashFileSystem implements FileSystem {
   /** A hook that runs before every file system call and may inject a fault into it. */
-  intercept: Intercept | undefined;
+  intercept: CallInterceptor | undefined;
   /** The total space for all files. A write that exceeds it is cut short and fails with ENOSPC. */
   capacityBytes: number = Infinity;
-  openFiles: number = 0;
-  listener: DurableListener | undefined;
+  openFileCount: number = 0;
+  listener: SyncListener | undefined;
   readonly #sectorBytes: number;
   readonly #root: Directory;
-  #pendingNames: readonly (readonly NameChange[])[];
-  #calls = 0;
-  readonly #callsOfKind = new Map<CallKind, number>();
-  #isDead = false;
+  #pendingNameChanges: readonly (readonly NameChange[])[];
+  #callCount = 0;
+  readonly #callCountsByKind = new Map<CallKind, number>();
+  #isPoweredOff = false;
 
   /**
    * @param options.sectorBytes the size of an atomic write; default 512
@@ -156,38 +155,37 @@ export class CrashFileSystem implements FileSystem {
   constructor(options: { readonly sectorBytes?: number; readonly image?: DiskImage } = {}) {
     this.#sectorBytes = options.sectorBytes ?? 512;
     this.#root = options.image?.root ?? createDirectory();
-    this.#pendingNames = options.image?.pendingNames ?? [];
+    this.#pendingNameChanges = options.image?.pendingNameChanges ?? [];
   }
 
   /** The contents of the disk, for moving them to another disk. Do not use this disk afterwards. */
   get image(): DiskImage {
-    return { root: this.#root, pendingNames: this.#pendingNames };
+    return { root: this.#root, pendingNameChanges: this.#pendingNameChanges };
   }
 
-  /** The number of file system calls so far. */
-  get calls(): number {
-    return this.#calls;
+  get callCount(): number {
+    return this.#callCount;
   }
 
   /** The space that all files take. A hole at the end of a file does not count. */
   get usedBytes(): number {
-    let used = 0;
-    for (const inode of this.#inodes()) used += inode.content.holeStart;
-    return used;
+    let totalBytes = 0;
+    for (const inode of this.#iterateInodes()) totalBytes += inode.content.holeStart;
+    return totalBytes;
   }
 
   /** Whether a power cut now could lose something. */
-  get hasPending(): boolean {
-    if (this.#pendingNames.length > 0) return true;
-    return [...this.#inodes()].some(hasPending);
+  get hasPendingChanges(): boolean {
+    if (this.#pendingNameChanges.length > 0) return true;
+    return [...this.#iterateInodes()].some(hasPendingChanges);
   }
 
   /** Cuts the power and returns the disk as it is found afterwards. This instance no longer works. */
   crash(random: Random, mode: CrashMode = 'any'): CrashFileSystem {
-    this.#isDead = true;
+    this.#isPoweredOff = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
     const keepRatio = mode === 'worst' ? 0 : mode === 'best' ? 1 : random.ratio();
-    for (const changes of this.#pendingNames) if (random.chance(keepRatio)) makeNamesDurable(changes);
+    for (const changes of this.#pendingNameChanges) if (random.chance(keepRatio)) makeNamesDurable(changes);
     const survivors = new Map<DiskFile, DiskFile>();
     return this.#copyDisk('durable', (file) => {
       // If one rename is lost and a later one kept, a file may have two names.
@@ -202,27 +200,27 @@ export class CrashFileSystem implements FileSystem {
     return this.#copyDisk('cached', ({ content }) => createFileFromContent(copyContent(content)));
   }
 
-  #copyDisk(names: 'cached' | 'durable', copy: (file: DiskFile) => DiskFile): CrashFileSystem {
-    const copyTree = (from: Directory): Directory => {
-      const made = createDirectory();
-      for (const [name, node] of from[names]) {
-        const copied = node.kind === 'directory' ? copyTree(node) : copy(node);
-        made.cached.set(name, copied);
-        made.durable.set(name, copied);
+  #copyDisk(names: 'cached' | 'durable', copyFile: (file: DiskFile) => DiskFile): CrashFileSystem {
+    const copyTree = (source: Directory): Directory => {
+      const directory = createDirectory();
+      for (const [name, node] of source[names]) {
+        const copiedNode = node.kind === 'directory' ? copyTree(node) : copyFile(node);
+        directory.cached.set(name, copiedNode);
+        directory.durable.set(name, copiedNode);
       }
-      return made;
+      return directory;
     };
-    const image = { root: copyTree(this.#root), pendingNames: [] };
+    const image = { root: copyTree(this.#root), pendingNameChanges: [] };
     return new CrashFileSystem({ sectorBytes: this.#sectorBytes, image });
   }
 
   /** Returns the current bytes of a file. This does not count as a call. */
-  peek(path: string): Uint8Array {
+  peekFile(path: string): Uint8Array {
     return readAll(this.#getInode(path, 'read').content);
   }
 
   /** Durably replaces or creates a file without the program noticing. It is used to inject damage or to restore an old copy. */
-  poke(path: string, bytes: Uint8Array): void {
+  overwriteFile(path: string, bytes: Uint8Array): void {
     const { directory, name } = this.#getParent(path, 'write');
     const inode = createFile(new Uint8Array(bytes));
     directory.cached.set(name, inode);
@@ -231,10 +229,10 @@ export class CrashFileSystem implements FileSystem {
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     if (mode !== 'create')
-      return this.#call('open', path, () =>
+      return this.#runCall('open', path, () =>
         this.#createHandle(path, this.#getInode(path, 'open'), mode === 'readWrite'),
       );
-    return this.#call('create', path, () => {
+    return this.#runCall('create', path, () => {
       const { directory, name } = this.#getParent(path, 'create');
       if (directory.cached.has(name)) throw createErrnoError('create', path, 'EEXIST');
       const inode = createFile();
@@ -244,15 +242,15 @@ export class CrashFileSystem implements FileSystem {
   }
 
   exists(path: string): boolean {
-    return this.#call('exists', path, () => this.#findNode(path) !== undefined);
+    return this.#runCall('exists', path, () => this.#findNode(path) !== undefined);
   }
 
   list(path: string): readonly string[] {
-    return this.#call('list', path, () => [...this.#getDirectory(path, 'list').cached.keys()].toSorted());
+    return this.#runCall('list', path, () => [...this.#getDirectory(path, 'list').cached.keys()].toSorted());
   }
 
   makeDirectory(path: string): void {
-    this.#call('makeDirectory', path, () => {
+    this.#runCall('makeDirectory', path, () => {
       let directory = this.#root;
       for (const name of splitPath(path)) {
         let next = directory.cached.get(name);
@@ -267,7 +265,7 @@ export class CrashFileSystem implements FileSystem {
   }
 
   rename(from: string, to: string): void {
-    this.#call('rename', to, () => {
+    this.#runCall('rename', to, () => {
       const source = this.#getParent(from, 'rename');
       const target = this.#getParent(to, 'rename');
       const node = source.directory.cached.get(source.name);
@@ -282,7 +280,7 @@ export class CrashFileSystem implements FileSystem {
   }
 
   remove(path: string): void {
-    this.#call('remove', path, () => {
+    this.#runCall('remove', path, () => {
       this.#getInode(path, 'remove');
       this.#changeNames([{ ...this.#getParent(path, 'remove'), node: undefined }]);
     });
@@ -295,12 +293,12 @@ export class CrashFileSystem implements FileSystem {
     if (fault !== undefined) throw createErrnoError('syncDirectory', path, fault.errno);
     const directory = this.#getDirectory(path, 'sync directory');
     const remainingChanges: (readonly NameChange[])[] = [];
-    for (const changes of this.#pendingNames) {
+    for (const changes of this.#pendingNameChanges) {
       if (changes.some((change) => change.directory === directory)) makeNamesDurable(changes);
       else remainingChanges.push(changes);
     }
-    this.#pendingNames = remainingChanges;
-    this.listener?.directorySynced(this.#root);
+    this.#pendingNameChanges = remainingChanges;
+    this.listener?.onDirectorySynced(this.#root);
   }
 
   /** This method never fails, and does not count as a call. */
@@ -309,30 +307,30 @@ export class CrashFileSystem implements FileSystem {
   }
 
   /** Runs the operation, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
-  #call<T>(kind: CallKind, path: string, operation: () => T): T {
+  #runCall<T>(kind: CallKind, path: string, operation: () => T): T {
     const fault = this.#interceptCall(kind, path);
     if (fault !== undefined && 'errno' in fault) throw createErrnoError(kind, path, fault.errno);
-    const made = operation();
+    const result = operation();
     if (fault?.kind === 'powerCut') this.#cutPower();
-    return made;
+    return result;
   }
 
   #interceptCall(kind: CallKind, path: string): Fault | undefined {
-    if (this.#isDead) throw new PowerCut();
-    const numberOfKind = (this.#callsOfKind.get(kind) ?? 0) + 1;
-    this.#calls += 1;
-    this.#callsOfKind.set(kind, numberOfKind);
-    return this.intercept?.({ number: this.#calls, numberOfKind, kind, path });
+    if (this.#isPoweredOff) throw new PowerCut();
+    const numberOfKind = (this.#callCountsByKind.get(kind) ?? 0) + 1;
+    this.#callCount += 1;
+    this.#callCountsByKind.set(kind, numberOfKind);
+    return this.intercept?.({ number: this.#callCount, numberOfKind, kind, path });
   }
 
   #cutPower(): never {
-    this.#isDead = true;
+    this.#isPoweredOff = true;
     throw new PowerCut();
   }
 
   #createHandle(path: string, inode: DiskFile, isWritable: boolean): File {
     let isOpen = true;
-    this.openFiles += 1;
+    this.openFileCount += 1;
     const checkAllowed = <K extends CallKind>(kind: K): K => {
       if (!isOpen) throw new StorageError(`Cannot ${kind} "${path}": the file is closed`);
       if (!isWritable && (kind === 'write' || kind === 'truncate'))
@@ -354,10 +352,10 @@ export class CrashFileSystem implements FileSystem {
         if (fittingBytes < bytes.length) throw createErrnoError('write', path, 'ENOSPC');
       },
       read: (offset, length, into) =>
-        this.#call(checkAllowed('read'), path, () => read(inode.content, offset, length, into)),
-      size: () => this.#call(checkAllowed('size'), path, () => inode.content.size),
+        this.#runCall(checkAllowed('read'), path, () => readRange(inode.content, offset, length, into)),
+      size: () => this.#runCall(checkAllowed('size'), path, () => inode.content.size),
       truncate: (size) =>
-        this.#call(checkAllowed('truncate'), path, () => {
+        this.#runCall(checkAllowed('truncate'), path, () => {
           // The operating system does nothing if the file already has this size, even if a failed sync left that size only in
           // memory.
           if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
@@ -369,10 +367,10 @@ export class CrashFileSystem implements FileSystem {
         if (fault?.kind === 'dropPages') resolvePendingChanges(inode, 'dropped');
         if (fault !== undefined) throw createErrnoError('sync', path, fault.errno);
         const changes = resolvePendingChanges(inode, 'durable');
-        this.listener?.fileSynced(inode, changes);
+        this.listener?.onFileSynced(inode, changes);
       },
       close: () => {
-        if (isOpen) this.openFiles -= 1;
+        if (isOpen) this.openFileCount -= 1;
         isOpen = false;
       },
     };
@@ -401,7 +399,7 @@ export class CrashFileSystem implements FileSystem {
 
   /** Writes a prefix or some sectors of a torn write, and perhaps zeros in place of the rest. */
   #applyTornWrite(
-    content: Content,
+    content: FileContent,
     write: { readonly offset: number; readonly bytes: Uint8Array },
     random: Random,
   ): void {
@@ -424,12 +422,12 @@ export class CrashFileSystem implements FileSystem {
 
   #changeNames(changes: readonly NameChange[]): void {
     for (const { directory, name, node } of changes) setName(directory.cached, name, node);
-    this.#pendingNames = [...this.#pendingNames, changes];
+    this.#pendingNameChanges = [...this.#pendingNameChanges, changes];
   }
 
-  *#inodes(directory: Directory = this.#root): IterableIterator<DiskFile> {
+  *#iterateInodes(directory: Directory = this.#root): IterableIterator<DiskFile> {
     for (const node of directory.cached.values()) {
-      if (node.kind === 'directory') yield* this.#inodes(node);
+      if (node.kind === 'directory') yield* this.#iterateInodes(node);
       else yield node;
     }
   }

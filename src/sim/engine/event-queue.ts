@@ -6,7 +6,7 @@ import type { Random } from '../../lib/random.ts';
 
 interface QueuedEvent<T> {
   readonly atMs: number;
-  readonly tie: number;
+  readonly tieBreaker: number;
   readonly event: T;
 }
 
@@ -29,13 +29,12 @@ export class EventQueue<T> {
     return this.#heap[0]?.atMs ?? Infinity;
   }
 
-  /** All events, earliest first. */
-  get inOrder(): readonly T[] {
+  get sortedEvents(): readonly T[] {
     return this.#heap.toSorted(compare).map(({ event }) => event);
   }
 
   push(atMs: number, event: T): void {
-    this.#insert({ atMs, tie: this.#random?.uint32() ?? this.#sequence++, event });
+    this.#insert({ atMs, tieBreaker: this.#random?.uint32() ?? this.#sequence++, event });
   }
 
   /**
@@ -43,7 +42,7 @@ export class EventQueue<T> {
    * consume no random numbers.
    */
   pushFirst(atMs: number, event: T): void {
-    this.#insert({ atMs, tie: this.#sequence++ - Number.MAX_SAFE_INTEGER, event });
+    this.#insert({ atMs, tieBreaker: this.#sequence++ - Number.MAX_SAFE_INTEGER, event });
   }
 
   /** Drops cancelled events, but only when the queue has doubled in length, which keeps the amortized cost low. */
@@ -85,10 +84,10 @@ export class EventQueue<T> {
       let childIndex = 2 * i + 1;
       if (childIndex >= end) break;
       let child = at(heap, childIndex);
-      const other = heap[childIndex + 1];
-      if (other !== undefined && isBefore(other, child)) {
+      const rightChild = heap[childIndex + 1];
+      if (rightChild !== undefined && isBefore(rightChild, child)) {
         childIndex += 1;
-        child = other;
+        child = rightChild;
       }
       if (isBefore(queued, child)) break;
       heap[i] = child;
@@ -103,5 +102,5 @@ function compare<T>(a: QueuedEvent<T>, b: QueuedEvent<T>): number {
 }
 
 function isBefore<T>(a: QueuedEvent<T>, b: QueuedEvent<T>): boolean {
-  return a.atMs < b.atMs || (a.atMs === b.atMs && a.tie < b.tie);
+  return a.atMs < b.atMs || (a.atMs === b.atMs && a.tieBreaker < b.tieBreaker);
 }

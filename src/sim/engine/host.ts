@@ -31,7 +31,7 @@ export interface NodePlan {
   readonly raft: Partial<RaftConfig>;
   /** Name of the cluster, which nodes compare in their handshake. */
   readonly cluster: string;
-  /** See `NodeOptions`. */
+  /** See `NodeOptions` for this field and the next. */
   readonly shouldElectAtOnce?: boolean;
   readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
@@ -41,7 +41,7 @@ export interface NodePlan {
   readonly segmentBytesMax: number;
   /** Minimum number of revisions that stay readable. */
   readonly historyRevisions: number;
-  /** See `NodeOptions`. */
+  /** A fixed size limit of the history. By default the limit follows the size of the data and the free space. */
   readonly historyBytesMax?: number;
   /** With less free space than this, a node rejects clients' writes. */
   readonly reserveBytes: number;
@@ -72,12 +72,12 @@ export type HostCall =
        * before it.
        */
       readonly stalledMs: number;
-      /** See `Node.turn`. */
-      readonly heardEverything: boolean;
-      /** The election timer fires at the beginning of this turn, whatever its deadline is. */
+      /** Whether the turn includes all input that has arrived so far. See `Node.turn`. */
+      readonly hasAllInput: boolean;
+      /** Whether to fire the election timer at the beginning of this turn, regardless of its deadline. */
       readonly timesOut?: boolean;
-      /** Peers that have connected or reconnected. */
-      readonly connected: readonly NodeId[];
+      /** The peers that have connected or reconnected since the last turn. */
+      readonly connectedPeers: readonly NodeId[];
       readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
       readonly requests: readonly {
         /** The caller chooses the id, and the reply repeats it. */
@@ -98,7 +98,7 @@ export type HostCall =
    * Damages the disk of a stopped node. `flip` inverts one bit of durable data that a checksum covers, and `flipRecent` does so
    * in the newest log records. `cut` truncates the log, which no checksum can detect.
    */
-  | { readonly kind: 'damage'; readonly how: 'flip' | 'flipRecent' | 'cut' }
+  | { readonly kind: 'damage'; readonly method: 'flip' | 'flipRecent' | 'cut' }
   /** Makes a copy of the disk. */
   | { readonly kind: 'copy' }
   /** Swaps the disk of a stopped node with the copy. */
@@ -114,18 +114,18 @@ export interface DiskState {
   readonly syncMs: number;
   /** The free space, or Infinity for a disk that is never full. */
   readonly freeBytes: number;
-  /** Syncs report success and do nothing. */
-  readonly lies: boolean;
-  /** No file can be opened, because the process is out of file descriptors. */
-  readonly noDescriptors: boolean;
+  /** Whether syncs report success without doing anything. */
+  readonly ignoresSyncs: boolean;
+  /** Whether opening a file fails because the process is out of file descriptors. */
+  readonly isOutOfDescriptors: boolean;
 }
 
 export const HEALTHY_DISK: DiskState = {
   faults: [],
   syncMs: 0,
   freeBytes: Infinity,
-  lies: false,
-  noDescriptors: false,
+  ignoresSyncs: false,
+  isOutOfDescriptors: false,
 };
 
 /** Why a node is down. `bug` means that the node threw an unexpected error, which fails the simulation. */
@@ -136,7 +136,11 @@ export type DownCause = 'requested' | 'powerCut' | 'storage' | 'corruption' | 'b
  * call began.
  */
 export interface NodeOutput {
-  readonly sent: readonly { readonly to: NodeId; readonly bytes: Uint8Array; readonly afterMs: number }[];
+  readonly sentFrames: readonly {
+    readonly to: NodeId;
+    readonly bytes: Uint8Array;
+    readonly afterMs: number;
+  }[];
   readonly replies: readonly { readonly id: number; readonly reply: Reply; readonly afterMs: number }[];
 }
 
@@ -148,22 +152,22 @@ export type HostResult =
       /** How long the disk has blocked this turn. */
       readonly diskMs: number;
       readonly events: readonly NodeEvent[];
-      readonly seen: Observation;
-      readonly granted: readonly SentVote[];
+      readonly observation: Observation;
+      readonly sentVotes: readonly SentVote[];
       /** The number of messages that the Raft core produced. */
-      readonly messages: number;
+      readonly messageCount: number;
     })
-  /** `sent` and `replies` hold what the node sent before it went down. */
+  /** `sentFrames` and `replies` hold what the node sent before it went down. */
   | (NodeOutput & {
       readonly kind: 'down';
       /** A human-readable reason. */
       readonly reason: string;
       readonly cause: DownCause;
-      readonly granted: readonly SentVote[];
-      readonly messages: number;
+      readonly sentVotes: readonly SentVote[];
+      readonly messageCount: number;
     })
-  /** The result of the calls `disk`, `damage`, `copy` and `swap`. `what` describes what was done. */
-  | { readonly kind: 'done'; readonly what: string }
+  /** The result of the calls `disk`, `damage`, `copy` and `swap`. */
+  | { readonly kind: 'done'; readonly description: string }
   | { readonly kind: 'status'; readonly status: Required<NodeStatus> };
 
 /** The result of a call that runs the node. */
@@ -178,7 +182,7 @@ export interface SentVote {
 /** The state of a node after a turn. It includes only the changes of the log since the last turn. */
 export interface Observation extends ReturnType<Node['observe']> {
   /** The index after which the log was truncated, or undefined if it was not truncated. */
-  readonly cutAfter: LogIndex | undefined;
+  readonly truncatedAfter: LogIndex | undefined;
   /** Entries appended since the last turn, after any truncation, each with its checksum. */
   readonly appended: readonly { readonly index: LogIndex; readonly term: Term; readonly crc: number }[];
   /** The hash of the state machine at `raft.applied`. */

@@ -2,7 +2,7 @@
 import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { type MessageFilter, selectItems, type Which } from './message-control.ts';
+import { type MessageFilter, selectItems, type MatchSelection } from './message-control.ts';
 
 export interface InFlightMessage {
   readonly from: NodeId;
@@ -47,13 +47,17 @@ export function decodeFrameMessages({
 export function removeMessages(
   frames: readonly Frame[],
   filter: MessageFilter<InFlightMessage>,
-  which: Which,
+  selection: MatchSelection,
 ): readonly InFlightMessage[] {
-  const all = frames.flatMap((frame) => decodeFrameMessages(frame).map((message) => ({ frame, message })));
-  const matches = all.filter(({ message }) => filter(message));
-  const removedMessages = new Set(selectItems(which, matches));
+  const allMessages = frames.flatMap((frame) =>
+    decodeFrameMessages(frame).map((message) => ({ frame, message })),
+  );
+  const matches = allMessages.filter(({ message }) => filter(message));
+  const removedMessages = new Set(selectItems(selection, matches));
   for (const { frame } of removedMessages) {
-    const remainingMessages = all.filter((each) => each.frame === frame && !removedMessages.has(each));
+    const remainingMessages = allMessages.filter(
+      (each) => each.frame === frame && !removedMessages.has(each),
+    );
     frame.bytes = encodeFrameMessages(remainingMessages.map(({ message }) => message));
   }
   return [...removedMessages].map(({ message }) => message);

@@ -10,7 +10,7 @@ import { SimNode } from './sim-node.ts';
 export interface InProcessOptions {
   readonly seed: string;
   /** Looks up mutants by name. Without it, only correct nodes can run. */
-  readonly breaker?: MutantRegistry | undefined;
+  readonly mutantRegistry?: MutantRegistry | undefined;
   /** Returns the real directory that mirrors a node's disk. Without one, the disk exists only in memory. */
   readonly getDiskMirror?: (id: NodeId) => DiskMirror | undefined;
 }
@@ -34,10 +34,10 @@ export class InProcessHost implements NodeHost {
 
   /** Returns a node, so that the caller can read its state between calls. */
   node(id: NodeId): SimNode {
-    const { seed, breaker = rejectMutants, getDiskMirror } = this.#options;
+    const { seed, mutantRegistry = rejectMutants, getDiskMirror } = this.#options;
     const node =
       this.#nodes.get(id) ??
-      new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, mirror: getDiskMirror?.(id) }), breaker);
+      new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, mirror: getDiskMirror?.(id) }), mutantRegistry);
     this.#nodes.set(id, node);
     return node;
   }

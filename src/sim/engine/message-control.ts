@@ -6,12 +6,11 @@
 export type MessageFilter<M> = (message: M) => boolean;
 
 /** Which of the matching messages to take: all, the next to arrive, the last, or the nth (counted from 1). */
-export type Which = 'all' | 'next' | 'last' | number;
+export type MatchSelection = 'all' | 'next' | 'last' | number;
 
-/** The underlying network. */
-export interface Wire<M> {
+export interface MessageNetwork<M> {
   /** Removes matching messages from the network and returns them in order of arrival. */
-  readonly extract: (filter: MessageFilter<M>, which: Which) => readonly M[];
+  readonly extract: (filter: MessageFilter<M>, selection: MatchSelection) => readonly M[];
   /** Delivers messages now. */
   readonly deliver: (messages: readonly M[]) => void;
 }
@@ -19,15 +18,15 @@ export interface Wire<M> {
 /** Holds and drops the messages of one cluster. */
 export class MessageControl<M> {
   /** The held messages, oldest first. */
-  held: readonly M[] = [];
-  readonly #wire: Wire<M>;
+  heldMessages: readonly M[] = [];
+  readonly #network: MessageNetwork<M>;
   #listeners: readonly ((message: M) => void)[] = [];
   #dropFilters: readonly MessageFilter<M>[] = [];
   #holdFilters: readonly MessageFilter<M>[] = [];
   #copyFilters: readonly MessageFilter<M>[] = [];
 
-  constructor(wire: Wire<M>) {
-    this.#wire = wire;
+  constructor(network: MessageNetwork<M>) {
+    this.#network = network;
   }
 
   /** Whether no message is watched, dropped, held or copied. */
@@ -46,26 +45,26 @@ export class MessageControl<M> {
     this.#listeners = [...this.#listeners, listener];
   }
 
-  /** Drops matching messages from now on, until {@link stopLosing}. */
-  lose(filter: MessageFilter<M>): void {
+  /** Drops matching messages from now on, until {@link stopDropping}. */
+  startDropping(filter: MessageFilter<M>): void {
     this.#dropFilters = [...this.#dropFilters, filter];
   }
 
-  stopLosing(): void {
+  stopDropping(): void {
     this.#dropFilters = [];
   }
 
   /** Holds matching messages from now on, until {@link stopHolding}. */
-  hold(filter: MessageFilter<M>): void {
+  startHolding(filter: MessageFilter<M>): void {
     this.#holdFilters = [...this.#holdFilters, filter];
   }
 
   /** Keeps copies of matching messages from now on, until {@link stopHolding}. */
-  copy(filter: MessageFilter<M>): void {
+  startCopying(filter: MessageFilter<M>): void {
     this.#copyFilters = [...this.#copyFilters, filter];
   }
 
-  isHeld(message: M): boolean {
+  shouldHold(message: M): boolean {
     return this.#holdFilters.some((filter) => filter(message));
   }
 
@@ -77,66 +76,68 @@ export class MessageControl<M> {
   /** Delivers all held messages, and stops holding. */
   release(isReversed = false): void {
     this.stopHolding();
-    this.deliver(isReversed ? this.held.toReversed() : this.held);
+    this.deliver(isReversed ? this.heldMessages.toReversed() : this.heldMessages);
   }
 
   /** Returns whether the message would be dropped if it were sent now. */
-  isLost(message: M): boolean {
+  shouldDrop(message: M): boolean {
     return this.#dropFilters.some((filter) => filter(message));
   }
 
   /** Adds a message to the end of the held messages. */
-  take(message: M): void {
-    this.held = [...this.held, message];
+  holdMessage(message: M): void {
+    this.heldMessages = [...this.heldMessages, message];
   }
 
   /** Must be called for each message that is sent. Returns false if the message is dropped or held. */
   admit(message: M): boolean {
     for (const listener of this.#listeners) listener(message);
-    if (this.isLost(message)) return false;
-    const isHeld = this.isHeld(message);
-    if (isHeld || this.#copyFilters.some((filter) => filter(message))) this.take(message);
+    if (this.shouldDrop(message)) return false;
+    const isHeld = this.shouldHold(message);
+    if (isHeld || this.#copyFilters.some((filter) => filter(message))) this.holdMessage(message);
     return !isHeld;
   }
 
-  /** Selects matching messages, and holds them. A number in `which` counts messages in flight first, then held ones. */
-  pick(filter: MessageFilter<M>, which: Which): readonly M[] {
-    if (typeof which === 'number') {
+  /**
+   * Holds the selected messages and returns them. If `selection` is a number, messages in flight are counted before held ones.
+   */
+  selectAndHold(filter: MessageFilter<M>, selection: MatchSelection): readonly M[] {
+    if (typeof selection === 'number') {
       let count = 0;
-      return this.pick((message) => filter(message) && ++count === which, 'next');
+      return this.selectAndHold((message) => filter(message) && ++count === selection, 'next');
     }
-    const extractedMessages = this.#wire.extract(filter, which);
-    this.held = [...this.held, ...extractedMessages];
-    return which !== 'all' && extractedMessages.length > 0
+    const extractedMessages = this.#network.extract(filter, selection);
+    this.heldMessages = [...this.heldMessages, ...extractedMessages];
+    return selection !== 'all' && extractedMessages.length > 0
       ? extractedMessages
-      : selectItems(which, this.held.filter(filter));
+      : selectItems(selection, this.heldMessages.filter(filter));
   }
 
   /** Drops held messages. */
   drop(messages: readonly M[]): void {
-    this.held = this.held.filter((message) => !messages.includes(message));
+    this.heldMessages = this.heldMessages.filter((message) => !messages.includes(message));
   }
 
   /** Delivers held messages now, in this order. */
   deliver(messages: readonly M[]): void {
     this.drop(messages);
-    this.#wire.deliver(messages);
+    this.#network.deliver(messages);
   }
 
   /** Adds copies of these messages to the end of the held messages. */
   duplicate(messages: readonly M[]): void {
-    this.held = [...this.held, ...messages.map((message) => ({ ...message }))];
+    this.heldMessages = [...this.heldMessages, ...messages.map((message) => ({ ...message }))];
   }
 
   /** Reverses the order of messages, and moves them to the end of the held ones. */
   reverse(messages: readonly M[]): void {
     this.drop(messages);
-    this.held = [...this.held, ...messages.toReversed()];
+    this.heldMessages = [...this.heldMessages, ...messages.toReversed()];
   }
 }
 
-/** Returns the items that `which` selects from a list that is sorted by arrival. */
-export function selectItems<T>(which: Which, list: readonly T[]): readonly T[] {
-  if (typeof which === 'number') return list.slice(which - 1, which);
-  return which === 'all' ? list : which === 'next' ? list.slice(0, 1) : list.slice(-1);
+/** Returns the items that `selection` selects from a list that is sorted by arrival. */
+export function selectItems<T>(selection: MatchSelection, list: readonly T[]): readonly T[] {
+  if (typeof selection === 'number') return list.slice(selection - 1, selection);
+  return selection === 'all' ? list : selection === 'next' ? list.slice(0, 1) : list.slice(-1);
 }

@@ -14,27 +14,28 @@ export interface LinkQuality {
   /** Most frames take up to this much longer than `latencyMsMin`. */
   readonly jitterMs: number;
   /** Probability that a frame takes `tailFactor` times as long. */
-  readonly tail: number;
+  readonly tailChance: number;
   readonly tailFactor: number;
-  readonly loss: number;
+  /** Probability that a frame is lost. */
+  readonly lossChance: number;
   /** Probability that a frame is duplicated. */
-  readonly duplicate: number;
+  readonly duplicateChance: number;
   /** Probability that an earlier frame is delivered again after a frame. */
-  readonly replay: number;
+  readonly replayChance: number;
   /** Probability that a frame may overtake earlier ones. */
-  readonly reorder: number;
+  readonly reorderChance: number;
   /** The maximum number of frames in flight. Further frames are lost. */
   readonly framesMax: number;
 }
 
 /** The quality of a link without faults. The caller adds the latency. */
 export const FAULTLESS_LINK = {
-  tail: 0,
+  tailChance: 0,
   tailFactor: 1,
-  loss: 0,
-  duplicate: 0,
-  replay: 0,
-  reorder: 0,
+  lossChance: 0,
+  duplicateChance: 0,
+  replayChance: 0,
+  reorderChance: 0,
   framesMax: 100_000,
 } as const;
 
@@ -55,15 +56,15 @@ interface SimulatedLink {
   readonly random: Random;
   quality: LinkQuality;
   /** The number of faults that currently cut the link. The link works again when all of them have ended. */
-  cuts: number;
+  cutCount: number;
   /** No frame arrives before this time. */
   cloggedUntilMs: number;
   lastArrivalMs: number;
   framesInFlight: number;
   /** Frames with a lower number belong to a broken connection, and are not delivered. */
-  firstFrame: number;
-  nextFrame: number;
-  readonly remembered: Uint8Array[];
+  firstValidFrame: number;
+  nextFrameNumber: number;
+  readonly replayFrames: Uint8Array[];
 }
 
 /** The directed links between all pairs of nodes. */
@@ -99,36 +100,36 @@ export class Network {
   }
 
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void {
-    this.#link(from, to).quality = quality;
+    this.#getLink(from, to).quality = quality;
   }
 
   /** Cuts a link. Cuts add up: each needs its own {@link restore}. */
   cut(from: NodeId, to: NodeId): void {
-    this.#link(from, to).cuts += 1;
+    this.#getLink(from, to).cutCount += 1;
   }
 
   restore(from: NodeId, to: NodeId): void {
-    const link = this.#link(from, to);
-    link.cuts = Math.max(0, link.cuts - 1);
+    const link = this.#getLink(from, to);
+    link.cutCount = Math.max(0, link.cutCount - 1);
   }
 
   /** Holds back all frames of a link until `untilMs`. They then arrive together, in order. */
   clog(from: NodeId, to: NodeId, untilMs: number): void {
-    const link = this.#link(from, to);
+    const link = this.#getLink(from, to);
     link.cloggedUntilMs = Math.max(link.cloggedUntilMs, untilMs);
   }
 
   /** Replaces the link's connection with a new one, so that the frames in flight are lost. */
   reset(from: NodeId, to: NodeId): void {
-    const link = this.#link(from, to);
-    link.firstFrame = link.nextFrame;
+    const link = this.#getLink(from, to);
+    link.firstValidFrame = link.nextFrameNumber;
   }
 
   /** Ends all cuts and delays, and sets the quality of all links. Frames in flight arrive as planned. */
   heal(quality: LinkQuality): void {
     for (const links of this.#links.values()) {
       for (const link of links.values()) {
-        link.cuts = 0;
+        link.cutCount = 0;
         link.cloggedUntilMs = 0;
         link.lastArrivalMs = 0;
         link.quality = quality;
@@ -137,47 +138,47 @@ export class Network {
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
-    return this.#link(from, to).cuts > 0;
+    return this.#getLink(from, to).cutCount > 0;
   }
 
-  /** Sends a frame. Returns its arrivals, including duplicates and replays, and the frame number to pass to {@link arrive}. */
+  /** Sends a frame. Returns its arrivals, including duplicates and replays, and the frame number to pass to {@link recordArrival}. */
   send(
     from: NodeId,
     to: NodeId,
     bytes: Uint8Array,
     nowMs: number,
-  ): { readonly frame: number; readonly arrivals: readonly FrameArrival[] } {
-    const link = this.#link(from, to);
+  ): { readonly frameNumber: number; readonly arrivals: readonly FrameArrival[] } {
+    const link = this.#getLink(from, to);
     const { random, quality } = link;
-    const frame = link.nextFrame++;
-    if (link.cuts > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.loss))
-      return { frame, arrivals: [] };
+    const frameNumber = link.nextFrameNumber++;
+    if (link.cutCount > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.lossChance))
+      return { frameNumber, arrivals: [] };
     const arrivals: FrameArrival[] = [{ atMs: planArrivalMs(link, nowMs), bytes }];
-    if (quality.duplicate > 0 && random.chance(quality.duplicate)) {
+    if (quality.duplicateChance > 0 && random.chance(quality.duplicateChance)) {
       const repeatable = extractRepeatable(bytes);
       if (repeatable !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: repeatable });
     }
-    if (quality.replay > 0) {
-      const old = link.remembered[random.int(0, REPLAY_FRAMES_MAX - 1)];
-      if (old !== undefined && random.chance(quality.replay))
-        arrivals.push({ atMs: nowMs + random.ratio() * 10 * quality.jitterMs, bytes: old });
+    if (quality.replayChance > 0) {
+      const oldFrame = link.replayFrames[random.int(0, REPLAY_FRAMES_MAX - 1)];
+      if (oldFrame !== undefined && random.chance(quality.replayChance))
+        arrivals.push({ atMs: nowMs + random.ratio() * 10 * quality.jitterMs, bytes: oldFrame });
       if (random.chance(0.1)) rememberForReplay(link, bytes);
     }
     link.framesInFlight += arrivals.length;
-    return { frame, arrivals };
+    return { frameNumber, arrivals };
   }
 
   /**
    * Must be called when a frame arrives. Returns false if the frame is lost because its link has been cut or reset in the
    * meantime.
    */
-  arrive(from: NodeId, to: NodeId, frame: number): boolean {
-    const link = this.#link(from, to);
+  recordArrival(from: NodeId, to: NodeId, frameNumber: number): boolean {
+    const link = this.#getLink(from, to);
     link.framesInFlight -= 1;
-    return link.cuts === 0 && frame >= link.firstFrame;
+    return link.cutCount === 0 && frameNumber >= link.firstValidFrame;
   }
 
-  #link(from: NodeId, to: NodeId): SimulatedLink {
+  #getLink(from: NodeId, to: NodeId): SimulatedLink {
     return defined(this.#links.get(from)?.get(to), `link from ${from} to ${to}`);
   }
 
@@ -185,23 +186,23 @@ export class Network {
     return {
       random: new Random(`${this.#seed}/link/${from}-${to}`),
       quality: this.#quality,
-      cuts: 0,
+      cutCount: 0,
       cloggedUntilMs: 0,
       lastArrivalMs: 0,
       framesInFlight: 0,
-      firstFrame: 0,
-      nextFrame: 0,
-      remembered: [],
+      firstValidFrame: 0,
+      nextFrameNumber: 0,
+      replayFrames: [],
     };
   }
 }
 
 function planArrivalMs(link: SimulatedLink, nowMs: number): number {
   const { random, quality } = link;
-  const factor = quality.tail > 0 && random.chance(quality.tail) ? quality.tailFactor : 1;
+  const factor = quality.tailChance > 0 && random.chance(quality.tailChance) ? quality.tailFactor : 1;
   const baseLatencyMs = quality.latencyMsMin + random.ratio() * quality.jitterMs;
   let atMs = Math.max(nowMs + baseLatencyMs * factor, link.cloggedUntilMs);
-  const mayOvertake = quality.reorder > 0 && random.chance(quality.reorder);
+  const mayOvertake = quality.reorderChance > 0 && random.chance(quality.reorderChance);
   if (!mayOvertake) atMs = Math.max(atMs, link.lastArrivalMs + (baseLatencyMs === 0 ? 0 : GAP_MS));
   link.lastArrivalMs = Math.max(link.lastArrivalMs, atMs);
   return atMs;
@@ -210,8 +211,8 @@ function planArrivalMs(link: SimulatedLink, nowMs: number): number {
 function rememberForReplay(link: SimulatedLink, bytes: Uint8Array): void {
   const repeatable = extractRepeatable(bytes);
   if (repeatable === undefined) return;
-  if (link.remembered.length < REPLAY_FRAMES_MAX) link.remembered.push(repeatable);
-  else link.remembered[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = repeatable;
+  if (link.replayFrames.length < REPLAY_FRAMES_MAX) link.replayFrames.push(repeatable);
+  else link.replayFrames[link.random.int(0, REPLAY_FRAMES_MAX - 1)] = repeatable;
 }
 
 /**
@@ -228,11 +229,11 @@ function extractRepeatable(bytes: Uint8Array): Uint8Array | undefined {
 }
 
 /** A directed pair of nodes. */
-export type Pair = readonly [from: NodeId, to: NodeId];
+export type NodePair = readonly [from: NodeId, to: NodeId];
 
 /** Lists every directed pair of different nodes. */
-export function listPairs(nodes: readonly NodeId[]): readonly Pair[] {
-  return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to): Pair => [from, to]));
+export function listPairs(nodes: readonly NodeId[]): readonly NodePair[] {
+  return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to): NodePair => [from, to]));
 }
 
 export const PARTITIONS = ['halves', 'isolate', 'oneWay', 'bridge', 'ring', 'link'] as const;
@@ -249,33 +250,35 @@ export function generatePartition(
   nodes: readonly NodeId[],
   center: NodeId,
   random: Random,
-): readonly Pair[] {
+): readonly NodePair[] {
   const others = random.toShuffled(nodes.filter((id) => id !== center));
   const order = [center, ...others];
-  const all = listPairs(nodes);
+  const allPairs = listPairs(nodes);
   switch (kind) {
     case 'halves': {
       const size = random.int(1, Math.max(1, nodes.length - 1));
       const half = new Set(order.slice(0, size));
-      return all.filter(([from, to]) => half.has(from) !== half.has(to));
+      return allPairs.filter(([from, to]) => half.has(from) !== half.has(to));
     }
     case 'isolate':
-      return all.filter(([from, to]) => from === center || to === center);
+      return allPairs.filter(([from, to]) => from === center || to === center);
     case 'oneWay': {
       const cutsIncoming = random.chance(0.5);
-      return all.filter(([from, to]) => (cutsIncoming ? to : from) === center);
+      return allPairs.filter(([from, to]) => (cutsIncoming ? to : from) === center);
     }
     case 'bridge': {
       // The two halves are connected only through the center.
       const half = new Set(others.slice(0, Math.floor(others.length / 2)));
-      return all.filter(([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to));
+      return allPairs.filter(
+        ([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to),
+      );
     }
     case 'ring': {
       // Each node reaches a majority, but no two nodes reach the same one. This needs more than three nodes.
-      const reach = Math.ceil(Math.floor(nodes.length / 2) / 2);
-      return all.filter(([from, to]) => {
+      const distanceMax = Math.ceil(Math.floor(nodes.length / 2) / 2);
+      return allPairs.filter(([from, to]) => {
         const distance = Math.abs(order.indexOf(from) - order.indexOf(to));
-        return Math.min(distance, nodes.length - distance) > reach;
+        return Math.min(distance, nodes.length - distance) > distanceMax;
       });
     }
     case 'link': {

@@ -5,12 +5,12 @@ import type { Node } from '../../node/node.ts';
 import type { Entry, LogIndex } from '../../raft/entry.ts';
 import type { Observation } from './host.ts';
 
-const NO_LOG_CHANGES = { cutAfter: undefined, appended: [] };
+const NO_LOG_CHANGES = { truncatedAfter: undefined, appended: [] };
 
 /** Observes one node from the start of its process until the process ends. */
 export class NodeObserver {
   readonly #node: Node;
-  /** The log as last seen: the entry at `#first + i` is `#entries[i]`. */
+  /** The log at the last observation. The entry with index `#firstIndex + i` is `#entries[i]`. */
   #entries: Entry[] = [];
   #firstIndex: LogIndex = 1;
   #hashedIndex: LogIndex = -1;
@@ -23,7 +23,7 @@ export class NodeObserver {
   /** Returns the state of the node, with the changes to its log since the last call. The first call returns the whole log. */
   observe(): Observation {
     const { raft, storage, isAbstaining, snapshotIndex, base } = this.#node.observe();
-    const { cutAfter, appended } = this.#diffLog(raft.first, raft.last.index);
+    const { truncatedAfter, appended } = this.#diffLog(raft.first, raft.last.index);
     if (this.#hashedIndex !== raft.applied) {
       this.#hashedIndex = raft.applied;
       this.#stateHash = this.#node.stateHash;
@@ -33,7 +33,7 @@ export class NodeObserver {
       storage,
       isAbstaining,
       base,
-      cutAfter,
+      truncatedAfter,
       appended: appended.map((entry) => ({
         index: entry.index,
         term: entry.term,
@@ -47,7 +47,7 @@ export class NodeObserver {
   #diffLog(
     first: LogIndex,
     last: LogIndex,
-  ): { readonly cutAfter: LogIndex | undefined; readonly appended: readonly Entry[] } {
+  ): { readonly truncatedAfter: LogIndex | undefined; readonly appended: readonly Entry[] } {
     const previousLastIndex = this.#firstIndex + this.#entries.length - 1;
     if (first > this.#firstIndex) {
       this.#entries.splice(0, first - this.#firstIndex);
@@ -63,7 +63,7 @@ export class NodeObserver {
     this.#entries.length = Math.max(0, lastUnchangedIndex - this.#firstIndex + 1);
     for (const entry of appended) this.#entries.push(entry);
     return {
-      cutAfter:
+      truncatedAfter:
         lastUnchangedIndex < previousLastIndex && first <= previousLastIndex + 1
           ? lastUnchangedIndex
           : undefined,
@@ -83,7 +83,10 @@ export class NodeObserver {
       const tail = this.#node.getLogTail(last - from + 1);
       while (
         lastUnchangedIndex >= from &&
-        !isSame(at(tail, lastUnchangedIndex - from), at(this.#entries, lastUnchangedIndex - this.#firstIndex))
+        !isSameEntry(
+          at(tail, lastUnchangedIndex - from),
+          at(this.#entries, lastUnchangedIndex - this.#firstIndex),
+        )
       )
         lastUnchangedIndex -= 1;
       if (lastUnchangedIndex >= from) return lastUnchangedIndex;
@@ -93,6 +96,6 @@ export class NodeObserver {
   }
 }
 
-function isSame(a: Entry, b: Entry): boolean {
+function isSameEntry(a: Entry, b: Entry): boolean {
   return a.chunk === b.chunk && a.start === b.start;
 }

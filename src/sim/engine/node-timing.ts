@@ -6,13 +6,13 @@ export interface NodeTiming {
   readonly turnJitterMs: number;
   /** One-way latency between a client and a node. */
   readonly clientMs: number;
-  /** After a pause, timers run before the input that arrived meanwhile. */
-  readonly timersFirst: boolean;
-  /** Frames of a connection are lost when one of its ends restarts. */
-  readonly dropsOldFrames: boolean;
+  /** Whether, after a pause, timers run before the input that arrived during the pause. */
+  readonly runsTimersFirst: boolean;
+  /** Whether the frames in flight on a connection are lost when one of its nodes restarts. */
+  readonly dropsFramesOnRestart: boolean;
   /**
-   * Lets any number of requests be served at the same instant. Simultaneous events then keep their order, and cancelled timers
-   * are pruned.
+   * Whether any number of requests can be served without virtual time passing. Simultaneous events then run in the order in which
+   * they were queued, and cancelled timers are removed from the queue.
    */
   readonly isInstant?: boolean;
 }

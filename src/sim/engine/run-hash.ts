@@ -10,25 +10,25 @@ export class RunHash {
   #b = 0x6c078965;
 
   /** Adds the bit pattern of a number to the hash. */
-  number(value: number): void {
+  addNumber(value: number): void {
     if (value === (value | 0)) return this.#addWord(value);
     scratch.setFloat64(0, value);
     this.#addWord(scratch.getInt32(0));
     this.#addWord(scratch.getInt32(4));
   }
 
-  text(value: string): void {
+  addText(value: string): void {
     let h = value.length;
     for (let i = 0; i < value.length; i++) h = Math.imul(h ^ value.charCodeAt(i), 0x01000193);
     this.#addWord(h);
   }
 
-  bytes(value: Uint8Array): void {
+  addBytes(value: Uint8Array): void {
     this.#addWord(crc32(value));
   }
 
   /** Returns the hash as sixteen hexadecimal digits. */
-  hex(): string {
+  toHex(): string {
     return hex32(this.#a) + hex32(this.#b);
   }
 
@@ -47,22 +47,22 @@ function hex32(lane: number): string {
 
 /** Adds the result of a host call to the hash. */
 export function hashResult(hash: RunHash, result: HostResult): void {
-  if (result.kind === 'done') return hash.text(result.what);
+  if (result.kind === 'done') return hash.addText(result.description);
   if (result.kind === 'status') return;
-  for (const { to, bytes } of result.sent) {
-    hash.number(to);
-    hash.bytes(bytes);
+  for (const { to, bytes } of result.sentFrames) {
+    hash.addNumber(to);
+    hash.addBytes(bytes);
   }
   for (const { id, reply } of result.replies) {
-    hash.number(id);
-    hash.text(reply.kind);
+    hash.addNumber(id);
+    hash.addText(reply.kind);
   }
-  if (result.kind === 'down') return hash.text(result.reason);
-  const { raft, stateHash } = result.seen;
-  hash.number(raft.term);
-  hash.number(raft.vote);
-  hash.number(raft.commit);
-  hash.number(raft.last.index);
-  hash.number(result.deadlineMs);
-  if (result.seen.appended.length > 0 || result.replies.length > 0) hash.text(stateHash);
+  if (result.kind === 'down') return hash.addText(result.reason);
+  const { raft, stateHash } = result.observation;
+  hash.addNumber(raft.term);
+  hash.addNumber(raft.vote);
+  hash.addNumber(raft.commit);
+  hash.addNumber(raft.last.index);
+  hash.addNumber(result.deadlineMs);
+  if (result.observation.appended.length > 0 || result.replies.length > 0) hash.addText(stateHash);
 }

@@ -18,7 +18,7 @@ export interface QueuedRequest {
 export interface TurnInput {
   /** The time on the node's own clock. */
   readonly nowMs: number;
-  readonly connected: readonly NodeId[];
+  readonly connectedPeers: readonly NodeId[];
   readonly frames: readonly { readonly from: NodeId; readonly bytes: Uint8Array }[];
 }
 
@@ -27,20 +27,20 @@ export interface OutputBatch {
   /** Delay from the beginning of the call. */
   readonly afterMs: number;
   /** If a connection breaks before the batch is sent, its frames are removed. */
-  sent: NodeOutput['sent'];
+  sentFrames: NodeOutput['sentFrames'];
   readonly replies: NodeOutput['replies'];
 }
 
 /** Groups the output of one call into batches, earliest first. */
-export function groupOutputBatches({ sent, replies }: NodeOutput): readonly OutputBatch[] {
-  const lastMs = Math.max(sent.at(-1)?.afterMs ?? 0, replies.at(-1)?.afterMs ?? 0);
-  if (lastMs === 0) return [{ afterMs: 0, sent, replies }];
-  const times = new Set([...sent, ...replies].map(({ afterMs }) => afterMs));
+export function groupOutputBatches({ sentFrames, replies }: NodeOutput): readonly OutputBatch[] {
+  const lastMs = Math.max(sentFrames.at(-1)?.afterMs ?? 0, replies.at(-1)?.afterMs ?? 0);
+  if (lastMs === 0) return [{ afterMs: 0, sentFrames, replies }];
+  const times = new Set([...sentFrames, ...replies].map(({ afterMs }) => afterMs));
   return [...times]
     .toSorted((a, b) => a - b)
     .map((time) => ({
       afterMs: time,
-      sent: sent.filter(({ afterMs }) => afterMs === time),
+      sentFrames: sentFrames.filter(({ afterMs }) => afterMs === time),
       replies: replies.filter(({ afterMs }) => afterMs === time),
     }));
 }
@@ -66,16 +66,17 @@ export class ScheduledNode {
   timesOut = false;
   /** When the node's next timer fires. */
   timerMs: number = Infinity;
-  /** The time of the node's queued turn. `stamp` is the number of that turn, and queued turns with older numbers are ignored. */
-  turnMs: number = Infinity;
-  stamp = 0;
+  /** The time of the node's queued turn. */
+  queuedTurnMs: number = Infinity;
+  /** The sequence number of the queued turn. Turn events with an older number are ignored. */
+  turnSeq = 0;
   frames: { readonly from: NodeId; readonly bytes: Uint8Array }[] = [];
   requests: QueuedRequest[] = [];
-  readonly connected: Set<NodeId> = new Set();
-  /** Requests that the node has not answered. */
-  readonly unanswered: Set<number> = new Set();
+  readonly connectedPeers: Set<NodeId> = new Set();
+  /** The ids of the requests to which the node has not responded yet. */
+  readonly pendingRequestIds: Set<number> = new Set();
   /** Output that waits for a slow sync. */
-  readonly delayed: Set<OutputBatch> = new Set();
+  readonly delayedBatches: Set<OutputBatch> = new Set();
   /** Additional duration of each sync. */
   syncMs = 0;
   /** The node's state after its last turn, or undefined while the node is down. */
@@ -96,19 +97,25 @@ export class ScheduledNode {
   }
 
   get hasInput(): boolean {
-    return this.frames.length > 0 || this.requests.length > 0 || this.connected.size > 0 || this.timesOut;
+    return (
+      this.frames.length > 0 || this.requests.length > 0 || this.connectedPeers.size > 0 || this.timesOut
+    );
   }
 
   /** Begins a turn by reading the clock and taking the queued messages from peers. */
   takeInput(atMs: number): TurnInput {
-    const turnInput = { nowMs: this.clock.read(atMs), connected: [...this.connected], frames: this.frames };
-    this.connected.clear();
+    const turnInput = {
+      nowMs: this.clock.read(atMs),
+      connectedPeers: [...this.connectedPeers],
+      frames: this.frames,
+    };
+    this.connectedPeers.clear();
     this.frames = [];
     return turnInput;
   }
 
   /** Returns when the node's next turn is due, which is never before `nowMs`. */
-  nextTurnMs(nowMs: number): number {
+  computeNextTurnMs(nowMs: number): number {
     if (!this.isUp) return Infinity;
     const dueMs = this.hasInput || this.turnInput !== undefined ? nowMs : this.timerMs;
     return Math.max(nowMs, dueMs, this.busyUntilMs, this.pausedUntilMs);
@@ -122,12 +129,12 @@ export class ScheduledNode {
     this.turnInput = undefined;
     this.pausedUntilMs = 0;
     this.timerMs = Infinity;
-    this.turnMs = Infinity;
-    this.stamp += 1;
+    this.queuedTurnMs = Infinity;
+    this.turnSeq += 1;
     this.frames = [];
     this.requests = [];
-    this.connected.clear();
-    this.unanswered.clear();
+    this.connectedPeers.clear();
+    this.pendingRequestIds.clear();
     this.observation = undefined;
   }
 }
@@ -137,8 +144,8 @@ export class ScheduledNodes {
   readonly #seed: string;
   readonly #earlierBoots: number;
   /** Removed nodes stay in this map, so that the boot id of a node keeps growing if the node is added again. */
-  readonly #all: Map<NodeId, ScheduledNode> = new Map();
-  present: readonly ScheduledNode[] = [];
+  readonly #nodesById: Map<NodeId, ScheduledNode> = new Map();
+  currentNodes: readonly ScheduledNode[] = [];
 
   /** @param earlierBoots an upper bound on the number of earlier starts on the same disks */
   constructor(seed: string, earlierBoots: number) {
@@ -148,32 +155,32 @@ export class ScheduledNodes {
 
   /** Returns a node, even if it was removed. */
   get(id: NodeId): ScheduledNode {
-    return defined(this.#all.get(id), `node ${id}`);
+    return defined(this.#nodesById.get(id), `node ${id}`);
   }
 
   has(id: NodeId): boolean {
-    return this.#all.has(id);
+    return this.#nodesById.has(id);
   }
 
   add(id: NodeId): void {
-    assert(!this.present.some((node) => node.id === id), `n${id} has already been added`);
+    assert(!this.currentNodes.some((node) => node.id === id), `n${id} has already been added`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
-    const node = this.#all.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
+    const node = this.#nodesById.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
     node.bootId = Math.max(node.bootId, this.#earlierBoots);
-    this.#all.set(id, node);
-    this.present = [...this.present, node];
+    this.#nodesById.set(id, node);
+    this.currentNodes = [...this.currentNodes, node];
   }
 
   remove(id: NodeId): void {
     assert(!this.get(id).isUp, `n${id} is still running`);
-    this.present = this.present.filter((node) => node.id !== id);
+    this.currentNodes = this.currentNodes.filter((node) => node.id !== id);
   }
 
   /** The running leader with the highest term, or 0 if there is none. */
   get leader(): NodeId {
     let leader = 0;
     let term = -1;
-    for (const { id, observation } of this.present) {
+    for (const { id, observation } of this.currentNodes) {
       if (observation === undefined || observation.raft.role !== 'leader' || observation.raft.term <= term)
         continue;
       leader = id;
@@ -188,12 +195,13 @@ export class ScheduledNodes {
    */
   get config(): Config | undefined {
     const { leader } = this;
-    let found: RaftStatus | undefined;
-    for (const { observation } of this.present) {
+    let newestStatus: RaftStatus | undefined;
+    for (const { observation } of this.currentNodes) {
       if (observation === undefined || observation.raft.config.voters.length === 0) continue;
       if (observation.raft.id === leader) return observation.raft.config;
-      if (found === undefined || observation.raft.configIndex > found.configIndex) found = observation.raft;
+      if (newestStatus === undefined || observation.raft.configIndex > newestStatus.configIndex)
+        newestStatus = observation.raft;
     }
-    return found?.config;
+    return newestStatus?.config;
   }
 }

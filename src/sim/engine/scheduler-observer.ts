@@ -4,15 +4,15 @@ import type { NodeId } from '../../raft/entry.ts';
 import type { HostResult } from './host.ts';
 
 export interface SchedulerObserver {
-  started(node: NodeId, bootId: number): void;
+  onNodeStarted(node: NodeId, bootId: number): void;
   /** Called after a turn or a start that left the node running. */
-  observed(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
-  /** `inTurn` is true if the node went down in the middle of a turn or a start. */
-  wentDown(node: NodeId, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void;
-  submitted(id: number, node: NodeId, request: Request): void;
-  replied(id: number, reply: Reply): void;
+  onTurnFinished(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
+  /** `isMidTurn` is true if the node went down in the middle of a turn or a start. */
+  onNodeDown(node: NodeId, result: Extract<HostResult, { readonly kind: 'down' }>, isMidTurn: boolean): void;
+  onRequestSubmitted(id: number, node: NodeId, request: Request): void;
+  onReply(id: number, reply: Reply): void;
   /** Called when a node crashed before it responded to the request. */
-  lost(id: number): void;
+  onRequestLost(id: number): void;
   /** Called after each event of the run. */
-  stepped?(): void;
+  onStep?(): void;
 }

@@ -42,28 +42,28 @@ import {
 import type { SchedulerObserver } from './scheduler-observer.ts';
 import { formatFrame, formatMessage, describeResult, formatTraceLine } from './trace.ts';
 
-/** What a client receives, which is a reply, or `lost` if the node crashed first. */
+/** What a client receives, which is a reply, or `lostMessages` if the node crashed first. */
 export type ClientResponse = Reply | 'lost';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 
 type Event =
   | FrameInFlight
-  | { readonly kind: 'turn'; readonly node: ScheduledNode; readonly stamp: number }
+  | { readonly kind: 'turn'; readonly node: ScheduledNode; readonly turnSeq: number }
   | { readonly kind: 'call' | 'alarm'; readonly run: () => void; readonly isCancelled?: () => boolean };
 
 function isCancelled(event: Event): boolean {
-  if (event.kind === 'turn') return event.stamp !== event.node.stamp;
+  if (event.kind === 'turn') return event.turnSeq !== event.node.turnSeq;
   return event.kind !== 'frame' && event.isCancelled?.() === true;
 }
 
 interface FrameInFlight extends Frame {
   readonly kind: 'frame';
-  readonly frame: number;
+  readonly frameNumber: number;
 }
 
 interface PendingRequest extends QueuedRequest {
-  readonly done: (response: ClientResponse) => void;
+  readonly onResponse: (response: ClientResponse) => void;
 }
 
 /** More turns than this at one instant, without a new request, indicate an endless loop. */
@@ -80,17 +80,17 @@ export class Scheduler {
   readonly hash: RunHash = new RunHash();
   nowMs = 0;
   /** The number of events so far that had an effect. */
-  events = 0;
+  eventCount = 0;
   /**
    * The number of events taken from the queue so far, including those without an effect. Alarms do not count, because two runs
    * that are otherwise identical may have different alarms.
    */
-  steps = 0;
+  stepCount = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
   readonly messages: MessageControl<InFlightMessage> = new MessageControl({
     extract: (filter, which) => {
-      const extractedMessages = removeMessages(this.#frames, filter, which);
-      for (const { from, to } of extractedMessages) this.hash.text(`seize ${from}>${to}`);
+      const extractedMessages = removeMessages(this.#framesInFlight, filter, which);
+      for (const { from, to } of extractedMessages) this.hash.addText(`seize ${from}>${to}`);
       return extractedMessages;
     },
     deliver: (messages) => {
@@ -99,14 +99,14 @@ export class Scheduler {
   });
   readonly #nodes: ScheduledNodes;
   readonly #plan: Omit<NodePlan, 'id'>;
-  readonly #tuneNode: ((id: NodeId) => NodePlan['raft']) | undefined;
+  readonly #getRaftOverrides: ((id: NodeId) => NodePlan['raft']) | undefined;
   readonly #timing: NodeTiming;
   readonly #host: NodeHost;
   readonly #observer: SchedulerObserver;
   readonly #trace: ((line: string) => void) | undefined;
   readonly #queue: EventQueue<Event>;
   readonly #random: Random;
-  readonly #pending: InFlightMap<PendingRequest> = new InFlightMap();
+  readonly #pendingRequests: InFlightMap<PendingRequest> = new InFlightMap();
   #requestCount = 0;
   #turnsAtThisInstant = 0;
   #lostFrames: readonly Frame[] = [];
@@ -118,39 +118,39 @@ export class Scheduler {
     /** Seeds the nodes' own randomness. Default: derived from the seed of the plan. */
     readonly nodeSeed?: string;
     /** Returns the Raft settings in which a node differs from the plan. By default all nodes are alike. */
-    readonly tuneNode?: (id: NodeId) => NodePlan['raft'];
-    readonly pace: NodeTiming;
+    readonly getRaftOverrides?: (id: NodeId) => NodePlan['raft'];
+    readonly timing: NodeTiming;
     readonly quality: LinkQuality;
     readonly host: NodeHost;
     readonly observer: SchedulerObserver;
     readonly trace?: ((line: string) => void) | undefined;
-    /** See {@link ScheduledNodes}. Default 0. */
+    /** An upper bound on the number of earlier starts on the same disks. Default 0. */
     readonly earlierBoots?: number;
   }) {
     const { nodes, plan, quality } = options;
     const { seed } = plan;
     this.#nodes = new ScheduledNodes(seed, options.earlierBoots ?? 0);
     this.#plan = { ...plan, seed: options.nodeSeed ?? `${seed}/node` };
-    this.#tuneNode = options.tuneNode;
-    this.#timing = options.pace;
+    this.#getRaftOverrides = options.getRaftOverrides;
+    this.#timing = options.timing;
     this.#host = options.host;
     this.#observer = options.observer;
     this.#trace = options.trace;
-    this.#queue = new EventQueue(options.pace.isInstant === true ? undefined : new Random(`${seed}/ties`));
+    this.#queue = new EventQueue(options.timing.isInstant === true ? undefined : new Random(`${seed}/ties`));
     this.#random = new Random(`${seed}/clients`);
     this.network = new Network({ nodes, seed, quality });
     for (const id of nodes) this.#nodes.add(id);
   }
 
   get nodes(): readonly ScheduledNode[] {
-    return this.#nodes.present;
+    return this.#nodes.currentNodes;
   }
 
   node(id: NodeId): ScheduledNode {
     return this.#nodes.get(id);
   }
 
-  get up(): readonly ScheduledNode[] {
+  get runningNodes(): readonly ScheduledNode[] {
     return this.nodes.filter((node) => node.isUp);
   }
 
@@ -170,13 +170,13 @@ export class Scheduler {
     else this.network.add(id);
     this.#nodes.add(id);
     this.node(id).joinedLater = true;
-    this.hash.text(`add ${id}`);
+    this.hash.addText(`add ${id}`);
   }
 
   /** Removes a stopped node. Messages to it are lost. */
   remove(id: NodeId): void {
     this.#nodes.remove(id);
-    this.hash.text(`remove ${id}`);
+    this.hash.addText(`remove ${id}`);
   }
 
   /** The time of the next event, or Infinity if there is none. */
@@ -185,7 +185,7 @@ export class Scheduler {
   }
 
   /** Schedules `run` as an event of the run. */
-  after(delayMs: number, run: () => void): void {
+  schedule(delayMs: number, run: () => void): void {
     this.#queue.push(this.nowMs + delayMs, { kind: 'call', run });
   }
 
@@ -193,7 +193,7 @@ export class Scheduler {
    * Schedules code that is not part of the run, such as a client's timer. An alarm fires before all other events at the same
    * time, and does not change the run.
    */
-  alarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
+  setAlarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
     if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
     this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'alarm', run, isCancelled: isStopped });
   }
@@ -214,7 +214,7 @@ export class Scheduler {
    * @returns whether the point was reached. The caller must compare the hashes, because the run may have diverged.
    */
   runTo({ step, atMs }: { readonly step: number; readonly atMs: number }, isDone: () => boolean): boolean {
-    while (this.steps < step && this.#queue.nextMs <= atMs) {
+    while (this.stepCount < step && this.#queue.nextMs <= atMs) {
       this.#step();
       if (isDone()) return false;
     }
@@ -223,31 +223,31 @@ export class Scheduler {
   }
 
   /** The messages in flight, in order of arrival. */
-  get inFlight(): readonly InFlightMessage[] {
-    return this.#frames.flatMap(decodeFrameMessages);
+  get inFlightMessages(): readonly InFlightMessage[] {
+    return this.#framesInFlight.flatMap(decodeFrameMessages);
   }
 
   /** The messages that the network lost a moment ago. Their `atMs` is roughly when they would have arrived. */
-  get lost(): readonly InFlightMessage[] {
+  get lostMessages(): readonly InFlightMessage[] {
     return this.#lostFrames.filter(({ atMs = 0 }) => atMs > this.nowMs).flatMap(decodeFrameMessages);
   }
 
-  get #frames(): readonly FrameInFlight[] {
-    return this.#queue.inOrder.flatMap((event) => (event.kind === 'frame' ? [event] : []));
+  get #framesInFlight(): readonly FrameInFlight[] {
+    return this.#queue.sortedEvents.flatMap((event) => (event.kind === 'frame' ? [event] : []));
   }
 
-  /** Sends a request to a node, and calls `done` with the response. Returns the id under which the observer sees the request. */
+  /** Sends a request to a node, and calls `onResponse` with the response. Returns the id under which the observer sees the request. */
   submit(
     node: NodeId,
     request: Request,
-    done: PendingRequest['done'] = () => undefined,
+    onResponse: PendingRequest['onResponse'] = () => undefined,
     options: SubmitOptions = { forward: true },
   ): number {
     if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
     this.#turnsAtThisInstant = 0;
     this.#requestCount += 1;
-    const pending = { id: this.#requestCount, request, options, done };
-    this.after(this.#generateClientLatencyMs(), () => this.#handleRequestArrival(node, pending));
+    const pending = { id: this.#requestCount, request, options, onResponse };
+    this.schedule(this.#generateClientLatencyMs(), () => this.#handleRequestArrival(node, pending));
     return pending.id;
   }
 
@@ -257,7 +257,7 @@ export class Scheduler {
     assert(!node.isUp, `n${id} is already running`);
     node.bootId += 1;
     node.clock.restart(this.nowMs, node.random.ratio() * 1000);
-    this.#observer.started(id, node.bootId);
+    this.#observer.onNodeStarted(id, node.bootId);
     const nowMs = node.clock.read(this.nowMs);
     const result = this.#host.call(id, {
       kind: 'start',
@@ -270,7 +270,7 @@ export class Scheduler {
     if (result.kind === 'up') {
       node.isUp = true;
       node.busyUntilMs = this.nowMs;
-      for (const other of this.up) if (other !== node) this.#connect(node, other);
+      for (const other of this.runningNodes) if (other !== node) this.#connect(node, other);
     }
     this.#finishTurn(node, result);
     return node.isUp;
@@ -283,7 +283,7 @@ export class Scheduler {
       ...this.#plan,
       id,
       voters: isInitialMember ? voters : [],
-      raft: { ...raft, ...this.#tuneNode?.(id) },
+      raft: { ...raft, ...this.#getRaftOverrides?.(id) },
     };
   }
 
@@ -310,8 +310,8 @@ export class Scheduler {
   tamper(id: NodeId, call: Extract<HostCall, { readonly kind: 'damage' | 'copy' | 'swap' }>): string {
     const result = this.#host.call(id, call);
     assert(result.kind === 'done', 'Expected the result of a disk call');
-    this.hash.text(result.what);
-    return result.what;
+    this.hash.addText(result.description);
+    return result.description;
   }
 
   setDisk(id: NodeId, state: DiskState): void {
@@ -319,12 +319,12 @@ export class Scheduler {
     this.#host.call(id, { kind: 'disk', state });
   }
 
-  /** Ends all faults of a node's disk. A call that blocks on the disk returns at once. */
+  /** Ends all faults of a node's disk. If the node is blocked on a slow sync, that sync completes at once. */
   healDisk(id: NodeId): void {
     this.setDisk(id, HEALTHY_DISK);
     const node = this.node(id);
     node.busyUntilMs = Math.min(node.busyUntilMs, this.nowMs);
-    for (const batch of node.delayed) this.#sendBatch(node, batch);
+    for (const batch of node.delayedBatches) this.#sendBatch(node, batch);
     if (node.isUp) this.#scheduleTurn(node);
   }
 
@@ -341,7 +341,7 @@ export class Scheduler {
    */
   stall(id: NodeId, durationMs: number): void {
     const node = this.node(id);
-    if (!node.isUp || node.nextTurnMs(this.nowMs) === Infinity) return;
+    if (!node.isUp || node.computeNextTurnMs(this.nowMs) === Infinity) return;
     if (node.busyUntilMs > this.nowMs || node.pausedUntilMs > this.nowMs) return this.pause(id, durationMs);
     node.turnInput ??= node.takeInput(this.nowMs);
     node.pausedUntilMs = this.nowMs + durationMs;
@@ -359,7 +359,7 @@ export class Scheduler {
   fireElectionTimer(id: NodeId): void {
     const node = this.node(id);
     node.timesOut = true;
-    this.#runTurn(node, (node.stamp += 1));
+    this.#runTurn(node, (node.turnSeq += 1));
   }
 
   /** Breaks the connection between two nodes, and opens a new one. */
@@ -383,15 +383,15 @@ export class Scheduler {
   }
 
   /** Adds a comment to the trace and the hash. */
-  annotate(what: string): void {
-    this.hash.text(what);
-    this.#trace?.(formatTraceLine(this.nowMs, '***', what));
+  annotate(text: string): void {
+    this.hash.addText(text);
+    this.#trace?.(formatTraceLine(this.nowMs, '***', text));
   }
 
   #connect(one: ScheduledNode, other: ScheduledNode): void {
-    if (this.#timing.dropsOldFrames) this.#disconnect(one, other);
-    one.connected.add(other.id);
-    other.connected.add(one.id);
+    if (this.#timing.dropsFramesOnRestart) this.#disconnect(one, other);
+    one.connectedPeers.add(other.id);
+    other.connectedPeers.add(one.id);
     this.#scheduleTurn(one);
     this.#scheduleTurn(other);
   }
@@ -400,8 +400,10 @@ export class Scheduler {
   #disconnect(one: ScheduledNode, other: ScheduledNode): void {
     this.network.reset(one.id, other.id);
     this.network.reset(other.id, one.id);
-    for (const batch of one.delayed) batch.sent = batch.sent.filter(({ to }) => to !== other.id);
-    for (const batch of other.delayed) batch.sent = batch.sent.filter(({ to }) => to !== one.id);
+    for (const batch of one.delayedBatches)
+      batch.sentFrames = batch.sentFrames.filter(({ to }) => to !== other.id);
+    for (const batch of other.delayedBatches)
+      batch.sentFrames = batch.sentFrames.filter(({ to }) => to !== one.id);
   }
 
   #step(): void {
@@ -409,22 +411,23 @@ export class Scheduler {
     const event = defined(this.#queue.pop(), 'event');
     if (atMs > this.nowMs) this.#turnsAtThisInstant = 0;
     this.nowMs = Math.max(this.nowMs, atMs);
-    if (event.kind !== 'alarm') this.steps += 1;
+    if (event.kind !== 'alarm') this.stepCount += 1;
     if (event.kind === 'frame') this.#handleFrameArrival(event);
-    else if (event.kind === 'turn') this.#runTurn(event.node, event.stamp);
+    else if (event.kind === 'turn') this.#runTurn(event.node, event.turnSeq);
     else event.run();
-    if (event.kind !== 'alarm') this.#observer.stepped?.();
+    if (event.kind !== 'alarm') this.#observer.onStep?.();
   }
 
+  /** Counts an event and adds it to the hash. `kind` is an arbitrary number that distinguishes the callers. */
   #countEvent(kind: number, detail: number): void {
-    this.events += 1;
-    this.hash.number(this.nowMs);
-    this.hash.number(kind);
-    this.hash.number(detail);
+    this.eventCount += 1;
+    this.hash.addNumber(this.nowMs);
+    this.hash.addNumber(kind);
+    this.hash.addNumber(detail);
   }
 
-  #handleFrameArrival({ from, to, frame, bytes }: FrameInFlight): void {
-    const isDelivered = this.network.arrive(from, to, frame);
+  #handleFrameArrival({ from, to, frameNumber, bytes }: FrameInFlight): void {
+    const isDelivered = this.network.recordArrival(from, to, frameNumber);
     const node = this.node(to);
     if (!isDelivered || bytes.length === 0 || !node.isUp) return;
     this.#countEvent(1, from * 256 + to);
@@ -437,21 +440,21 @@ export class Scheduler {
     const node = this.node(to);
     this.#countEvent(2, pending.id);
     if (!node.isUp) return this.#reply(pending, CONNECTION_REFUSED);
-    this.#observer.submitted(pending.id, to, pending.request);
+    this.#observer.onRequestSubmitted(pending.id, to, pending.request);
     this.#trace?.(
       formatTraceLine(this.nowMs, `n${to}`, `receives ${formatMessage(pending.request)} (#${pending.id})`),
     );
-    this.#pending.set(pending.id, pending);
-    node.unanswered.add(pending.id);
+    this.#pendingRequests.set(pending.id, pending);
+    node.pendingRequestIds.add(pending.id);
     const { id, request, options } = pending;
     node.requests.push({ id, request, options });
     this.#scheduleTurn(node);
   }
 
   #reply(pending: PendingRequest, response: ClientResponse): void {
-    this.after(this.#generateClientLatencyMs(), () => {
+    this.schedule(this.#generateClientLatencyMs(), () => {
       this.#countEvent(4, pending.id);
-      pending.done(response);
+      pending.onResponse(response);
     });
   }
 
@@ -460,64 +463,64 @@ export class Scheduler {
   }
 
   #scheduleTurn(node: ScheduledNode): void {
-    const turnMs = node.nextTurnMs(this.nowMs);
+    const turnMs = node.computeNextTurnMs(this.nowMs);
     // The queued turn is kept if the next one is due later, because most timers are reset before they fire.
-    if (turnMs >= node.turnMs) return;
-    node.turnMs = turnMs;
-    this.#queue.push(turnMs, { kind: 'turn', node, stamp: (node.stamp += 1) });
+    if (turnMs >= node.queuedTurnMs) return;
+    node.queuedTurnMs = turnMs;
+    this.#queue.push(turnMs, { kind: 'turn', node, turnSeq: (node.turnSeq += 1) });
   }
 
-  #runTurn(node: ScheduledNode, stamp: number): void {
-    if (stamp !== node.stamp || !node.isUp) return;
+  #runTurn(node: ScheduledNode, turnSeq: number): void {
+    if (turnSeq !== node.turnSeq || !node.isUp) return;
     this.#turnsAtThisInstant += 1;
     assert(
       this.#turnsAtThisInstant < TURNS_AT_ONE_TIME_MAX,
       'Too many turns at one moment: time does not advance',
     );
-    node.turnMs = Infinity;
-    if (node.nextTurnMs(this.nowMs) > this.nowMs) return this.#scheduleTurn(node);
+    node.queuedTurnMs = Infinity;
+    if (node.computeNextTurnMs(this.nowMs) > this.nowMs) return this.#scheduleTurn(node);
     this.#countEvent(3, node.id);
-    const isTimersOnly = node.wasPaused && this.#timing.timersFirst && node.hasInput;
+    const isTimersOnly = node.wasPaused && this.#timing.runsTimersFirst && node.hasInput;
     node.wasPaused = false;
-    const call = isTimersOnly ? this.#buildTimersTurn(node) : this.#buildFullTurn(node);
+    const call = isTimersOnly ? this.#buildTimersOnlyTurn(node) : this.#buildFullTurn(node);
     if (isTimersOnly) this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, 'wakes up, timers first'));
-    for (const peer of call.connected)
+    for (const peer of call.connectedPeers)
       this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
     this.#finishTurn(node, this.#host.call(node.id, call));
   }
 
-  #buildTimersTurn({ clock }: ScheduledNode): Turn {
+  #buildTimersOnlyTurn({ clock }: ScheduledNode): Turn {
     const nowMs = clock.read(this.nowMs);
-    const input = { connected: [], frames: [], requests: [] };
-    return { kind: 'turn', nowMs, clockRate: clock.rate, stalledMs: 0, heardEverything: false, ...input };
+    const input = { connectedPeers: [], frames: [], requests: [] };
+    return { kind: 'turn', nowMs, clockRate: clock.rate, stalledMs: 0, hasAllInput: false, ...input };
   }
 
   #buildFullTurn(node: ScheduledNode): Turn {
-    const { nowMs, connected, frames } = node.turnInput ?? node.takeInput(this.nowMs);
+    const { nowMs, connectedPeers, frames } = node.turnInput ?? node.takeInput(this.nowMs);
     node.turnInput = undefined;
     const { requests, timesOut } = node;
     node.requests = [];
     node.timesOut = false;
     const stalledMs = node.clock.read(this.nowMs) - nowMs;
-    const input = { connected, frames, requests, timesOut };
-    return { kind: 'turn', nowMs, clockRate: node.clock.rate, stalledMs, heardEverything: true, ...input };
+    const input = { connectedPeers, frames, requests, timesOut };
+    return { kind: 'turn', nowMs, clockRate: node.clock.rate, stalledMs, hasAllInput: true, ...input };
   }
 
   #finishTurn(node: ScheduledNode, result: HostResult): void {
     assert(result.kind === 'up' || result.kind === 'down', 'Expected the result of a turn or a start');
-    this.#record(node, result);
+    this.#recordResult(node, result);
     for (const batch of groupOutputBatches(result)) {
-      node.delayed.add(batch);
+      node.delayedBatches.add(batch);
       if (batch.afterMs === 0) this.#sendBatch(node, batch);
-      else this.after(batch.afterMs, () => this.#sendBatch(node, batch));
+      else this.schedule(batch.afterMs, () => this.#sendBatch(node, batch));
     }
     if (result.kind === 'down') {
       // The node sent these replies before it crashed.
-      for (const { id } of result.replies) node.unanswered.delete(id);
+      for (const { id } of result.replies) node.pendingRequestIds.delete(id);
       return this.#handleDown(node, result, true);
     }
-    node.observation = result.seen;
-    node.config = result.seen.raft.config;
+    node.observation = result.observation;
+    node.config = result.observation.raft.config;
     const { turnMs, turnJitterMs } = this.#timing;
     node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
     node.timerMs = Math.max(
@@ -525,41 +528,48 @@ export class Scheduler {
       this.nowMs + TIMER_MS_MIN,
     );
     this.#scheduleTurn(node);
-    this.#observer.observed(node.id, result);
+    this.#observer.onTurnFinished(node.id, result);
   }
 
   #sendBatch(node: ScheduledNode, batch: OutputBatch): void {
-    if (!node.delayed.delete(batch)) return;
-    const { afterMs, sent, replies } = batch;
+    if (!node.delayedBatches.delete(batch)) return;
+    const { afterMs, sentFrames, replies } = batch;
     if (afterMs > 0) this.#countEvent(5, node.id);
-    for (const { to, bytes } of sent) this.#send(node.id, to, bytes);
+    for (const { to, bytes } of sentFrames) this.#send(node.id, to, bytes);
     for (const { id, reply } of replies) {
-      this.#observer.replied(id, reply);
-      node.unanswered.delete(id);
-      const pending = this.#pending.get(id);
-      this.#pending.delete(id);
+      this.#observer.onReply(id, reply);
+      node.pendingRequestIds.delete(id);
+      const pending = this.#pendingRequests.get(id);
+      this.#pendingRequests.delete(id);
       if (pending !== undefined) this.#reply(pending, reply);
     }
   }
 
-  #send(from: NodeId, to: NodeId, sent: Uint8Array): void {
+  #send(from: NodeId, to: NodeId, originalBytes: Uint8Array): void {
     // A client may add any id as a member, without a node for it.
     if (!this.network.has(to)) return;
-    const bytes = this.messages.isIdle ? sent : this.#filterFrame(from, to, sent);
+    const bytes = this.messages.isIdle ? originalBytes : this.#filterFrame(from, to, originalBytes);
     if (bytes.length === 0) return;
-    const { frame, arrivals } = this.network.send(from, to, bytes, this.nowMs);
+    const { frameNumber, arrivals } = this.network.send(from, to, bytes, this.nowMs);
     for (const arrival of arrivals)
-      this.#queue.push(arrival.atMs, { kind: 'frame', from, to, frame, sentMs: this.nowMs, ...arrival });
+      this.#queue.push(arrival.atMs, {
+        kind: 'frame',
+        from,
+        to,
+        frameNumber,
+        sentMs: this.nowMs,
+        ...arrival,
+      });
     if (arrivals.length > 0) return;
-    const lost = { from, to, bytes, sentMs: this.nowMs, atMs: this.nowMs + LOST_FRAME_MS };
-    this.#lostFrames = [...this.#lostFrames.slice(1 - LOST_FRAMES_MAX), lost];
+    const lostFrame = { from, to, bytes, sentMs: this.nowMs, atMs: this.nowMs + LOST_FRAME_MS };
+    this.#lostFrames = [...this.#lostFrames.slice(1 - LOST_FRAMES_MAX), lostFrame];
   }
 
   /** Returns the frame without the messages that are held or dropped. */
   #filterFrame(from: NodeId, to: NodeId, bytes: Uint8Array): Uint8Array {
-    const all = decodeFrameMessages({ from, to, bytes });
-    const admittedMessages = all.filter((message) => this.messages.admit(message));
-    return admittedMessages.length === all.length ? bytes : encodeFrameMessages(admittedMessages);
+    const allMessages = decodeFrameMessages({ from, to, bytes });
+    const admittedMessages = allMessages.filter((message) => this.messages.admit(message));
+    return admittedMessages.length === allMessages.length ? bytes : encodeFrameMessages(admittedMessages);
   }
 
   #endProcess(
@@ -570,28 +580,28 @@ export class Scheduler {
     const result = this.#host.call(id, call);
     assert(result.kind === 'down', 'Expected the node to be down after a crash');
     if (!node.isUp) return;
-    this.#record(node, result);
-    node.delayed.clear();
+    this.#recordResult(node, result);
+    node.delayedBatches.clear();
     this.#handleDown(node, result, false);
   }
 
   #handleDown(
     node: ScheduledNode,
     result: Extract<HostResult, { readonly kind: 'down' }>,
-    inTurn: boolean,
+    isMidTurn: boolean,
   ): void {
-    const lost = [...node.unanswered];
+    const lostRequestIds = [...node.pendingRequestIds];
     node.clear();
-    for (const id of lost) {
-      const pending = this.#pending.get(id);
-      this.#pending.delete(id);
-      this.#observer.lost(id);
+    for (const id of lostRequestIds) {
+      const pending = this.#pendingRequests.get(id);
+      this.#pendingRequests.delete(id);
+      this.#observer.onRequestLost(id);
       if (pending !== undefined) this.#reply(pending, 'lost');
     }
-    this.#observer.wentDown(node.id, result, inTurn);
+    this.#observer.onNodeDown(node.id, result, isMidTurn);
   }
 
-  #record({ id }: ScheduledNode, result: RunResult): void {
+  #recordResult({ id }: ScheduledNode, result: RunResult): void {
     hashResult(this.hash, result);
     if (this.#trace === undefined) return;
     for (const text of describeResult(result)) this.#trace(formatTraceLine(this.nowMs, `n${id}`, text));

@@ -4,7 +4,7 @@
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Message } from '../../raft/messages.ts';
-import type { MessageFilter, Which } from './message-control.ts';
+import type { MessageFilter, MatchSelection } from './message-control.ts';
 import type { InFlightMessage } from './in-flight-message.ts';
 
 /** Groups of nodes that cannot reach each other. */
@@ -15,10 +15,10 @@ export interface Selector {
   /** The id 0 matches any node. */
   readonly links: readonly { readonly from: NodeId; readonly to: NodeId }[];
   readonly kinds: readonly string[];
-  readonly which: Which;
+  readonly selection: MatchSelection;
 }
 
-type Kind =
+type MessageKindName =
   | Message['kind']
   | Exclude<Envelope['kind'], 'raft'>
   | 'preVote'
@@ -26,7 +26,7 @@ type Kind =
   | 'snapshot'
   | 'report';
 
-const KINDS: Readonly<Record<Kind, true>> = {
+const MESSAGE_KIND_NAMES: Readonly<Record<MessageKindName, true>> = {
   vote: true,
   voteReply: true,
   preVote: true,
@@ -74,25 +74,25 @@ export function getEnvelopeKindName(envelope: Envelope): string {
  * Parses `append n1>n2`, `vote 1>`, `next votes from n2`, `2nd append n1>n2`. A plural includes the replies: `votes` are
  * `vote`, `preVote`, and the replies to both.
  *
- * @returns undefined for a word that is neither a link nor a kind of message
+ * @returns undefined if the text contains a token that is neither a link nor a kind of message
  */
 export function parseSelector(text: string): Selector | undefined {
   const links: Selector['links'][number][] = [];
   const kinds: string[] = [];
-  let which: Selector['which'] = 'all';
-  const words = text.replaceAll(/\bfrom (\S+)/g, '$1>').replaceAll(/\bto (\S+)/g, '>$1');
-  for (const word of words.split(/\s+/).filter((each) => each !== '')) {
-    const [sender = '', receiver] = word.split('>');
+  let selection: Selector['selection'] = 'all';
+  const normalizedText = text.replaceAll(/\bfrom (\S+)/g, '$1>').replaceAll(/\bto (\S+)/g, '>$1');
+  for (const token of normalizedText.split(/\s+/).filter((each) => each !== '')) {
+    const [sender = '', receiver] = token.split('>');
     const from = sender === '' ? 0 : parseNodeId(sender);
     const to = receiver === '' ? 0 : parseNodeId(receiver ?? '');
-    if (word === 'next' || word === 'first') which = 'next';
-    else if (word === 'last') which = word;
-    else if (/^\d{1,4}(st|nd|rd|th)$/.test(word)) which = Number.parseInt(word, 10);
+    if (token === 'next' || token === 'first') selection = 'next';
+    else if (token === 'last') selection = token;
+    else if (/^\d{1,4}(st|nd|rd|th)$/.test(token)) selection = Number.parseInt(token, 10);
     else if (from !== undefined && to !== undefined) links.push({ from, to });
-    else if (Object.hasOwn(KINDS, word.replace(/s$/, ''))) kinds.push(word);
+    else if (Object.hasOwn(MESSAGE_KIND_NAMES, token.replace(/s$/, ''))) kinds.push(token);
     else return undefined;
   }
-  return { links, kinds, which };
+  return { links, kinds, selection };
 }
 
 /** Formats a number as an ordinal, such as `2nd`. */
@@ -102,13 +102,13 @@ export function formatOrdinal(n: number): string {
 }
 
 /** Formats a selector in the syntax that {@link parseSelector} parses. */
-export function formatSelector({ links, kinds, which }: Selector): string {
+export function formatSelector({ links, kinds, selection }: Selector): string {
   const linkTexts = links.map(({ from, to }) => {
     if (to === 0) return `from n${from}`;
     return from === 0 ? `to n${to}` : `n${from}>n${to}`;
   });
   return [
-    ...(which === 'all' ? [] : [typeof which === 'number' ? formatOrdinal(which) : which]),
+    ...(selection === 'all' ? [] : [typeof selection === 'number' ? formatOrdinal(selection) : selection]),
     ...kinds,
     ...linkTexts,
   ].join(' ');
@@ -120,8 +120,9 @@ export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: No
     (link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to),
   );
   const isOfKind = kinds.some(
-    (word) =>
-      word === kind || (word.endsWith('s') && kind.toLowerCase().includes(word.slice(0, -1).toLowerCase())),
+    (kindName) =>
+      kindName === kind ||
+      (kindName.endsWith('s') && kind.toLowerCase().includes(kindName.slice(0, -1).toLowerCase())),
   );
   return (links.length === 0 || isOnLink) && (kinds.length === 0 || isOfKind);
 }
@@ -136,8 +137,8 @@ export const LEADER: NodeId = 0;
 
 /** Parses `n3` or `3`, and returns undefined for anything else. */
 export function parseNodeId(text: string): NodeId | undefined {
-  const [, number] = /^n?([1-9]\d{0,3})$/.exec(text) ?? [];
-  return number === undefined ? undefined : Number(number);
+  const [, digits] = /^n?([1-9]\d{0,3})$/.exec(text) ?? [];
+  return digits === undefined ? undefined : Number(digits);
 }
 
 /** Parses `n1 n2 | n3`, and returns undefined unless the text is a list of disjoint groups. */

@@ -8,7 +8,7 @@ import {
   type CrashMode,
   type Directory,
   type DiskImage,
-  type DurableListener,
+  type SyncListener,
   type Fault,
 } from './disk.ts';
 import { type DiskState, HEALTHY_DISK, type HostCall } from './host.ts';
@@ -24,11 +24,11 @@ const DESCRIPTOR_CALLS: ReadonlySet<CallKind> = new Set<CallKind>([
 ]);
 
 /** A real directory that mirrors the durable contents of a simulated disk. */
-export interface DiskMirror extends DurableListener {
+export interface DiskMirror extends SyncListener {
   /** Reads the contents of the real directory. */
   load(): DiskImage;
   /** Starts to mirror a disk whose contents are already the same as those of the directory. */
-  adopt(root: Directory): void;
+  attach(root: Directory): void;
 }
 
 type DiskCall = Extract<
@@ -44,11 +44,11 @@ export class SimDisk {
   readonly #mirror: DiskMirror | undefined;
   /** Decides what survives a power cut. */
   readonly #random: Random;
-  /** The copy that a `copy` call has set aside for a later `swap`. */
+  /** The copy that a `copy` call has saved for a later `swap`. */
   #copy: CrashFileSystem | undefined;
   #state: DiskState = HEALTHY_DISK;
   #capacityBytes = Infinity;
-  #calls = 0;
+  #callCount = 0;
 
   /**
    * @param options.seed a seed that is used for this disk only
@@ -60,7 +60,7 @@ export class SimDisk {
     this.#mirror = mirrorDirectory;
     const image = mirrorDirectory?.load();
     this.fs = new CrashFileSystem(image === undefined ? {} : { image });
-    mirrorDirectory?.adopt(this.fs.image.root);
+    mirrorDirectory?.attach(this.fs.image.root);
     this.#configureFileSystem();
   }
 
@@ -73,20 +73,20 @@ export class SimDisk {
       case 'wipe':
         this.#state = HEALTHY_DISK;
         this.#capacityBytes = Infinity;
-        this.#replace(new CrashFileSystem());
+        this.#replaceFileSystem(new CrashFileSystem());
         return 'was wiped';
       case 'disk':
         this.#state = call.state;
-        this.#calls = 0;
+        this.#callCount = 0;
         this.#capacityBytes = this.fs.usedBytes + call.state.freeBytes;
         this.#configureFileSystem();
         return 'the disk is changed';
       case 'damage': {
         this.fs.intercept = undefined;
-        const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog }[call.how];
-        const what = damage(this.fs, DATA_DIRECTORY, this.#random);
-        this.#replace(this.fs);
-        return what;
+        const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog }[call.method];
+        const description = damage(this.fs, DATA_DIRECTORY, this.#random);
+        this.#replaceFileSystem(this.fs);
+        return description;
       }
       case 'copy':
         this.#copy = this.fs.copy();
@@ -95,7 +95,7 @@ export class SimDisk {
         const copy = defined(this.#copy, 'a copy that was set aside');
         this.#copy = this.fs;
         this.#copy.listener = undefined;
-        this.#replace(copy);
+        this.#replaceFileSystem(copy);
         return 'the copy is in the place of the disk';
       }
       default:
@@ -104,38 +104,38 @@ export class SimDisk {
   }
 
   losePower(mode: CrashMode): void {
-    this.#replace(this.fs.crash(this.#random, mode));
+    this.#replaceFileSystem(this.fs.crash(this.#random, mode));
   }
 
   /** Switches to another file system, and updates the mirror to match it. */
-  #replace(fs: CrashFileSystem): void {
+  #replaceFileSystem(fs: CrashFileSystem): void {
     this.fs = fs;
-    this.#mirror?.directorySynced(fs.image.root);
+    this.#mirror?.onDirectorySynced(fs.image.root);
     this.#configureFileSystem();
   }
 
   /** Applies the capacity and the faults to the current file system. */
   #configureFileSystem(): void {
-    const { faults, syncMs, lies, noDescriptors } = this.#state;
+    const { faults, syncMs, ignoresSyncs, isOutOfDescriptors } = this.#state;
     this.fs.listener = this.#mirror;
     this.fs.capacityBytes = this.#capacityBytes;
-    if (faults.length === 0 && syncMs === 0 && !lies && !noDescriptors) {
+    if (faults.length === 0 && syncMs === 0 && !ignoresSyncs && !isOutOfDescriptors) {
       this.fs.intercept = undefined;
       return;
     }
     // Without free descriptors, a file can be opened only after another one was closed.
-    const filesMax = this.fs.openFiles;
+    const filesMax = this.fs.openFileCount;
     this.fs.intercept = ({ kind }): Fault | undefined => {
-      this.#calls += 1;
-      const needsDescriptor = noDescriptors && DESCRIPTOR_CALLS.has(kind);
-      if (needsDescriptor && this.fs.openFiles >= filesMax) return { kind: 'error', errno: 'EMFILE' };
+      this.#callCount += 1;
+      const needsDescriptor = isOutOfDescriptors && DESCRIPTOR_CALLS.has(kind);
+      if (needsDescriptor && this.fs.openFileCount >= filesMax) return { kind: 'error', errno: 'EMFILE' };
       const isSync = kind === 'sync' || kind === 'syncDirectory';
       if (isSync) this.busyMs += syncMs;
-      if (isSync && lies) return { kind: 'lie' };
+      if (isSync && ignoresSyncs) return { kind: 'lie' };
       const dueFault = this.#state.faults.find((fault) =>
         fault.kind === undefined
-          ? fault.atCall === this.#calls
-          : fault.kind === kind && fault.atCall <= this.#calls,
+          ? fault.atCall === this.#callCount
+          : fault.kind === kind && fault.atCall <= this.#callCount,
       );
       if (dueFault === undefined) return undefined;
       this.#state = { ...this.#state, faults: this.#state.faults.filter((fault) => fault !== dueFault) };

@@ -26,8 +26,8 @@ import {
 import { NodeObserver } from './node-observer.ts';
 import { DATA_DIRECTORY, SimDisk } from './sim-disk.ts';
 
-type Start = Extract<HostCall, { readonly kind: 'start' }>;
-type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
+type StartCall = Extract<HostCall, { readonly kind: 'start' }>;
+type TurnCall = Extract<HostCall, { readonly kind: 'turn' }>;
 
 /** A node with its disk, running or not. */
 export class SimNode {
@@ -36,14 +36,14 @@ export class SimNode {
   #node: Node | undefined;
   #store: CheckpointStore | undefined;
   #observer: NodeObserver | undefined;
-  #lastStart: Start | undefined;
+  #lastStart: StartCall | undefined;
   #bootId = 0;
   #needsTurn = false;
   /** The time and rate of the node's clock at the beginning of this call, and how long the thread has been paused since. */
-  #clock: Pick<Turn, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
+  #clock: Pick<TurnCall, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
   #output = createEmptyOutput();
   /** The ids of the requests that have no reply yet. */
-  readonly #unansweredIds: Set<number> = new Set();
+  readonly #pendingRequestIds: Set<number> = new Set();
 
   /** How much unsynced data survives a power cut during a call. */
   crashMode: CrashMode = 'any';
@@ -90,7 +90,7 @@ export class SimNode {
         return this.#runCatchingFailures(() => this.#start(call));
       case 'turn':
         assert(this.#node !== undefined, 'The node is not running');
-        return this.#runCatchingFailures(() => this.#turn(call));
+        return this.#runCatchingFailures(() => this.#runTurn(call));
       case 'crash':
         return this.#goDown('requested', 'crashed');
       case 'cutPower':
@@ -104,7 +104,7 @@ export class SimNode {
           this.#node === undefined || call.kind === 'disk' || call.kind === 'copy',
           'Cannot change the disk of a running node',
         );
-        return { kind: 'done', what: this.disk.execute(call) };
+        return { kind: 'done', description: this.disk.execute(call) };
       case 'status':
         return { kind: 'status', status: defined(this.#node, 'running node').localStatus() };
       default:
@@ -124,7 +124,7 @@ export class SimNode {
     return this.#buildUpResult();
   }
 
-  #start({ plan, bootId, nowMs, clockRate }: Start): void {
+  #start({ plan, bootId, nowMs, clockRate }: StartCall): void {
     assert(this.#node === undefined, 'The node is already running');
     this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
@@ -167,34 +167,34 @@ export class SimNode {
     this.#needsTurn = true;
   }
 
-  #turn(turn: Turn): void {
+  #runTurn(turn: TurnCall): void {
     const node = defined(this.#node, 'running node');
     this.#clock = turn;
     if (turn.timesOut === true) node.fireElectionTimer(turn.nowMs);
-    for (const peer of turn.connected) node.onConnected(peer);
+    for (const peer of turn.connectedPeers) node.onConnected(peer);
     for (const { from, bytes } of turn.frames) node.receive(from, ENVELOPES_CODEC.decode(bytes));
     for (const { id, request, options } of turn.requests) {
-      this.#unansweredIds.add(id);
+      this.#pendingRequestIds.add(id);
       node.submit(request, options, (reply) => {
-        assert(this.#unansweredIds.delete(id), `Request ${id} was answered twice`);
+        assert(this.#pendingRequestIds.delete(id), `Request ${id} was answered twice`);
         this.#output.replies.push({ id, reply, afterMs: this.disk.busyMs });
       });
     }
     this.#needsTurn = false;
-    node.turn(turn.nowMs, turn.heardEverything);
+    node.turn(turn.nowMs, turn.hasAllInput);
   }
 
   #send(bootId: number, to: NodeId, envelopes: readonly Envelope[]): void {
     if (bootId !== this.#bootId) return;
-    this.#output.sent.push({ to, bytes: ENVELOPES_CODEC.encode(envelopes), afterMs: this.disk.busyMs });
+    this.#output.sentFrames.push({ to, bytes: ENVELOPES_CODEC.encode(envelopes), afterMs: this.disk.busyMs });
     for (const envelope of envelopes) {
       if (envelope.kind !== 'raft') continue;
-      this.#output.messages += 1;
+      this.#output.messageCount += 1;
       const { message } = envelope;
       if (message.kind === 'voteReply' && message.granted && !message.pre)
-        this.#output.granted.push({ term: message.term, candidate: message.to });
+        this.#output.sentVotes.push({ term: message.term, candidate: message.to });
       if (message.kind === 'vote' && !message.pre)
-        this.#output.granted.push({ term: message.term, candidate: message.from });
+        this.#output.sentVotes.push({ term: message.term, candidate: message.from });
     }
   }
 
@@ -206,7 +206,7 @@ export class SimNode {
       deadlineMs: this.#needsTurn ? this.#clock.nowMs : node.deadlineMs,
       diskMs: this.disk.busyMs,
       events: node.takeEvents(),
-      seen: defined(this.#observer, 'observer').observe(),
+      observation: defined(this.#observer, 'observer').observe(),
     };
   }
 
@@ -214,8 +214,8 @@ export class SimNode {
     this.#node = undefined;
     this.#observer = undefined;
     this.#bootId += 1; // Whatever the old node still sends is now ignored.
-    this.fs.openFiles = 0; // The operating system closes the files of a process that ends.
-    this.#unansweredIds.clear();
+    this.fs.openFileCount = 0; // The operating system closes the files of a process that ends.
+    this.#pendingRequestIds.clear();
     return { kind: 'down', reason, cause, ...this.#takeOutput() };
   }
 
@@ -227,12 +227,12 @@ export class SimNode {
 }
 
 function createEmptyOutput(): {
-  readonly sent: NodeOutput['sent'][number][];
+  readonly sentFrames: NodeOutput['sentFrames'][number][];
   readonly replies: NodeOutput['replies'][number][];
-  readonly granted: SentVote[];
-  messages: number;
+  readonly sentVotes: SentVote[];
+  messageCount: number;
 } {
-  return { sent: [], replies: [], granted: [], messages: 0 };
+  return { sentFrames: [], replies: [], sentVotes: [], messageCount: 0 };
 }
 
 function classifyFailure(error: unknown): DownCause {

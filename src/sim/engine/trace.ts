@@ -6,19 +6,19 @@ import type { RunResult } from './host.ts';
 /** Longer values are shown by their length only. */
 const SHOWN_BYTES_MAX = 40;
 
-export function formatTraceLine(atMs: number, who: string, what: string): string {
-  return `${atMs.toFixed(3).padStart(10)}  ${who.padEnd(6)} ${what}`;
+export function formatTraceLine(atMs: number, source: string, text: string): string {
+  return `${atMs.toFixed(3).padStart(10)}  ${source.padEnd(6)} ${text}`;
 }
 
 /** Describes the events, the new state of the log, and the replies of a turn or a start. */
 export function describeResult(result: RunResult): readonly string[] {
   const responses = result.replies.map(({ id, reply }) => `answers #${id}: ${formatMessage(reply)}`);
   if (result.kind === 'down') return [...responses, `is down: ${result.reason}`];
-  const { events, seen } = result;
-  const { role, term, commit, last } = seen.raft;
+  const { events, observation } = result;
+  const { role, term, commit, last } = observation.raft;
   const log = `${role} of term ${term} has its log up to ${last.index}@${last.term}, committed ${commit}`;
-  const isChanged = seen.cutAfter !== undefined || seen.appended.length > 0;
-  return [...events.map(({ text }) => text), ...(isChanged ? [log] : []), ...responses];
+  const hasLogChanged = observation.truncatedAfter !== undefined || observation.appended.length > 0;
+  return [...events.map(({ text }) => text), ...(hasLogChanged ? [log] : []), ...responses];
 }
 
 /** Formats all messages of a frame on one line. */
@@ -33,10 +33,10 @@ export function formatFrame(bytes: Uint8Array): string {
 
 /** Formats a message as its kind, followed by the names and values of its fields. */
 export function formatMessage(message: { readonly kind: string }): string {
-  const words: string[] = [];
+  const parts: string[] = [];
   for (const [name, value] of Object.entries(message))
-    words.push(name === 'kind' ? message.kind : `${name} ${formatValue(value)}`);
-  return words.join(' ');
+    parts.push(name === 'kind' ? message.kind : `${name} ${formatValue(value)}`);
+  return parts.join(' ');
 }
 
 function formatValue(value: unknown): string {

@@ -8,54 +8,56 @@ import { type Config, describeConfig } from '../../raft/membership.ts';
 import type { Observation } from '../engine/host.ts';
 import { fail } from './violation.ts';
 
-/** The voters of a configuration. */
-export type Members = Pick<Config, 'voters' | 'outgoing'>;
+export type VoterConfig = Pick<Config, 'voters' | 'outgoing'>;
 
 export class ConfigChecker {
   /** The configuration at each observed position, as text. */
   readonly #configsByPosition: Map<string, string> = new Map();
   /** The newest committed configuration. */
-  committed: { readonly index: LogIndex; readonly config: Members };
+  committedConfig: { readonly index: LogIndex; readonly config: VoterConfig };
   /** The configuration of the leader of the highest term, committed or not. */
-  leaderConfig: { readonly term: number; readonly config: Members };
+  leaderConfig: { readonly term: number; readonly config: VoterConfig };
 
   /** @param voters the initial voters of the cluster */
   constructor(voters: readonly NodeId[]) {
-    const config: Members = { voters, outgoing: [] };
-    this.committed = { index: 0, config };
+    const config: VoterConfig = { voters, outgoing: [] };
+    this.committedConfig = { index: 0, config };
     this.leaderConfig = { term: 0, config };
   }
 
   /**
    * Checks the configuration of a node after a turn.
    *
-   * @param last the previous observation of the node since it started
+   * @param previous the previous observation of the node since it started
    * @param hash the hash of the node's log up to the configuration entry, or undefined if that entry is compacted
    * @param commit the highest index that any node has committed
    */
-  observed(
+  checkNode(
     observation: Observation,
-    last: Observation | undefined,
+    previous: Observation | undefined,
     hash: number | undefined,
     commit: LogIndex,
   ): void {
     const { raft } = observation;
     const isNew =
-      last === undefined || last.raft.configIndex !== raft.configIndex || observation.cutAfter !== undefined;
+      previous === undefined ||
+      previous.raft.configIndex !== raft.configIndex ||
+      observation.truncatedAfter !== undefined;
     if (isNew) {
       this.#comparePosition(raft, hash);
-      if (last !== undefined) this.#compareWithLast(observation, last, commit);
+      if (previous !== undefined) this.#compareWithPrevious(observation, previous, commit);
     }
     if (raft.role === 'leader' && raft.term >= this.leaderConfig.term)
       this.leaderConfig = { term: raft.term, config: raft.config };
     // A node may commit one configuration and append the next in the same turn. A configuration that a snapshot replaced may
     // never have been committed.
     const isInLog =
-      last !== undefined &&
-      isConfigStillInLog(last, observation) &&
-      last.raft.configIndex > observation.base.index;
-    for (const { configIndex: index, config } of isInLog ? [last.raft, raft] : [raft])
-      if (index <= raft.commit && index > this.committed.index) this.committed = { index, config };
+      previous !== undefined &&
+      isConfigStillInLog(previous, observation) &&
+      previous.raft.configIndex > observation.base.index;
+    for (const { configIndex: index, config } of isInLog ? [previous.raft, raft] : [raft])
+      if (index <= raft.commit && index > this.committedConfig.index)
+        this.committedConfig = { index, config };
   }
 
   /** Checks that equal logs have the same configuration at the same position. */
@@ -63,42 +65,47 @@ export class ConfigChecker {
     if (hash === undefined || configIndex === 0) return;
     const position = `${configIndex}/${hash}`;
     const text = formatConfig(config);
-    const known = this.#configsByPosition.get(position);
-    if (known === undefined) this.#configsByPosition.set(position, text);
-    else if (known !== text)
-      fail('configuration safety', `n${id} has the members ${text} at ${configIndex}, another has ${known}`);
+    const knownText = this.#configsByPosition.get(position);
+    if (knownText === undefined) this.#configsByPosition.set(position, text);
+    else if (knownText !== text)
+      fail(
+        'configuration safety',
+        `n${id} has the members ${text} at ${configIndex}, another has ${knownText}`,
+      );
   }
 
-  #compareWithLast(observation: Observation, last: Observation, commit: LogIndex): void {
-    const now = observation.raft;
-    const before = last.raft;
-    if (now.configIndex <= before.configIndex || !isConfigStillInLog(last, observation)) return;
+  #compareWithPrevious(observation: Observation, previous: Observation, commit: LogIndex): void {
+    const current = observation.raft;
+    const before = previous.raft;
+    if (current.configIndex <= before.configIndex || !isConfigStillInLog(previous, observation)) return;
     if (before.configIndex > commit)
       fail(
         'configuration safety',
-        `n${now.id} has the configurations ${before.configIndex} and ${now.configIndex} uncommitted at once`,
+        `n${current.id} has the configurations ${before.configIndex} and ${current.configIndex} uncommitted at once`,
       );
     // The transition is checked only on a leader, and only if there can be no other configuration between the two.
-    const isNext = now.configIndex === before.last.index + 1 || now.commit <= before.last.index;
-    const isSameLeader = now.role === 'leader' && before.role === 'leader' && now.term === before.term;
-    if (!isSameLeader || !isNext || canFollow(before.config, now.config)) return;
+    const isDirectSuccessor =
+      current.configIndex === before.last.index + 1 || current.commit <= before.last.index;
+    const isSameLeader =
+      current.role === 'leader' && before.role === 'leader' && current.term === before.term;
+    if (!isSameLeader || !isDirectSuccessor || canFollow(before.config, current.config)) return;
     fail(
       'configuration safety',
-      `n${now.id} goes from the members ${formatConfig(before.config)} to ${formatConfig(now.config)} at ${now.configIndex}`,
+      `n${current.id} goes from the members ${formatConfig(before.config)} to ${formatConfig(current.config)} at ${current.configIndex}`,
     );
   }
 }
 
 /** Whether the last configuration that was observed is still in the log. */
-function isConfigStillInLog(last: Observation, { cutAfter = Infinity }: Observation): boolean {
-  return cutAfter >= last.raft.configIndex;
+function isConfigStillInLog(previous: Observation, { truncatedAfter = Infinity }: Observation): boolean {
+  return truncatedAfter >= previous.raft.configIndex;
 }
 
 /**
  * Whether `after` may directly follow `before`. Voters change only through a joint configuration, and a joint configuration is
  * followed by its new voters alone.
  */
-function canFollow(before: Members, after: Members): boolean {
+function canFollow(before: VoterConfig, after: VoterConfig): boolean {
   if (before.outgoing.length > 0)
     return after.outgoing.length === 0 && haveSameNodes(after.voters, before.voters);
   return haveSameNodes(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);

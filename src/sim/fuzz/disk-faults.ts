@@ -32,22 +32,22 @@ interface FaultOptions {
 
 export class DiskFaults {
   /** Nodes with damaged data. Such a node may refuse to start, and its peers may reject it. */
-  readonly damaged: Set<NodeId> = new Set();
+  readonly damagedNodes: Set<NodeId> = new Set();
   /** Nodes that have lost votes and acknowledged entries. They no longer count as members, and are not checked. */
-  readonly wiped: Set<NodeId> = new Set();
+  readonly wipedNodes: Set<NodeId> = new Set();
   readonly injectors: Readonly<Record<DataLossFault | TransientFault, InjectFault>>;
   readonly #target: FaultTarget;
   readonly #schedule: FaultSchedule;
-  #damageKind: 'gone' | 'rotten' | undefined;
+  #damageKind: 'lost' | 'corrupt' | undefined;
   /**
    * The damaged nodes whose damage is limited to the log. Once its log is repaired, a node counts as undamaged, and another fault
    * may follow.
    */
-  readonly #repairable: Set<NodeId> = new Set();
+  readonly #repairableNodes: Set<NodeId> = new Set();
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
   readonly #lyingDisks: Map<NodeId, Random> = new Map();
   /** Nodes that run partitioned because their disk ignored syncs and then lost power. */
-  readonly #isolated: Set<NodeId> = new Set();
+  readonly #isolatedNodes: Set<NodeId> = new Set();
 
   constructor(target: FaultTarget, schedule: FaultSchedule) {
     this.#target = target;
@@ -57,14 +57,14 @@ export class DiskFaults {
 
   /** Ends all faults, and wipes the nodes whose disks have silently lost data. */
   end(): void {
-    for (const id of this.#isolated) this.#target.scheduler.wipe(id, false);
-    this.#isolated.clear();
+    for (const id of this.#isolatedNodes) this.#target.scheduler.wipe(id, false);
+    this.#isolatedNodes.clear();
   }
 
-  /** Notes that a node has taken a turn, in which it may have completed the repair of its log. */
-  observed(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
+  /** Must be called after each turn of a node, in which the node may have completed the repair of its log. */
+  onTurnFinished(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
     const isRepaired = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
-    if (isRepaired && this.#repairable.delete(id)) this.damaged.delete(id);
+    if (isRepaired && this.#repairableNodes.delete(id)) this.damagedNodes.delete(id);
   }
 
   /** Cuts the power of a running node. A disk that did not sync loses its data now. */
@@ -79,32 +79,35 @@ export class DiskFaults {
     const { plan, scheduler, supervisor } = this.#target;
     return {
       wipe: (id) => {
-        if (!this.#tryMarkDamaged(id, 'gone')) return undefined;
-        this.wiped.add(id);
+        if (!this.#tryMarkDamaged(id, 'lost')) return undefined;
+        this.wipedNodes.add(id);
         scheduler.wipe(id, false);
-        supervisor.wentDown(id);
+        supervisor.scheduleRestart(id);
         return `wipe n${id}`;
       },
       bitRot: (id) => {
-        if (!this.#tryMarkDamaged(id, 'rotten')) return undefined;
+        if (!this.#tryMarkDamaged(id, 'corrupt')) return undefined;
         scheduler.crash(id);
-        return `rot n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flip' })}`;
+        return `rot n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flip' })}`;
       },
       logRot: (id) => {
         // A log may be damaged again while it is being repaired.
-        if (!scheduler.node(id).isUp || !(this.#repairable.has(id) || this.#tryMarkDamaged(id, 'rotten')))
+        if (
+          !scheduler.node(id).isUp ||
+          !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt'))
+        )
           return undefined;
-        this.#repairable.add(id);
+        this.#repairableNodes.add(id);
         scheduler.crash(id);
-        return `corrupt the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', how: 'flipRecent' })}`;
+        return `corrupt the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flipRecent' })}`;
       },
       /** The disk ignores syncs until the power is cut. */
       lyingDisk: (id, random) => {
         const durationMs = generateDuration(plan, random);
-        if (!this.#tryMarkDamaged(id, 'gone')) return undefined;
+        if (!this.#tryMarkDamaged(id, 'lost')) return undefined;
         this.#lyingDisks.set(id, random);
-        scheduler.setDisk(id, { ...HEALTHY_DISK, lies: true });
-        this.#schedule.later(durationMs, () => this.#cutPowerOfLyingDisk(id, random));
+        scheduler.setDisk(id, { ...HEALTHY_DISK, ignoresSyncs: true });
+        this.#schedule.after(durationMs, () => this.#cutPowerOfLyingDisk(id, random));
         return `let the disk of n${id} lie about syncs for ${Math.round(durationMs)} ms, and cut its power`;
       },
     };
@@ -116,12 +119,12 @@ export class DiskFaults {
     const scheduleFault = (id: NodeId, fault: DiskFault): void =>
       scheduler.setDisk(id, { ...HEALTHY_DISK, faults: [fault] });
     const defineDiskFault =
-      (injectors: (id: NodeId, options: FaultOptions, random: Random) => string): InjectFault =>
+      (inject: (id: NodeId, options: FaultOptions, random: Random) => string): InjectFault =>
       (id, random) => {
         const durationMs = generateDuration(plan, random);
         if (this.#hasLyingDisk(id)) return undefined;
         const atCall = random.int(1, CALLS_AHEAD);
-        return injectors(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
+        return inject(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
       };
     return {
       cutInCall: defineDiskFault((id, { atCall }) => {
@@ -157,7 +160,7 @@ export class DiskFaults {
         return ids.map((id) => this.#fillDisk(id, durationMs, random)).join(', ');
       },
       noDescriptors: defineDiskFault((id, { durationMs }) =>
-        this.#limitDisk(id, { noDescriptors: true }, durationMs, `let n${id} open no file`),
+        this.#limitDisk(id, { isOutOfDescriptors: true }, durationMs, `let n${id} open no file`),
       ),
       slowDisk: defineDiskFault((id, { durationMs }, random) => {
         const syncMs = random.ratio() * random.ratio() * plan.electionMs * 4;
@@ -176,29 +179,29 @@ export class DiskFaults {
     return this.#limitDisk(id, { freeBytes }, durationMs, `leave ${freeBytes} bytes on the disk of n${id}`);
   }
 
-  #limitDisk(id: NodeId, state: Partial<DiskState>, durationMs: number, what: string): string {
+  #limitDisk(id: NodeId, state: Partial<DiskState>, durationMs: number, description: string): string {
     const { scheduler } = this.#target;
     scheduler.setDisk(id, { ...HEALTHY_DISK, ...state });
-    this.#schedule.later(durationMs, () => {
+    this.#schedule.after(durationMs, () => {
       if (!this.#lyingDisks.has(id)) scheduler.setDisk(id, HEALTHY_DISK);
     });
-    return `${what} for ${Math.round(durationMs)} ms`;
+    return `${description} for ${Math.round(durationMs)} ms`;
   }
 
   /** Whether the node's disk acknowledges syncs without writing, or has done so. */
   #hasLyingDisk(id: NodeId): boolean {
-    return this.#lyingDisks.has(id) || this.#isolated.has(id);
+    return this.#lyingDisks.has(id) || this.#isolatedNodes.has(id);
   }
 
-  #tryMarkDamaged(id: NodeId, kind: 'gone' | 'rotten'): boolean {
+  #tryMarkDamaged(id: NodeId, kind: 'lost' | 'corrupt'): boolean {
     const { nodes, hasWarmUp } = this.#target.plan;
-    const isOverBudget = this.damaged.size + 1 > Math.floor((nodes.length - 1) / 2);
+    const isOverBudget = this.damagedNodes.size + 1 > Math.floor((nodes.length - 1) / 2);
     // Before the first handshakes, peers would not notice that a node has lost its directory.
-    const wouldGoUnnoticed = kind === 'gone' && !hasWarmUp;
-    if (isOverBudget || wouldGoUnnoticed || this.damaged.has(id)) return false;
+    const wouldGoUnnoticed = kind === 'lost' && !hasWarmUp;
+    if (isOverBudget || wouldGoUnnoticed || this.damagedNodes.has(id)) return false;
     if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;
     this.#damageKind = kind;
-    this.damaged.add(id);
+    this.damagedNodes.add(id);
     return true;
   }
 
@@ -206,8 +209,8 @@ export class DiskFaults {
     if (!this.#lyingDisks.delete(id)) return;
     const { plan, scheduler, supervisor } = this.#target;
     const others = plan.nodes.filter((other) => other !== id);
-    this.wiped.add(id);
-    this.#isolated.add(id);
+    this.wipedNodes.add(id);
+    this.#isolatedNodes.add(id);
     for (const other of others) {
       scheduler.network.cut(id, other);
       scheduler.network.cut(other, id);
@@ -215,15 +218,15 @@ export class DiskFaults {
     }
     scheduler.setDisk(id, HEALTHY_DISK);
     scheduler.cutPower(id, random.pick(['any', 'any', 'worst'] as const));
-    supervisor.wentDown(id);
-    this.#schedule.later(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replaceDisk(id, others));
+    supervisor.scheduleRestart(id);
+    this.#schedule.after(plan.electionMs * (2 + 4 * random.ratio()), () => this.#replaceDisk(id, others));
   }
 
   #replaceDisk(id: NodeId, others: readonly NodeId[]): void {
-    if (!this.#isolated.delete(id)) return;
+    if (!this.#isolatedNodes.delete(id)) return;
     const { scheduler, supervisor } = this.#target;
     scheduler.wipe(id, false);
-    supervisor.wentDown(id);
+    supervisor.scheduleRestart(id);
     for (const other of others) {
       scheduler.network.restore(id, other);
       scheduler.network.restore(other, id);

@@ -3,15 +3,13 @@
  * leader, which a majority has elected.
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
-import { type Members, isQuorum } from './config-checker.ts';
+import { type VoterConfig, isQuorum } from './config-checker.ts';
 import { fail } from './violation.ts';
 
 interface Vote {
   readonly id: NodeId;
-  /**
-   * The number of the voter's data directory. A node with a new directory has lost its votes, and counts as a different voter.
-   */
-  readonly directory: number;
+  /** Distinguishes the successive disks of a node. A node with a new disk has lost its votes, and counts as a different voter. */
+  readonly diskGeneration: number;
   readonly candidate: NodeId;
 }
 
@@ -21,11 +19,11 @@ export class ElectionChecker {
   readonly #leaders: Map<Term, string> = new Map();
 
   /** Records a vote, including a candidate's vote for itself. */
-  recordVote({ id, directory }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
+  recordVote({ id, diskGeneration }: Omit<Vote, 'candidate'>, term: Term, candidate: NodeId): void {
     const votes = this.#votes.get(term) ?? [];
     if (votes.length === 0) this.#votes.set(term, votes);
-    const earlierVote = votes.find((vote) => vote.id === id && vote.directory === directory);
-    if (earlierVote === undefined) votes.push({ id, directory, candidate });
+    const earlierVote = votes.find((vote) => vote.id === id && vote.diskGeneration === diskGeneration);
+    if (earlierVote === undefined) votes.push({ id, diskGeneration, candidate });
     else if (earlierVote.candidate !== candidate)
       fail(
         'one vote per term',
@@ -41,12 +39,12 @@ export class ElectionChecker {
   checkWinner(
     { id, bootId: winnerBootId }: { readonly id: NodeId; readonly bootId: number },
     term: Term,
-    configs: readonly Members[],
+    configs: readonly VoterConfig[],
   ): void {
-    const winner = `n${id}, life ${winnerBootId}`;
-    const other = this.#leaders.get(term);
-    if (other !== undefined && other !== winner)
-      fail('election safety', `term ${term} is led by ${other} and by ${winner}`);
+    const winner = `n${id}, boot ${winnerBootId}`;
+    const knownLeader = this.#leaders.get(term);
+    if (knownLeader !== undefined && knownLeader !== winner)
+      fail('election safety', `term ${term} is led by ${knownLeader} and by ${winner}`);
     this.#leaders.set(term, winner);
     const voters = new Set<NodeId>();
     for (const vote of this.#votes.get(term) ?? []) if (vote.candidate === id) voters.add(vote.id);

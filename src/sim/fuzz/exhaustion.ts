@@ -1,6 +1,6 @@
 /**
  * Checks availability when all nodes run out of a resource at once, as if they shared a machine, and there are no other faults.
- * While all disks are full, the leader stays, reads succeed, and writes get a response soon. Afterwards, writes succeed under the
+ * While all disks are full, the leader does not change, reads succeed, and writes get a response soon. Afterwards, writes succeed under the
  * same leader. Resource exhaustion never stops a node permanently.
  */
 import { createPut } from '../../kv/operation.ts';
@@ -14,74 +14,86 @@ import { createWriteRequest } from '../../net/request-kinds.ts';
 
 const INVARIANT = 'availability';
 /** How long a resource stays exhausted, and the time limit for each response, in election timeouts. */
-const EXHAUSTION_ELECTIONS = 12;
-const RESPONSE_ELECTIONS = 4;
+const EXHAUSTION_TIMEOUTS = 12;
+const RESPONSE_TIMEOUTS_MAX = 4;
 /** The time limit for an election after the resource is back, in election timeouts. */
-const ELECTIONS_MAX = 20;
+const ELECTION_TIMEOUTS_MAX = 20;
 /** The number of requests while a resource is exhausted, and the number of writes that must succeed afterwards. */
-const REQUESTS = 24;
-const WRITES_AFTER = 4;
+const REQUEST_COUNT = 24;
+const FINAL_WRITE_COUNT = 4;
 const KEY = 'short';
-const READ: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
+const READ_REQUEST: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
 
 /** Exhausts first the disk space and then the file descriptors of a healthy cluster. Throws if an invariant is violated. */
 export function checkResourceExhaustion(run: RunState): void {
   const { plan } = run;
   const random = new Random(`${plan.node.seed}/shortage`);
   checkExhaustion(run, random, {
-    what: 'fill all disks at once',
-    disk: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
+    description: 'fill all disks at once',
+    getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
     keepsLeader: true,
   });
   // The leader may change, because the nodes reach the point where they need a new file, and so stop writing, at different times.
-  const disk = { ...HEALTHY_DISK, noDescriptors: true };
-  checkExhaustion(run, random, { what: 'let no node open a file', disk: () => disk, keepsLeader: false });
+  const disk = { ...HEALTHY_DISK, isOutOfDescriptors: true };
+  checkExhaustion(run, random, {
+    description: 'let no node open a file',
+    getDiskState: () => disk,
+    keepsLeader: false,
+  });
 }
 
 function checkExhaustion(
   run: RunState,
   random: Random,
-  exhaustion: { readonly what: string; readonly disk: () => DiskState; readonly keepsLeader: boolean },
+  exhaustion: {
+    readonly description: string;
+    readonly getDiskState: () => DiskState;
+    readonly keepsLeader: boolean;
+  },
 ): void {
-  const { scheduler, plan, intact } = run;
-  const nodes = intact.map((id) => scheduler.node(id));
+  const { scheduler, plan, intactNodes } = run;
+  const nodes = intactNodes.map((id) => scheduler.node(id));
   // A snapshot that is being written would free space later, and its node would have an advantage over the others.
   scheduler.run(scheduler.nowMs + plan.electionMs);
   const monitor = new ExhaustionMonitor(run, nodes, exhaustion.keepsLeader);
-  scheduler.annotate(exhaustion.what);
-  for (const { id } of nodes) scheduler.setDisk(id, exhaustion.disk());
-  const exhaustionMs = EXHAUSTION_ELECTIONS * plan.electionMs;
-  for (let i = 0; i < REQUESTS; i++) {
+  scheduler.annotate(exhaustion.description);
+  for (const { id } of nodes) scheduler.setDisk(id, exhaustion.getDiskState());
+  const exhaustionMs = EXHAUSTION_TIMEOUTS * plan.electionMs;
+  for (let i = 0; i < REQUEST_COUNT; i++) {
     const isRead = random.chance(0.5);
     const { id } = random.pick(nodes);
-    scheduler.after(random.ratio() * exhaustionMs, () => {
-      if (isRead) monitor.send(id, READ, exhaustion.keepsLeader ? 'read' : undefined);
+    scheduler.schedule(random.ratio() * exhaustionMs, () => {
+      if (isRead) monitor.send(id, READ_REQUEST, exhaustion.keepsLeader ? 'read' : undefined);
       else monitor.send(id, createWriteRequest(createPut(KEY, `${i}`)), undefined);
     });
   }
-  monitor.run(exhaustionMs + RESPONSE_ELECTIONS * plan.electionMs, true);
+  monitor.run(exhaustionMs + RESPONSE_TIMEOUTS_MAX * plan.electionMs, true);
   scheduler.annotate('resources are available again');
   for (const { id } of nodes) scheduler.healDisk(id);
   // Each node notices by itself that the resource is back, and tells the leader in its next heartbeat response.
-  monitor.run((exhaustion.keepsLeader ? RESPONSE_ELECTIONS : ELECTIONS_MAX) * plan.electionMs, false);
-  for (let i = 0; i < WRITES_AFTER; i++) {
+  monitor.run(
+    (exhaustion.keepsLeader ? RESPONSE_TIMEOUTS_MAX : ELECTION_TIMEOUTS_MAX) * plan.electionMs,
+    false,
+  );
+  for (let i = 0; i < FINAL_WRITE_COUNT; i++) {
     const { id } = random.pick(nodes);
     monitor.send(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
   }
-  monitor.run(RESPONSE_ELECTIONS * plan.electionMs, false);
+  monitor.run(RESPONSE_TIMEOUTS_MAX * plan.electionMs, false);
 }
 
-/** Sends requests, and checks that every node runs and the leader stays. */
+/** Sends requests, and checks that every node keeps running and that the leader does not change. */
 class ExhaustionMonitor {
   readonly #run: RunState;
   readonly #nodes: readonly ScheduledNode[];
-  /** The leader that must stay, and its term; undefined when it may change. */
-  #leader: { readonly node: ScheduledNode; readonly term: number } | undefined;
+  /** The node that must remain leader, and its term. It is undefined if the leader may change. */
+  #expectedLeader: { readonly node: ScheduledNode; readonly term: number } | undefined;
   /** Whether all nodes have noticed that the resource is exhausted. */
   #haveAllNoticed = false;
   /** The index of each node's snapshot when the resource ran out. */
   readonly #snapshotIndexes: ReadonlyMap<number, number | undefined>;
-  readonly #pendingRequests: Map<number, { readonly what: string; readonly sinceMs: number }> = new Map();
+  readonly #pendingRequests: Map<number, { readonly description: string; readonly sentMs: number }> =
+    new Map();
 
   constructor(run: RunState, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
     this.#run = run;
@@ -89,33 +101,34 @@ class ExhaustionMonitor {
     this.#snapshotIndexes = new Map(nodes.map(({ id, observation }) => [id, observation?.snapshotIndex]));
     const node = nodes.find(({ observation }) => observation?.raft.role === 'leader');
     if (node === undefined) fail(INVARIANT, 'there is no leader, although there are no faults');
-    this.#leader = keepsLeader ? { node, term: node.observation?.raft.term ?? 0 } : undefined;
+    this.#expectedLeader = keepsLeader ? { node, term: node.observation?.raft.term ?? 0 } : undefined;
   }
 
   /**
    * Sends a request.
    *
-   * @param expected the kind that the response must have, or undefined to accept any
+   * @param expectedKind the kind that the response must have, or undefined to accept any
    */
-  send(node: number, request: Request, expected: 'read' | 'done' | undefined): void {
+  send(node: number, request: Request, expectedKind: 'read' | 'done' | undefined): void {
     const { scheduler } = this.#run;
-    const what = `${request.kind} at n${node}`;
+    const description = `${request.kind} at n${node}`;
     const id = scheduler.submit(node, request, (response) => {
       this.#pendingRequests.delete(id);
-      if (response === 'lost') fail(INVARIANT, `n${node} went down during a ${what}`);
-      if (expected === undefined || response.kind === expected) return;
-      const why = response.kind === 'error' ? `${response.code}, ${response.message}` : response.kind;
-      fail(INVARIANT, `a ${what} is answered with ${why}`);
+      if (response === 'lost') fail(INVARIANT, `n${node} went down during a ${description}`);
+      if (expectedKind === undefined || response.kind === expectedKind) return;
+      const actual = response.kind === 'error' ? `${response.code}, ${response.message}` : response.kind;
+      fail(INVARIANT, `a ${description} got the response ${actual}`);
     });
-    this.#pendingRequests.set(id, { what, sinceMs: scheduler.nowMs });
+    this.#pendingRequests.set(id, { description, sentMs: scheduler.nowMs });
   }
 
-  run(forMs: number, isExhausted: boolean): void {
+  run(durationMs: number, isExhausted: boolean): void {
     const { scheduler } = this.#run;
-    scheduler.run(scheduler.nowMs + forMs, () => {
+    scheduler.run(scheduler.nowMs + durationMs, () => {
       this.#haveAllNoticed ||= this.#nodes.every(({ observation }) => observation?.storage !== 'ok');
       // A node that has freed space by compaction can write again, and may become leader.
-      if (isExhausted && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#leader = undefined;
+      if (isExhausted && this.#nodes.some((node) => this.#hasFreedSpace(node)))
+        this.#expectedLeader = undefined;
       this.#check(scheduler.nowMs);
       return false;
     });
@@ -136,14 +149,14 @@ class ExhaustionMonitor {
     for (const { id, observation } of this.#nodes)
       if (observation === undefined || observation.storage === 'failed')
         fail(INVARIANT, `n${id} has stopped`);
-    if (this.#leader === undefined) return;
-    const { node, term } = this.#leader;
+    if (this.#expectedLeader === undefined) return;
+    const { node, term } = this.#expectedLeader;
     const raft = node.observation?.raft;
     if (raft?.role !== 'leader' || raft.term !== term)
       fail(INVARIANT, `n${node.id} no longer leads term ${term}, although no other node can write`);
-    const withinMs = RESPONSE_ELECTIONS * this.#run.plan.electionMs;
-    for (const { what, sinceMs } of this.#pendingRequests.values())
-      if (nowMs - sinceMs > withinMs)
-        fail(INVARIANT, `a ${what} has no answer after ${Math.round(withinMs)} ms`);
+    const withinMs = RESPONSE_TIMEOUTS_MAX * this.#run.plan.electionMs;
+    for (const { description, sentMs } of this.#pendingRequests.values())
+      if (nowMs - sentMs > withinMs)
+        fail(INVARIANT, `a ${description} has no response after ${Math.round(withinMs)} ms`);
   }
 }

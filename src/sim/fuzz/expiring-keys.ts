@@ -16,10 +16,10 @@ interface ExpiringKey {
   readonly key: string;
   readonly ttlMs: number;
   /** The key must not expire before this time. */
-  untilMs: number;
+  earliestExpiryMs: number;
 }
 
-interface ExpiringOptions extends Pick<WorkloadOptions, 'nowMs' | 'send'> {
+interface ExpiringKeysOptions extends Pick<WorkloadOptions, 'nowMs' | 'send'> {
   /** How much faster than real time the clock of a node may run: 0.1 for 10 %. */
   readonly clockSpread: number;
 }
@@ -28,13 +28,13 @@ type ResponseCallback = Parameters<WorkloadOptions['send']>[2];
 
 export class ExpiringKeys {
   readonly #random: Random;
-  readonly #options: ExpiringOptions;
+  readonly #options: ExpiringKeysOptions;
   readonly #keys: ExpiringKey[] = [];
-  #count = 0;
+  #keyCount = 0;
   /** The time at which {@link tick} next has something to do. */
   deadlineMs = 0;
 
-  constructor(random: Random, options: ExpiringOptions) {
+  constructor(random: Random, options: ExpiringKeysOptions) {
     this.#random = random;
     this.#options = options;
   }
@@ -42,14 +42,14 @@ export class ExpiringKeys {
   /**
    * Writes, renews or reads a key, if a request is due.
    *
-   * @param up the nodes that may receive the request
+   * @param runningNodes the nodes that may receive the request
    */
-  tick(up: readonly NodeId[]): void {
+  tick(runningNodes: readonly NodeId[]): void {
     const random = this.#random;
     const nowMs = this.#options.nowMs();
     if (nowMs < this.deadlineMs) return;
     this.deadlineMs = nowMs + random.int(50, 400);
-    const node = up[random.int(0, Math.max(0, up.length - 1))];
+    const node = runningNodes[random.int(0, Math.max(0, runningNodes.length - 1))];
     if (node === undefined) return;
     const trackedKey = this.#keys[random.int(0, KEYS_MAX)];
     if (trackedKey === undefined) this.#createKey(node);
@@ -59,7 +59,7 @@ export class ExpiringKeys {
 
   #createKey(node: NodeId): void {
     const ttlMs = this.#random.int(200, this.#random.chance(0.5) ? 3000 : 60_000);
-    this.#put(node, { key: `x${++this.#count}`, ttlMs, untilMs: 0 }, false);
+    this.#put(node, { key: `x${++this.#keyCount}`, ttlMs, earliestExpiryMs: 0 }, false);
   }
 
   #put(node: NodeId, expiringKey: ExpiringKey, isRenewal: boolean): void {
@@ -69,26 +69,26 @@ export class ExpiringKeys {
       ...createPut(expiringKey.key, value, encodeKeyLeaseTtl(expiringKey.ttlMs)),
       ignoreValue: isRenewal,
     };
-    const done: ResponseCallback = (response) => {
+    const onResponse: ResponseCallback = (response) => {
       if (response === 'lost' || response.kind !== 'done') return;
       if (response.result.kind !== 'put') return;
-      expiringKey.untilMs = Math.max(
-        expiringKey.untilMs,
+      expiringKey.earliestExpiryMs = Math.max(
+        expiringKey.earliestExpiryMs,
         sentMs + expiringKey.ttlMs / (1 + this.#options.clockSpread),
       );
       if (!isRenewal && this.#keys.push(expiringKey) > KEYS_MAX) this.#keys.shift();
     };
-    this.#options.send(node, createWriteRequest(put), done, { forward: true, repeat: true });
+    this.#options.send(node, createWriteRequest(put), onResponse, { forward: true, repeat: true });
   }
 
   #read(node: NodeId, expiringKey: ExpiringKey): void {
-    const done: ResponseCallback = (response) => {
+    const onResponse: ResponseCallback = (response) => {
       if (response === 'lost' || response.kind !== 'read') return;
       if (response.result.kind !== 'row' || response.result.row !== undefined) return;
-      const earlyMs = expiringKey.untilMs - this.#options.nowMs();
+      const earlyMs = expiringKey.earliestExpiryMs - this.#options.nowMs();
       if (earlyMs > 0) fail('time to live', `${expiringKey.key} expired ${Math.ceil(earlyMs)} ms early`);
     };
-    this.#options.send(node, { kind: 'query', query: { kind: 'row', key: expiringKey.key } }, done, {
+    this.#options.send(node, { kind: 'query', query: { kind: 'row', key: expiringKey.key } }, onResponse, {
       forward: true,
     });
   }

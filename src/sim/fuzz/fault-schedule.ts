@@ -9,7 +9,7 @@ export interface PlannedFault<K extends string> {
 
 /** A fault that was injected. Membership changes count as faults, too. */
 export interface InjectedFault {
-  /** The number of the fault within the run, by which `omit` refers to it. */
+  /** The number of the fault within the run. `RunOptions.omit` refers to faults by this number. */
   readonly number: number;
   readonly atMs: number;
   /** A description, such as `cut n1 from n2 n3`. */
@@ -17,13 +17,12 @@ export interface InjectedFault {
 }
 
 export class FaultSchedule {
-  /** The faults that have been injected, in order. */
-  readonly script: InjectedFault[] = [];
+  readonly injectedFaults: InjectedFault[] = [];
   readonly #counts: Map<string, number> = new Map();
-  readonly #time: { readonly nowMs: number; after(delayMs: number, run: () => void): unknown };
-  isOver = false;
+  readonly #time: { readonly nowMs: number; schedule(delayMs: number, run: () => void): unknown };
+  hasEnded = false;
 
-  constructor(time: { readonly nowMs: number; after(delayMs: number, run: () => void): unknown }) {
+  constructor(time: { readonly nowMs: number; schedule(delayMs: number, run: () => void): unknown }) {
     this.#time = time;
   }
 
@@ -38,30 +37,30 @@ export class FaultSchedule {
    * @param omit the numbers of the faults to leave out
    * @param inject injects a fault and returns its description, or undefined if the fault was not possible
    */
-  begin<K extends string>(
-    planned: readonly PlannedFault<K>[],
+  scheduleFaults<K extends string>(
+    plannedFaults: readonly PlannedFault<K>[],
     omit: ReadonlySet<number> | undefined,
-    inject: (planned: PlannedFault<K>) => string | undefined,
+    inject: (fault: PlannedFault<K>) => string | undefined,
   ): void {
-    for (const each of planned) {
-      if (omit?.has(each.number) === true) continue;
-      this.later(each.atMs, () => {
-        const text = inject(each);
+    for (const fault of plannedFaults) {
+      if (omit?.has(fault.number) === true) continue;
+      this.after(fault.atMs, () => {
+        const text = inject(fault);
         if (text === undefined) return;
-        this.script.push({ number: each.number, atMs: this.#time.nowMs, text });
-        this.#counts.set(each.kind, (this.#counts.get(each.kind) ?? 0) + 1);
+        this.injectedFaults.push({ number: fault.number, atMs: this.#time.nowMs, text });
+        this.#counts.set(fault.kind, (this.#counts.get(fault.kind) ?? 0) + 1);
       });
     }
   }
 
   /** Calls `callback` after the delay, unless fault injection has ended by then. */
-  later(delayMs: number, callback: () => void): void {
-    this.#time.after(delayMs, () => {
-      if (!this.isOver) callback();
+  after(delayMs: number, callback: () => void): void {
+    this.#time.schedule(delayMs, () => {
+      if (!this.hasEnded) callback();
     });
   }
 
   end(): void {
-    this.isOver = true;
+    this.hasEnded = true;
   }
 }

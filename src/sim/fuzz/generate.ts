@@ -1,6 +1,6 @@
 /**
  * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. It uses
- * swarm testing (Groce and others, 2012), in which each run omits some kinds of faults. Such runs reach more states than runs
+ * swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Such runs reach more states than runs
  * with a little of every kind.
  */
 import { Random } from '../../lib/random.ts';
@@ -14,7 +14,17 @@ import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 
-export const FAULTS = [
+/**
+ * The kinds of faults. nemesis.ts and disk-faults.ts implement them. The names appear in reports, and these need an explanation:
+ *
+ * - `hunt` crashes or partitions several leaders in a row.
+ * - `noise` makes links lossy and slow, and `clog` holds back their frames for a while.
+ * - `blackout` cuts the power of all nodes.
+ * - `cutInCall` cuts the power during a disk call, and `cutAfterSend` between sending messages and syncing.
+ * - `trap` crashes the next node that truncates its log, and `rotTrap` corrupts that node's log.
+ * - `depose` isolates the leader and sends it writes that cannot commit.
+ */
+export const FAULT_KINDS = [
   'partition',
   'flap',
   'hunt',
@@ -47,7 +57,7 @@ export const FAULTS = [
   'rotTrap',
 ] as const;
 
-export type FaultKind = (typeof FAULTS)[number];
+export type FaultKind = (typeof FAULT_KINDS)[number];
 
 export interface RunPlan {
   /** All nodes: the initial voters (`node.voters`) and the spare nodes that may be added later. */
@@ -59,7 +69,7 @@ export interface RunPlan {
   readonly timeoutOffsets: readonly number[];
   /** The largest deviation of a clock's rate from 1. Leader leases must tolerate this much drift. */
   readonly clockSpread: number;
-  readonly pace: NodeTiming;
+  readonly timing: NodeTiming;
   /** The link quality outside the fault phase (`healthyLinks`) and during it (`faultyLinks`). */
   readonly healthyLinks: LinkQuality;
   readonly faultyLinks: LinkQuality;
@@ -70,12 +80,14 @@ export interface RunPlan {
   readonly hasWarmUp: boolean;
   readonly faultPhaseMs: number;
   /** The number of clients, from 1 to 8. With more, checking linearizability would take too long. */
-  readonly clients: number;
-  readonly keys: number;
+  readonly clientCount: number;
+  readonly keyCount: number;
   /** The longest pause of a client between two operations. */
   readonly thinkMsMax: number;
-  /** Whether clients scan all keys. If so, the keys must be checked together, which takes longer. */
-  readonly scans: boolean;
+  /**
+   * Whether clients scan all keys. If so, linearizability cannot be checked for each key separately, so the check takes longer.
+   */
+  readonly hasScans: boolean;
   /** A client's request timeout. It is longer than the node's, so that the client sees the node's errors. */
   readonly clientTimeoutMs: number;
   readonly faults: readonly PlannedFault<FaultKind>[];
@@ -135,73 +147,80 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
     const plan = generateRunPlan(seed % 3 === 0 ? 'membership' : 'full', seed, broken);
     return { ...plan, node: { ...plan.node, raft: { ...plan.node.raft, ...WITHOUT_EXTENSIONS } } };
   }
-  const name = `${profile}/${seed}`;
-  const random = new Random(`${name}/plan`);
+  const seedName = `${profile}/${seed}`;
+  const random = new Random(`${seedName}/plan`);
   // Only a minority of the logs may be damaged, which requires at least three nodes.
   const size = Math.max(random.pick(CLUSTER_SIZES), profile === 'damage' ? 3 : 1);
   const electionMs = random.pick([400, 700, 1400, 1400, 2500]);
   const heartbeatMs = Math.max(2, Math.floor(electionMs / random.pick([2, 3, 5, 5, 5])));
-  const tuning = generateTuning(profile, random, { electionMs, heartbeatMs });
+  const nodeSettings = generateNodeSettings(profile, random, { electionMs, heartbeatMs });
   const healthyLinks: LinkQuality = {
     latencyMsMin: 0.02 + random.ratio() * 0.2,
     jitterMs: random.ratio() * Math.min(5, heartbeatMs / 4),
     ...FAULTLESS_LINK,
   };
-  const commonFaults = FAULTS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
-  const share = profile === 'damage' ? 0.15 : 0.5;
+  const commonFaults = FAULT_KINDS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
+  const kindChance = profile === 'damage' ? 0.15 : 0.5;
   const kinds = commonFaults.filter(
-    (kind) => random.chance(share) && !EXCLUDED_FAULTS[profile].includes(kind),
+    (kind) => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind),
   );
-  const spares = profile === 'membership' ? random.int(1, 4) : 0;
+  const spareCount = profile === 'membership' ? random.int(1, 4) : 0;
   const extraFaults = EXTRA_FAULTS[profile] ?? [];
   const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
-  const clients = random.int(1, 8);
+  const clientCount = random.int(1, 8);
   const hasWarmUp = random.chance(0.7);
   return {
-    nodes: Array.from({ length: size + spares }, (_, i) => i + 1),
+    nodes: Array.from({ length: size + spareCount }, (_, i) => i + 1),
     node: {
-      ...tuning,
-      ...generateStorage(profile, name),
+      ...nodeSettings,
+      ...generateStorage(profile, seedName),
       voters: Array.from({ length: size }, (_, i) => i + 1),
-      seed: name,
+      seed: seedName,
       broken,
     },
     electionMs,
     heartbeatMs,
     // The word "priorities" is part of the seed. Changing it would change the run of every known seed.
-    timeoutOffsets: generateTimeoutOffsets(new Random(`${name}/priorities`), size + spares),
-    clockSpread: computeClockSpread(tuning.raft.leaseDrift),
-    pace: {
+    timeoutOffsets: generateTimeoutOffsets(new Random(`${seedName}/priorities`), size + spareCount),
+    clockSpread: computeClockSpread(nodeSettings.raft.leaseDrift),
+    timing: {
       turnMs: 0.02 + random.ratio() * 0.1,
       turnJitterMs: random.pick([0.1, 0.5, 2]),
       clientMs: random.pick([0.05, 0.5, 2]),
-      timersFirst: random.chance(0.5),
-      dropsOldFrames: random.chance(0.5),
+      runsTimersFirst: random.chance(0.5),
+      dropsFramesOnRestart: random.chance(0.5),
     },
     healthyLinks,
     faultyLinks: generateLinkFaults(healthyLinks, random, electionMs),
     hasWarmUp,
     faultPhaseMs,
-    clients,
-    keys: random.pick([1, 2, 4, 8, 20]),
-    // Few clients in a short run need short pauses.
-    thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clients * faultPhaseMs) / OPERATIONS_MIN),
-    scans: random.chance(0.2),
-    clientTimeoutMs: tuning.requestTimeoutMs + 2000,
+    clientCount,
+    keyCount: random.pick([1, 2, 4, 8, 20]),
+    // The pauses are capped so that even a few clients in a short run complete `OPERATIONS_MIN` operations.
+    thinkMsMax: Math.min(
+      random.pick([0.2, 1, 1, 4]) * electionMs,
+      (clientCount * faultPhaseMs) / OPERATIONS_MIN,
+    ),
+    hasScans: random.chance(0.2),
+    clientTimeoutMs: nodeSettings.requestTimeoutMs + 2000,
     faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }),
   };
 }
 
 /**
- * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `sameChance`, all delays are 0.
+ * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `allZeroChance`, all delays are 0.
  */
-export function generateTimeoutOffsets(random: Random, count: number, sameChance = 0.8): readonly number[] {
-  if (random.chance(sameChance)) return Array.from({ length: count }, () => 0);
+export function generateTimeoutOffsets(
+  random: Random,
+  count: number,
+  allZeroChance = 0.8,
+): readonly number[] {
+  if (random.chance(allZeroChance)) return Array.from({ length: count }, () => 0);
   return Array.from({ length: count }, () => (10 - random.int(0, 10)) / 10);
 }
 
 /** Generates the settings of the nodes, including unreasonable ones. */
-function generateTuning(
+function generateNodeSettings(
   profile: NodeProfile,
   random: Random,
   { electionMs, heartbeatMs }: { readonly electionMs: number; readonly heartbeatMs: number },
@@ -233,8 +252,8 @@ type StorageSettings = Pick<NodePlan, 'historyRevisions' | 'reserveBytes' | 'sto
  * Generates the storage settings, with LSM trees so small that they flush and compact all the time. The function uses a random
  * stream of its own, so that it does not affect the rest of the plan.
  */
-function generateStorage(profile: NodeProfile, name: string): StorageSettings {
-  const random = new Random(`${name}/storage`);
+function generateStorage(profile: NodeProfile, seedName: string): StorageSettings {
+  const random = new Random(`${seedName}/storage`);
   const historyRevisions = random.pick([1, 10, 50, 100_000]);
   const options: LsmOptions = {
     memtableBytesMax: random.pick([2048, 4096, 16_384]),
@@ -259,17 +278,18 @@ function generateStorage(profile: NodeProfile, name: string): StorageSettings {
 
 /** Generates the link quality for the fault phase. In most runs, it is worse than `healthyLinks`. */
 function generateLinkFaults(baseQuality: LinkQuality, random: Random, electionMs: number): LinkQuality {
-  const generateOrZero = (p: number, value: () => number): number => (random.chance(p) ? value() : 0);
+  const generateOrZero = (chance: number, generate: () => number): number =>
+    random.chance(chance) ? generate() : 0;
   if (random.chance(0.3)) return baseQuality;
   return {
     ...baseQuality,
     jitterMs: baseQuality.jitterMs + generateOrZero(0.4, () => (random.ratio() * electionMs) / 6),
-    tail: generateOrZero(0.5, () => random.ratio() * 0.02),
+    tailChance: generateOrZero(0.5, () => random.ratio() * 0.02),
     tailFactor: random.int(5, 100),
-    loss: generateOrZero(0.4, () => random.ratio() * random.ratio() * 0.2),
-    duplicate: generateOrZero(0.5, () => random.ratio() * 0.3),
-    replay: generateOrZero(0.4, () => random.ratio() * 0.1),
-    reorder: generateOrZero(0.5, () => random.ratio()),
+    lossChance: generateOrZero(0.4, () => random.ratio() * random.ratio() * 0.2),
+    duplicateChance: generateOrZero(0.5, () => random.ratio() * 0.3),
+    replayChance: generateOrZero(0.4, () => random.ratio() * 0.1),
+    reorderChance: generateOrZero(0.5, () => random.ratio()),
     framesMax: random.chance(0.2) ? random.int(4, 64) : 100_000,
   };
 }

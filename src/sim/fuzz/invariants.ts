@@ -18,30 +18,30 @@ import { fail } from './violation.ts';
 const INDEX_LIMIT = 2 ** 32;
 
 type UpResult = Extract<HostResult, { readonly kind: 'up' }>;
-type DownResult = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'granted'>;
-type Progress = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
+type DownResult = Pick<Extract<HostResult, { readonly kind: 'down' }>, 'cause' | 'reason' | 'sentVotes'>;
+type MonotonicState = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'applied'>;
 
 /** The state of one node, across its restarts. */
 interface TrackedNode {
   readonly id: NodeId;
   /** How many data directories the node had before this one. With a new directory, it is a new node to Raft. */
-  readonly directory: number;
+  readonly diskGeneration: number;
   bootId: number;
   /**
-   * Whether the node counts as having all committed entries. There are two reasons for this. First, its disk may hold more than
-   * was observed, because the node crashed or the disk failed in the middle of a turn. Second, the disk may have lost entries, in
-   * which case the node abstains and cannot elect a candidate that lacks them. The second case lasts until the restored entries
-   * are durable, because after an earlier crash the node would abstain again.
+   * Whether the checker must assume that the node has all committed entries. This is so in two cases:
+   *
+   * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more than was observed.
+   * - The disk may have lost entries. The node then abstains, so it cannot help to elect a candidate that lacks them. This lasts
+   * until the restored entries are durable, because the node would abstain again if it crashed before that.
    */
-  mayHoldMore: boolean;
+  isAssumedComplete: boolean;
   readonly log: LogHashes;
-  /** The last durable index that was observed. */
-  durable: LogIndex;
+  durableIndex: LogIndex;
   /** The last observation of the node since it started. */
-  seen: Observation | undefined;
+  observation: Observation | undefined;
   /** The durable term and vote, which survive a crash. */
-  hardTerm: Term;
-  hardVote: NodeId;
+  durableTerm: Term;
+  durableVote: NodeId;
 }
 
 /** The committed entry at an index. */
@@ -52,14 +52,14 @@ interface CommittedEntry {
 }
 
 /** Checks one run. Every event must be reported to it, in order. */
-export class Invariants {
+export class InvariantChecker {
   readonly #configs: ConfigChecker;
   readonly #nodes: Map<NodeId, TrackedNode> = new Map();
   readonly #elections: ElectionChecker = new ElectionChecker();
   /** Maps each (term, index) that any log has ever had to the hash of the log up to that position. */
   readonly #hashesByPosition: Map<number, number> = new Map([[0, 0]]);
-  readonly #committed: Map<LogIndex, CommittedEntry> = new Map();
-  #commit: LogIndex = 0;
+  readonly #committedEntries: Map<LogIndex, CommittedEntry> = new Map();
+  #commitIndex: LogIndex = 0;
   /** The hash of the state machine at each applied index that was observed. */
   readonly #stateHashes: Map<LogIndex, string> = new Map();
 
@@ -69,64 +69,66 @@ export class Invariants {
   }
 
   /** Records that the nodes start with a snapshot from before this run, as they do after a restore. */
-  restored({ term, index }: LogPosition): void {
+  recordRestore({ term, index }: LogPosition): void {
     this.#hashesByPosition.set(encodePosition(term, index), extendHash(0, term, index));
   }
 
   /** Records that a node has started with the given boot id. */
-  started(node: NodeId, bootId: number): void {
+  recordStart(node: NodeId, bootId: number): void {
     const tracked = this.#getTracked(node);
     tracked.bootId = bootId;
-    tracked.seen = undefined;
+    tracked.observation = undefined;
   }
 
   /**
    * Records that a node went down and kept its data directory.
    *
-   * @param inTurn whether the node went down during a turn or a start, so that the state of its disk is unknown
+   * @param isMidTurn whether the node went down during a turn or a start, so that the state of its disk is unknown
    */
-  wentDown(node: NodeId, { cause, reason, granted }: DownResult, inTurn: boolean): void {
+  recordDown(node: NodeId, { cause, reason, sentVotes }: DownResult, isMidTurn: boolean): void {
     const tracked = this.#getTracked(node);
-    for (const { term, candidate } of granted) this.#elections.recordVote(tracked, term, candidate);
-    tracked.seen = undefined;
-    tracked.mayHoldMore ||= inTurn;
+    for (const { term, candidate } of sentVotes) this.#elections.recordVote(tracked, term, candidate);
+    tracked.observation = undefined;
+    tracked.isAssumedComplete ||= isMidTurn;
     if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
   }
 
   /** Records that the data directory of a node was deleted, with its log and votes. */
-  wiped(node: NodeId): void {
-    const { directory } = this.#getTracked(node);
-    this.#nodes.set(node, createTrackedNode(node, directory + 1));
+  recordWipe(node: NodeId): void {
+    const { diskGeneration } = this.#getTracked(node);
+    this.#nodes.set(node, createTrackedNode(node, diskGeneration + 1));
   }
 
   /** Checks the state of a node after a turn or a start. */
-  observed(node: NodeId, { seen, granted }: Pick<UpResult, 'seen' | 'granted'>): void {
+  checkNode(node: NodeId, { observation, sentVotes }: Pick<UpResult, 'observation' | 'sentVotes'>): void {
     const tracked = this.#getTracked(node);
-    const last = tracked.seen;
-    if (last !== undefined && granted.length === 0 && isUnchanged(last, seen)) return;
-    this.#checkVotes(tracked, seen.raft, granted);
-    if (seen.storage === 'failed') {
-      this.#handleFailedDisk(tracked, seen);
+    const previous = tracked.observation;
+    if (previous !== undefined && sentVotes.length === 0 && isUnchanged(previous, observation)) return;
+    this.#checkVotes(tracked, observation.raft, sentVotes);
+    if (observation.storage === 'failed') {
+      this.#handleFailedDisk(tracked, observation);
       return;
     }
-    this.#checkOrder(tracked, seen);
-    this.#checkMonotonic(tracked, last, seen.raft);
-    const wasLeader = last !== undefined && isStillLeader(last.raft, seen.raft);
-    if (wasLeader) this.#checkAppendOnly(tracked, seen);
-    if (last === undefined) this.#checkRecoveredLog(tracked, seen);
-    else this.#updateLog(tracked, seen);
-    if (seen.raft.role === 'leader' && !wasLeader) this.#checkNewLeader(tracked, last, seen.raft);
-    tracked.durable = Math.min(seen.raft.durable, tracked.log.last);
-    const isRestoring = last !== undefined && tracked.mayHoldMore && tracked.durable < tracked.log.last;
-    tracked.mayHoldMore = seen.isAbstaining || isRestoring;
-    if (seen.raft.role === 'leader') this.#checkMatches(tracked, last, seen.raft);
-    this.#checkCommit(tracked, last, seen);
-    this.#checkState(tracked, last, seen);
-    tracked.seen = seen;
+    this.#checkIndexOrder(tracked, observation);
+    this.#checkMonotonic(tracked, previous, observation.raft);
+    const wasLeader = previous !== undefined && isStillLeader(previous.raft, observation.raft);
+    if (wasLeader) this.#checkAppendOnly(tracked, observation);
+    if (previous === undefined) this.#checkRecoveredLog(tracked, observation);
+    else this.#updateLog(tracked, observation);
+    if (observation.raft.role === 'leader' && !wasLeader)
+      this.#checkNewLeader(tracked, previous, observation.raft);
+    tracked.durableIndex = Math.min(observation.raft.durable, tracked.log.lastIndex);
+    const isRestoring =
+      previous !== undefined && tracked.isAssumedComplete && tracked.durableIndex < tracked.log.lastIndex;
+    tracked.isAssumedComplete = observation.isAbstaining || isRestoring;
+    if (observation.raft.role === 'leader') this.#checkMatchIndexes(tracked, previous, observation.raft);
+    this.#checkCommit(tracked, previous, observation);
+    this.#checkState(tracked, previous, observation);
+    tracked.observation = observation;
     // During resource exhaustion, the term and vote may not be durable yet. No vote has left the node, and a crash undoes both.
-    if (!isExhausted(seen)) {
-      tracked.hardTerm = seen.raft.term;
-      tracked.hardVote = seen.raft.vote;
+    if (!isExhausted(observation)) {
+      tracked.durableTerm = observation.raft.term;
+      tracked.durableVote = observation.raft.vote;
     }
   }
 
@@ -137,9 +139,9 @@ export class Invariants {
   }
 
   /** Checks that a node votes once per term, also across restarts. */
-  #checkVotes(tracked: TrackedNode, raft: RaftStatus, granted: readonly SentVote[]): void {
+  #checkVotes(tracked: TrackedNode, raft: RaftStatus, sentVotes: readonly SentVote[]): void {
     if (raft.role === 'leader') this.#elections.recordVote(tracked, raft.term, tracked.id);
-    for (const { term, candidate } of granted) {
+    for (const { term, candidate } of sentVotes) {
       this.#elections.recordVote(tracked, term, candidate);
       if (term > raft.term || (term === raft.term && raft.vote !== candidate))
         fail(
@@ -150,24 +152,25 @@ export class Invariants {
   }
 
   /** Handles a node whose disk has failed. The contents of the disk are observed at the next start. */
-  #handleFailedDisk(tracked: TrackedNode, seen: Observation): void {
-    if (seen.raft.role === 'leader')
+  #handleFailedDisk(tracked: TrackedNode, observation: Observation): void {
+    if (observation.raft.role === 'leader')
       fail('durable before reply', `n${tracked.id} leads with a disk that failed`);
-    tracked.mayHoldMore = true;
-    tracked.seen = undefined;
+    tracked.isAssumedComplete = true;
+    tracked.observation = undefined;
   }
 
   /**
    * Checks the order of the node's indexes, each of which is a bound for the next. During resource exhaustion, an accepted
    * snapshot may not be written yet.
    */
-  #checkOrder(tracked: TrackedNode, seen: Observation): void {
-    const { raft, snapshotIndex, base } = seen;
+  #checkIndexOrder(tracked: TrackedNode, observation: Observation): void {
+    const { raft, snapshotIndex, base } = observation;
     const durableBaseIndex = Math.min(raft.durable, raft.first - 1);
-    const isWaiting =
-      isExhausted(seen) && (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durable);
+    const isSnapshotPending =
+      isExhausted(observation) &&
+      (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durableIndex);
     const isOrdered =
-      (isWaiting || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
+      (isSnapshotPending || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
       snapshotIndex <= raft.applied &&
       raft.applied <= raft.commit &&
       raft.commit <= raft.last.index &&
@@ -183,45 +186,51 @@ export class Invariants {
 
   /** Checks monotonicity. The durable term and vote are also checked across restarts. */
   #checkMonotonic(
-    { id, hardTerm, hardVote }: TrackedNode,
-    last: Observation | undefined,
-    now: RaftStatus,
+    { id, durableTerm, durableVote }: TrackedNode,
+    previous: Observation | undefined,
+    current: RaftStatus,
   ): void {
-    checkMonotonic({ id, term: hardTerm, vote: hardVote, commit: 0, applied: 0 }, now);
-    if (last !== undefined) checkMonotonic(last.raft, now);
+    checkMonotonic({ id, term: durableTerm, vote: durableVote, commit: 0, applied: 0 }, current);
+    if (previous !== undefined) checkMonotonic(previous.raft, current);
   }
 
   /**
    * Checks the first observation after a start, which contains the whole log. No committed entry that was durable on this disk
    * may be missing.
    */
-  #checkRecoveredLog(tracked: TrackedNode, seen: Observation): void {
+  #checkRecoveredLog(tracked: TrackedNode, observation: Observation): void {
     const { log } = tracked;
-    const index = Math.min(this.#commit, tracked.durable);
+    const index = Math.min(this.#commitIndex, tracked.durableIndex);
     const previousHash = log.at(index);
-    log.reset(seen.base.index, this.#checkBaseHash(tracked, seen));
-    this.#append(tracked, seen);
-    const hadCommittedEntry = previousHash !== undefined && previousHash === this.#committed.get(index)?.hash;
-    if (hadCommittedEntry && !seen.isAbstaining && seen.base.index <= index && log.at(index) !== previousHash)
+    log.reset(observation.base.index, this.#checkBaseHash(tracked, observation));
+    this.#recordAppended(tracked, observation);
+    const hadCommittedEntry =
+      previousHash !== undefined && previousHash === this.#committedEntries.get(index)?.hash;
+    if (
+      hadCommittedEntry &&
+      !observation.isAbstaining &&
+      observation.base.index <= index &&
+      log.at(index) !== previousHash
+    )
       fail('committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
   }
 
-  #updateLog(tracked: TrackedNode, seen: Observation): void {
+  #updateLog(tracked: TrackedNode, observation: Observation): void {
     const { log } = tracked;
-    const { base, cutAfter } = seen;
-    if (cutAfter !== undefined && cutAfter >= log.first) log.cutAfter(cutAfter);
-    if (base.index !== log.first) {
-      const hash = this.#checkBaseHash(tracked, seen);
+    const { base, truncatedAfter } = observation;
+    if (truncatedAfter !== undefined && truncatedAfter >= log.firstIndex) log.truncateAfter(truncatedAfter);
+    if (base.index !== log.firstIndex) {
+      const hash = this.#checkBaseHash(tracked, observation);
       // A snapshot from a peer may end at an entry that conflicts with this node's log.
-      if (log.at(base.index) === hash) log.forgetBelow(base.index);
-      else if (base.index < log.first || log.last <= base.index) log.reset(base.index, hash);
+      if (log.at(base.index) === hash) log.compactBefore(base.index);
+      else if (base.index < log.firstIndex || log.lastIndex <= base.index) log.reset(base.index, hash);
       else
         fail(
           'log matching',
           `n${tracked.id} keeps entries after a snapshot at ${base.index} that contradicts them`,
         );
     }
-    this.#append(tracked, seen);
+    this.#recordAppended(tracked, observation);
   }
 
   /**
@@ -231,8 +240,8 @@ export class Invariants {
     const hash = this.#hashesByPosition.get(encodePosition(base.term, base.index));
     if (hash === undefined)
       fail('log matching', `n${id} begins its log after a position that no log ever had`);
-    const known = this.#committed.get(base.index)?.hash;
-    if (known !== undefined && known !== hash)
+    const committedHash = this.#committedEntries.get(base.index)?.hash;
+    if (committedHash !== undefined && committedHash !== hash)
       fail(
         'committed is immutable',
         `the log of n${id} begins after an entry ${base.index} that is not the committed one`,
@@ -241,110 +250,117 @@ export class Invariants {
   }
 
   /** Records new entries and checks Log Matching: two logs with the same term at an index are equal up to that index. */
-  #append({ id, log }: TrackedNode, { appended, raft }: Observation): void {
+  #recordAppended({ id, log }: TrackedNode, { appended, raft }: Observation): void {
     for (const { index, term, crc } of appended) {
-      const hash = extendHash(log.end, term, crc);
+      const hash = extendHash(log.lastHash, term, crc);
       log.push(hash);
       const position = encodePosition(term, index);
-      const known = this.#hashesByPosition.get(position);
-      if (known === undefined) this.#hashesByPosition.set(position, hash);
-      else if (known !== hash)
+      const knownHash = this.#hashesByPosition.get(position);
+      if (knownHash === undefined) this.#hashesByPosition.set(position, hash);
+      else if (knownHash !== hash)
         fail('log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
     }
     assert(
-      log.last === raft.last.index && (appended.at(-1)?.term ?? raft.last.term) === raft.last.term,
-      `n${id} reports a log up to ${log.last} and claims ${raft.last.index}@${raft.last.term}`,
+      log.lastIndex === raft.last.index && (appended.at(-1)?.term ?? raft.last.term) === raft.last.term,
+      `n${id} reports a log up to ${log.lastIndex} and claims ${raft.last.index}@${raft.last.term}`,
     );
   }
 
   /** Checks Leader Append-Only: a leader never truncates its log. */
-  #checkAppendOnly({ id, log }: TrackedNode, { cutAfter, raft }: Observation): void {
-    if (cutAfter !== undefined && cutAfter < log.last)
-      fail('leader append-only', `n${id} cut its log after ${cutAfter} as leader of term ${raft.term}`);
+  #checkAppendOnly({ id, log }: TrackedNode, { truncatedAfter, raft }: Observation): void {
+    if (truncatedAfter !== undefined && truncatedAfter < log.lastIndex)
+      fail('leader append-only', `n${id} cut its log after ${truncatedAfter} as leader of term ${raft.term}`);
   }
 
   /** Checks Election Safety and Leader Completeness. */
-  #checkNewLeader(tracked: TrackedNode, last: Observation | undefined, raft: RaftStatus): void {
+  #checkNewLeader(tracked: TrackedNode, previous: Observation | undefined, raft: RaftStatus): void {
     const { id, log } = tracked;
     const { term } = raft;
     this.#elections.checkWinner(
       tracked,
       term,
-      last === undefined ? [raft.config] : [raft.config, last.raft.config],
+      previous === undefined ? [raft.config] : [raft.config, previous.raft.config],
     );
     // A node that wins late may lack entries that later terms have committed already.
-    let index = this.#commit;
-    while (index > 0 && (this.#committed.get(index)?.term ?? Infinity) >= term) index -= 1;
-    const known = this.#committed.get(index);
-    if (known === undefined || index < log.first) return;
-    if (log.at(index) !== known.hash)
+    let index = this.#commitIndex;
+    while (index > 0 && (this.#committedEntries.get(index)?.term ?? Infinity) >= term) index -= 1;
+    const committedEntry = this.#committedEntries.get(index);
+    if (committedEntry === undefined || index < log.firstIndex) return;
+    if (log.at(index) !== committedEntry.hash)
       fail('leader completeness', `n${id} leads term ${term} without entry ${index}`);
   }
 
   /** Checks that the entries that a follower has acknowledged are on its disk, unless a later leader has changed its log. */
-  #checkMatches({ log }: TrackedNode, last: Observation | undefined, { id, term, peers }: RaftStatus): void {
+  #checkMatchIndexes(
+    { log }: TrackedNode,
+    previous: Observation | undefined,
+    { id, term, peers }: RaftStatus,
+  ): void {
     for (const [i, { id: peer, match }] of peers.entries()) {
-      const before = last?.raft.peers[i];
+      const before = previous?.raft.peers[i];
       if (match === 0 || (before?.id === peer && before.match === match)) continue;
       const follower = this.#nodes.get(peer);
-      if (follower === undefined || follower.mayHoldMore || follower.directory > 0) continue;
-      if (getHighestTerm(follower) > term || match <= follower.log.first || match <= log.first) continue;
-      if (follower.durable >= match && follower.log.at(match) === log.at(match)) continue;
+      if (follower === undefined || follower.isAssumedComplete || follower.diskGeneration > 0) continue;
+      if (getHighestTerm(follower) > term || match <= follower.log.firstIndex || match <= log.firstIndex)
+        continue;
+      if (follower.durableIndex >= match && follower.log.at(match) === log.at(match)) continue;
       fail(
         'durable before reply',
-        `n${id} believes that n${peer} has its entry ${match} on disk, which has ${follower.durable} entries`,
+        `n${id} believes that n${peer} has its entry ${match} on disk, which has ${follower.durableIndex} entries`,
       );
     }
   }
 
   /** Checks that committed entries are the same on all nodes, and stay on the disks of a majority. */
-  #checkCommit(tracked: TrackedNode, last: Observation | undefined, seen: Observation): void {
+  #checkCommit(tracked: TrackedNode, previous: Observation | undefined, observation: Observation): void {
     const { log, id } = tracked;
-    const { commit, term } = seen.raft;
-    const from = Math.max(last?.raft.commit ?? 0, log.first);
+    const { commit, term } = observation.raft;
+    const from = Math.max(previous?.raft.commit ?? 0, log.firstIndex);
     for (let index = from + 1; index <= commit; index++) {
       const hash = defined(log.at(index), 'hash of a committed entry');
-      const known = this.#committed.get(index);
-      if (known === undefined) this.#committed.set(index, { hash, term });
-      else if (known.hash !== hash)
+      const committedEntry = this.#committedEntries.get(index);
+      if (committedEntry === undefined) this.#committedEntries.set(index, { hash, term });
+      else if (committedEntry.hash !== hash)
         fail(
           'committed is immutable',
           `n${id} commits an entry ${index} that differs from the one committed before`,
         );
     }
-    const hasAdvanced = commit > this.#commit;
-    this.#commit = Math.max(this.#commit, commit);
-    this.#configs.observed(seen, last, log.at(seen.raft.configIndex), this.#commit);
-    if (hasAdvanced || last === undefined || seen.cutAfter !== undefined) this.#checkDurable();
-    if (seen.raft.role === 'leader' && last !== undefined && commit > last.raft.commit)
-      this.#checkCommitQuorum(last, seen);
+    const hasAdvanced = commit > this.#commitIndex;
+    this.#commitIndex = Math.max(this.#commitIndex, commit);
+    this.#configs.checkNode(observation, previous, log.at(observation.raft.configIndex), this.#commitIndex);
+    if (hasAdvanced || previous === undefined || observation.truncatedAfter !== undefined)
+      this.#checkDurable();
+    if (observation.raft.role === 'leader' && previous !== undefined && commit > previous.raft.commit)
+      this.#checkCommitQuorum(previous, observation);
   }
 
   /** Checks that the last committed entry is on the disks of a majority. */
   #checkDurable(): void {
-    const holders = this.#findHolders(this.#commit);
+    const holders = this.#findHolders(this.#commitIndex);
     if (holders === undefined) return;
     // A new configuration takes effect before it is committed, and other nodes may still use the one before.
     const isHolder = (id: NodeId): boolean => holders.has(id);
-    const { committed, leaderConfig } = this.#configs;
-    // A leader that has committed a joint configuration continues with the new voters in the same turn, in which it may crash unobserved.
-    const isReplaced = this.#commit > committed.index;
-    const committedConfig = isReplaced ? { ...committed.config, outgoing: [] } : committed.config;
+    const { committedConfig: committed, leaderConfig } = this.#configs;
+    // A leader that has committed a joint configuration switches to the new voters in the same turn. It may crash in that turn,
+    // before the switch is observed.
+    const mayHaveLeftJoint = this.#commitIndex > committed.index;
+    const committedConfig = mayHaveLeftJoint ? { ...committed.config, outgoing: [] } : committed.config;
     if (isQuorum(committedConfig, isHolder) || isQuorum(leaderConfig.config, isHolder)) return;
     fail(
       'committed is durable',
-      `entry ${this.#commit} is committed and on the disk of ${formatNodes(holders)} only`,
+      `entry ${this.#commitIndex} is committed and on the disk of ${formatNodes(holders)} only`,
     );
   }
 
   /** Checks that the entries that a leader has just committed are on a majority of its own configuration. */
-  #checkCommitQuorum(last: Observation, { raft }: Observation): void {
+  #checkCommitQuorum(previous: Observation, { raft }: Observation): void {
     const holders = this.#findHolders(raft.commit);
     if (holders === undefined) return;
     const isHolder = (id: NodeId): boolean => holders.has(id);
     if (isQuorum(raft.config, isHolder)) return;
     // The leader may have committed the entries first, and then appended a new configuration in the same turn.
-    if (raft.configIndex !== last.raft.configIndex && isQuorum(last.raft.config, isHolder)) return;
+    if (raft.configIndex !== previous.raft.configIndex && isQuorum(previous.raft.config, isHolder)) return;
     fail(
       'committed is durable',
       `n${raft.id} commits entry ${raft.commit}, which is on the disk of ${formatNodes(holders)} only`,
@@ -353,7 +369,7 @@ export class Invariants {
 
   /** Returns the nodes whose disks have the committed log up to `index`, or undefined if that is unknown. */
   #findHolders(index: LogIndex): ReadonlySet<NodeId> | undefined {
-    const hash = this.#committed.get(index)?.hash;
+    const hash = this.#committedEntries.get(index)?.hash;
     if (hash === undefined) return undefined;
     const holders = new Set<NodeId>();
     for (const tracked of this.#nodes.values())
@@ -362,36 +378,50 @@ export class Invariants {
   }
 
   /** Checks that state machines are equal at equal applied indexes. */
-  #checkState(tracked: TrackedNode, last: Observation | undefined, seen: Observation): void {
-    const { applied } = seen.raft;
-    if (last !== undefined && last.raft.applied === applied && last.stateHash === seen.stateHash) return;
-    const known = this.#stateHashes.get(applied);
-    if (known === undefined) this.#stateHashes.set(applied, seen.stateHash);
-    else if (known !== seen.stateHash)
-      fail('equal states', `n${tracked.id} at ${applied} has state ${seen.stateHash}, another had ${known}`);
+  #checkState(tracked: TrackedNode, previous: Observation | undefined, observation: Observation): void {
+    const { applied } = observation.raft;
+    if (
+      previous !== undefined &&
+      previous.raft.applied === applied &&
+      previous.stateHash === observation.stateHash
+    )
+      return;
+    const knownHash = this.#stateHashes.get(applied);
+    if (knownHash === undefined) this.#stateHashes.set(applied, observation.stateHash);
+    else if (knownHash !== observation.stateHash)
+      fail(
+        'equal states',
+        `n${tracked.id} at ${applied} has state ${observation.stateHash}, another had ${knownHash}`,
+      );
   }
 }
 
-function createTrackedNode(id: NodeId, directory: number): TrackedNode {
+function createTrackedNode(id: NodeId, diskGeneration: number): TrackedNode {
   const log = new LogHashes();
-  const known = { mayHoldMore: false, durable: 0, seen: undefined, hardTerm: 0, hardVote: 0 };
-  return { id, directory, bootId: 0, log, ...known };
+  const initialState = {
+    isAssumedComplete: false,
+    durableIndex: 0,
+    observation: undefined,
+    durableTerm: 0,
+    durableVote: 0,
+  };
+  return { id, diskGeneration, bootId: 0, log, ...initialState };
 }
 
 /** Checks that the term, commit index and applied index never decrease, and that a vote does not change within its term. */
-export function checkMonotonic(before: Progress, now: Progress): void {
-  const failDecrease = (what: string, from: number, to: number): never =>
-    fail('monotonic state', `the ${what} of n${now.id} went from ${from} to ${to}`);
-  if (now.term < before.term) failDecrease('term', before.term, now.term);
-  if (now.commit < before.commit) failDecrease('commit index', before.commit, now.commit);
-  if (now.applied < before.applied) failDecrease('applied index', before.applied, now.applied);
-  if (now.term === before.term && before.vote !== 0 && now.vote !== before.vote)
-    failDecrease(`vote in term ${now.term}`, before.vote, now.vote);
+export function checkMonotonic(before: MonotonicState, current: MonotonicState): void {
+  const failDecrease = (field: string, from: number, to: number): never =>
+    fail('monotonic state', `the ${field} of n${current.id} went from ${from} to ${to}`);
+  if (current.term < before.term) failDecrease('term', before.term, current.term);
+  if (current.commit < before.commit) failDecrease('commit index', before.commit, current.commit);
+  if (current.applied < before.applied) failDecrease('applied index', before.applied, current.applied);
+  if (current.term === before.term && before.vote !== 0 && current.vote !== before.vote)
+    failDecrease(`vote in term ${current.term}`, before.vote, current.vote);
 }
 
 function hasDurableEntry(tracked: TrackedNode, index: LogIndex, hash: number): boolean {
-  if (tracked.mayHoldMore || tracked.log.first > index) return true;
-  return tracked.durable >= index && tracked.log.at(index) === hash;
+  if (tracked.isAssumedComplete || tracked.log.firstIndex > index) return true;
+  return tracked.durableIndex >= index && tracked.log.at(index) === hash;
 }
 
 function isStillLeader(before: RaftStatus, now: RaftStatus): boolean {
@@ -399,33 +429,33 @@ function isStillLeader(before: RaftStatus, now: RaftStatus): boolean {
 }
 
 /** Whether the node's state is the same as at the last observation. This is the usual case, so the comparison must be fast. */
-function isUnchanged(last: Observation, seen: Observation): boolean {
-  const a = last.raft;
-  const b = seen.raft;
+function isUnchanged(previous: Observation, observation: Observation): boolean {
+  const a = previous.raft;
+  const b = observation.raft;
   return (
     a.term === b.term &&
     a.role === b.role &&
     a.vote === b.vote &&
     a.commit === b.commit &&
     a.applied === b.applied &&
-    last.isAbstaining === seen.isAbstaining &&
+    previous.isAbstaining === observation.isAbstaining &&
     a.durable === b.durable &&
     a.first === b.first &&
     a.configIndex === b.configIndex &&
     a.last.index === b.last.index &&
     a.last.term === b.last.term &&
-    seen.appended.length === 0 &&
-    seen.cutAfter === undefined &&
-    last.base.index === seen.base.index &&
-    last.snapshotIndex === seen.snapshotIndex &&
-    last.storage === seen.storage &&
-    last.stateHash === seen.stateHash
+    observation.appended.length === 0 &&
+    observation.truncatedAfter === undefined &&
+    previous.base.index === observation.base.index &&
+    previous.snapshotIndex === observation.snapshotIndex &&
+    previous.storage === observation.storage &&
+    previous.stateHash === observation.stateHash
   );
 }
 
 /** Returns the highest term in which a node was observed. */
-function getHighestTerm({ seen, hardTerm }: TrackedNode): Term {
-  return seen === undefined ? hardTerm : Math.max(seen.raft.term, hardTerm);
+function getHighestTerm({ observation, durableTerm }: TrackedNode): Term {
+  return observation === undefined ? durableTerm : Math.max(observation.raft.term, durableTerm);
 }
 
 /** Whether a lack of disk space, file descriptors or memory may delay the node's writes. */

@@ -22,16 +22,16 @@ export class LeaderChecker {
    * @param turn how long the disk blocked the turn, and the number of new entries
    * @param others all other nodes except those that have lost their votes
    */
-  observed(
+  checkNode(
     node: ScheduledNode,
-    turn: { readonly diskMs: number; readonly appended: number },
+    turn: { readonly diskMs: number; readonly appendedCount: number },
     others: readonly ScheduledNode[],
     nowMs: number,
   ): void {
     const raft = node.observation?.raft;
     if (raft === undefined || raft.role !== 'leader') return;
-    const before = this.#lastLedTerms.get(node.id);
-    if (before?.term === raft.term && before.bootId === node.bootId) return this.#checkDisk(node, turn);
+    const lastLed = this.#lastLedTerms.get(node.id);
+    if (lastLed?.term === raft.term && lastLed.bootId === node.bootId) return this.#checkDisk(node, turn);
     this.#lastLedTerms.set(node.id, { term: raft.term, bootId: node.bootId });
     for (const { id, observation, clock } of others)
       if (id !== node.id)
@@ -44,10 +44,11 @@ export class LeaderChecker {
    */
   #checkDisk(
     { id, syncMs, clock, observation }: ScheduledNode,
-    turn: { readonly diskMs: number; readonly appended: number },
+    turn: { readonly diskMs: number; readonly appendedCount: number },
   ): void {
     // The node can measure the sync only with its own clock, which may drift.
-    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appended === 0) return;
+    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appendedCount === 0)
+      return;
     if (observation?.raft.config.voters.every((voter) => voter === id) === true) return;
     fail(
       'availability',

@@ -19,28 +19,28 @@ import { createPut } from '../../kv/operation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 
 /** The number of writes that the majority must acknowledge, and the number of clients that send them. */
-const OPERATIONS = 20;
-const WRITERS = 4;
-/** The longest allowed gap between acknowledged writes, in election timeouts of up to twice `electionMs`. */
-const GAP_ELECTIONS = 5;
+const WRITE_COUNT = 20;
+const WRITER_COUNT = 4;
+/** The longest allowed gap between acknowledged writes, in units of the longest election timeout (`2 * electionMs`). */
+const GAP_TIMEOUTS_MAX = 5;
 /** Messages in flight arrive within this time. */
 const IN_FLIGHT_MS_MAX = 2000;
 /** Every healthy node has started after this delay. */
 const START_MS = 25;
-/** The time that a majority may take to elect a leader, in election timeouts of up to twice `electionMs`. */
-const ELECTIONS_MAX = 10;
+/** The time that a majority may take to elect a leader, in units of the longest election timeout. */
+const ELECTION_TIMEOUTS_MAX = 10;
 const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
 /** Ends the faults of a run and checks its recovery. Throws if an invariant is violated. */
-export function recover(run: RunState): void {
+export function checkRecovery(run: RunState): void {
   const random = new Random(`${run.plan.node.seed}/recovery`);
-  run.supervisor.hold();
+  run.supervisor.pauseRestarts();
   if (run.plan.nodes.length > run.plan.node.voters.length) finishMemberChanges(run);
-  const healthy = healMajority(run, pickMajority(run, random), random);
-  awaitElection(run, healthy);
-  run.traffic.begin(run.scheduler.nowMs);
-  checkWrites(run, healthy, random);
+  const healthyNodes = healMajority(run, pickMajority(run, random), random);
+  awaitElection(run, healthyNodes);
+  run.traffic.reset(run.scheduler.nowMs);
+  checkWrites(run, healthyNodes, random);
   healAll(run);
   run.traffic.check(run.scheduler.nowMs);
 }
@@ -53,8 +53,8 @@ const MINORITY_FAULTS = ['dead', 'away', 'deaf', 'dumb', 'slow'] as const;
 
 /** The healthy nodes, and the nodes with slow disks, which may also become leader. */
 interface HealthyNodes {
-  readonly core: readonly NodeId[];
-  readonly slow: readonly NodeId[];
+  readonly healthyIds: readonly NodeId[];
+  readonly slowIds: readonly NodeId[];
 }
 
 /** Lets all nodes complete pending membership changes. Until then, it is unknown which majority counts. */
@@ -68,7 +68,10 @@ function finishMemberChanges(run: RunState): void {
     ensureRunning(run, id, 0);
   }
   scheduler.run(
-    scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTIONS_MAX * 2 * plan.electionMs + IN_FLIGHT_MS_MAX,
+    scheduler.nowMs +
+      2 * plan.node.requestTimeoutMs +
+      ELECTION_TIMEOUTS_MAX * 2 * plan.electionMs +
+      IN_FLIGHT_MS_MAX,
   );
 }
 
@@ -79,48 +82,54 @@ function finishMemberChanges(run: RunState): void {
 function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const configs = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
-  const [first] = configs.filter(({ voters }) => voters.length > 0);
-  const members = first === undefined ? [] : listMembers(first);
+  const [firstConfig] = configs.filter(({ voters }) => voters.length > 0);
+  const members = firstConfig === undefined ? [] : listMembers(firstConfig);
   // Nodes that wait to be added, or were removed, may have any configuration.
   const isAgreed = scheduler.nodes.every(
     ({ id, config }) =>
-      !members.includes(id) || (config !== undefined && first !== undefined && areEqual(config, first)),
+      !members.includes(id) ||
+      (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
   );
-  const undamaged = run.intact.filter((id) => !nemesis.disks.damaged.has(id));
-  if (first === undefined || !isAgreed || first.outgoing.length > 0 || first.promoting.length > 0)
+  const undamaged = run.intactNodes.filter((id) => !nemesis.disks.damagedNodes.has(id));
+  if (
+    firstConfig === undefined ||
+    !isAgreed ||
+    firstConfig.outgoing.length > 0 ||
+    firstConfig.promoting.length > 0
+  )
     return undamaged;
-  const majority = Math.floor(first.voters.length / 2) + 1;
-  const voters = undamaged.filter((id) => first.voters.includes(id));
+  const majority = Math.floor(firstConfig.voters.length / 2) + 1;
+  const voters = undamaged.filter((id) => firstConfig.voters.includes(id));
   return random.toShuffled(voters).slice(0, majority);
 }
 
-function areEqual(a: Config, b: Config): boolean {
+function isSameConfig(a: Config, b: Config): boolean {
   return String([a.voters, a.outgoing, a.promoting]) === String([b.voters, b.outgoing, b.promoting]);
 }
 
-function healMajority(run: RunState, core: readonly NodeId[], random: Random): HealthyNodes {
+function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Random): HealthyNodes {
   const { scheduler, plan } = run;
   scheduler.network.heal(plan.healthyLinks);
-  const slow: NodeId[] = [];
+  const slowIds: NodeId[] = [];
   const faults: string[] = [];
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
-    if (core.includes(id)) ensureRunning(run, id, random.ratio() * 20);
+    if (healthyIds.includes(id)) ensureRunning(run, id, random.ratio() * 20);
     else {
       const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
       const fault = picked === 'deaf' && plan.node.raft.preVote === false ? 'away' : picked;
       injectFault(run, id, fault, random);
-      if (fault === 'slow') slow.push(id);
+      if (fault === 'slow') slowIds.push(id);
       faults.push(`n${id} ${fault}`);
     }
   }
-  run.serve(core);
+  run.restrictClientsTo(healthyIds);
   run.driveClients();
-  const names = core.map((id) => `n${id}`).join(' ');
+  const names = healthyIds.map((id) => `n${id}`).join(' ');
   scheduler.annotate(`leave ${names} in peace; ${faults.join(', ') || 'nobody else is there'}`);
-  return { core, slow };
+  return { healthyIds, slowIds };
 }
 
 function injectFault(
@@ -155,16 +164,16 @@ function injectFault(
 }
 
 /**
- * Returns the leader among these nodes, followed by the members of its configuration that are in `core`. Returns undefined if
- * there is no leader.
+ * Returns the leader among these nodes, followed by the members of its configuration that are in `healthyIds`. Returns undefined
+ * if there is no leader.
  */
 function findLeaderAndMembers(
   run: RunState,
-  core: readonly NodeId[],
-  slow: readonly NodeId[] = [],
+  healthyIds: readonly NodeId[],
+  slowIds: readonly NodeId[] = [],
 ): readonly ScheduledNode[] | undefined {
-  const nodes = core.map((id) => run.scheduler.node(id));
-  const available = [...nodes, ...slow.map((id) => run.scheduler.node(id))];
+  const nodes = healthyIds.map((id) => run.scheduler.node(id));
+  const available = [...nodes, ...slowIds.map((id) => run.scheduler.node(id))];
   const leaders = available.filter(({ observation }) => observation?.raft.role === 'leader');
   const [leader] = leaders.toSorted(
     (a, b) => (b.observation?.raft.term ?? 0) - (a.observation?.raft.term ?? 0),
@@ -181,22 +190,22 @@ function ensureRunning(run: RunState, id: NodeId, delayMs: number): void {
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
-function awaitElection(run: RunState, { core, slow }: HealthyNodes): void {
+function awaitElection(run: RunState, { healthyIds, slowIds }: HealthyNodes): void {
   const { scheduler, plan } = run;
-  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs + 100;
+  const withinMs = ELECTION_TIMEOUTS_MAX * 2 * plan.electionMs + 100;
   // Requests wake a quiescent cluster, which would not elect a leader otherwise.
-  for (const id of core)
-    scheduler.after(
+  for (const id of healthyIds)
+    scheduler.schedule(
       START_MS,
       () => void scheduler.submit(id, { kind: 'query', query: { kind: 'row', key: 'live' } }),
     );
   const isDone = (): boolean => {
-    const members = findLeaderAndMembers(run, core, slow);
+    const members = findLeaderAndMembers(run, healthyIds, slowIds);
     const raft = members?.[0]?.observation?.raft;
     return raft !== undefined && members?.every((node) => isFollowing(node, raft.id, raft.term)) === true;
   };
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
-  const nodes = core.map((id) => scheduler.node(id));
+  const nodes = healthyIds.map((id) => scheduler.node(id));
   fail('liveness', `a healthy majority has no leader after ${withinMs} ms: ${describeNodes(nodes)}`);
 }
 
@@ -205,54 +214,54 @@ function isFollowing({ observation }: ScheduledNode, leader: NodeId, term: numbe
 }
 
 /** Runs a few clients that write one value after another, and retry failed writes. */
-function checkWrites(run: RunState, { core, slow }: HealthyNodes, random: Random): void {
+function checkWrites(run: RunState, { healthyIds, slowIds }: HealthyNodes, random: Random): void {
   const { scheduler, plan } = run;
-  const availability = new AvailabilityChecker(GAP_ELECTIONS * 2 * plan.electionMs, scheduler.nowMs);
+  const availability = new AvailabilityChecker(GAP_TIMEOUTS_MAX * 2 * plan.electionMs, scheduler.nowMs);
   let startedWrites = 0;
   let finishedWrites = 0;
   let attemptCount = 0;
   const startNextWrite = (): void => {
-    if (startedWrites < OPERATIONS) write(startedWrites++);
+    if (startedWrites < WRITE_COUNT) write(startedWrites++);
   };
   const write = (i: number): void => {
-    const available = findLeaderAndMembers(run, core, slow)?.map(({ id }) => id) ?? core;
+    const available = findLeaderAndMembers(run, healthyIds, slowIds)?.map(({ id }) => id) ?? healthyIds;
     const value = `value ${String((attemptCount += 1)).padStart(4, '0')}`;
     const request = createWriteRequest(createPut(`live${i}`, value));
     scheduler.submit(random.pick(available), request, (response) => {
       const isDone = response !== 'lost' && response.kind === 'done';
-      if (!isDone) return scheduler.after(RETRY_MS, () => write(i));
+      if (!isDone) return scheduler.schedule(RETRY_MS, () => write(i));
       finishedWrites += 1;
-      availability.acknowledged(scheduler.nowMs);
-      scheduler.after(random.ratio() * plan.electionMs, startNextWrite);
+      availability.recordAck(scheduler.nowMs);
+      scheduler.schedule(random.ratio() * plan.electionMs, startNextWrite);
     });
   };
-  for (let i = 0; i < WRITERS; i++) startNextWrite();
-  // A leader that sends one entry at a time may need long to commit the entries from before the recovery. That counts as
-  // progress.
+  for (let i = 0; i < WRITER_COUNT; i++) startNextWrite();
+  // A leader that sends one entry at a time may take a long time to commit the entries from before the recovery. Committing them
+  // counts as progress.
   const lastOldIndex = Math.max(
-    ...core.concat(slow).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
+    ...healthyIds.concat(slowIds).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
   );
-  let committed = 0;
+  let highestCommit = 0;
   // Meanwhile, requests time out and are retried. So it also counts as progress if the leader commits faster than its log grows.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
-    const raft = findLeaderAndMembers(run, core, slow)?.[0]?.observation?.raft;
-    if (raft !== undefined && raft.commit > committed) {
+    const raft = findLeaderAndMembers(run, healthyIds, slowIds)?.[0]?.observation?.raft;
+    if (raft !== undefined && raft.commit > highestCommit) {
       const backlog = raft.last.index - raft.commit;
-      if (committed < lastOldIndex || backlog < backlogMin) availability.acknowledged(scheduler.nowMs);
-      committed = raft.commit;
+      if (highestCommit < lastOldIndex || backlog < backlogMin) availability.recordAck(scheduler.nowMs);
+      highestCommit = raft.commit;
       backlogMin = Math.min(backlogMin, backlog);
     }
-    if (finishedWrites < OPERATIONS) availability.check(scheduler.nowMs);
-    return finishedWrites === OPERATIONS;
+    if (finishedWrites < WRITE_COUNT) availability.check(scheduler.nowMs);
+    return finishedWrites === WRITE_COUNT;
   };
   // The gap is checked only after an event, so the loop needs a time limit of its own.
-  const withinMs = OPERATIONS * GAP_ELECTIONS * 2 * plan.electionMs;
+  const withinMs = WRITE_COUNT * GAP_TIMEOUTS_MAX * 2 * plan.electionMs;
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
-  const nodes = core.map((id) => scheduler.node(id));
+  const nodes = healthyIds.map((id) => scheduler.node(id));
   fail(
     'liveness',
-    `a healthy majority did ${finishedWrites} of ${OPERATIONS} writes in ${withinMs} ms: ${describeNodes(nodes)}`,
+    `a healthy majority did ${finishedWrites} of ${WRITE_COUNT} writes in ${withinMs} ms: ${describeNodes(nodes)}`,
   );
 }
 
@@ -260,16 +269,16 @@ function healAll(run: RunState): void {
   const { scheduler, supervisor, plan, workload } = run;
   scheduler.annotate('recover all nodes');
   // Damage may be detected only now, and then the node must be restarted.
-  supervisor.release();
+  supervisor.resumeRestarts();
   scheduler.network.heal(plan.healthyLinks);
-  for (const id of run.intact) {
+  for (const id of run.intactNodes) {
     scheduler.healDisk(id);
     ensureRunning(run, id, 0);
   }
-  run.serve(run.intact);
+  run.restrictClientsTo(run.intactNodes);
   run.driveClients();
   const members = awaitConvergence(run, 'the nodes do not converge');
-  run.serve(members.map(({ id }) => id));
+  run.restrictClientsTo(members.map(({ id }) => id));
   workload.beginFinalReads();
   run.driveClients();
   const hashes = new Set(
@@ -283,32 +292,38 @@ function awaitConvergence(run: RunState, failureMessage: string): readonly Sched
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
   const hasConverged = (): boolean => {
-    if (!workload.isIdle || scheduler.nodes.some(({ unanswered }) => unanswered.size > 0)) return false;
-    const members = findLeaderAndMembers(run, run.intact);
-    const last = members?.[0]?.observation?.raft.last.index;
-    return members !== undefined && members.every((node) => isUpToDate(node, last));
+    if (!workload.isIdle || scheduler.nodes.some(({ pendingRequestIds }) => pendingRequestIds.size > 0))
+      return false;
+    const members = findLeaderAndMembers(run, run.intactNodes);
+    const lastIndex = members?.[0]?.observation?.raft.last.index;
+    return members !== undefined && members.every((node) => isUpToDate(node, lastIndex));
   };
   const isDone = scheduler.run(untilMs, hasConverged);
-  const members = findLeaderAndMembers(run, run.intact);
-  const why = workload.isIdle ? '' : '; clients wait';
+  const members = findLeaderAndMembers(run, run.intactNodes);
+  const suffix = workload.isIdle ? '' : '; clients wait';
   if (!isDone || members === undefined)
-    fail('liveness', `${failureMessage}: ${describeNodes(scheduler.nodes)}${why}`);
+    fail('liveness', `${failureMessage}: ${describeNodes(scheduler.nodes)}${suffix}`);
   return members;
 }
 
-function isUpToDate({ observation }: ScheduledNode, last: number | undefined): boolean {
+function isUpToDate({ observation }: ScheduledNode, leaderLastIndex: number | undefined): boolean {
   if (observation === undefined) return false;
-  const { leader, applied, last: own, config } = observation.raft;
-  return leader !== 0 && applied === own.index && own.index === last && config.outgoing.length === 0;
+  const { leader, applied, last: ownLast, config } = observation.raft;
+  return (
+    leader !== 0 &&
+    applied === ownLast.index &&
+    ownLast.index === leaderLastIndex &&
+    config.outgoing.length === 0
+  );
 }
 
 function describeNodes(nodes: readonly ScheduledNode[]): string {
   return nodes
-    .map(({ id, observation, unanswered }) => {
-      const waiting = unanswered.size > 0 ? `, ${unanswered.size} requests wait` : '';
+    .map(({ id, observation, pendingRequestIds }) => {
+      const pendingText = pendingRequestIds.size > 0 ? `, ${pendingRequestIds.size} requests wait` : '';
       if (observation === undefined) return `n${id} down`;
       const { role, term, leader, commit, applied, last } = observation.raft;
-      return `n${id} ${role} of n${leader} in term ${term}, commit ${commit}, applied ${applied}, last ${last.index}@${last.term}${waiting}`;
+      return `n${id} ${role} of n${leader} in term ${term}, commit ${commit}, applied ${applied}, last ${last.index}@${last.term}${pendingText}`;
     })
     .join('; ');
 }

@@ -16,27 +16,27 @@ export function extendHash(previousHash: number, term: Term, contentHash: number
   return (h ^ (h >>> 16)) >>> 0;
 }
 
-/** The hashes of the positions from `first` to `last`; earlier ones are compacted. */
+/** The hashes of the positions from `firstIndex` to `lastIndex`. Earlier positions are compacted. */
 export class LogHashes {
-  first: LogIndex = 0;
+  firstIndex: LogIndex = 0;
   #hashes: number[] = [0];
 
-  get last(): LogIndex {
-    return this.first + this.#hashes.length - 1;
+  get lastIndex(): LogIndex {
+    return this.firstIndex + this.#hashes.length - 1;
   }
 
   /** The hash of the whole log. */
-  get end(): number {
+  get lastHash(): number {
     return at(this.#hashes, this.#hashes.length - 1);
   }
 
   at(index: LogIndex): number | undefined {
-    return this.#hashes[index - this.first];
+    return this.#hashes[index - this.firstIndex];
   }
 
   copy(): LogHashes {
     const copy = new LogHashes();
-    copy.first = this.first;
+    copy.firstIndex = this.firstIndex;
     copy.#hashes = this.#hashes.slice();
     return copy;
   }
@@ -47,18 +47,17 @@ export class LogHashes {
 
   /** Discards all hashes, and restarts the log at `index`. */
   reset(index: LogIndex, hash: number): void {
-    this.first = index;
+    this.firstIndex = index;
     this.#hashes = [hash];
   }
 
-  /** Truncates the log after `index`. */
-  cutAfter(index: LogIndex): void {
-    this.#hashes.length = Math.min(this.#hashes.length, index - this.first + 1);
+  truncateAfter(index: LogIndex): void {
+    this.#hashes.length = Math.min(this.#hashes.length, index - this.firstIndex + 1);
   }
 
   /** Compacts the log before `index`, which must be in the log. */
-  forgetBelow(index: LogIndex): void {
-    this.#hashes.splice(0, index - this.first);
-    this.first = index;
+  compactBefore(index: LogIndex): void {
+    this.#hashes.splice(0, index - this.firstIndex);
+    this.firstIndex = index;
   }
 }

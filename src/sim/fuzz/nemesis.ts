@@ -15,17 +15,17 @@ import { DiskFaults } from './disk-faults.ts';
 import { FaultSchedule } from './fault-schedule.ts';
 import { type FaultKind, generateDuration } from './generate.ts';
 import { formatChanges, generateChanges } from './member-changes.ts';
-import { PARTITIONS, type Pair, generatePartition } from '../engine/network.ts';
+import { PARTITIONS, type NodePair, generatePartition } from '../engine/network.ts';
 import type { FaultTarget, InjectFault } from './target.ts';
 
 /**
- * To replace a machine, the nemesis polls until the member is removed, and then requests that the new one be added. These are the
- * intervals (in election timeouts) and the maximum attempts of both steps.
+ * To replace a machine, the nemesis polls until the old member is removed, and then requests that the new one be added. These
+ * constants are the interval (in election timeouts) and the maximum number of attempts of each step.
  */
-const CHECK_EVERY = 0.5;
-const CHECKS_MAX = 24;
-const REQUEST_EVERY = 2;
-const REQUESTS_MAX = 4;
+const REMOVAL_POLL_INTERVAL = 0.5;
+const REMOVAL_POLLS_MAX = 24;
+const ADD_REQUEST_INTERVAL = 2;
+const ADD_REQUESTS_MAX = 4;
 /** The maximum number of writes that a leader receives while it is being deposed. */
 const DEPOSED_WRITES_MAX = 30;
 
@@ -50,9 +50,9 @@ export class Nemesis {
   }
 
   /** Schedules all faults except those in `omit`. Their times are relative to the current time. */
-  begin(omit: ReadonlySet<number> | undefined): void {
+  start(omit: ReadonlySet<number> | undefined): void {
     const { plan, scheduler } = this.#target;
-    this.schedule.begin(plan.faults, omit, ({ number, kind }) => {
+    this.schedule.scheduleFaults(plan.faults, omit, ({ number, kind }) => {
       const random = new Random(`${plan.node.seed}/disturbance/${number}`);
       const text = this.#injectors[kind](this.#pickNode(random), random);
       if (text !== undefined) scheduler.annotate(text);
@@ -67,22 +67,23 @@ export class Nemesis {
   }
 
   /** Must be called after each turn of a node. */
-  observed(id: NodeId, seen: Observation): void {
-    this.disks.observed(id, seen);
-    if (seen.cutAfter !== undefined && !this.schedule.isOver) this.#truncationCallbacks.pop()?.(id);
+  onTurnFinished(id: NodeId, observation: Observation): void {
+    this.disks.onTurnFinished(id, observation);
+    if (observation.truncatedAfter !== undefined && !this.schedule.hasEnded)
+      this.#truncationCallbacks.pop()?.(id);
   }
 
   /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
   #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
-    this.schedule.later(random.ratio() * random.ratio() * plan.electionMs, () => {
+    this.schedule.after(random.ratio() * random.ratio() * plan.electionMs, () => {
       const text = this.disks.injectors.logRot(id, random);
       if (text !== undefined) scheduler.annotate(text);
     });
   }
 
   #crashSoon(id: NodeId, random: Random): void {
-    this.schedule.later(random.ratio() * random.ratio() * 20, () => {
+    this.schedule.after(random.ratio() * random.ratio() * 20, () => {
       if (!this.#target.scheduler.node(id).isUp) return;
       if (random.chance(0.5)) this.#target.scheduler.crash(id);
       else this.disks.cutPower(id, 'any');
@@ -103,11 +104,11 @@ export class Nemesis {
     const { network } = scheduler;
     const generateLinkFault = (id: NodeId, random: Random) => {
       const durationMs = generateDuration(plan, random);
-      const how = random.pick(PARTITIONS);
-      const pairs = generatePartition(how, plan.nodes, id, random);
+      const kind = random.pick(PARTITIONS);
+      const pairs = generatePartition(kind, plan.nodes, id, random);
       const other = random.pick(plan.nodes);
-      const forMs = `for ${Math.round(durationMs)} ms`;
-      return { id, pairs, where: `(${how}) around n${id}`, other, durationMs, forMs };
+      const durationText = `for ${Math.round(durationMs)} ms`;
+      return { id, pairs, targetText: `(${kind}) around n${id}`, other, durationMs, durationText };
     };
     const defineLinkFault =
       (
@@ -116,32 +117,32 @@ export class Nemesis {
       (id, random) =>
         plan.nodes.length < 2 ? undefined : inject(generateLinkFault(id, random), random);
     return {
-      partition: defineLinkFault(({ pairs, where, durationMs, forMs }) => {
+      partition: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
         this.#cutLinks(pairs, durationMs);
-        return `partition ${where} ${forMs}`;
+        return `partition ${targetText} ${durationText}`;
       }),
-      flap: defineLinkFault(({ pairs, where, durationMs, forMs }, random) => {
+      flap: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
         this.#flap(pairs, random.int(2, 6), durationMs / 6);
-        return `flap ${where} ${forMs}`;
+        return `flap ${targetText} ${durationText}`;
       }),
-      noise: defineLinkFault(({ pairs, where, durationMs, forMs }, random) => {
-        const loss = random.ratio() * 0.3;
+      noise: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
+        const lossChance = random.ratio() * 0.3;
         const jitterMs = random.ratio() * plan.electionMs;
         for (const [from, to] of pairs)
           network.setQuality(from, to, {
             ...plan.faultyLinks,
-            loss,
+            lossChance,
             jitterMs,
-            duplicate: random.ratio() * 0.3,
+            duplicateChance: random.ratio() * 0.3,
           });
-        this.schedule.later(durationMs, () => {
+        this.schedule.after(durationMs, () => {
           for (const [from, to] of pairs) network.setQuality(from, to, plan.faultyLinks);
         });
-        return `make links ${where} lose ${Math.round(loss * 100)} % and take up to ${Math.round(jitterMs)} ms ${forMs}`;
+        return `make links ${targetText} lose ${Math.round(lossChance * 100)} % and take up to ${Math.round(jitterMs)} ms ${durationText}`;
       }),
-      clog: defineLinkFault(({ pairs, where, durationMs, forMs }) => {
+      clog: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
         for (const [from, to] of pairs) network.clog(from, to, scheduler.nowMs + durationMs);
-        return `clog links ${where} ${forMs}`;
+        return `clog links ${targetText} ${durationText}`;
       }),
       reconnect: defineLinkFault(({ id, other }) => {
         if (other === id) return undefined;
@@ -149,9 +150,9 @@ export class Nemesis {
         return `break the connection of n${id} and n${other}`;
       }),
       hunt: (_, random) => {
-        const times = random.int(2, 8);
-        this.#failSuccessiveLeaders(times, random);
-        return `hunt ${times} leaders, one after the other`;
+        const leaderCount = random.int(2, 8);
+        this.#failSuccessiveLeaders(leaderCount, random);
+        return `hunt ${leaderCount} leaders, one after the other`;
       },
       depose: (_, random) => this.#depose(random),
     };
@@ -163,30 +164,32 @@ export class Nemesis {
     const { leader } = scheduler;
     if (leader === 0) return undefined;
     const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
-    const writes = random.int(1, DEPOSED_WRITES_MAX);
+    const writeCount = random.int(1, DEPOSED_WRITES_MAX);
     this.#cutLinks(generatePartition('isolate', plan.nodes, leader, random), durationMs);
-    for (let i = 0; i < writes; i++) {
-      const request = createWriteRequest(createPut('deposed', `${scheduler.events}/${i}`.padStart(10, '0')));
-      this.schedule.later((random.ratio() * plan.electionMs) / 4, () => {
+    for (let i = 0; i < writeCount; i++) {
+      const request = createWriteRequest(
+        createPut('deposed', `${scheduler.eventCount}/${i}`.padStart(10, '0')),
+      );
+      this.schedule.after((random.ratio() * plan.electionMs) / 4, () => {
         if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
       });
     }
-    return `isolate the leader n${leader} with ${writes} writes for ${Math.round(durationMs)} ms`;
+    return `isolate the leader n${leader} with ${writeCount} writes for ${Math.round(durationMs)} ms`;
   }
 
-  /** Cuts links for `durationMs`, and calls `then` when they are restored. */
-  #cutLinks(pairs: readonly Pair[], durationMs: number, then: () => void = () => undefined): void {
+  /** Cuts links for `durationMs`, and calls `onRestored` when they are restored. */
+  #cutLinks(pairs: readonly NodePair[], durationMs: number, onRestored: () => void = () => undefined): void {
     const { network } = this.#target.scheduler;
     for (const [from, to] of pairs) network.cut(from, to);
-    this.schedule.later(durationMs, () => {
+    this.schedule.after(durationMs, () => {
       for (const [from, to] of pairs) network.restore(from, to);
-      then();
+      onRestored();
     });
   }
 
-  #flap(pairs: readonly Pair[], times: number, everyMs: number): void {
-    this.#cutLinks(pairs, everyMs, () => {
-      if (times > 1) this.schedule.later(everyMs, () => this.#flap(pairs, times - 1, everyMs));
+  #flap(pairs: readonly NodePair[], count: number, intervalMs: number): void {
+    this.#cutLinks(pairs, intervalMs, () => {
+      if (count > 1) this.schedule.after(intervalMs, () => this.#flap(pairs, count - 1, intervalMs));
     });
   }
 
@@ -194,7 +197,7 @@ export class Nemesis {
    * Partitions or crashes one leader after another, and lets each recover in between. As a result, logs end in entries of many
    * terms that only a few nodes have (Figure 8 of the paper).
    */
-  #failSuccessiveLeaders(times: number, random: Random): void {
+  #failSuccessiveLeaders(count: number, random: Random): void {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
     const { nodes, electionMs } = plan;
@@ -203,9 +206,9 @@ export class Nemesis {
       const pairs = generatePartition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
       this.#cutLinks(pairs, electionMs * (0.5 + 2 * random.ratio()));
     }
-    if (times > 1)
-      this.schedule.later(electionMs * (0.5 + 2.5 * random.ratio()), () =>
-        this.#failSuccessiveLeaders(times - 1, random),
+    if (count > 1)
+      this.schedule.after(electionMs * (0.5 + 2.5 * random.ratio()), () =>
+        this.#failSuccessiveLeaders(count - 1, random),
       );
   }
 
@@ -247,7 +250,7 @@ export class Nemesis {
       },
       blackout: (_, random) => {
         const mode = pickCrashMode(random);
-        for (const { id } of scheduler.up) this.disks.cutPower(id, mode);
+        for (const { id } of scheduler.runningNodes) this.disks.cutPower(id, mode);
         return 'cut the power of all nodes';
       },
     };
@@ -260,43 +263,43 @@ export class Nemesis {
         const { config } = scheduler;
         if (config === undefined) return undefined;
         const changes = generateChanges(config, plan.nodes, random);
-        this.#request({ kind: 'changeMembers', changes }, random);
+        this.#submitRequest({ kind: 'changeMembers', changes }, random);
         return `change members: ${formatChanges(changes)}`;
       },
       replace: (id, random) => {
         const members = scheduler.config === undefined ? [] : listMembers(scheduler.config);
         if (!members.includes(id) || members.length < 2) return undefined;
-        this.#request({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, random);
-        this.#awaitRemoval(id, random, CHECKS_MAX);
+        this.#submitRequest({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, random);
+        this.#awaitRemoval(id, random, REMOVAL_POLLS_MAX);
         return `replace the machine of n${id}`;
       },
       transfer: (id, random) => {
-        this.#request({ kind: 'transferLeader', to: random.chance(0.7) ? id : 0 }, random);
+        this.#submitRequest({ kind: 'transferLeader', to: random.chance(0.7) ? id : 0 }, random);
         return `hand leadership over to n${id}`;
       },
     };
   }
 
   /** Sends an operator's request to a running node, and ignores the response. */
-  #request(request: Request, random: Random): void {
+  #submitRequest(request: Request, random: Random): void {
     const { scheduler } = this.#target;
-    if (scheduler.up.length > 0) scheduler.submit(random.pick(scheduler.up).id, request);
+    if (scheduler.runningNodes.length > 0) scheduler.submit(random.pick(scheduler.runningNodes).id, request);
   }
 
   /**
    * Replaces a machine like an operator: removes the member, deletes its directory once all nodes know of the removal, and adds a new
    * machine with an empty directory and the same id.
    */
-  #awaitRemoval(id: NodeId, random: Random, checksLeft: number): void {
-    const { plan, scheduler, supervisor, replaced } = this.#target;
-    this.schedule.later(plan.electionMs * CHECK_EVERY, () => {
+  #awaitRemoval(id: NodeId, random: Random, pollsLeft: number): void {
+    const { plan, scheduler, supervisor, onNodeReplaced } = this.#target;
+    this.schedule.after(plan.electionMs * REMOVAL_POLL_INTERVAL, () => {
       if (!this.#isRemoved(id))
-        return checksLeft > 1 ? this.#awaitRemoval(id, random, checksLeft - 1) : undefined;
+        return pollsLeft > 1 ? this.#awaitRemoval(id, random, pollsLeft - 1) : undefined;
       scheduler.annotate(`n${id} is removed: replace its machine`);
-      replaced(id);
+      onNodeReplaced(id);
       scheduler.wipe(id, true);
-      supervisor.wentDown(id);
-      this.#addMember(id, random, REQUESTS_MAX);
+      supervisor.scheduleRestart(id);
+      this.#addMember(id, random, ADD_REQUESTS_MAX);
     });
   }
 
@@ -315,10 +318,13 @@ export class Nemesis {
 
   #addMember(id: NodeId, random: Random, requestsLeft: number): void {
     const { plan, scheduler } = this.#target;
-    this.schedule.later(plan.electionMs * REQUEST_EVERY, () => {
+    this.schedule.after(plan.electionMs * ADD_REQUEST_INTERVAL, () => {
       const { config } = scheduler;
       if (config === undefined || listMembers(config).includes(id)) return;
-      this.#request({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, random);
+      this.#submitRequest(
+        { kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] },
+        random,
+      );
       if (requestsLeft > 1) this.#addMember(id, random, requestsLeft - 1);
     });
   }

@@ -10,8 +10,9 @@ import type { RunHash } from '../engine/run-hash.ts';
 import { InvariantViolation } from './violation.ts';
 
 /**
- * The kinds of runs. `core` runs only Raft cores on modelled disks, `log` the same with the real log; the others run whole nodes.
- * `paper-core` and `paper` run cores and whole nodes without pre-vote, check-quorum and leader stickiness, as lessons do.
+ * The kinds of runs. `core` runs only Raft cores on modelled disks, and `log` runs them with the real write-ahead log. The other
+ * profiles run whole nodes. `paper-core` (cores) and `paper` (whole nodes) disable pre-vote, check-quorum and leader stickiness,
+ * as the lessons do.
  */
 export const PROFILES = [
   'core',
@@ -53,34 +54,38 @@ export interface RunReport {
   readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
   /** How often each kind of fault happened. */
   readonly faults: Readonly<Record<string, number>>;
-  /** See {@link PathCoverage}. */
+  /** The code paths that the run has covered. See {@link PathCoverage}. */
   readonly paths: readonly string[];
   /** Whether the run proves nothing, because too few operations succeeded or its history could not be checked. */
   readonly isVacuous: boolean;
 }
 
 /**
- * The rare paths that a run has covered. A path is identified by the text of an event, without its numbers. A fuzz run that never
- * covers a path proves nothing about it.
+ * Records which code paths a run has covered, so that a report shows whether rare paths were tested. A path is identified by the
+ * text of an event, without its numbers.
  */
 export class PathCoverage {
   readonly #texts: Set<string> = new Set();
-  /** Hashes of the texts without digits, blanks and the `n` of node names. Most texts are known already, so this must be fast. */
+  /**
+   * The hashes of the known texts, ignoring digits, spaces and the letter `n` of node names. They make it cheap to skip a known
+   * text, which is the usual case.
+   */
   readonly #hashes: Set<number> = new Set();
 
-  get all(): readonly string[] {
+  get sortedPaths(): readonly string[] {
     return [...this.#texts].toSorted();
   }
 
-  add(sentence: string): void {
+  add(text: string): void {
     let hash = 0;
-    for (let i = 0; i < sentence.length; i++) {
-      const code = sentence.charCodeAt(i);
+    for (let i = 0; i < text.length; i++) {
+      const code = text.charCodeAt(i);
+      // Skips whitespace (up to 32), digits (48 to 57) and `n` (110).
       if (code > 57 ? code !== 110 : code > 32 && code < 48) hash = Math.imul(hash ^ code, 0x01000193);
     }
     if (this.#hashes.has(hash)) return;
     this.#hashes.add(hash);
-    this.#texts.add(sentence.replaceAll(/\d+(?: n\d+)*/g, '#'));
+    this.#texts.add(text.replaceAll(/\d+(?: n\d+)*/g, '#'));
   }
 }
 
@@ -91,6 +96,7 @@ export interface RunFailure {
   /** What was observed, in one sentence. */
   readonly message: string;
   readonly atMs: number;
+  /** The number of events that the run had executed when the violation was found. */
   readonly event: number;
   /** All faults that were injected before the violation, in order. */
   readonly script: readonly InjectedFault[];
@@ -108,40 +114,46 @@ const OPERATIONS_MIN = 20;
 /**
  * Executes a run, and returns its result.
  *
- * @param run the counters of the run, which `execute` updates
+ * @param run the state of the run, which `execute` updates
  * @param execute executes the run. It throws on a violation, and returns false if the history could not be checked.
  */
 export function executeRun(
   run: {
     readonly profile: ProfileName;
     readonly seed: number;
-    readonly time: { readonly nowMs: number; readonly events: number; readonly hash: RunHash };
+    readonly time: { readonly nowMs: number; readonly eventCount: number; readonly hash: RunHash };
     readonly operations: RunReport['operations'];
-    readonly disturbances: FaultSchedule;
+    readonly faultSchedule: FaultSchedule;
     readonly paths: PathCoverage;
   },
   execute: () => boolean,
 ): RunResult {
-  const { profile, seed, time, disturbances, paths } = run;
+  const { profile, seed, time, faultSchedule, paths } = run;
   let failure: RunFailure | undefined;
   let isChecked = true;
   try {
     isChecked = execute();
   } catch (error) {
     const invariant = error instanceof InvariantViolation ? error.invariant : 'assertion';
-    const { nowMs: atMs, events: event } = time;
-    failure = { invariant, message: getErrorMessage(error), atMs, event, script: disturbances.script };
+    const { nowMs: atMs, eventCount: event } = time;
+    failure = {
+      invariant,
+      message: getErrorMessage(error),
+      atMs,
+      event,
+      script: faultSchedule.injectedFaults,
+    };
   }
   const { ok, failed, unknown } = run.operations;
   const report: RunReport = {
     profile,
     seed,
     simulatedMs: time.nowMs,
-    events: time.events,
-    hash: time.hash.hex(),
+    events: time.eventCount,
+    hash: time.hash.toHex(),
     operations: { ok, failed, unknown },
-    faults: disturbances.counts,
-    paths: paths.all,
+    faults: faultSchedule.counts,
+    paths: paths.sortedPaths,
     isVacuous: ok < OPERATIONS_MIN || !isChecked,
   };
   return { report, failure };

@@ -25,27 +25,27 @@ const RESPONSE_KINDS: Readonly<Record<Request['kind'] | 'operation', Reply['kind
 export class ResponseChecker {
   readonly #requests: Map<number, Request> = new Map();
   /** The response to each (session, seq), as text, until the client has acknowledged it. */
-  readonly #sessions: Map<number, Map<number, string>> = new Map();
+  readonly #responsesBySession: Map<number, Map<number, string>> = new Map();
   /** The write that was acknowledged with each index. */
   readonly #writesByIndex: Map<LogIndex, string> = new Map();
 
   /** Records that a node received a request. Each `id` must be unique within the run. */
-  submitted(id: number, request: Request): void {
+  recordRequest(id: number, request: Request): void {
     this.#requests.set(id, request);
     const session = decodeWriteOperation(request)?.session;
     if (session === undefined) return;
-    const responses = this.#sessions.get(session.id);
+    const responses = this.#responsesBySession.get(session.id);
     if (responses === undefined) return;
     for (const seq of responses.keys()) if (seq < session.ackedBelow) responses.delete(seq);
   }
 
   /** Forgets a request whose node crashed before it responded. */
-  lost(id: number): void {
+  forgetRequest(id: number): void {
     this.#requests.delete(id);
   }
 
   /** Checks a node's response to a request. */
-  replied(id: number, reply: Reply): void {
+  checkResponse(id: number, reply: Reply): void {
     const request = this.#requests.get(id);
     if (request === undefined) fail('one response', `request ${id} was answered twice, or was never sent`);
     this.#requests.delete(id);
@@ -61,16 +61,19 @@ export class ResponseChecker {
     if (reply.kind !== 'done') return;
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : describeCommand(session);
-    const other = this.#writesByIndex.get(reply.index);
-    if (other !== undefined && other !== write)
-      fail('exactly once', `${write} was acknowledged with index ${reply.index}, like ${other} before`);
+    const earlierWrite = this.#writesByIndex.get(reply.index);
+    if (earlierWrite !== undefined && earlierWrite !== write)
+      fail(
+        'exactly once',
+        `${write} was acknowledged with index ${reply.index}, like ${earlierWrite} before`,
+      );
     this.#writesByIndex.set(reply.index, write);
     if (session !== undefined) this.#checkSameResponse(session, reply);
   }
 
   #checkSameResponse(session: CommandSession, reply: Reply): void {
-    const responses = this.#sessions.get(session.id) ?? new Map<number, string>();
-    this.#sessions.set(session.id, responses);
+    const responses = this.#responsesBySession.get(session.id) ?? new Map<number, string>();
+    this.#responsesBySession.set(session.id, responses);
     const text = JSON.stringify(reply, (_, value: unknown) => {
       if (typeof value === 'bigint') return String(value);
       return value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;

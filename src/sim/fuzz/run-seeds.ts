@@ -14,8 +14,10 @@ export const RERUN_EVERY = 20;
 export interface Batch {
   readonly profile: ProfileName;
   readonly seeds: SeedRange;
+  /** The name of the mutant to run, or undefined for the correct code. */
   readonly broken: string | undefined;
-  readonly doubledEvery: number;
+  /** One in this many seeds runs twice, to check determinism. With 0, none does. */
+  readonly rerunEvery: number;
   /** Whether the batch ends at the first failure. */
   readonly stopsAtFailure: boolean;
 }
@@ -30,12 +32,12 @@ export function simulate(profile: ProfileName, options: RunOptions): RunResult {
 
 /** Runs a batch. Some seeds run twice, to check that runs are deterministic. */
 export function runBatch(batch: Batch): Totals {
-  const { profile, seeds, broken, doubledEvery, stopsAtFailure } = batch;
+  const { profile, seeds, broken, rerunEvery, stopsAtFailure } = batch;
   let totals = NO_TOTALS;
   for (let seed = seeds.from; seed <= seeds.to; seed++) {
     const options: RunOptions = broken === undefined ? { seed } : { seed, broken };
     const first = simulate(profile, options);
-    const isRerun = doubledEvery > 0 && seed % doubledEvery === 0;
+    const isRerun = rerunEvery > 0 && seed % rerunEvery === 0;
     const result = isRerun ? checkDeterminism(first, simulate(profile, options)) : first;
     totals = addTotals(totals, createTotals(result, isRerun));
     if (stopsAtFailure && result.failure !== undefined) break;

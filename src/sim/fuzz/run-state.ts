@@ -16,13 +16,13 @@ export interface RunState {
   readonly workload: Workload;
   readonly traffic: TrafficMeter;
   /** Nodes that still have their data. */
-  readonly intact: readonly NodeId[];
+  readonly intactNodes: readonly NodeId[];
   /** Nodes that run on an old copy of their disk, and are not checked. */
-  readonly unchecked: Set<NodeId>;
+  readonly uncheckedNodes: Set<NodeId>;
   /** Records that a node has lost durable data without noticing. */
   recordDataLoss(id: NodeId): void;
   /** From now on clients send requests only to these nodes, and begin no new operations. */
-  serve(nodes: readonly NodeId[]): void;
+  restrictClientsTo(nodes: readonly NodeId[]): void;
   /** Lets the clients continue. Call this whenever a client may have something to do. */
   driveClients(): void;
 }

@@ -8,42 +8,41 @@ import { fail } from './violation.ts';
 /** The nodes may send at most this many times the necessary number of messages. */
 const TRAFFIC_FACTOR = 10;
 
-/** Counts the messages of a run since {@link TrafficMeter.begin}. */
+/** Counts the messages of a run since {@link TrafficMeter.reset}. */
 export class TrafficMeter {
-  readonly #members: number;
+  readonly #memberCount: number;
   readonly #heartbeatMs: number;
-  #sinceMs = 0;
-  #messages = 0;
+  #startMs = 0;
+  #messageCount = 0;
   #appendedEntries = 0;
-  #reads = 0;
+  #readCount = 0;
   /** The nodes that have just started. Their next observation contains the whole log, not only new entries. */
   readonly #justStartedNodes: Set<NodeId> = new Set();
 
-  constructor(options: { readonly members: number; readonly heartbeatMs: number }) {
-    this.#members = options.members;
+  constructor(options: { readonly memberCount: number; readonly heartbeatMs: number }) {
+    this.#memberCount = options.memberCount;
     this.#heartbeatMs = options.heartbeatMs;
   }
 
-  started(node: NodeId): void {
+  recordStart(node: NodeId): void {
     this.#justStartedNodes.add(node);
   }
 
   /** Counts the messages that a node has sent and the entries that it has appended in a turn. */
-  recordTurn(node: NodeId, messages: number, appendedEntries: number): void {
-    this.#messages += messages;
+  recordTurn(node: NodeId, messageCount: number, appendedEntries: number): void {
+    this.#messageCount += messageCount;
     if (!this.#justStartedNodes.delete(node)) this.#appendedEntries += appendedEntries;
   }
 
-  readReceived(): void {
-    this.#reads += 1;
+  recordRead(): void {
+    this.#readCount += 1;
   }
 
-  /** Resets the counters. */
-  begin(nowMs: number): void {
-    this.#sinceMs = nowMs;
-    this.#messages = 0;
+  reset(nowMs: number): void {
+    this.#startMs = nowMs;
+    this.#messageCount = 0;
     this.#appendedEntries = 0;
-    this.#reads = 0;
+    this.#readCount = 0;
   }
 
   /**
@@ -51,14 +50,15 @@ export class TrafficMeter {
    * acknowledgement and a commit index for each peer. A read needs a round of heartbeats.
    */
   check(nowMs: number): void {
-    const durationMs = nowMs - this.#sinceMs;
+    const durationMs = nowMs - this.#startMs;
     const heartbeats = Math.ceil(durationMs / this.#heartbeatMs) + 1;
-    const neededMessages = 4 * this.#appendedEntries + (this.#members - 1) * 2 * (this.#reads + heartbeats);
-    if (this.#messages <= TRAFFIC_FACTOR * neededMessages) return;
+    const neededMessages =
+      4 * this.#appendedEntries + (this.#memberCount - 1) * 2 * (this.#readCount + heartbeats);
+    if (this.#messageCount <= TRAFFIC_FACTOR * neededMessages) return;
     fail(
       'bounded traffic',
-      `${this.#messages} messages for ${this.#appendedEntries} entries in logs, ${this.#reads} reads and ` +
-        `${Math.round(durationMs)} ms of ${this.#members} members, where ${neededMessages} are needed`,
+      `${this.#messageCount} messages for ${this.#appendedEntries} entries in logs, ${this.#readCount} reads and ` +
+        `${Math.round(durationMs)} ms of ${this.#memberCount} members, where ${neededMessages} are needed`,
     );
   }
 }
@@ -66,7 +66,7 @@ export class TrafficMeter {
 /** Checks that writes are acknowledged without a long gap while only a minority has faults. */
 export class AvailabilityChecker {
   readonly #gapMsMax: number;
-  #lastMs: number;
+  #lastAckMs: number;
 
   /**
    * Starts the check. Clients must be writing, and a majority must be healthy.
@@ -75,21 +75,21 @@ export class AvailabilityChecker {
    */
   constructor(gapMsMax: number, nowMs: number) {
     this.#gapMsMax = gapMsMax;
-    this.#lastMs = nowMs;
+    this.#lastAckMs = nowMs;
   }
 
   /** Records an acknowledged write. Throws if the gap before it was too long. */
-  acknowledged(nowMs: number): void {
+  recordAck(nowMs: number): void {
     this.check(nowMs);
-    this.#lastMs = nowMs;
+    this.#lastAckMs = nowMs;
   }
 
-  /** Throws when the last acknowledgement is too long ago. */
+  /** Throws if too much time has passed since the last acknowledged write. */
   check(nowMs: number): void {
-    if (nowMs - this.#lastMs <= this.#gapMsMax) return;
+    if (nowMs - this.#lastAckMs <= this.#gapMsMax) return;
     fail(
       'availability',
-      `no write was acknowledged for ${Math.round(nowMs - this.#lastMs)} ms with a healthy majority`,
+      `no write was acknowledged for ${Math.round(nowMs - this.#lastAckMs)} ms with a healthy majority`,
     );
   }
 }

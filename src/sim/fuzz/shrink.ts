@@ -11,44 +11,44 @@ export interface ShrinkResult {
   readonly omit: readonly number[];
   readonly failure: RunFailure;
   /** The number of runs that shrinking took. */
-  readonly runs: number;
+  readonly runCount: number;
 }
 
 /** Shrinks the run that failed with `options`, using at most `runsMax` further runs. */
 export function shrink(
   run: (options: RunOptions) => RunResult,
   options: RunOptions,
-  failing: RunFailure,
+  originalFailure: RunFailure,
   runsMax: number,
 ): ShrinkResult {
-  let best = failing;
-  let runs = 0;
-  const faultNumbers = failing.script.map((fault) => fault.number);
+  let shortestFailure = originalFailure;
+  let runCount = 0;
+  const faultNumbers = originalFailure.script.map((fault) => fault.number);
   let keptFaults: readonly number[] = faultNumbers;
   const listOmitted = (numbers: readonly number[]): readonly number[] => [
     ...(options.omit ?? []),
     ...faultNumbers.filter((number) => !numbers.includes(number)),
   ];
   const tryWithFaults = (numbers: readonly number[]): boolean => {
-    if (runs >= runsMax) return false;
-    runs += 1;
+    if (runCount >= runsMax) return false;
+    runCount += 1;
     const { failure } = run({ ...options, omit: new Set(listOmitted(numbers)) });
-    if (failure?.invariant !== failing.invariant) return false;
-    best = failure;
+    if (failure?.invariant !== originalFailure.invariant) return false;
+    shortestFailure = failure;
     keptFaults = numbers;
     return true;
   };
-  let pieces = 2;
-  const canContinue = (): boolean => keptFaults.length > 0 && runs < runsMax;
+  let chunkCount = 2;
+  const canContinue = (): boolean => keptFaults.length > 0 && runCount < runsMax;
   while (canContinue()) {
-    const size = Math.ceil(keptFaults.length / pieces);
+    const chunkSize = Math.ceil(keptFaults.length / chunkCount);
     const before = keptFaults;
     let isShorter = false;
-    for (let start = 0; start < before.length && !isShorter; start += size)
-      isShorter = tryWithFaults([...before.slice(0, start), ...before.slice(start + size)]);
-    if (isShorter) pieces = Math.max(2, pieces - 1);
-    else if (size === 1) break;
-    else pieces = Math.min(before.length, pieces * 2);
+    for (let start = 0; start < before.length && !isShorter; start += chunkSize)
+      isShorter = tryWithFaults([...before.slice(0, start), ...before.slice(start + chunkSize)]);
+    if (isShorter) chunkCount = Math.max(2, chunkCount - 1);
+    else if (chunkSize === 1) break;
+    else chunkCount = Math.min(before.length, chunkCount * 2);
   }
-  return { omit: listOmitted(keptFaults).toSorted((a, b) => a - b), failure: best, runs };
+  return { omit: listOmitted(keptFaults).toSorted((a, b) => a - b), failure: shortestFailure, runCount };
 }

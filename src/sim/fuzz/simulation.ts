@@ -13,9 +13,9 @@ import { type RunPlan, generateRunPlan } from './generate.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
 import type { HostResult, NodeHost, NodePlan } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
-import { Invariants } from './invariants.ts';
+import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
-import { recover } from './liveness.ts';
+import { checkRecovery } from './liveness.ts';
 import { Nemesis } from './nemesis.ts';
 import {
   PathCoverage,
@@ -30,13 +30,12 @@ import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { TrafficMeter } from './service.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
 import { Supervisor } from './supervisor.ts';
-import { corruptDeposedLeader, tamper } from './tampering.ts';
+import { corruptDeposedLeader, checkTampering } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
 import type { RunState } from './run-state.ts';
 
-/** The polling interval of idle clients. */
-const IDLE_MS = 1;
+const IDLE_POLL_MS = 1;
 
 /** Maps the kinds of node events that prove a violation to the violated invariant. */
 const VIOLATION_EVENTS: ReadonlyMap<string, InvariantName> = new Map([
@@ -50,9 +49,9 @@ type DownResult = Extract<HostResult, { readonly kind: 'down' }>;
 
 /** Returns the function that runs a seed of this profile. */
 export function createNodeRunner(profile: NodeProfile): RunSeed {
-  return (options, breaker) => {
+  return (options, mutantRegistry) => {
     const plan = generateRunPlan(profile, options.seed, options.broken);
-    const host = new InProcessHost({ seed: plan.node.seed, breaker });
+    const host = new InProcessHost({ seed: plan.node.seed, mutantRegistry });
     return new Simulation(profile, options, plan, host).run();
   };
 }
@@ -68,14 +67,14 @@ class Simulation implements RunState, SchedulerObserver {
   readonly traffic: TrafficMeter;
   readonly profile: NodeProfile;
   readonly options: RunOptions;
-  readonly #invariants: Invariants;
+  readonly #invariants: InvariantChecker;
   readonly #responses: ResponseChecker = new ResponseChecker();
   readonly #leadership: LeaderChecker;
   readonly #paths: PathCoverage = new PathCoverage();
   /** Nodes to which clients send requests. */
   #servingNodes: readonly NodeId[];
   #mayBeginOperations = true;
-  readonly unchecked: Set<NodeId> = new Set();
+  readonly uncheckedNodes: Set<NodeId> = new Set();
   /** Whether a disk has lost durable data. If so, a node that reports a loss violates no invariant. */
   #hasLostData = false;
   #wakeAtMs = Infinity;
@@ -85,32 +84,32 @@ class Simulation implements RunState, SchedulerObserver {
     this.options = options;
     this.plan = plan;
     this.#servingNodes = plan.nodes;
-    this.#invariants = new Invariants({ voters: plan.node.voters });
+    this.#invariants = new InvariantChecker({ voters: plan.node.voters });
     this.#leadership = new LeaderChecker({ storageStallMs: plan.node.raft.storageStallMs });
-    this.traffic = new TrafficMeter({ members: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
+    this.traffic = new TrafficMeter({ memberCount: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
     const { node, healthyLinks: quality, electionMs } = plan;
     const { seed } = node;
-    const tuneNode = (id: NodeId): NodePlan['raft'] => ({
+    const getRaftOverrides = (id: NodeId): NodePlan['raft'] => ({
       timeoutOffset: at(plan.timeoutOffsets, plan.nodes.indexOf(id)),
     });
     const scheduler = new Scheduler({
       ...plan,
       ...options,
       plan: node,
-      tuneNode,
+      getRaftOverrides,
       quality,
       host,
       observer: this,
     });
     this.scheduler = scheduler;
     this.supervisor = new Supervisor(scheduler, { seed, electionMs });
-    const replaced = (id: NodeId): void => this.#invariants.wiped(id);
-    this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, replaced });
+    const onNodeReplaced = (id: NodeId): void => this.#invariants.recordWipe(id);
+    this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, onNodeReplaced });
     const clientOptions: Pick<WorkloadOptions, 'nowMs' | 'send'> = {
       nowMs: () => scheduler.nowMs,
-      send: (to, request, done, submitOptions) => {
+      send: (to, request, callback, submitOptions) => {
         const onResponse = (response: ClientResponse): void => {
-          done(response);
+          callback(response);
           this.driveClients();
         };
         scheduler.submit(to, request, onResponse, submitOptions);
@@ -124,60 +123,60 @@ class Simulation implements RunState, SchedulerObserver {
     const { profile, options, scheduler: time, workload, nemesis } = this;
     const { seed } = options;
     const { schedule } = nemesis;
-    const counters = {
+    const runState = {
       profile,
       seed,
       time,
       operations: workload.counts,
-      disturbances: schedule,
+      faultSchedule: schedule,
       paths: this.#paths,
     };
-    return executeRun(counters, () => {
+    return executeRun(runState, () => {
       this.#startNodes();
       this.#runFaultPhase();
-      recover(this);
+      checkRecovery(this);
       if (profile === 'disk') {
         checkResourceExhaustion(this);
-        tamper(this);
+        checkTampering(this);
       }
       if (profile === 'damage') corruptDeposedLeader(this);
       return workload.checkLinearizable();
     });
   }
 
-  get intact(): readonly NodeId[] {
+  get intactNodes(): readonly NodeId[] {
     return this.plan.nodes.filter(
-      (id) => !this.nemesis.disks.wiped.has(id) && !this.supervisor.abandoned.has(id),
+      (id) => !this.nemesis.disks.wipedNodes.has(id) && !this.supervisor.abandonedNodes.has(id),
     );
   }
 
   recordDataLoss(id: NodeId): void {
     this.#hasLostData = true;
-    this.#invariants.wiped(id);
+    this.#invariants.recordWipe(id);
   }
 
   /** Whether the invariants apply to this node. */
   #isChecked(id: NodeId): boolean {
-    return !this.nemesis.disks.wiped.has(id) && !this.unchecked.has(id);
+    return !this.nemesis.disks.wipedNodes.has(id) && !this.uncheckedNodes.has(id);
   }
 
-  serve(nodes: readonly NodeId[]): void {
+  restrictClientsTo(nodes: readonly NodeId[]): void {
     this.#servingNodes = nodes;
     this.#mayBeginOperations = false;
   }
 
   driveClients(): void {
     const { workload, scheduler } = this;
-    const up = this.#servingNodes.filter((id) => scheduler.node(id).isUp && this.#isMember(id));
-    workload.tick(up, this.#mayBeginOperations);
-    if (this.#mayBeginOperations) this.#expiringKeys.tick(up);
+    const runningNodes = this.#servingNodes.filter((id) => scheduler.node(id).isUp && this.#isMember(id));
+    workload.tick(runningNodes, this.#mayBeginOperations);
+    if (this.#mayBeginOperations) this.#expiringKeys.tick(runningNodes);
     else if (workload.isIdle) return;
     const expiringMs = this.#mayBeginOperations ? this.#expiringKeys.deadlineMs : Infinity;
     const waitMs = Math.min(workload.deadlineMs, expiringMs) - scheduler.nowMs;
-    const atMs = scheduler.nowMs + (waitMs > 0 ? waitMs : IDLE_MS);
+    const atMs = scheduler.nowMs + (waitMs > 0 ? waitMs : IDLE_POLL_MS);
     if (atMs >= this.#wakeAtMs) return;
     this.#wakeAtMs = atMs;
-    scheduler.after(atMs - scheduler.nowMs, () => {
+    scheduler.schedule(atMs - scheduler.nowMs, () => {
       if (this.#wakeAtMs !== atMs) return;
       this.#wakeAtMs = Infinity;
       this.driveClients();
@@ -191,56 +190,56 @@ class Simulation implements RunState, SchedulerObserver {
     return config === undefined || listMembers(config).includes(id);
   }
 
-  started(node: NodeId, bootId: number): void {
-    this.traffic.started(node);
-    if (this.#isChecked(node)) this.#invariants.started(node, bootId);
+  onNodeStarted(node: NodeId, bootId: number): void {
+    this.traffic.recordStart(node);
+    if (this.#isChecked(node)) this.#invariants.recordStart(node, bootId);
   }
 
-  observed(node: NodeId, result: UpResult): void {
-    this.traffic.recordTurn(node, result.messages, result.seen.appended.length);
+  onTurnFinished(node: NodeId, result: UpResult): void {
+    this.traffic.recordTurn(node, result.messageCount, result.observation.appended.length);
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
-    if (result.seen.storage === 'failed') this.supervisor.diskFailed(node);
-    this.nemesis.observed(node, result.seen);
+    if (result.observation.storage === 'failed') this.supervisor.scheduleKill(node);
+    this.nemesis.onTurnFinished(node, result.observation);
   }
 
   #checkTurn(node: NodeId, result: UpResult): void {
-    this.#invariants.observed(node, result);
+    this.#invariants.checkNode(node, result);
     for (const { kind, text } of result.events) {
-      const broken = VIOLATION_EVENTS.get(kind);
-      if (broken === undefined || (kind === 'logLoss' && this.#hasLostData)) continue;
-      fail(broken, `n${node} ${text}`);
+      const invariant = VIOLATION_EVENTS.get(kind);
+      if (invariant === undefined || (kind === 'logLoss' && this.#hasLostData)) continue;
+      fail(invariant, `n${node} ${text}`);
     }
     const { scheduler, nemesis } = this;
-    const others = scheduler.nodes.filter(({ id }) => !nemesis.disks.wiped.has(id));
-    const turn = { diskMs: result.diskMs, appended: result.seen.appended.length };
-    this.#leadership.observed(scheduler.node(node), turn, others, scheduler.nowMs);
+    const others = scheduler.nodes.filter(({ id }) => !nemesis.disks.wipedNodes.has(id));
+    const turn = { diskMs: result.diskMs, appendedCount: result.observation.appended.length };
+    this.#leadership.checkNode(scheduler.node(node), turn, others, scheduler.nowMs);
   }
 
-  wentDown(node: NodeId, result: DownResult, inTurn: boolean): void {
+  onNodeDown(node: NodeId, result: DownResult, isMidTurn: boolean): void {
     const { cause, reason } = result;
-    const isDamaged = this.nemesis.disks.damaged.has(node);
+    const isDamaged = this.nemesis.disks.damagedNodes.has(node);
     if (cause === 'corruption' && !isDamaged)
       fail('durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
-    if (this.#isChecked(node)) this.#invariants.wentDown(node, result, inTurn);
+    if (this.#isChecked(node)) this.#invariants.recordDown(node, result, isMidTurn);
     else if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
-    this.#paths.add(`is down: ${cause}${inTurn ? ' in a turn' : ''}`);
-    if (cause === 'corruption') this.supervisor.abandoned.add(node);
-    else this.supervisor.wentDown(node);
+    this.#paths.add(`is down: ${cause}${isMidTurn ? ' in a turn' : ''}`);
+    if (cause === 'corruption') this.supervisor.abandonedNodes.add(node);
+    else this.supervisor.scheduleRestart(node);
   }
 
-  submitted(id: number, _node: NodeId, request: Request): void {
-    this.#responses.submitted(id, request);
-    if (request.kind === 'query') this.traffic.readReceived();
+  onRequestSubmitted(id: number, _node: NodeId, request: Request): void {
+    this.#responses.recordRequest(id, request);
+    if (request.kind === 'query') this.traffic.recordRead();
   }
 
-  replied(id: number, reply: Reply): void {
-    this.#responses.replied(id, reply);
+  onReply(id: number, reply: Reply): void {
+    this.#responses.checkResponse(id, reply);
     this.#paths.add(`answers ${reply.kind === 'error' ? reply.code : reply.kind}`);
   }
 
-  lost(id: number): void {
-    this.#responses.lost(id);
+  onRequestLost(id: number): void {
+    this.#responses.forgetRequest(id);
   }
 
   #startNodes(): void {
@@ -258,7 +257,7 @@ class Simulation implements RunState, SchedulerObserver {
   #runFaultPhase(): void {
     const { plan, scheduler } = this;
     scheduler.network.heal(plan.faultyLinks);
-    this.nemesis.begin(this.options.omit);
+    this.nemesis.start(this.options.omit);
     this.driveClients();
     scheduler.run(scheduler.nowMs + plan.faultPhaseMs);
     this.nemesis.stop();

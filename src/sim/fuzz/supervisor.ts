@@ -11,12 +11,12 @@ const RESTART_MS_MIN = 20;
 export class Supervisor {
   readonly #scheduler: Scheduler;
   readonly #electionMs: number;
-  readonly #randoms: ReadonlyMap<NodeId, Random>;
+  readonly #randomByNode: ReadonlyMap<NodeId, Random>;
   /** Nodes with a scheduled start. */
   readonly #scheduledNodes: Set<NodeId> = new Set();
   /** Nodes that will never be started again. */
-  readonly abandoned: Set<NodeId> = new Set();
-  /** Starts that were scheduled before the last {@link hold} are cancelled. */
+  readonly abandonedNodes: Set<NodeId> = new Set();
+  /** {@link pauseRestarts} increments this number, which cancels all starts that were scheduled before. */
   #epoch = 0;
   #areRestartsPaused = false;
 
@@ -27,23 +27,24 @@ export class Supervisor {
   ) {
     this.#scheduler = scheduler;
     this.#electionMs = electionMs;
-    this.#randoms = new Map(scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]));
+    this.#randomByNode = new Map(
+      scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]),
+    );
   }
 
-  /** Schedules the restart of a node that went down. */
-  wentDown(id: NodeId): void {
-    const random = this.#randoms.get(id);
+  scheduleRestart(id: NodeId): void {
+    const random = this.#randomByNode.get(id);
     if (random === undefined || this.#areRestartsPaused || this.#scheduledNodes.has(id)) return;
     const slowMs = this.#electionMs * (0.2 + 10 * random.ratio() * random.ratio());
     this.startAfter(id, random.chance(0.4) ? RESTART_MS_MIN : slowMs);
   }
 
   /** Kills a running node shortly after its disk has failed. */
-  diskFailed(id: NodeId): void {
-    const random = this.#randoms.get(id);
+  scheduleKill(id: NodeId): void {
+    const random = this.#randomByNode.get(id);
     if (random === undefined || this.#scheduledNodes.has(id)) return;
     const bootId = this.#scheduler.node(id).bootId;
-    this.#scheduler.after(10 + random.ratio() * 500, () => {
+    this.#scheduler.schedule(10 + random.ratio() * 500, () => {
       const node = this.#scheduler.node(id);
       if (node.isUp && node.bootId === bootId) this.#scheduler.crash(id);
     });
@@ -52,20 +53,19 @@ export class Supervisor {
   startAfter(id: NodeId, delayMs: number): void {
     const epoch = this.#epoch;
     this.#scheduledNodes.add(id);
-    this.#scheduler.after(delayMs, () => {
+    this.#scheduler.schedule(delayMs, () => {
       if (epoch !== this.#epoch) return;
       this.#scheduledNodes.delete(id);
-      if (!this.#scheduler.node(id).isUp && !this.abandoned.has(id)) this.#scheduler.start(id);
+      if (!this.#scheduler.node(id).isUp && !this.abandonedNodes.has(id)) this.#scheduler.start(id);
     });
   }
 
-  /** Ends a {@link hold}. */
-  release(): void {
+  resumeRestarts(): void {
     this.#areRestartsPaused = false;
   }
 
   /** Restarts no nodes from now on, except by {@link startAfter}. */
-  hold(): void {
+  pauseRestarts(): void {
     this.#epoch += 1;
     this.#scheduledNodes.clear();
     this.#areRestartsPaused = true;

@@ -13,17 +13,17 @@ import { fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 
-const WRITES = 5;
-/** The time limit for each step, in election timeouts of up to twice `electionMs`. */
-const ELECTIONS_MAX = 20;
+const WRITE_COUNT = 5;
+/** The time limit for each step, in units of the longest election timeout (`2 * electionMs`). */
+const STEP_TIMEOUTS_MAX = 20;
 
 /** Tampers with the disk of one node, in some runs. Throws if an invariant is violated. */
-export function tamper(run: RunState): void {
-  const { plan, scheduler, nemesis, intact } = run;
+export function checkTampering(run: RunState): void {
+  const { plan, scheduler, nemesis, intactNodes } = run;
   const random = new Random(`${plan.node.seed}/tampering`);
-  const isUndamaged = nemesis.disks.damaged.size === 0 && intact.length === plan.nodes.length;
+  const isUndamaged = nemesis.disks.damagedNodes.size === 0 && intactNodes.length === plan.nodes.length;
   if (!isUndamaged || plan.node.voters.length < 3 || random.chance(0.5)) return;
-  run.supervisor.hold();
+  run.supervisor.pauseRestarts();
   const followers = plan.nodes.filter((id) => id !== scheduler.leader);
   const id = random.pick(followers);
   if (random.chance(0.5)) restoreOldCopy(run, id);
@@ -33,8 +33,8 @@ export function tamper(run: RunState): void {
 /** Deposes the leader, and damages its log after it has replaced its last entries. Throws if an invariant is violated. */
 export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
-  if (nemesis.disks.damaged.size > 0) return;
-  supervisor.hold();
+  if (nemesis.disks.damagedNodes.size > 0) return;
+  supervisor.pauseRestarts();
   const { id } = observeLeader(run).raft;
   scheduler.annotate(`depose n${id}, and then corrupt its log`);
   const others = plan.nodes.filter((other) => other !== id);
@@ -44,9 +44,9 @@ export function corruptDeposedLeader(run: RunState): void {
     // A request wakes a quiescent node, which would not stand for election otherwise.
     scheduler.submit(other, { kind: 'query', query: { kind: 'row', key: 'tampered' } });
   }
-  for (let i = 0; i < 4 * WRITES; i++)
+  for (let i = 0; i < 4 * WRITE_COUNT; i++)
     scheduler.submit(id, createWriteRequest(createPut('tampered', `never committed ${i}`)));
-  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
+  const withinMs = STEP_TIMEOUTS_MAX * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
   scheduler.network.heal(plan.healthyLinks);
@@ -74,7 +74,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   const matchIndex = getMatchIndex(run, id);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
-  run.unchecked.add(id);
+  run.uncheckedNodes.add(id);
   scheduler.start(id);
   performWrites(run);
   // The old copy must still be rejected after another restart.
@@ -85,7 +85,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
     fail('durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
   scheduler.crash(id);
   scheduler.tamper(id, { kind: 'swap' });
-  run.unchecked.delete(id);
+  run.uncheckedNodes.delete(id);
   scheduler.start(id);
   awaitConvergence(run, `n${id} is on its own disk again`);
 }
@@ -95,7 +95,7 @@ function truncateLog(run: RunState, id: NodeId, random: Random): void {
   const leader = observeLeader(run);
   scheduler.crash(id);
   run.recordDataLoss(id);
-  scheduler.annotate(`${scheduler.tamper(id, { kind: 'damage', how: 'cut' })} of n${id}`);
+  scheduler.annotate(`${scheduler.tamper(id, { kind: 'damage', method: 'cut' })} of n${id}`);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
   if (observeLeader(run).raft.term !== leader.raft.term)
@@ -107,40 +107,40 @@ function truncateLog(run: RunState, id: NodeId, random: Random): void {
 }
 
 /** Runs until all nodes have applied the same log, and may vote. */
-function awaitConvergence({ scheduler, plan }: RunState, why: string): void {
+function awaitConvergence({ scheduler, plan }: RunState, situation: string): void {
   const hasConverged = (): boolean => {
     const { leader } = scheduler;
     if (leader === 0) return false;
-    const last = scheduler.node(leader).observation?.raft.last.index;
+    const lastIndex = scheduler.node(leader).observation?.raft.last.index;
     return scheduler.nodes.every(
       ({ observation }) =>
         observation !== undefined &&
-        observation.raft.applied === last &&
+        observation.raft.applied === lastIndex &&
         observation.raft.leader === leader &&
         !observation.isAbstaining,
     );
   };
-  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs;
+  const withinMs = STEP_TIMEOUTS_MAX * 2 * plan.electionMs;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasConverged))
-    fail('liveness', `${why}, and after ${withinMs} ms the nodes have not converged`);
+    fail('liveness', `${situation}, and after ${withinMs} ms the nodes have not converged`);
 }
 
-/** Sends writes to the leader one after another, until `WRITES` of them have succeeded. */
+/** Sends writes to the leader one after another, until `WRITE_COUNT` of them have succeeded. */
 function performWrites({ scheduler, plan }: RunState): void {
-  let done = 0;
+  let successCount = 0;
   const sendNextWrite = (): void => {
-    const [first] = scheduler.up;
+    const [first] = scheduler.runningNodes;
     const to = scheduler.leader === 0 ? defined(first, 'a node that runs').id : scheduler.leader;
-    const value = String(scheduler.events).padStart(10, '0');
+    const value = String(scheduler.eventCount).padStart(10, '0');
     scheduler.submit(to, createWriteRequest(createPut('tampered', value)), (response) => {
-      if (response !== 'lost' && response.kind === 'done') done += 1;
-      if (done < WRITES) scheduler.after(plan.electionMs / 4, sendNextWrite);
+      if (response !== 'lost' && response.kind === 'done') successCount += 1;
+      if (successCount < WRITE_COUNT) scheduler.schedule(plan.electionMs / 4, sendNextWrite);
     });
   };
   sendNextWrite();
-  const withinMs = ELECTIONS_MAX * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
-  if (!scheduler.run(scheduler.nowMs + withinMs, () => done === WRITES))
-    fail('liveness', `only ${done} of ${WRITES} writes were answered in ${withinMs} ms`);
+  const withinMs = STEP_TIMEOUTS_MAX * 2 * plan.electionMs + 2 * plan.node.requestTimeoutMs;
+  if (!scheduler.run(scheduler.nowMs + withinMs, () => successCount === WRITE_COUNT))
+    fail('liveness', `only ${successCount} of ${WRITE_COUNT} writes were answered in ${withinMs} ms`);
 }
 
 function observeLeader({ scheduler }: RunState): NonNullable<ScheduledNode['observation']> {

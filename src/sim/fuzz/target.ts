@@ -11,7 +11,7 @@ export interface FaultTarget {
   readonly supervisor: Supervisor;
   readonly plan: RunPlan;
   /** Called when a node is replaced by a new one, without its log and votes. */
-  readonly replaced: (id: NodeId) => void;
+  readonly onNodeReplaced: (id: NodeId) => void;
 }
 
 /** Injects a fault at a node. Returns its description, or undefined if the fault was not possible. */

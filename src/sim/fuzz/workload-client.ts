@@ -18,23 +18,23 @@ import type { RunPlan } from './generate.ts';
 
 /** What the clients of a run share: the keys, the clock, the network and the history. */
 export interface ClientContext {
-  readonly options: Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'scans'>;
+  readonly options: Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'>;
   readonly keys: readonly string[];
   /** The time of the last call or response. */
   readonly nowMs: number;
-  /** Sends a request to a node. `done` is called at most once. */
+  /** Sends a request to a node. `onResponse` is called at most once. */
   send(
     node: NodeId,
     request: Request,
-    done: (response: ClientResponse) => void,
+    onResponse: (response: ClientResponse) => void,
     submitOptions: SubmitOptions,
   ): void;
-  /** Returns a unique time stamp for the history. */
-  stamp(): bigint;
+  /** Returns a unique timestamp for the history. */
+  nextTimestamp(): bigint;
   /** Returns an unused process number for the history. */
-  newProcess(): number;
+  nextProcessId(): number;
   /** Returns a value that was never written. */
-  newValue(): string;
+  nextValue(): string;
   /** Records an operation that has ended. */
   record(operation: Operation): void;
 }
@@ -43,30 +43,30 @@ export interface ClientContext {
 const ATTEMPTS_MAX = 6;
 const BACKOFF_MS_MAX = 40;
 
-const ALL_KEYS: Query = { kind: 'page', range: createPrefixRange('k'), revision: 0, limit: 1000 };
-const READ_ALL: Request = { kind: 'query', query: ALL_KEYS };
+const SCAN_QUERY: Query = { kind: 'page', range: createPrefixRange('k'), revision: 0, limit: 1000 };
+const SCAN_REQUEST: Request = { kind: 'query', query: SCAN_QUERY };
 
 /** An operation without its response. The only transaction is a scan of all keys. */
 type PlannedAction = Action | { readonly kind: 'openSession' };
 
 interface Task {
-  readonly plan: PlannedAction;
+  readonly action: PlannedAction;
   readonly request: Request;
   readonly start: bigint;
   readonly isFinal: boolean;
   attempts: number;
-  mayHaveHappened: boolean;
+  mayHaveApplied: boolean;
 }
 
 export class WorkloadClient {
   readonly #workload: ClientContext;
   readonly #random: Random;
   readonly #usesSession: boolean;
-  #process: number;
+  #processId: number;
   #session: { readonly id: number; nextSeq: number } | undefined;
   #task: Task | undefined;
   /** Identifies the request in flight, so that late responses to earlier attempts are ignored. */
-  #inFlight: symbol | undefined;
+  #inFlightToken: symbol | undefined;
   /** The leader that the last error reported. */
   #leaderHint: NodeId = 0;
   #lastSeenValues: Map<string, string | undefined> = new Map();
@@ -77,7 +77,7 @@ export class WorkloadClient {
     this.#workload = workload;
     this.#random = random;
     this.#usesSession = usesSession;
-    this.#process = workload.newProcess();
+    this.#processId = workload.nextProcessId();
   }
 
   get isIdle(): boolean {
@@ -85,22 +85,22 @@ export class WorkloadClient {
   }
 
   /**
-   * Continues if something is due.
+   * Sends a request or handles a timeout, if one is due.
    *
-   * @param up the nodes that may receive a request
+   * @param runningNodes the nodes that may receive a request
    * @param mayBegin whether the client may begin a new operation
    */
-  tick(up: readonly NodeId[], mayBegin: boolean): void {
+  tick(runningNodes: readonly NodeId[], mayBegin: boolean): void {
     if (this.#workload.nowMs < this.wakeMs) return;
-    const task = this.#task ?? (mayBegin ? this.#begin(this.#generateOperation(), false) : undefined);
+    const task = this.#task ?? (mayBegin ? this.#beginTask(this.#generateOperation(), false) : undefined);
     if (task === undefined) return;
-    if (this.#inFlight === undefined) this.#attempt(task, up);
+    if (this.#inFlightToken === undefined) this.#sendAttempt(task, runningNodes);
     else this.#handleResponse(task, 'lost');
   }
 
   /** Reads one key, and retries until it succeeds. The client must be idle. */
   beginFinalRead(key: string): void {
-    this.#begin({ kind: 'get', key, value: undefined }, true);
+    this.#beginTask({ kind: 'get', key, value: undefined }, true);
     this.wakeMs = this.#workload.nowMs;
   }
 
@@ -111,43 +111,43 @@ export class WorkloadClient {
     const key = random.pick(keys);
     const roll = random.int(0, 99);
     if (roll < 30) return { kind: 'get', key, value: undefined };
-    if (roll < 36 && options.scans) return createScan(keys, new Map());
+    if (roll < 36 && options.hasScans) return createScan(keys, new Map());
     if (roll < 46) return { kind: 'delete', key, existed: undefined };
-    const value = this.#workload.newValue();
+    const value = this.#workload.nextValue();
     if (roll < 66)
       return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
     return { kind: 'set', key, value };
   }
 
-  #begin(plan: PlannedAction, isFinal: boolean): Task {
-    const request = this.#buildRequest(plan);
-    const start = this.#workload.stamp();
-    this.#task = { plan, request, start, isFinal, attempts: 0, mayHaveHappened: false };
+  #beginTask(action: PlannedAction, isFinal: boolean): Task {
+    const request = this.#buildRequest(action);
+    const start = this.#workload.nextTimestamp();
+    this.#task = { action, request, start, isFinal, attempts: 0, mayHaveApplied: false };
     return this.#task;
   }
 
-  #buildRequest(plan: PlannedAction): Request {
-    switch (plan.kind) {
+  #buildRequest(action: PlannedAction): Request {
+    switch (action.kind) {
       case 'openSession':
         return OPEN_SESSION;
       case 'txn':
-        return READ_ALL;
+        return SCAN_REQUEST;
       case 'get':
-        return { kind: 'query', query: { kind: 'row', key: textToLatin1(plan.key) } };
+        return { kind: 'query', query: { kind: 'row', key: textToLatin1(action.key) } };
       case 'delete':
-        return createWriteRequest(createDelete(textToLatin1(plan.key)), this.#nextSessionTag());
+        return createWriteRequest(createDelete(textToLatin1(action.key)), this.#nextSessionTag());
       case 'set':
         return createWriteRequest(
-          createPut(textToLatin1(plan.key), textToLatin1(plan.value)),
+          createPut(textToLatin1(action.key), textToLatin1(action.value)),
           this.#nextSessionTag(),
         );
       case 'cas': {
-        const expected = plan.expected === undefined ? undefined : textToLatin1(plan.expected);
-        const put = createCas(textToLatin1(plan.key), expected, textToLatin1(plan.value));
+        const expected = action.expected === undefined ? undefined : textToLatin1(action.expected);
+        const put = createCas(textToLatin1(action.key), expected, textToLatin1(action.value));
         return createWriteRequest({ ...put, prevKv: true }, this.#nextSessionTag());
       }
       default:
-        return unreachable(plan);
+        return unreachable(action);
     }
   }
 
@@ -158,10 +158,10 @@ export class WorkloadClient {
     return { id: session.id, seq, ackedBelow: seq };
   }
 
-  #attempt(task: Task, up: readonly NodeId[]): void {
+  #sendAttempt(task: Task, runningNodes: readonly NodeId[]): void {
     const { nowMs, options } = this.#workload;
-    const hintedNode = up.includes(this.#leaderHint) ? this.#leaderHint : undefined;
-    const node = hintedNode ?? up[this.#random.int(0, up.length - 1)];
+    const hintedNode = runningNodes.includes(this.#leaderHint) ? this.#leaderHint : undefined;
+    const node = hintedNode ?? runningNodes[this.#random.int(0, runningNodes.length - 1)];
     this.#leaderHint = 0;
     if (node === undefined) {
       this.wakeMs = nowMs + BACKOFF_MS_MAX;
@@ -169,26 +169,26 @@ export class WorkloadClient {
     }
     task.attempts += 1;
     this.wakeMs = nowMs + options.clientTimeoutMs;
-    const request = Symbol('request');
-    this.#inFlight = request;
-    const done = (response: ClientResponse): void => {
-      if (this.#inFlight === request) this.#handleResponse(task, response);
+    const token = Symbol('request');
+    this.#inFlightToken = token;
+    const onResponse = (response: ClientResponse): void => {
+      if (this.#inFlightToken === token) this.#handleResponse(task, response);
     };
-    this.#workload.send(node, task.request, done, { forward: this.#random.chance(0.7), repeat: true });
+    this.#workload.send(node, task.request, onResponse, { forward: this.#random.chance(0.7), repeat: true });
   }
 
   /** Handles a response. `lost` means that the node crashed, or that the client timed out. */
   #handleResponse(task: Task, response: ClientResponse): void {
-    this.#inFlight = undefined;
+    this.#inFlightToken = undefined;
     if (response === 'lost') {
-      task.mayHaveHappened = true;
+      task.mayHaveApplied = true;
       this.#retry(task);
     } else if (response.kind === 'error') this.#handleError(task, response);
     else this.#handleSuccess(task, response);
   }
 
   #handleError(task: Task, reply: Extract<Reply, { kind: 'error' }>): void {
-    if (reply.code === 'unknown') task.mayHaveHappened = true;
+    if (reply.code === 'unknown') task.mayHaveApplied = true;
     if (reply.code === 'session_expired') {
       this.#session = undefined;
       return this.#giveUp(task);
@@ -200,8 +200,8 @@ export class WorkloadClient {
   /** Retries the operation if that is safe, and otherwise ends it. */
   #retry(task: Task): void {
     const isRetrySafe =
-      !isWrite(task.plan) ||
-      !task.mayHaveHappened ||
+      !isWrite(task.action) ||
+      !task.mayHaveApplied ||
       decodeWriteOperation(task.request)?.session !== undefined;
     if (isRetrySafe && (task.isFinal || task.attempts < ATTEMPTS_MAX))
       this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
@@ -209,40 +209,40 @@ export class WorkloadClient {
   }
 
   #handleSuccess(task: Task, reply: Reply): void {
-    const { plan } = task;
-    if (plan.kind === 'openSession') {
+    const { action } = task;
+    if (action.kind === 'openSession') {
       if (reply.kind === 'session') this.#session = { id: reply.id, nextSeq: 1 };
-      return this.#pause();
+      return this.#startThinkTime();
     }
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
-    if (plan.kind === 'txn' && result?.kind === 'page') {
+    if (action.kind === 'txn' && result?.kind === 'page') {
       const values = new Map(
         result.rows.map((keyValue) => [
           decodeUtf8Lossy(fromLatin1(keyValue.key)),
           decodeUtf8Lossy(keyValue.value),
         ]),
       );
-      return this.#end(task, createScan(this.#workload.keys, values));
+      return this.#recordSuccess(task, createScan(this.#workload.keys, values));
     }
-    if (plan.kind === 'get' && result?.kind === 'row') return this.#endRead(task, plan.key, result.row);
-    if (plan.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
+    if (action.kind === 'get' && result?.kind === 'row') return this.#endRead(task, action.key, result.row);
+    if (action.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
-      this.#endRead(task, plan.key, result.previous);
-      if (this.#lastSeenValues.get(plan.key) !== plan.expected) return;
+      this.#endRead(task, action.key, result.previous);
+      if (this.#lastSeenValues.get(action.key) !== action.expected) return;
       fail(
         'state machine safety',
-        `a compare-and-set of ${plan.key} was refused, although the key had the expected value`,
+        `a compare-and-set of ${action.key} was refused, although the key had the expected value`,
       );
     }
-    if (plan.kind === 'delete' && result?.kind === 'deleteRange') {
-      this.#lastSeenValues.set(plan.key, undefined);
-      return this.#end(task, { ...plan, existed: result.deleted > 0 });
+    if (action.kind === 'delete' && result?.kind === 'deleteRange') {
+      this.#lastSeenValues.set(action.key, undefined);
+      return this.#recordSuccess(task, { ...action, existed: result.deleted > 0 });
     }
-    if ((plan.kind === 'set' || plan.kind === 'cas') && result?.kind === 'put') {
-      this.#lastSeenValues.set(plan.key, plan.value);
-      return this.#end(task, plan.kind === 'cas' ? { ...plan, swapped: true } : plan);
+    if ((action.kind === 'set' || action.kind === 'cas') && result?.kind === 'put') {
+      this.#lastSeenValues.set(action.key, action.value);
+      return this.#recordSuccess(task, action.kind === 'cas' ? { ...action, swapped: true } : action);
     }
-    task.mayHaveHappened = true;
+    task.mayHaveApplied = true;
     this.#giveUp(task);
   }
 
@@ -250,28 +250,28 @@ export class WorkloadClient {
   #endRead(task: Task, key: string, keyValue: KeyValue | undefined): void {
     const value = keyValue && decodeUtf8Lossy(keyValue.value);
     this.#lastSeenValues.set(key, value);
-    this.#end(task, { kind: 'get', key, value });
+    this.#recordSuccess(task, { kind: 'get', key, value });
   }
 
-  #end({ start }: Task, action: Action): void {
-    const end = this.#workload.stamp();
-    this.#workload.record({ process: this.#process, action, start, end, outcome: 'ok' });
-    this.#pause();
+  #recordSuccess({ start }: Task, completedAction: Action): void {
+    const end = this.#workload.nextTimestamp();
+    this.#workload.record({ process: this.#processId, action: completedAction, start, end, outcome: 'ok' });
+    this.#startThinkTime();
   }
 
   /** Ends an operation without success. */
-  #giveUp({ plan, start, mayHaveHappened }: Task): void {
-    if (plan.kind !== 'openSession') {
-      const outcome: Outcome = mayHaveHappened && isWrite(plan) ? 'unknown' : 'fail';
-      const end = outcome === 'fail' ? this.#workload.stamp() : undefined;
-      this.#workload.record({ process: this.#process, action: plan, start, end, outcome });
+  #giveUp({ action, start, mayHaveApplied }: Task): void {
+    if (action.kind !== 'openSession') {
+      const outcome: Outcome = mayHaveApplied && isWrite(action) ? 'unknown' : 'fail';
+      const end = outcome === 'fail' ? this.#workload.nextTimestamp() : undefined;
+      this.#workload.record({ process: this.#processId, action: action, start, end, outcome });
     }
     // The operation may still take effect, so the old process never continues in the history.
-    if (mayHaveHappened) this.#process = this.#workload.newProcess();
-    this.#pause();
+    if (mayHaveApplied) this.#processId = this.#workload.nextProcessId();
+    this.#startThinkTime();
   }
 
-  #pause(): void {
+  #startThinkTime(): void {
     this.#task = undefined;
     const { nowMs, options } = this.#workload;
     this.wakeMs = nowMs + this.#random.int(0, options.thinkMsMax);

@@ -14,15 +14,15 @@ import { type ClientContext, WorkloadClient, isWrite } from './workload-client.t
 
 export interface WorkloadOptions extends Pick<
   RunPlan,
-  'clients' | 'keys' | 'clientTimeoutMs' | 'thinkMsMax' | 'scans'
+  'clientCount' | 'keyCount' | 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'
 > {
   readonly seed: string;
   readonly nowMs: () => number;
-  /** Sends a request to a node. `done` is called at most once. */
+  /** Sends a request to a node. `onResponse` is called at most once. */
   readonly send: (
     node: NodeId,
     request: Request,
-    done: (response: ClientResponse) => void,
+    onResponse: (response: ClientResponse) => void,
     submitOptions: SubmitOptions,
   ) => void;
 }
@@ -39,17 +39,17 @@ export class Workload implements ClientContext {
   readonly #clock: HistoryClock = new HistoryClock();
   /** The time of the last call or response. */
   nowMs = 0;
-  #processes = 0;
-  #values = 0;
+  #processCount = 0;
+  #valueCount = 0;
   /** The keys that are left for the final reads. Undefined until {@link beginFinalReads} is called. */
   #finalKeys: string[] | undefined;
 
   constructor(options: WorkloadOptions) {
     this.options = options;
-    this.keys = Array.from({ length: options.keys }, (_, i) => `k${i}`);
+    this.keys = Array.from({ length: options.keyCount }, (_, i) => `k${i}`);
     const random = new Random(`${options.seed}/workload`);
     this.#clients = Array.from(
-      { length: options.clients },
+      { length: options.clientCount },
       (_, i) => new WorkloadClient(this, random.fork(`client ${i}`), i % 2 === 0),
     );
   }
@@ -67,15 +67,15 @@ export class Workload implements ClientContext {
   /**
    * Lets every client continue.
    *
-   * @param up the nodes that clients may use
+   * @param runningNodes the nodes that clients may use
    * @param mayBegin whether clients may begin new operations
    */
-  tick(up: readonly NodeId[], mayBegin: boolean): void {
+  tick(runningNodes: readonly NodeId[], mayBegin: boolean): void {
     this.nowMs = this.options.nowMs();
     for (const client of this.#clients) {
       const key = client.isIdle ? this.#finalKeys?.pop() : undefined;
       if (key !== undefined) client.beginFinalRead(key);
-      client.tick(up, mayBegin && this.#finalKeys === undefined);
+      client.tick(runningNodes, mayBegin && this.#finalKeys === undefined);
     }
   }
 
@@ -92,30 +92,30 @@ export class Workload implements ClientContext {
     return fail('linearizable read', `${lines.map(({ text }) => text).join('; ')}: ${reason}`);
   }
 
-  /** Sends a request of a client. Only a reply updates {@link nowMs}. */
+  /** Sends a request of a client. A reply updates {@link nowMs}, but a lost request does not. */
   send(
     node: NodeId,
     request: Request,
-    done: (response: ClientResponse) => void,
+    callback: (response: ClientResponse) => void,
     submitOptions: SubmitOptions,
   ): void {
     const onResponse = (response: ClientResponse): void => {
       if (response !== 'lost') this.nowMs = this.options.nowMs();
-      done(response);
+      callback(response);
     };
     this.options.send(node, request, onResponse, submitOptions);
   }
 
-  stamp(): bigint {
-    return this.#clock.stamp(this.nowMs);
+  nextTimestamp(): bigint {
+    return this.#clock.createTimestamp(this.nowMs);
   }
 
-  newProcess(): number {
-    return this.#processes++;
+  nextProcessId(): number {
+    return this.#processCount++;
   }
 
-  newValue(): string {
-    return `v${++this.#values}`;
+  nextValue(): string {
+    return `v${++this.#valueCount}`;
   }
 
   record(operation: Operation): void {

@@ -3,9 +3,10 @@ import type { RemoteClient } from '../../client/connect.ts';
 
 export interface SimulateOptions {
   /**
-   * The number of runs, however long they take. The first runs have no faults. Then each run has a single fault, in which a
-   * process is paused, is killed or loses a response at one of the points where it waits. Later runs have several random faults,
-   * which are generated from their seed. By default, there are enough runs to try all such points, and more if there is time.
+   * The number of runs, regardless of how long they take. The first runs have no faults. Each of the following runs has a single
+   * fault: a process is paused, is killed or loses a response at one of the points where it waits. Later runs have several random
+   * faults, which are generated from the run's seed. By default, there are enough runs to try all such points, and more if time
+   * remains.
    */
   readonly seeds?: number;
   /**
@@ -18,7 +19,8 @@ export interface SimulateOptions {
   /** Whether to inject faults. The default is true. */
   readonly faults?: boolean;
   /**
-   * How many virtual milliseconds the body may wait without progress before the run fails. The default is 600,000 (ten minutes).
+   * How many virtual milliseconds the test body may wait without progress before the run fails. The default is 600,000 (ten
+   * minutes).
    */
   readonly hangTimeoutMs?: number;
   /** Aborts the simulation. Pass the test runner's timeout signal: `({ signal }) => simulate({ signal }, …)`. */
@@ -34,7 +36,7 @@ export interface SimulationReport {
   readonly hash: string;
 }
 
-/** Injects faults by hand, into a process or a node of the store. */
+/** Injects faults manually into a process or into a node of the store. */
 export interface FaultControls {
   /** Kills the target. No timer or response resumes its code, and no `finally` block runs. */
   crash(): void;
@@ -57,8 +59,8 @@ export interface ProcessContext {
 
 export interface SpawnOptions {
   /**
-   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as it would restart a server. The
-   * simulation kills only such processes. The default is false.
+   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as it would restart a server.
+   * Automatic fault injection kills only processes that have this option. The default is false.
    */
   readonly restarts?: boolean;
 }
@@ -75,10 +77,10 @@ export interface SimulatedNode extends FaultControls {
   readonly isLeader: boolean;
 }
 
-/** The argument of a simulation's body. No faults are injected into the body itself. */
+/** The argument of the test body, which is the function passed to `simulate()`. No faults are injected into the body itself. */
 export interface Simulation extends ProcessContext {
   /**
-   * Starts a process with its own timers, clock and random numbers. An error that it throws fails the run. So does
+   * Starts a process with its own timers, clock and random numbers. The run fails if the process throws, or if it calls
    * `process.exit()` with a code other than 0, unless the process restarts. Processes share all global state of the program.
    *
    * @throws OxideError `bad_request` if the name is `test` or is already in use
@@ -89,8 +91,9 @@ export interface Simulation extends ProcessContext {
     options?: SpawnOptions,
   ) => SimulatedProcess;
   /**
-   * Wraps an object, such as a fake database, as an external service, whose methods run to completion even if the caller is
-   * killed. Like the store's responses, their asynchronous results wait for a paused caller, and never reach a killed one.
+   * Wraps an object, such as a fake database, as an external service. Its methods run to completion even if the caller is killed.
+   * Their asynchronous results behave like the store's responses: they are delayed while the caller is paused, and never reach a
+   * killed caller.
    */
   readonly service: <T extends object>(object: T) => T;
   /** Ends all faults and injects no more. Resolves when the store responds again. */

@@ -1,4 +1,6 @@
-/** A cluster for ordinary tests. Its virtual clock stands still, except for the milliseconds that a response takes. */
+/**
+ * A simulated cluster for ordinary tests. Its virtual clock advances only on request, and while a client waits for a response.
+ */
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster/api.ts';
 import { awaitLeader } from '../../cluster/calls.ts';
@@ -21,8 +23,8 @@ export interface SimulatedCluster extends ClusterHandle {
 }
 
 /**
- * A deterministic in-memory cluster with the methods of `ClusterHandle`. Its virtual clock stands still until `advance()` is
- * called, except for the milliseconds that a response takes.
+ * A deterministic in-memory cluster with the methods of `ClusterHandle`. Its virtual clock advances only when `advance()` is
+ * called, and by a few milliseconds while a client waits for a response.
  *
  * @example
  * import { SimulatedCluster } from 'oxide-kv/simulate';
@@ -36,24 +38,28 @@ export interface SimulatedCluster extends ClusterHandle {
  */
 export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promise<SimulatedCluster> } = {
   async start(options = {}) {
-    const rules = { nodes: expectNatural(1, 9), seed: expectNatural(0), engine: expectEnum('memory', 'lsm') };
-    const { seed = 1, ...others } = checkOptions('SimulatedCluster.start()', options, rules);
+    const validators = {
+      nodes: expectNatural(1, 9),
+      seed: expectNatural(0),
+      engine: expectEnum('memory', 'lsm'),
+    };
+    const { seed = 1, ...otherOptions } = checkOptions('SimulatedCluster.start()', options, validators);
     const cluster = await VirtualCluster.start({
-      ...others,
+      ...otherOptions,
       seed,
       clientPorts: false,
       quiesceAfterMs: 1,
       autoAdvances: true,
     });
     return Object.assign(cluster, {
-      // The data are kept in memory.
+      // There is no data directory, because all data is kept in memory.
       dataDir: '',
-      leader: (wait: MemberChangeOptions = {}) =>
-        awaitLeader(cluster, wait, cluster.time, () => cluster.view().leader),
+      leader: (waitOptions: MemberChangeOptions = {}) =>
+        awaitLeader(cluster, waitOptions, cluster.time, () => cluster.view().leader),
       [Symbol.asyncDispose]: () => cluster.stop(),
       async advance(ms: number): Promise<void> {
-        const byMs = checkArgument('advance()', 'ms', ms, expectNumber(0, 86_400_000));
-        await cluster.time.runFor(byMs, () => false);
+        const durationMs = checkArgument('advance()', 'ms', ms, expectNumber(0, 86_400_000));
+        await cluster.time.runFor(durationMs, () => false);
       },
     });
   },

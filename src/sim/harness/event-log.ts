@@ -10,7 +10,7 @@ import { decodeWriteOperation, createWriteRequest } from '../../net/request-kind
 import { RunHash } from '../engine/run-hash.ts';
 import { IdNormalizer } from './ids.ts';
 
-/** An event of a process. A `step` means that its code resumed after a timer or a response. */
+/** An event of a process. A `step` means that the process's code resumed after a timer or a response. */
 export type ProcessEvent =
   | {
       readonly kind: 'step';
@@ -21,8 +21,9 @@ export type ProcessEvent =
 
 export interface LoggedEvent {
   readonly atMs: number;
-  readonly who: string;
-  readonly what: ProcessEvent;
+  /** The name of the process, or `fault` for an injected fault. */
+  readonly source: string;
+  readonly event: ProcessEvent;
 }
 
 /** When the log reaches this size, its older half is dropped. */
@@ -39,23 +40,25 @@ export class EventLog {
   /** How many entries the hashes cover. */
   #hashedCount = 0;
 
-  add(atMs: number, who: string, what: ProcessEvent): void {
+  add(atMs: number, source: string, event: ProcessEvent): void {
     if (this.#entries.length >= ENTRIES_MAX) {
       this.#addToHashes();
       this.#entries = this.#entries.slice(ENTRIES_MAX / 2);
       this.#hashedCount = this.#entries.length;
     }
-    this.#entries.push({ atMs, who, what });
+    this.#entries.push({ atMs, source, event });
   }
 
-  /** Hashes the new entries. This is done on demand, since it takes a tenth of the time of a run. */
+  /**
+   * Hashes the entries that were added since the last call. Hashing is done on demand, because it takes a tenth of a run's time.
+   */
   #addToHashes(): void {
-    for (const { atMs, who, what } of this.#entries.slice(this.#hashedCount)) {
-      this.#hash.number(atMs);
-      this.#hash.text(who);
-      this.#hash.text(this.#ids.normalize(serializeEvent(what)));
-      this.#structureHash.number(atMs);
-      this.#structureHash.text(`${who} ${what.kind === 'text' ? '' : what.reply?.kind}`);
+    for (const { atMs, source, event } of this.#entries.slice(this.#hashedCount)) {
+      this.#hash.addNumber(atMs);
+      this.#hash.addText(source);
+      this.#hash.addText(this.#ids.normalize(serializeEvent(event)));
+      this.#structureHash.addNumber(atMs);
+      this.#structureHash.addText(`${source} ${event.kind === 'text' ? '' : event.reply?.kind}`);
     }
     this.#hashedCount = this.#entries.length;
   }
@@ -68,26 +71,28 @@ export class EventLog {
   /** A hash that is the same for identical runs, even if their random ids differ. */
   get hash(): string {
     this.#addToHashes();
-    return this.#hash.hex();
+    return this.#hash.toHex();
   }
 
   /** A hash that is the same for runs with the same kinds of events at the same times, even if values differ. */
   get structureHash(): string {
     this.#addToHashes();
-    return this.#structureHash.hex();
+    return this.#structureHash.toHex();
   }
 
   /**
-   * Labels each step of a process with its fault injection point, which consists of the completed request and the one before. The
-   * iterations of a loop therefore get the same labels.
+   * Returns the fault injection point of each step of a process. A point is identified by the request that has just completed and
+   * the request before it, so all iterations of a loop share the same points.
    */
-  listInjectionPoints(name: string): readonly string[] {
+  listInjectionPoints(processName: string): readonly string[] {
     let previousLabel = '';
-    return this.#entries.flatMap(({ who, what }) => {
-      if (who !== name || what.kind !== 'step') return [];
+    return this.#entries.flatMap(({ source, event }) => {
+      if (source !== processName || event.kind !== 'step') return [];
       // Random ids are removed, so that a loop that generates a new id each time keeps the same label.
       const text =
-        what.request === undefined ? TIMER_LABEL : new IdNormalizer().normalize(formatRequest(what.request));
+        event.request === undefined
+          ? TIMER_LABEL
+          : new IdNormalizer().normalize(formatRequest(event.request));
       const label = text.replaceAll(/\d+/g, '#');
       const point = `${previousLabel} → ${label}`;
       previousLabel = label;
@@ -98,20 +103,20 @@ export class EventLog {
   /** Describes the first event that differs between this run and another. */
   describeDifference(other: EventLog): string {
     const [ids, otherIds] = [new IdNormalizer(), new IdNormalizer()];
-    const isDifferent = (entry: LoggedEvent, at: number): boolean =>
-      ids.normalize(summarizeEntry(entry)) !== otherIds.normalize(summarizeEntry(other.#entries[at]));
+    const isDifferent = (entry: LoggedEvent, index: number): boolean =>
+      ids.normalize(summarizeEntry(entry)) !== otherIds.normalize(summarizeEntry(other.#entries[index]));
     const i = this.#entries.findIndex(isDifferent);
-    const one = this.#entries[i] ?? other.#entries[this.#entries.length];
-    return `${summarizeEntry(one)} against ${summarizeEntry(other.#entries[i])}`;
+    const firstDifference = this.#entries[i] ?? other.#entries[this.#entries.length];
+    return `${summarizeEntry(firstDifference)} against ${summarizeEntry(other.#entries[i])}`;
   }
 }
 
 /** Serializes an event with all its data, for comparison. */
-function serializeEvent(what: ProcessEvent): string {
-  if (what.kind === 'text') return what.text;
-  const { request, reply } = what;
-  const sent = request && (decodeWriteOperation(request)?.operation ?? request);
-  return JSON.stringify([sent, reply], function (this: object, key, value: unknown) {
+function serializeEvent(event: ProcessEvent): string {
+  if (event.kind === 'text') return event.text;
+  const { request, reply } = event;
+  const payload = request && (decodeWriteOperation(request)?.operation ?? request);
+  return JSON.stringify([payload, reply], function (this: object, key, value: unknown) {
     // `value` cannot be used here, because `toJSON` has already turned a Buffer into a list of numbers.
     const original: unknown = Reflect.get(this, key);
     return isBytes(original) ? toLatin1(original) : typeof original === 'bigint' ? String(original) : value;
@@ -120,26 +125,31 @@ function serializeEvent(what: ProcessEvent): string {
 
 function summarizeEntry(entry: LoggedEvent | undefined): string {
   if (entry === undefined) return 'the end';
-  const { atMs, who, what } = entry;
+  const { atMs, source, event } = entry;
   const text =
-    what.kind === 'text' ? what.text : what.request === undefined ? TIMER_LABEL : formatRequest(what.request);
-  return `"${atMs.toFixed(3)} ${who} ${text}"`;
+    event.kind === 'text'
+      ? event.text
+      : event.request === undefined
+        ? TIMER_LABEL
+        : formatRequest(event.request);
+  return `"${atMs.toFixed(3)} ${source} ${text}"`;
 }
 
 /** Formats an event as one line. The line is empty for timers, and for the internal requests of clients. */
-export function formatEvent(what: ProcessEvent): string {
-  if (what.kind === 'text') return what.text;
-  const { request, reply } = what;
+export function formatEvent(event: ProcessEvent): string {
+  if (event.kind === 'text') return event.text;
+  const { request, reply } = event;
   if (request === undefined || reply === undefined) return '';
-  const sent = formatRequest(request);
-  if (reply.kind === 'error') return sent === '' ? '' : `${sent} → ${reply.message}`;
+  const requestText = formatRequest(request);
+  if (reply.kind === 'error') return requestText === '' ? '' : `${requestText} → ${reply.message}`;
   if (reply.kind === 'read') {
-    const isShownAlone = sent === '' || (request.kind === 'query' && isRevisionQuery(request.query));
-    return isShownAlone ? sent : `${sent} → ${formatReadResult(reply.result)}`;
+    const shouldOmitResult =
+      requestText === '' || (request.kind === 'query' && isRevisionQuery(request.query));
+    return shouldOmitResult ? requestText : `${requestText} → ${formatReadResult(reply.result)}`;
   }
-  if (reply.kind !== 'done') return sent;
-  if (!isConditionUnmet(reply.result)) return sent;
-  return sent.startsWith('locks ') ? '' : `${sent} → refused: something else is there`;
+  if (reply.kind !== 'done') return requestText;
+  if (!isConditionUnmet(reply.result)) return requestText;
+  return requestText.startsWith('locks ') ? '' : `${requestText} → refused: something else is there`;
 }
 
 /** Returns whether the condition of an operation did not hold. */
@@ -147,7 +157,7 @@ function isConditionUnmet(result: OperationResult): boolean {
   return result.kind === 'txn' ? !result.succeeded : result.kind === 'put' && result.isUnmet === true;
 }
 
-/** Returns whether a query only reads a key's revision, like Redis's `WATCH`. */
+/** Returns whether a query reads only a key's revision, as an optimistic transaction does (compare Redis's `WATCH`). */
 function isRevisionQuery(query: Query): boolean {
   return query.kind === 'range' && query.keysOnly;
 }
@@ -180,7 +190,7 @@ function formatQuery(query: Query): string {
   }
 }
 
-/** Operations on locks are transactions that compare the revision at which the key was created. */
+/** Describes a write. Lock operations are recognized as transactions that compare the `createRevision` of the lock's key. */
 function formatOperation(operation: Operation): string {
   if (operation.kind === 'put' && !operation.ignoreValue) {
     const { key, value, onlyIf } = operation;
@@ -192,14 +202,15 @@ function formatOperation(operation: Operation): string {
   }
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
   const [firstCompare] = operation.compares;
-  const [first] = operation.success;
-  if (firstCompare?.kind !== 'createRevision' || first === undefined)
+  const [firstStep] = operation.success;
+  if (firstCompare?.kind !== 'createRevision' || firstStep === undefined)
     return operation.success.map(formatStep).join(', ');
-  const lock = formatData(firstCompare.range.start);
-  if (first.kind === 'put' && first.key === firstCompare.range.start)
-    return firstCompare.operand === 0 ? `locks ${lock}` : '';
-  if (first.kind === 'deleteRange' && first.range.start === firstCompare.range.start) return `frees ${lock}`;
-  return `${operation.success.map(formatStep).join(', ')} with ${lock}`;
+  const lockName = formatData(firstCompare.range.start);
+  if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start)
+    return firstCompare.operand === 0 ? `locks ${lockName}` : '';
+  if (firstStep.kind === 'deleteRange' && firstStep.range.start === firstCompare.range.start)
+    return `frees ${lockName}`;
+  return `${operation.success.map(formatStep).join(', ')} with ${lockName}`;
 }
 
 function formatStep(step: TxnStep): string {

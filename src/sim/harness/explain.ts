@@ -8,59 +8,78 @@ import { isUserFrame } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
 interface RerunContext {
-  /** Repeats the run with only the named faults. See `RunOptions` for `isLogged`. */
-  readonly rerun: (only?: ReadonlySet<string>, isLogged?: boolean) => Promise<RunResult>;
-  /** The lines that opened real resources (see `RealResources`). */
-  readonly places: ReadonlySet<string>;
+  /** Repeats the run. If `faultNames` is given, only those faults are injected. See `RunOptions` for `shouldRecordEvents`. */
+  readonly rerun: (faultNames?: ReadonlySet<string>, shouldRecordEvents?: boolean) => Promise<RunResult>;
+  /** The real resources that the run used, with the source lines that opened them (see `RealResources`). */
+  readonly resourceLocations: ReadonlySet<string>;
   /** Whether the run has a single fault, and is known to pass without it. */
-  readonly isSimple: boolean;
+  readonly hasSingleFault: boolean;
 }
 
 /** Returns the error of a failed run, extended with the events that led to it. */
 export async function explainFailure(
   seed: number,
-  failed: RunResult,
-  { rerun, places, isSimple }: RerunContext,
+  failedRun: RunResult,
+  { rerun, resourceLocations, hasSingleFault }: RerunContext,
 ): Promise<unknown> {
-  const secondRun = await rerun(undefined, isSimple);
-  if (secondRun.log.structureHash !== failed.log.structureHash)
-    return appendToError(failed.error, describeNondeterminism(seed, failed, secondRun, places));
-  const minimalRun = isSimple ? secondRun : await rerun(await minimizeFaults(failed, rerun), true);
-  // The failure may depend on global state of the first runs.
-  if (!minimalRun.isFailed)
-    return appendToError(failed.error, describeNondeterminism(seed, failed, minimalRun, places));
-  const { error, atMs, story, faults, text } = minimalRun;
+  const secondRun = await rerun(undefined, hasSingleFault);
+  if (secondRun.log.structureHash !== failedRun.log.structureHash)
+    return appendToError(
+      failedRun.error,
+      describeNondeterminism(seed, failedRun, secondRun, resourceLocations),
+    );
+  const minimalRun = hasSingleFault ? secondRun : await rerun(await minimizeFaults(failedRun, rerun), true);
+  // The rerun can pass if the failure depended on global state that earlier runs left behind.
+  if (!minimalRun.hasFailed)
+    return appendToError(
+      failedRun.error,
+      describeNondeterminism(seed, failedRun, minimalRun, resourceLocations),
+    );
+  const { error, atMs, failureTrace, faultNames, encodeRecording } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
-  const totalText = faults.length === failed.faults.length ? '' : ` of its ${failed.faults.length}`;
-  const cause =
-    faults.length === 0
+  const totalText =
+    faultNames.length === failedRun.faultNames.length ? '' : ` of its ${failedRun.faultNames.length}`;
+  const faultsText =
+    faultNames.length === 0
       ? 'without faults'
-      : `with ${faults.length}${totalText} fault${faults.length === 1 && totalText === '' ? '' : 's'}`;
-  const resourcesText = places.size === 0 ? '' : `It uses something real:\n${formatList(places)}\n\n`;
+      : `with ${faultNames.length}${totalText} fault${faultNames.length === 1 && totalText === '' ? '' : 's'}`;
+  const resourcesText =
+    resourceLocations.size === 0 ? '' : `It uses something real:\n${formatList(resourceLocations)}\n\n`;
   return appendToError(
     error,
-    `Seed ${seed} fails after ${seconds} s of virtual time, ${cause}:
+    `Seed ${seed} fails after ${seconds} s of virtual time, ${faultsText}:
 
-${story.lines.join('\n')}
+${failureTrace.lines.join('\n')}
 
 ${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
-Watch the store:       npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${failed.log.hash.slice(0, 4)}.okv`, await text())}
+Watch the store:       npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
 `,
   );
 }
 
 /**
- * Removes faults for as long as the run fails with the same error: first all, then halves, and at last single ones (Zeller and
- * Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It has no time limit, so every machine gives the same report.
+ * Minimizes the faults by delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It
+ * tries to remove all faults, then halves, and finally single faults, and keeps each removal after which the run still fails with
+ * the same error. There is no time limit, so every machine produces the same report.
  */
-async function minimizeFaults(failed: RunResult, rerun: RerunContext['rerun']): Promise<ReadonlySet<string>> {
-  let neededFaults = failed.faults;
-  for (let size = neededFaults.length; size > 0; size = Math.min(Math.floor(size / 2), neededFaults.length)) {
+async function minimizeFaults(
+  failedRun: RunResult,
+  rerun: RerunContext['rerun'],
+): Promise<ReadonlySet<string>> {
+  let neededFaults = failedRun.faultNames;
+  for (
+    let chunkSize = neededFaults.length;
+    chunkSize > 0;
+    chunkSize = Math.min(Math.floor(chunkSize / 2), neededFaults.length)
+  ) {
     // The last faults are removed first, because most of them began after the damage was done.
-    for (let end = neededFaults.length; end > 0; end -= size) {
-      const fewerFaults = [...neededFaults.slice(0, Math.max(0, end - size)), ...neededFaults.slice(end)];
+    for (let end = neededFaults.length; end > 0; end -= chunkSize) {
+      const fewerFaults = [
+        ...neededFaults.slice(0, Math.max(0, end - chunkSize)),
+        ...neededFaults.slice(end),
+      ];
       const result = await rerun(new Set(fewerFaults));
-      if (result.isFailed && findErrorOrigin(result.error) === findErrorOrigin(failed.error))
+      if (result.hasFailed && findErrorOrigin(result.error) === findErrorOrigin(failedRun.error))
         neededFaults = fewerFaults;
     }
   }
@@ -77,24 +96,26 @@ const NONDETERMINISM_HINT =
   'Either something outside of the test changes from run to run, such as a counter or random numbers that a library caches, or code saved a reference to a function such as randomUUID before the simulation began';
 
 /** Returns the warning that values differ between two runs, although their events are the same. */
-export function describeChangingValues(one: RunResult, other: RunResult): string {
-  return `Values change from run to run of a simulation: ${one.log.describeDifference(other.log)}. ${NONDETERMINISM_HINT}`;
+export function describeChangingValues(firstRun: RunResult, secondRun: RunResult): string {
+  return `Values change from run to run of a simulation: ${firstRun.log.describeDifference(secondRun.log)}. ${NONDETERMINISM_HINT}`;
 }
 
 /** Returns the error message for two runs of a seed that differ, with possible reasons. */
 export function describeNondeterminism(
   seed: number,
-  one: RunResult,
-  other: RunResult,
-  places: ReadonlySet<string>,
+  firstRun: RunResult,
+  secondRun: RunResult,
+  resourceLocations: ReadonlySet<string>,
 ): string {
-  const why =
-    places.size === 0 ? `${NONDETERMINISM_HINT}.` : `It uses something real:\n${formatList(places)}`;
-  return `Seed ${seed} cannot be repeated: one run has ${one.log.describeDifference(other.log)}.\n${why}\n`;
+  const reason =
+    resourceLocations.size === 0
+      ? `${NONDETERMINISM_HINT}.`
+      : `It uses something real:\n${formatList(resourceLocations)}`;
+  return `Seed ${seed} cannot be repeated: one run has ${firstRun.log.describeDifference(secondRun.log)}.\n${reason}\n`;
 }
 
-export function formatList(places: ReadonlySet<string>): string {
-  return [...places].map((place) => `  ${place}`).join('\n');
+export function formatList(resourceLocations: ReadonlySet<string>): string {
+  return [...resourceLocations].map((location) => `  ${location}`).join('\n');
 }
 
 /** Writes a file to a folder that is not under version control, and returns its path. */
@@ -110,8 +131,8 @@ function saveReplayFile(name: string, text: string): string {
 function appendToError(error: unknown, text: string): unknown {
   if (!types.isNativeError(error)) return new Error(`${getErrorMessage(error)}\n\n${text}`, { cause: error });
   const { message, stack = '' } = error;
-  const value = `${message}\n\n${text}`;
-  Object.defineProperty(error, 'message', { value, configurable: true, writable: true });
-  error.stack = stack.replace(message, () => value);
+  const extendedMessage = `${message}\n\n${text}`;
+  Object.defineProperty(error, 'message', { value: extendedMessage, configurable: true, writable: true });
+  error.stack = stack.replace(message, () => extendedMessage);
   return error;
 }

@@ -1,4 +1,4 @@
-/** The events that a failure reports, in the order in which they took effect in the store. */
+/** Collects the events that a failure report shows, in the order in which they took effect in the store. */
 import type { OperationResult, TxnStepResult } from '../../kv/operation.ts';
 import { at } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
@@ -7,37 +7,37 @@ import { type LoggedEvent, formatEvent } from './event-log.ts';
 
 interface TraceEntry extends LoggedEvent {
   /** See {@link getStoreOrder}. */
-  readonly order: number | undefined;
+  readonly storeOrder: number | undefined;
 }
 
 type Line = TraceEntry & { readonly text: string };
 
-/** At this number of events, the older half is dropped. */
-const EVENTS_MAX = 50_000;
+/** When the trace reaches this number of events, its older half is dropped. */
+const ENTRIES_MAX = 50_000;
 const LINES_SHOWN = 40;
 const TEXT_COLUMN = 23;
-/** The longest loop, in lines, whose repetitions are left out. */
+/** Repetitions of a loop are collapsed if one iteration has at most this many lines. */
 const LOOP_LINES_MAX = 4;
 
 export class FailureTrace {
-  readonly #events: TraceEntry[] = [];
+  readonly #entries: TraceEntry[] = [];
 
-  add(event: TraceEntry): void {
-    if (this.#events.length >= EVENTS_MAX) this.#events.splice(0, EVENTS_MAX / 2);
-    this.#events.push(event);
+  add(entry: TraceEntry): void {
+    if (this.#entries.length >= ENTRIES_MAX) this.#entries.splice(0, ENTRIES_MAX / 2);
+    this.#entries.push(entry);
   }
 
   /** The last lines of the report, oldest first, with repetitions collapsed. */
   get lines(): readonly string[] {
-    const recent = new Map<string, readonly string[]>();
+    const recentTextsBySource = new Map<string, readonly string[]>();
     const lines: string[] = [];
     let repeatCount = 0;
-    for (const { atMs, who, text } of sortByStoreOrder(this.#events)) {
+    for (const { atMs, source, text } of sortByStoreOrder(this.#entries)) {
       // Events that repeat after a fault are shown again, because they may explain the failure.
-      if (who === 'fault') recent.clear();
-      const last = recent.get(who) ?? [];
-      recent.set(who, [...last.slice(1 - LOOP_LINES_MAX), text]);
-      if (last.includes(text)) {
+      if (source === 'fault') recentTextsBySource.clear();
+      const recentTexts = recentTextsBySource.get(source) ?? [];
+      recentTextsBySource.set(source, [...recentTexts.slice(1 - LOOP_LINES_MAX), text]);
+      if (recentTexts.includes(text)) {
         repeatCount += 1;
         continue;
       }
@@ -47,7 +47,7 @@ export class FailureTrace {
         .split('\n')
         .map(sanitize)
         .join(`\n${' '.repeat(TEXT_COLUMN)}`);
-      lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${who.padEnd(8)} ${indentedText}`);
+      lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${source.padEnd(8)} ${indentedText}`);
     }
     const hiddenCount = lines.length - LINES_SHOWN;
     return hiddenCount <= 0 ? lines : [`  … ${hiddenCount} lines before`, ...lines.slice(-LINES_SHOWN)];
@@ -55,40 +55,45 @@ export class FailureTrace {
 }
 
 /**
- * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that moves
- * forward takes the time of the first request that it passes, which is the closest known bound.
+ * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that is
+ * moved to an earlier position gets the time of the line that it is inserted before, which is the best known bound on when it was
+ * executed.
  */
-function sortByStoreOrder(events: readonly TraceEntry[]): readonly Line[] {
+function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
   const lines: Line[] = [];
-  for (const event of events) {
-    const { who, order } = event;
-    const text = formatEvent(event.what);
+  for (const entry of entries) {
+    const { source, storeOrder } = entry;
+    const text = formatEvent(entry.event);
     if (text === '') continue;
-    if (order === undefined) {
-      lines.push({ ...event, text });
+    if (storeOrder === undefined) {
+      lines.push({ ...entry, text });
       continue;
     }
-    let index = lines.length;
-    let isRepeated = false;
-    for (let i = index - 1; i >= 0; i--) {
+    let insertIndex = lines.length;
+    let isRetry = false;
+    for (let i = insertIndex - 1; i >= 0; i--) {
       const other = at(lines, i);
-      if (other.order === undefined) continue;
-      if (other.order > order) index = i;
+      if (other.storeOrder === undefined) continue;
+      if (other.storeOrder > storeOrder) insertIndex = i;
       else {
         // A client sends a write again if the response is lost, but the write happens once.
-        isRepeated =
-          Number.isInteger(order) && other.order === order && other.who === who && other.text === text;
+        isRetry =
+          Number.isInteger(storeOrder) &&
+          other.storeOrder === storeOrder &&
+          other.source === source &&
+          other.text === text;
         break;
       }
     }
-    if (!isRepeated) lines.splice(index, 0, { ...event, text, atMs: lines[index]?.atMs ?? event.atMs });
+    if (!isRetry)
+      lines.splice(insertIndex, 0, { ...entry, text, atMs: lines[insertIndex]?.atMs ?? entry.atMs });
   }
   return lines;
 }
 
 /**
- * Returns the position of a request in the store's history: the revision that it wrote, or half a revision after the one that it
- * read. Returns undefined if the response has no revision.
+ * Returns the position of a request in the store's history. A write has the revision that it created. A read has the revision
+ * that it saw plus 0.5, so that it sorts between two writes. Returns undefined if the response has no revision.
  */
 export function getStoreOrder(request: Request, reply: Reply): number | undefined {
   if (reply.kind !== 'read' && reply.kind !== 'done') return undefined;

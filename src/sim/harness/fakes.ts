@@ -2,21 +2,21 @@
 import { format } from 'node:util';
 import type { Random } from '../../lib/random.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
-import type { Ids } from './ids.ts';
+import type { IdGenerator } from './ids.ts';
 
 /** The environment of a simulated process. */
 export interface ProcessEnvironment {
-  /** Generates the numbers that programs base decisions on. They are the same in every run of a seed. */
+  /** Generates the random numbers on which a program bases its decisions. They are the same in every run of a seed. */
   readonly random: Random;
   /** Generates random ids, which differ from run to run. */
-  readonly ids: Ids;
+  readonly ids: IdGenerator;
   readonly pid: number;
   /** Reads the monotonic clock. */
   nowMs(): number;
   /** Reads the wall clock, which may be skewed. */
   wallMs(): number;
-  /** Calls back after `ms`, once or repeatedly. @returns a function that stops the timer */
-  timer(ms: number, run: () => void, repeats: boolean): () => void;
+  /** Calls `run` after `ms`, once or repeatedly. Returns a function that stops the timer. */
+  setTimer(ms: number, run: () => void, isRepeating: boolean): () => void;
   /** Records a line of output. */
   print(text: string): void;
   /** Reports an uncaught error. */
@@ -34,10 +34,13 @@ export type Fake = (
 ) => unknown;
 export type Fakes = Readonly<Record<string, Fake>>;
 
-/** A request for one or two random elements is taken to be for a decision, and a longer one for an id. */
+/**
+ * A request for at least this many random elements and bytes is assumed to be for an id. A shorter request is assumed to be for a
+ * decision.
+ */
 const ID_LENGTH_MIN = 3;
 const ID_BYTES_MIN = 4;
-/** A random number from a range this large counts as an id, too. */
+/** A random integer from a range larger than this is also assumed to be an id. */
 const ID_RANGE_MIN = 2 ** 32;
 
 /** Fills an ArrayBuffer or a view of one with random bytes. `offset` and `size` count elements, not bytes. */
@@ -47,12 +50,12 @@ function fillRandom(env: ProcessEnvironment, buffer: unknown, offset: unknown = 
     throw new TypeError('Random bytes need a typed array or an ArrayBuffer to fill');
   const elementBytes = Number(getValueAtPath(buffer, 'BYTES_PER_ELEMENT') ?? 1);
   const length = buffer.byteLength / elementBytes - Number(offset);
-  const all = isView
+  const allBytes = isView
     ? new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.byteLength)
     : new Uint8Array(buffer);
-  const from = Number(offset) * elementBytes;
+  const byteOffset = Number(offset) * elementBytes;
   const count = typeof size === 'number' ? size : length;
-  const bytes = all.subarray(from, from + count * elementBytes);
+  const bytes = allBytes.subarray(byteOffset, byteOffset + count * elementBytes);
   if (count >= ID_LENGTH_MIN && bytes.length >= ID_BYTES_MIN) env.ids.fill(bytes);
   else for (let i = 0; i < bytes.length; i++) bytes[i] = env.random.int(0, 255);
   return buffer;
@@ -60,23 +63,23 @@ function fillRandom(env: ProcessEnvironment, buffer: unknown, offset: unknown = 
 
 /** Passes a result to the callback in the last argument, if there is one. */
 function returnOrCallBack(env: ProcessEnvironment, args: readonly unknown[], result: unknown): unknown {
-  const last = args.at(-1);
-  if (typeof last !== 'function') return result;
-  env.timer(0, () => void Reflect.apply(last, undefined, [null, result]), false);
+  const callback = args.at(-1);
+  if (typeof callback !== 'function') return result;
+  env.setTimer(0, () => void Reflect.apply(callback, undefined, [null, result]), false);
   return undefined;
 }
 
 function randomUuid(env: ProcessEnvironment): string {
-  const hex = Buffer.alloc(16);
-  env.ids.fill(hex);
-  hex[6] = 0x40 | (hex.readUInt8(6) & 0x0f);
-  hex[8] = 0x80 | (hex.readUInt8(8) & 0x3f);
-  return hex.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+  const bytes = Buffer.alloc(16);
+  env.ids.fill(bytes);
+  bytes[6] = 0x40 | (bytes.readUInt8(6) & 0x0f);
+  bytes[8] = 0x80 | (bytes.readUInt8(8) & 0x3f);
+  return bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
 }
 
 function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
-  const [one = 0, two = Number.NaN] = args.map(Number);
-  const [min, end] = Number.isNaN(two) ? [0, one] : [one, two];
+  const [firstArg = 0, secondArg = Number.NaN] = args.map(Number);
+  const [min, end] = Number.isNaN(secondArg) ? [0, firstArg] : [firstArg, secondArg];
   if (end - min <= ID_RANGE_MIN) return returnOrCallBack(env, args, env.random.int(min, end - 1));
   const id = Buffer.alloc(6);
   env.ids.fill(id);
@@ -101,9 +104,9 @@ function parseFillArguments([buffer, ...range]: readonly unknown[]): [unknown, .
   return [buffer, ...range.filter((each) => typeof each === 'number')];
 }
 
-export function hrtime(env: ProcessEnvironment, [since]: readonly unknown[]): readonly [number, number] {
-  const [seconds = 0, rest = 0] = Array.isArray(since) ? since.map(Number) : [];
-  const ns = Math.round(env.nowMs() * 1e6) - seconds * 1e9 - rest;
+export function hrtime(env: ProcessEnvironment, [startTime]: readonly unknown[]): readonly [number, number] {
+  const [seconds = 0, nanoseconds = 0] = Array.isArray(startTime) ? startTime.map(Number) : [];
+  const ns = Math.round(env.nowMs() * 1e6) - seconds * 1e9 - nanoseconds;
   return [Math.floor(ns / 1e9), ((ns % 1e9) + 1e9) % 1e9];
 }
 
@@ -114,8 +117,8 @@ export function uptime(env: ProcessEnvironment): number {
 
 /** Calls a method that not every version of Node.js has. */
 function callIfPresent(target: unknown, method: string, ...args: readonly unknown[]): unknown {
-  const found: unknown = target instanceof Object ? Reflect.get(target, method) : undefined;
-  return typeof found === 'function' ? Reflect.apply(found, target, args) : undefined;
+  const member: unknown = target instanceof Object ? Reflect.get(target, method) : undefined;
+  return typeof member === 'function' ? Reflect.apply(member, target, args) : undefined;
 }
 
 function createInstant(env: ProcessEnvironment): unknown {
@@ -134,7 +137,7 @@ const createTemporalFake =
     callIfPresent(createZonedDateTime(...fakeArguments), method);
 
 /** Fakes for `Temporal.Now`, which only newer versions of Node.js have. */
-export const TEMPORAL_NOW: Fakes = {
+export const TEMPORAL_NOW_FAKES: Fakes = {
   instant: createInstant,
   zonedDateTimeISO: createZonedDateTime,
   plainDateTimeISO: createTemporalFake('toPlainDateTime'),
@@ -144,4 +147,4 @@ export const TEMPORAL_NOW: Fakes = {
 
 const print: Fake = (env, args) => env.print(format(...args));
 /** Console output becomes part of the event log. */
-export const CONSOLE: Fakes = { log: print, info: print, debug: print, warn: print, error: print };
+export const CONSOLE_FAKES: Fakes = { log: print, info: print, debug: print, warn: print, error: print };

@@ -1,6 +1,6 @@
 /**
- * Replaces the clocks, timers and random numbers of Node.js, its console and its `process`. Each replacement checks its caller: code of a
- * simulated process gets virtual time, and all other code, such as the test runner, the original function.
+ * Replaces the clocks, timers, random numbers, console and `process` functions of Node.js. Each replacement checks who is
+ * calling: code of a simulated process gets the fake, and all other code, such as the test runner, gets the original function.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import nodeCrypto from 'node:crypto';
@@ -12,19 +12,19 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import {
   RANDOM_FAKES,
-  CONSOLE,
+  CONSOLE_FAKES,
   type ProcessEnvironment,
   type Fake,
   type Fakes,
-  TEMPORAL_NOW,
+  TEMPORAL_NOW_FAKES,
   hrtime,
   uptime,
 } from './fakes.ts';
-import { PERFORMANCE } from './timeline.ts';
-import { PROMISES, SCHEDULER, TIMERS, abortAfter, findTimer } from './timers.ts';
+import { PERFORMANCE_FAKES } from './timeline.ts';
+import { PROMISE_TIMER_FAKES, SCHEDULER_FAKES, TIMER_FAKES, abortAfter, findTimer } from './timers.ts';
 
 /** The environment of the running code, or undefined if that code is not simulated. */
-export const CALLER: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocalStorage<ProcessEnvironment>();
+export const CURRENT_ENV: AsyncLocalStorage<ProcessEnvironment> = new AsyncLocalStorage<ProcessEnvironment>();
 
 const UNCAUGHT_EVENTS: ReadonlySet<unknown> = new Set(['unhandledRejection', 'uncaughtException']);
 const LISTENER_METHODS = ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'];
@@ -32,35 +32,35 @@ const LISTENER_METHODS = ['on', 'once', 'addListener', 'prependListener', 'prepe
 interface Replacement {
   readonly owner: object;
   readonly name: string;
-  readonly was: PropertyDescriptor | undefined;
+  readonly original: PropertyDescriptor | undefined;
 }
 
-/** The replacements that are installed, oldest first. `userCount` counts the simulations that need them. */
+/** The replacements that are installed, oldest first. */
 const replacements: Replacement[] = [];
 const installedFakes: WeakSet<object> = new WeakSet();
-let userCount = 0;
+let simulationCount = 0;
 
-function put(owner: object, name: string, descriptor: PropertyDescriptor): void {
+function overrideProperty(owner: object, name: string, descriptor: PropertyDescriptor): void {
   const original = Object.getOwnPropertyDescriptor(owner, name);
-  replacements.push({ owner, name, was: original });
+  replacements.push({ owner, name, original: original });
   const { enumerable = true } = original ?? {};
   Object.defineProperty(owner, name, { enumerable, configurable: true, ...descriptor });
 }
 
 function replaceValue(owner: object, name: string, value: object): void {
-  put(owner, name, { value, writable: true });
+  overrideProperty(owner, name, { value, writable: true });
 }
 
 /** Replaces `owner[name]` for simulated callers. All others still get the real function. */
-function replace(owner: object, name: string, simulated: Fake): void {
+function replaceFunction(owner: object, name: string, implementation: Fake): void {
   const real: unknown = Reflect.get(owner, name);
   if (typeof real !== 'function' || installedFakes.has(real)) return;
   // A property that cannot be replaced is skipped. Node.js implements it by calling another function, which is replaced.
   if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
   const fake = function (this: unknown, ...args: unknown[]): unknown {
-    const env = CALLER.getStore();
-    const callReal = (...given: readonly unknown[]): unknown => Reflect.apply(real, this, given);
-    return env === undefined ? callReal(...args) : simulated(env, args, callReal, this);
+    const env = CURRENT_ENV.getStore();
+    const callReal = (...realArgs: readonly unknown[]): unknown => Reflect.apply(real, this, realArgs);
+    return env === undefined ? callReal(...args) : implementation(env, args, callReal, this);
   };
   // The properties of the function are copied, because `promisify` needs them.
   Object.defineProperties(fake, Object.getOwnPropertyDescriptors(real));
@@ -71,15 +71,16 @@ function replace(owner: object, name: string, simulated: Fake): void {
 function replaceAll(owner: unknown, fakes: Fakes): void {
   // Not every realm has all of these objects.
   if (typeof owner !== 'object' && typeof owner !== 'function') return;
-  for (const [name, simulated] of Object.entries(fakes)) replace(owner ?? {}, name, simulated);
+  for (const [name, implementation] of Object.entries(fakes))
+    replaceFunction(owner ?? {}, name, implementation);
 }
 
 function replaceClearFunctions(owner: object): void {
   for (const name of ['clearTimeout', 'clearInterval', 'clearImmediate']) {
     const real: unknown = Reflect.get(owner, name);
     if (typeof real !== 'function' || installedFakes.has(real)) continue;
-    const clear = (given: unknown): void =>
-      void (findTimer(given, CALLER.getStore())?.close() ?? Reflect.apply(real, undefined, [given]));
+    const clear = (timer: unknown): void =>
+      void (findTimer(timer, CURRENT_ENV.getStore())?.close() ?? Reflect.apply(real, undefined, [timer]));
     installedFakes.add(clear);
     replaceValue(owner, name, clear);
   }
@@ -87,7 +88,7 @@ function replaceClearFunctions(owner: object): void {
 
 /** Returns the arguments for the real `Date`. A simulated caller that passes none gets the time of its own wall clock. */
 function resolveDateArguments(args: readonly unknown[]): readonly unknown[] {
-  const env = args.length === 0 ? CALLER.getStore() : undefined;
+  const env = args.length === 0 ? CURRENT_ENV.getStore() : undefined;
   return env === undefined ? args : [env.wallMs()];
 }
 
@@ -95,37 +96,38 @@ function replaceDate(realm: object): void {
   const real: unknown = Reflect.get(realm, 'Date');
   if (typeof real !== 'function' || installedFakes.has(real)) return;
   replaceAll(real, { now: (env) => env.wallMs() });
-  const date = new Proxy(real, {
+  const fakeDate = new Proxy(real, {
     construct: (target, args, newTarget): object =>
       Reflect.construct(target, resolveDateArguments(args), newTarget),
     apply: (target) => String(Reflect.construct(target, resolveDateArguments([]))),
   });
-  installedFakes.add(date);
-  replaceValue(realm, 'Date', date);
-  replaceValue(Reflect.get(real, 'prototype'), 'constructor', date);
+  installedFakes.add(fakeDate);
+  replaceValue(realm, 'Date', fakeDate);
+  replaceValue(Reflect.get(real, 'prototype'), 'constructor', fakeDate);
 }
 
-/** Replaces a property for simulated readers. */
+/** Replaces the value of `owner[name]` when simulated code reads it. All other code still gets the real value. */
 function replaceProperty(
   owner: object,
   name: string,
-  simulated: (env: ProcessEnvironment, real: () => unknown) => unknown,
+  readFake: (env: ProcessEnvironment, real: () => unknown) => unknown,
 ): void {
   const original = Object.getOwnPropertyDescriptor(owner, name);
   if (original === undefined) return;
-  const get: unknown = Reflect.get(original, 'get');
-  if (typeof get === 'function' && installedFakes.has(get)) return;
+  const realGetter: unknown = Reflect.get(original, 'get');
+  if (typeof realGetter === 'function' && installedFakes.has(realGetter)) return;
   const fake = function (this: unknown): unknown {
-    const env = CALLER.getStore();
-    const real = (): unknown => (typeof get === 'function' ? Reflect.apply(get, this, []) : original.value);
-    return env === undefined ? real() : simulated(env, real);
+    const env = CURRENT_ENV.getStore();
+    const real = (): unknown =>
+      typeof realGetter === 'function' ? Reflect.apply(realGetter, this, []) : original.value;
+    return env === undefined ? real() : readFake(env, real);
   };
   installedFakes.add(fake);
-  put(owner, name, { get: fake });
+  overrideProperty(owner, name, { get: fake });
 }
 
 /** Makes `Intl.DateTimeFormat` use the simulated time when it is given no date. */
-function replaceFormats({ prototype }: typeof Intl.DateTimeFormat): void {
+function replaceDateTimeFormat({ prototype }: typeof Intl.DateTimeFormat): void {
   replaceAll(prototype, { formatToParts: (env, [date], real) => real(date ?? env.wallMs()) });
   replaceProperty(prototype, 'format', (env, real) => {
     const format = real();
@@ -134,11 +136,13 @@ function replaceFormats({ prototype }: typeof Intl.DateTimeFormat): void {
   });
 }
 
-/** Gives responses a `Date` header in virtual time. Node.js would take it from a clock of its own. */
+/**
+ * Gives HTTP responses a `Date` header in virtual time. Node.js would otherwise use an internal clock that cannot be replaced.
+ */
 const writeHead: Fake = (env, args, real, response) => {
   if (response instanceof Object && Reflect.get(response, 'sendDate') === true) {
-    const call = (method: string, ...of: readonly string[]): unknown =>
-      Reflect.apply(Reflect.get(response, method), response, of);
+    const call = (method: string, ...methodArgs: readonly string[]): unknown =>
+      Reflect.apply(Reflect.get(response, method), response, methodArgs);
     if (call('hasHeader', 'date') === false) call('setHeader', 'Date', new Date(env.wallMs()).toUTCString());
   }
   return real(...args);
@@ -153,27 +157,28 @@ function findVitestTimers(): unknown {
 }
 
 function replaceEverything(realm: object): void {
-  const kept = findVitestTimers();
-  for (const owner of [globalThis, realm, timers, ...(isObject(kept) ? [kept] : [])]) {
-    replaceAll(owner, TIMERS);
+  const vitestTimers = findVitestTimers();
+  for (const owner of [globalThis, realm, timers, ...(isObject(vitestTimers) ? [vitestTimers] : [])]) {
+    replaceAll(owner, TIMER_FAKES);
     replaceClearFunctions(owner);
   }
   for (const owner of [globalThis, realm]) {
-    const of = (name: string): unknown => Reflect.get(owner, name);
-    replaceAll(of('AbortSignal'), { timeout: abortAfter });
-    replaceAll(of('Math'), { random: (env) => env.random.ratio() });
-    replaceAll(of('performance'), PERFORMANCE);
-    replaceAll(of('crypto'), RANDOM_FAKES);
-    replaceAll(of('console'), CONSOLE);
-    replaceAll(getValueAtPath(of('Temporal'), 'Now'), TEMPORAL_NOW);
+    const getGlobal = (name: string): unknown => Reflect.get(owner, name);
+    replaceAll(getGlobal('AbortSignal'), { timeout: abortAfter });
+    replaceAll(getGlobal('Math'), { random: (env) => env.random.ratio() });
+    replaceAll(getGlobal('performance'), PERFORMANCE_FAKES);
+    replaceAll(getGlobal('crypto'), RANDOM_FAKES);
+    replaceAll(getGlobal('console'), CONSOLE_FAKES);
+    replaceAll(getValueAtPath(getGlobal('Temporal'), 'Now'), TEMPORAL_NOW_FAKES);
     replaceDate(owner);
   }
-  replaceAll(timersPromises, PROMISES);
-  replaceAll(timersPromises.scheduler, SCHEDULER);
+  replaceAll(timersPromises, PROMISE_TIMER_FAKES);
+  replaceAll(timersPromises.scheduler, SCHEDULER_FAKES);
   replaceAll(nodeCrypto, RANDOM_FAKES);
-  const clock = Reflect.getPrototypeOf(performance);
-  if (clock !== null) replaceProperty(clock, 'timeOrigin', (env) => env.wallMs() - env.nowMs());
-  replaceFormats(Intl.DateTimeFormat);
+  const performancePrototype = Reflect.getPrototypeOf(performance);
+  if (performancePrototype !== null)
+    replaceProperty(performancePrototype, 'timeOrigin', (env) => env.wallMs() - env.nowMs());
+  replaceDateTimeFormat(Intl.DateTimeFormat);
   replaceAll(process.getBuiltinModule('node:os'), { uptime });
   replaceAll(process.getBuiltinModule('node:http').ServerResponse.prototype, { writeHead });
   replaceProperty(process, 'pid', ({ pid }) => pid);
@@ -182,8 +187,8 @@ function replaceEverything(realm: object): void {
     // Each warning is emitted once, because every run would repeat the warnings of the one before.
     emitWarning: (_, args, real) => {
       const text = getErrorMessage(args[0]);
-      // Node.js prints a warning with the console, which would be the simulated one.
-      if (!warnings.has(text)) CALLER.exit(() => real(...args));
+      // Node.js prints warnings to the console, so the call must leave the simulated process to reach the real console.
+      if (!warnings.has(text)) CURRENT_ENV.exit(() => real(...args));
       warnings.add(text);
     },
     hrtime,
@@ -194,7 +199,7 @@ function replaceEverything(realm: object): void {
     ...Object.fromEntries(LISTENER_METHODS.map((name) => [name, () => process])),
   });
   replaceAll(process.hrtime, { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
-  replace(process, 'emit', (env, args, real) => {
+  replaceFunction(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
     if (!UNCAUGHT_EVENTS.has(event)) return real(...args);
     // Promise libraries only warn about an unhandled rejection, whereas a native promise ends the process.
@@ -208,19 +213,19 @@ function replaceEverything(realm: object): void {
 }
 
 /**
- * Installs all replacements. Returns a function that releases them: the last caller's release restores the originals.
+ * Installs all replacements. Returns a cleanup function, which restores the originals once no other simulation needs the fakes.
  *
  * @param realm the global object of the user's code: some test runners create one for each file
  */
 export function simulateGlobals(realm: object): () => void {
-  userCount += 1;
+  simulationCount += 1;
   replaceEverything(realm);
   return () => {
-    userCount -= 1;
-    if (userCount > 0) return;
-    for (const { owner, name, was } of replacements.splice(0).toReversed()) {
-      if (was === undefined) Reflect.deleteProperty(owner, name);
-      else Object.defineProperty(owner, name, was);
+    simulationCount -= 1;
+    if (simulationCount > 0) return;
+    for (const { owner, name, original } of replacements.splice(0).toReversed()) {
+      if (original === undefined) Reflect.deleteProperty(owner, name);
+      else Object.defineProperty(owner, name, original);
     }
     syncBuiltinESMExports();
   };

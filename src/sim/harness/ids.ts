@@ -10,9 +10,9 @@ const NO_MASK: IdMask = new Uint8Array(16);
 let runNumber = Math.floor(Math.random() * 4096 ** 4);
 
 /**
- * Creates the mask for a new run. The run's number is split into 12-bit digits, least significant first, and each digit goes into
- * the low half of a 4-byte word. This makes short ids and prefixes of long ids unique too, while the high half, which comes from
- * the seed, decides how ids sort.
+ * Creates the mask for a new run. The run's number is split into four 12-bit digits, least significant first, and each digit goes
+ * into the low bits of a 4-byte word. Even a short id, or the prefix of a long one, therefore differs between runs. The high bits
+ * still come from the seed alone, so ids sort in the same order in every run.
  */
 export function createIdMask(): IdMask {
   runNumber = (runNumber + 1) % 4096 ** 4;
@@ -22,9 +22,10 @@ export function createIdMask(): IdMask {
 }
 
 /**
- * Generates the ids of a process from a separate random stream, so that a library that pre-generates ids changes no other number.
+ * Generates the random ids of a process. It has its own random number generator, so that a library that generates ids in advance
+ * does not change the process's other random numbers.
  */
-export class Ids {
+export class IdGenerator {
   readonly #random: Random;
   readonly #mask: IdMask;
 
@@ -43,7 +44,7 @@ export class Ids {
  * The capturing group matches text that is certainly random: padded base64, and names of temporary files. The other alternative
  * matches any long word.
  */
-const WORD = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
+const ID_CANDIDATE = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
 /** Typical ids of nanoid and base64url. */
 const MIXED_CASE_ID = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
 /** Matches hexadecimal ids, UUIDs and their prefixes. A time in milliseconds does not match, because it has 13 digits. */
@@ -54,8 +55,8 @@ export class IdNormalizer {
   readonly #numbers: Map<string, number> = new Map();
 
   normalize(text: string): string {
-    return text.replaceAll(WORD, (word: string, random?: string) =>
-      random !== undefined || MIXED_CASE_ID.test(word)
+    return text.replaceAll(ID_CANDIDATE, (word: string, certainId?: string) =>
+      certainId !== undefined || MIXED_CASE_ID.test(word)
         ? this.#toPlaceholder(word)
         : word.replaceAll(HEX_ID, (id) => this.#toPlaceholder(id)),
     );

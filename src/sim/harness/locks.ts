@@ -15,26 +15,26 @@ import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
-/** A process, from one start to its end. A restarted process is a different holder. */
-export interface Holder {
+/** One boot of a process. A restarted process is a different holder. */
+export interface LockHolder {
   readonly name: string;
 }
 
 interface Lock {
-  readonly holder: Holder;
+  readonly holder: LockHolder;
   readonly ttlMs: number;
   /** The store deletes the key at this time or a little later. */
-  readonly untilMs: number;
+  readonly expiresAtMs: number;
 }
 
 /** The process that sent a request, and the time at which the store responded. */
 interface Caller {
-  readonly holder: Holder;
+  readonly holder: LockHolder;
   readonly atMs: number;
 }
 
-/** A key that lives longer than this is taken to be data, such as a record of served requests, and not a lock. */
-const LOCK_MS_MAX = 3_600_000;
+/** A key with a longer TTL is assumed to be data, such as a record of served requests, and not a lock. */
+const LOCK_TTL_MS_MAX = 3_600_000;
 
 export class LockTracker {
   readonly #heldLocks: Map<string, Lock> = new Map();
@@ -49,7 +49,8 @@ export class LockTracker {
   /** Lists the TTLs of the locks that a process holds, longest first. */
   listTtls(name: string, atMs: number): readonly number[] {
     const ownLocks = [...this.#heldLocks.values()].filter(
-      ({ holder, ttlMs, untilMs }) => holder.name === name && ttlMs <= LOCK_MS_MAX && untilMs > atMs,
+      ({ holder, ttlMs, expiresAtMs }) =>
+        holder.name === name && ttlMs <= LOCK_TTL_MS_MAX && expiresAtMs > atMs,
     );
     return [...new Set(ownLocks.map(({ ttlMs }) => ttlMs))].toSorted((a, b) => b - a);
   }
@@ -72,16 +73,16 @@ export class LockTracker {
       for (const each of candidateKeys) if (contains(step.range, each)) this.#heldLocks.delete(each);
     }
     if (step.kind !== 'txn' || result.kind !== 'txn') return;
-    const keys = new Set(result.succeeded ? step.compares.flatMap(findAbsentKey) : []);
-    for (const [i, each] of (result.succeeded ? step.success : step.failure).entries()) {
+    const keysKnownAbsent = new Set(result.succeeded ? step.compares.flatMap(findAbsentKey) : []);
+    for (const [i, nestedStep] of (result.succeeded ? step.success : step.failure).entries()) {
       const response = result.responses[i];
-      if (response !== undefined) this.#trackStep(each, response, caller, keys);
+      if (response !== undefined) this.#trackStep(nestedStep, response, caller, keysKnownAbsent);
     }
   }
 
   #recordAcquisition({ key, lease }: Put, { holder, atMs }: Caller): void {
     const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
-    this.#heldLocks.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
+    this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
   }
 
   /** Handles a write to an existing lock. Its holder may renew it, or set its time to live after creating it. */
@@ -89,7 +90,7 @@ export class LockTracker {
     const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;
     const ttlMs = decodeKeyLeaseTtl(lease) ?? Infinity;
-    if (lock.holder === holder) this.#heldLocks.set(key, { holder, ttlMs, untilMs: atMs + ttlMs });
+    if (lock.holder === holder) this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
     else this.#heldLocks.delete(key);
   }
 }

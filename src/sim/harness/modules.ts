@@ -1,4 +1,4 @@
-/** Detects whether modules are being loaded. Neither promises nor hooks of Node.js show that. */
+/** Detects whether modules are being loaded, which Node.js reveals through neither promises nor async hooks. */
 import { getValueAtPath } from '../../lib/validate.ts';
 
 /** The resources that the module loader uses: files, or the thread of a custom loader. */
@@ -10,11 +10,14 @@ function countLoaderResources(): number {
 
 /** Detects module loading by counting the loader's resources. An instance must be created while no module is loading. */
 export class ModuleLoadDetector {
-  readonly #openBefore: number = countLoaderResources();
+  readonly #initialResourceCount: number = countLoaderResources();
 
-  get areLoading(): boolean {
+  get isLoading(): boolean {
     // Vitest has a second loader.
-    const resolving = getValueAtPath(globalThis, '__vitest_worker__', 'resolvingModules');
-    return (resolving instanceof Set && resolving.size > 0) || countLoaderResources() > this.#openBefore;
+    const resolvingModules = getValueAtPath(globalThis, '__vitest_worker__', 'resolvingModules');
+    return (
+      (resolvingModules instanceof Set && resolvingModules.size > 0) ||
+      countLoaderResources() > this.#initialResourceCount
+    );
   }
 }

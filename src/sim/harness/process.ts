@@ -2,31 +2,34 @@
 import type { Clock } from '../../client/clock.ts';
 import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import type { Program } from '../time-travel/virtual-clients.ts';
-import { CALLER } from './globals.ts';
-import { Ids, type IdMask } from './ids.ts';
-import type { Holder } from './locks.ts';
+import type { ClientProcess } from '../time-travel/virtual-clients.ts';
+import { CURRENT_ENV } from './globals.ts';
+import { IdGenerator, type IdMask } from './ids.ts';
+import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
 import type { SimulatedStore } from './simulated-store.ts';
 
-/** Every run begins at this time on wall clocks. */
+/** The wall-clock time at which every run begins. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);
 const CLOCK_OFFSET_MS_MAX = 5000;
-/** Code that reads a clock this many times in a row is busy-waiting. From then on, each reading advances its clocks a little. */
-const READINGS_MAX = 2000;
-const READING_MS = 0.01;
+/**
+ * Code that reads a clock this many times in a row is assumed to be busy-waiting. From then on, each read advances its clocks a
+ * little.
+ */
+const CLOCK_READS_MAX = 2000;
+const CLOCK_READ_COST_MS = 0.01;
 
 /** The highest process id on Linux. */
 const PID_MAX = 4_194_304;
 
 /** Receives the events of a process. */
-export interface Observer {
+export interface ProcessObserver {
   /** Called when the store has responded. The process may receive the response now, later or never. */
   onResponse(request: Request, reply: Reply): void;
-  /** Called before each step, so that a fault can come first. */
+  /** Called before each step, so that a fault can be injected before the step runs. */
   beforeStep(): void;
-  onEvent(what: ProcessEvent): void;
+  onEvent(event: ProcessEvent): void;
   /** Called when the process has an uncaught error. */
   onError(error: unknown): void;
   /** Called when the process has called `process.exit()`. */
@@ -42,41 +45,41 @@ interface Boot {
 }
 
 /** A simulated process from one start to its end. A restart creates a new instance. */
-export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
+export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, LockHolder {
   readonly name: string;
   readonly random: Random;
-  readonly ids: Ids;
+  readonly ids: IdGenerator;
   readonly pid: number;
   readonly store: SimulatedStore;
-  readonly #observer: Observer;
-  /** The time by which the wall clock is ahead. */
+  readonly #observer: ProcessObserver;
+  /** The clock skew: how far the wall clock is ahead of the true time. */
   #wallOffsetMs = 0;
   #isDead = false;
   isConnected = true;
   /** Whether the process may be loading modules: it has started, but has neither used its client nor set a timer yet. */
   isLoading = false;
-  /** How often the user's code has resumed after a timer or a response. */
-  steps = 0;
+  /** The number of times that the user's code has resumed after a timer or a response. */
+  stepCount = 0;
   lastStepMs = 0;
-  /** Whether the process has waited for anything but responses, that is, for one of its own timers or for a watch event. */
+  /** Whether the process has waited for something other than a response: one of its own timers, or a watch event. */
   hasWaited = false;
   /** The number of active timers of the user's code. The timers of clients are not counted. */
   timerCount = 0;
   #isFrozen = false;
   /**
-   * How often the process has read a clock, or set a timer without a delay, since it last waited. `#aheadMs` is the time by which
-   * such busy-waiting has advanced its clocks.
+   * The number of times that the process has read a clock, or set a timer without a delay, since it last waited. `#busyWaitMs` is
+   * the time by which such busy-waiting has advanced its clocks.
    */
-  #readCount = 0;
-  #aheadMs = 0;
+  #clockReadCount = 0;
+  #busyWaitMs = 0;
   /** The callbacks that became due while the process was frozen. */
-  #deferred: { readonly run: () => void; readonly isTimer: boolean }[] = [];
+  #deferredCallbacks: { readonly run: () => void; readonly isTimer: boolean }[] = [];
 
-  constructor(name: string, { bootId, mask }: Boot, store: SimulatedStore, observer: Observer) {
+  constructor(name: string, { bootId, mask }: Boot, store: SimulatedStore, observer: ProcessObserver) {
     const seed = `${store.seed}/${name}/${bootId}`;
     this.name = name;
     this.random = new Random(seed);
-    this.ids = new Ids(seed, mask);
+    this.ids = new IdGenerator(seed, mask);
     this.pid = new Random(`${seed}/pid`).int(2, PID_MAX);
     this.store = store;
     this.#observer = observer;
@@ -85,7 +88,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
 
   /** Starts the user's code. */
   start(run: () => unknown): void {
-    const begin = async (): Promise<void> => {
+    const runUserCode = async (): Promise<void> => {
       try {
         await run();
       } catch (error) {
@@ -95,7 +98,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     };
     this.runSoon(() => {
       this.isLoading = true;
-      void begin();
+      void runUserCode();
     });
   }
 
@@ -114,18 +117,18 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   }
 
   nowMs(): number {
-    this.#aheadMs += this.#countClockRead();
-    return this.store.time.nowMs() + this.#aheadMs;
+    this.#busyWaitMs += this.#countClockRead();
+    return this.store.time.nowMs() + this.#busyWaitMs;
   }
 
   wallMs(): number {
     return Math.floor(EPOCH_MS + this.nowMs() + this.#wallOffsetMs);
   }
 
-  timer(ms: number, run: () => void, repeats: boolean): () => void {
+  setTimer(ms: number, run: () => void, isRepeating: boolean): () => void {
     this.isLoading = false;
     this.timerCount += 1;
-    const stop = this.#startTimer(ms === 0 ? this.#countClockRead() : ms, run, repeats, true);
+    const stop = this.#startTimer(ms === 0 ? this.#countClockRead() : ms, run, isRepeating, true);
     return () => {
       if (stop()) this.timerCount -= 1;
     };
@@ -158,7 +161,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     const isStep = request !== undefined;
     if (request !== undefined && reply !== undefined) this.#observer.onResponse(request, reply);
     if (!isStep) this.hasWaited = true;
-    this.#readCount = 0;
+    this.#clockReadCount = 0;
     this.#resume(
       () => {
         if (isStep) this.#observer.onEvent({ kind: 'step', request, reply });
@@ -176,11 +179,11 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   thaw(): void {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
-    // Node.js runs timers first. Each call is an event of its own, so that promises run in between.
-    const callbacks = this.#deferred.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
-    this.#deferred = [];
+    // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that promises can continue in between.
+    const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
+    this.#deferredCallbacks = [];
     for (const { run, isTimer } of callbacks)
-      this.store.alarm(0, () => this.#resume(run, { isStep: false, isTimer }));
+      this.store.setAlarm(0, () => this.#resume(run, { isStep: false, isTimer }));
   }
 
   /** Disconnects the process from the store. */
@@ -203,13 +206,14 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     this.#wallOffsetMs = 0;
   }
 
+  /** Counts a clock read, and returns the time that it costs. The cost is 0 unless the process is busy-waiting. */
   #countClockRead(): number {
-    this.#readCount += 1;
-    return this.#readCount > READINGS_MAX ? READING_MS : 0;
+    this.#clockReadCount += 1;
+    return this.#clockReadCount > CLOCK_READS_MAX ? CLOCK_READ_COST_MS : 0;
   }
 
-  /** @returns a function that stops the timer, and returns whether it was active */
-  #startTimer(ms: number, run: () => void, repeats: boolean, isStep: boolean): () => boolean {
+  /** Returns a function that stops the timer. That function returns whether the timer was still active. */
+  #startTimer(ms: number, run: () => void, isRepeating: boolean, isStep: boolean): () => boolean {
     let isActive = true;
     const stop = (): boolean => {
       const wasActive = isActive;
@@ -218,7 +222,7 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
     };
     const fire = (): void => {
       if (!isActive) return;
-      if (repeats) arm();
+      if (isRepeating) arm();
       else if (stop() && isStep) this.timerCount -= 1;
       if (isStep) {
         this.hasWaited = true;
@@ -227,8 +231,8 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
       run();
     };
     const arm = (): void =>
-      this.store.alarm(ms, () => {
-        if (ms >= 1) this.#readCount = 0;
+      this.store.setAlarm(ms, () => {
+        if (ms >= 1) this.#clockReadCount = 0;
         if (isActive) this.#resume(fire, { isStep, isTimer: true });
       });
     arm();
@@ -242,15 +246,15 @@ export class SimProcess implements ProcessEnvironment, Clock, Program, Holder {
   ): void {
     if (this.isDead) return;
     if (isStep && !this.#isFrozen) {
-      this.steps += 1;
+      this.stepCount += 1;
       this.lastStepMs = this.nowMs();
       this.#observer.beforeStep();
       // A fault at this step may have disconnected the process, in which case the response is lost.
       if (!isTimer && !this.isConnected) return;
     }
-    if (this.#isFrozen) this.#deferred.push({ run, isTimer });
+    if (this.#isFrozen) this.#deferredCallbacks.push({ run, isTimer });
     else if (!this.isDead)
-      this.store.time.runClientCode(() => CALLER.run(this, () => this.#runAndReportErrors(run)));
+      this.store.time.runClientCode(() => CURRENT_ENV.run(this, () => this.#runAndReportErrors(run)));
   }
 
   #runAndReportErrors(run: () => void): void {

@@ -3,29 +3,32 @@ import { AsyncResource, createHook, executionAsyncId } from 'node:async_hooks';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
 import { getValueAtPath } from '../../lib/validate.ts';
-import { CALLER } from './globals.ts';
+import { CURRENT_ENV } from './globals.ts';
 import { ModuleLoadDetector } from './modules.ts';
 
-/** Resources that stay within the process. */
+/** Types of async resources that involve no I/O, and are ignored. */
 const INTERNAL_TYPES = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
 /**
- * Work that ends by itself, with the same result each time. Native addons such as bcrypt give their work a name that ends in
- * `Worker`.
+ * Types of async work that finishes by itself, with the same result each time. Native addons such as bcrypt give their work a
+ * name that ends in `Worker`.
  */
 const FINITE_WORK_TYPES = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
 /** Resources that may compute for a long time before they respond. */
 const SLOW_TYPES = /^(?:FSREQ|PROCESS|WORKER)|Worker$/;
-const RESOURCE_NAMES: readonly (readonly [type: RegExp, what: string])[] = [
+const RESOURCE_NAMES: readonly (readonly [type: RegExp, description: string])[] = [
   [/^(?:FS|FILE|DIR|STAT)/, 'a file'],
   [/^(?:TCP|TLS|UDP|PIPE|HTTP|GETADDR|GETNAME|QUERY)/, 'a socket'],
   [/^PROCESS/, 'a child process'],
   [/^(?:WORKER|MESSAGEPORT)/, 'a thread'],
   [/^Timeout/, 'a real timer from a function that was saved before the simulation began'],
 ];
-const PLACES_MAX = 5;
+const LOCATIONS_MAX = 5;
 /** The number of stack frames that are searched for a line of user code. */
 const FRAMES_MAX = 30;
-/** How long, in real time, virtual time waits for a resource that may never respond, and for one that is {@link SLOW_TYPES}. */
+/**
+ * How long virtual time waits for a resource that may never respond, in real milliseconds. The second limit applies to
+ * {@link SLOW_TYPES}.
+ */
 const WAIT_MS_MAX = 1000;
 const SLOW_WAIT_MS_MAX = 60_000;
 
@@ -41,44 +44,45 @@ interface CodeState {
   readonly isIdle: boolean;
   /** Whether a process has started and has not done anything yet. It may be loading a module, which cannot be detected. */
   readonly isLoading: boolean;
-  /** Whether the run has been aborted. */
-  readonly isStopped: boolean;
+  readonly isAborted: boolean;
 }
 
 /** Tracks the real resources that simulated code opens, until `close()` is called. Tracking makes simulated code slow. */
 export class RealResources {
-  readonly modules: ModuleLoadDetector = new ModuleLoadDetector();
+  readonly moduleLoadDetector: ModuleLoadDetector = new ModuleLoadDetector();
   /** Describes the first few resources, and the lines that opened them. */
-  readonly places: Set<string> = new Set();
-  /** Whether simulated code has used any real resource. */
-  hasSeen = false;
-  /** Whether a wait for a process to load has timed out before. */
+  readonly locations: Set<string> = new Set();
+  hasUsedResources = false;
+  /**
+   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time does not wait for that
+   * again.
+   */
   #hasLoadTimedOut = false;
   /** The work in progress and the open resources, by async id. */
   readonly #openResources: Map<number, Resource> = new Map();
   /** The line of user code that opened each resource, by async id. */
-  readonly #lines: Map<number, string> = new Map();
+  readonly #sourceLines: Map<number, string> = new Map();
   readonly #hook: ReturnType<typeof createHook> = createHook({
     init: (id, type, _, resource) => {
-      if (type === 'PROMISE' || CALLER.getStore() === undefined) return;
-      // Libraries create these for their own tasks, such as the requests that they handle.
+      if (type === 'PROMISE' || CURRENT_ENV.getStore() === undefined) return;
+      // Libraries create `AsyncResource` objects to track their own tasks, such as requests. They are not real resources.
       if (resource instanceof AsyncResource) return;
-      // Node.js uses such timers itself.
+      // Node.js uses unreferenced timers internally.
       if (type === 'Timeout' && !keepsProcessAlive(resource)) return;
       // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of that call.
-      const line = findCallingLine() ?? this.#lines.get(executionAsyncId());
-      if (line !== undefined) this.#lines.set(id, line);
+      const line = findCallingLine() ?? this.#sourceLines.get(executionAsyncId());
+      if (line !== undefined) this.#sourceLines.set(id, line);
       if (INTERNAL_TYPES.test(type)) return;
-      this.hasSeen = true;
+      this.hasUsedResources = true;
       this.#openResources.set(id, { type, handle: new WeakRef(resource) });
-      const [, what] = RESOURCE_NAMES.find(([pattern]) => pattern.test(type)) ?? [];
-      // Unnamed work, such as a hash, always has the same result.
-      if (what === undefined || this.places.size >= PLACES_MAX) return;
-      if (line !== undefined) this.places.add(`${what} ${line}`);
-      else if (this.places.size === 0) this.places.add(what);
+      const [, description] = RESOURCE_NAMES.find(([pattern]) => pattern.test(type)) ?? [];
+      // Work that is not in `RESOURCE_NAMES`, such as hashing, is deterministic and need not be reported.
+      if (description === undefined || this.locations.size >= LOCATIONS_MAX) return;
+      if (line !== undefined) this.locations.add(`${description} ${line}`);
+      else if (this.locations.size === 0) this.locations.add(description);
     },
     after: (id) => {
-      // A compression calls back once for each chunk.
+      // A zlib handle calls back once for each chunk, so it is still open after a callback.
       if (this.#openResources.get(id)?.type !== 'ZLIB') this.#forget(id);
     },
     destroy: (id) => this.#forget(id),
@@ -89,23 +93,23 @@ export class RealResources {
   }
 
   /**
-   * Returns whether virtual time has to wait. It always waits for work, and for open resources only if the code is otherwise
-   * idle.
+   * Returns whether virtual time has to wait. It always waits for work that finishes by itself. It waits for other resources,
+   * such as open sockets, only if the code is otherwise idle.
    */
-  isAwaited(code: CodeState): boolean {
+  shouldWait(code: CodeState): boolean {
     return this.#getWaitLimitMs(code) > 0;
   }
 
-  /** Waits in real time until nothing is awaited. It gives up only on resources that may never respond. */
+  /** Waits in real time until `shouldWait()` is false. The wait times out only for resources that may never respond. */
   async waitForWork(code: CodeState): Promise<void> {
-    let [waitLimitMs, sinceMs] = [0, 0];
-    while (!code.isStopped) {
+    let [waitLimitMs, waitStartMs] = [0, 0];
+    while (!code.isAborted) {
       const currentLimitMs = this.#getWaitLimitMs(code);
       if (currentLimitMs === 0) return;
       // The time spent on slow work does not count against the resource that comes next.
-      if (currentLimitMs !== waitLimitMs) [waitLimitMs, sinceMs] = [currentLimitMs, performance.now()];
-      this.hasSeen = true;
-      if (performance.now() - sinceMs > waitLimitMs && !this.modules.areLoading) {
+      if (currentLimitMs !== waitLimitMs) [waitLimitMs, waitStartMs] = [currentLimitMs, performance.now()];
+      this.hasUsedResources = true;
+      if (performance.now() - waitStartMs > waitLimitMs && !this.moduleLoadDetector.isLoading) {
         this.#hasLoadTimedOut = code.isLoading;
         for (const [id, { type }] of this.#openResources) if (type !== 'ZLIB') this.#openResources.delete(id);
         return;
@@ -120,12 +124,12 @@ export class RealResources {
     return ms;
   }
 
-  /** Forgets what was seen so far, and returns whether any resource was used. */
+  /** Clears the record of used resources, and returns whether any resource was used. */
   reset(): boolean {
-    const { hasSeen } = this;
-    this.hasSeen = false;
-    this.places.clear();
-    return hasSeen;
+    const { hasUsedResources } = this;
+    this.hasUsedResources = false;
+    this.locations.clear();
+    return hasUsedResources;
   }
 
   close(): void {
@@ -139,7 +143,7 @@ export class RealResources {
 
   #forget(id: number): void {
     this.#openResources.delete(id);
-    this.#lines.delete(id);
+    this.#sourceLines.delete(id);
   }
 }
 
@@ -178,7 +182,7 @@ function keepsProcessAlive(resource: object): boolean {
 function findCallingLine(): string | undefined {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = FRAMES_MAX;
-  const lines = (new Error('place').stack ?? '').split('\n').slice(1);
+  const lines = (new Error('stack trace').stack ?? '').split('\n').slice(1);
   Error.stackTraceLimit = stackTraceLimit;
   return lines.find(isUserFrame)?.trim();
 }

@@ -1,4 +1,7 @@
-/** Runs asynchronous code many times against a simulated store, in virtual time and with faults. A failure reports its events. */
+/**
+ * Runs asynchronous code many times against a simulated store, in virtual time and with faults. A failure is reported with the
+ * events that led to it.
+ */
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../../lib/errors.ts';
 import { type OptionValidators, checkFunction, checkOptions } from '../../lib/options.ts';
@@ -13,10 +16,16 @@ import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
 import { describeChangingValues, explainFailure, formatList, describeNondeterminism } from './explain.ts';
 import { type FaultPlan, type LongFault, hasNodeFaults, listSingleFaults } from './faults.ts';
-import { CALLER, simulateGlobals } from './globals.ts';
+import { CURRENT_ENV, simulateGlobals } from './globals.ts';
 import { createIdMask } from './ids.ts';
 import { RealResources } from './real-resources.ts';
-import { type Body, NODES, NODES_WITHOUT_FAULTS, type RunResult, runOnce } from './run.ts';
+import {
+  type TestBody,
+  DEFAULT_NODE_COUNT,
+  NODE_COUNT_WITHOUT_FAULTS,
+  type RunResult,
+  runOnce,
+} from './run.ts';
 import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
 import { describeAbandoned, createIncompleteError } from './coverage.ts';
@@ -30,17 +39,20 @@ const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   signal: expectAbortSignal,
 };
 /** The default timeout of a test in common test runners. */
-const TIMEOUT_MS = 5000;
+const DEFAULT_TIMEOUT_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
 const DEADLINE_FRACTION = 0.9;
-/** After all single faults, runs with random faults continue up to this total number of runs and this much real time. */
-const RUNS = 200;
-const SPARE_MS = 3000;
+/**
+ * After all single faults have been tried, runs with random faults continue until the search has made this many runs in total, or
+ * has taken this much real time.
+ */
+const RUNS_MAX = 200;
+const RANDOM_RUNS_DEADLINE_MS = 3000;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
-const HANG_TIMEOUT_MS = 600_000;
+const DEFAULT_HANG_TIMEOUT_MS = 600_000;
 /** How often the first run may be retried until two runs in a row are identical. */
-const REPEATS_MAX = 2;
+const BASELINE_RETRIES_MAX = 2;
 
 /**
  * Runs `body` against a simulated store, once for each seed, in virtual time and with injected faults. If `OXIDE_SEED` is set in
@@ -59,19 +71,26 @@ const REPEATS_MAX = 2;
  *   assert.equal(await client.getText('visits'), '2');
  * });
  */
-export async function simulate(options: SimulateOptions, body: Body): Promise<SimulationReport> {
+export async function simulate(options: SimulateOptions, body: TestBody): Promise<SimulationReport> {
   checkFunction('simulate({}, …)', body);
-  const { seeds, timeoutMs = TIMEOUT_MS, ...others } = checkOptions('simulate()', options, OPTION_VALIDATORS);
-  if (CALLER.getStore() !== undefined)
+  const {
+    seeds,
+    timeoutMs = DEFAULT_TIMEOUT_MS,
+    ...searchOptions
+  } = checkOptions('simulate()', options, OPTION_VALIDATORS);
+  if (CURRENT_ENV.getStore() !== undefined)
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
-  // Jest gives each file a global object of its own, which only functions of that file can reach.
+  // Jest gives each test file its own global object. The `Function` constructor of the body is the only way to reach it from
+  // here.
   const realm: unknown = await body.constructor('return globalThis')();
   const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis);
-  const search = new Search(others, body);
+  const search = new SeedSearch(searchOptions, body);
   try {
     const seedRange =
       parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
-    return await (seedRange === undefined ? search.runInTime(timeoutMs) : search.run(seedRange));
+    return await (seedRange === undefined
+      ? search.runUntilTimeout(timeoutMs)
+      : search.runSeedRange(seedRange));
   } finally {
     search.close();
     restoreGlobals();
@@ -88,9 +107,9 @@ function parseSeedRange(text: string | undefined): readonly [number, number] | u
 type SearchOptions = Omit<SimulateOptions, 'seeds' | 'timeoutMs'>;
 
 /** Searches for a seed that fails. */
-class Search {
+class SeedSearch {
   readonly #options: SearchOptions;
-  readonly #body: Body;
+  readonly #body: TestBody;
   readonly #abortController: AbortController = new AbortController();
   readonly #forwardAbort = (): void => this.#abortController.abort(this.#options.signal?.reason);
   #timer: NodeJS.Timeout | undefined;
@@ -99,13 +118,13 @@ class Search {
   /** A run without faults that passed. */
   #faultlessRun: RunResult | undefined;
   /**
-   * The planned faults from seed 2 on: first none, then each single fault. The list is empty until a run without faults has
-   * passed.
+   * The fault of each seed from 2 on, indexed by seed - 2. Seed 2 has no fault, and each later seed has one single fault. The
+   * list is empty until a run without faults has passed.
    */
-  #plans: (LongFault | undefined)[] = [];
+  #plannedFaults: (LongFault | undefined)[] = [];
   /** The number of nodes in runs that inject no faults into nodes. */
-  #nodes = NODES_WITHOUT_FAULTS;
-  #runs = 0;
+  #nodeCount = NODE_COUNT_WITHOUT_FAULTS;
+  #runCount = 0;
   /** The number of single faults tried so far. */
   #triedFaultCount = 0;
   #virtualMs = 0;
@@ -115,7 +134,7 @@ class Search {
   /** Real resources are tracked only while runs use some, since tracking makes runs slow. */
   #resources: RealResources | undefined = new RealResources();
 
-  constructor(options: SearchOptions, body: Body) {
+  constructor(options: SearchOptions, body: TestBody) {
     this.#options = options;
     this.#body = body;
     if (options.signal?.aborted === true) this.#forwardAbort();
@@ -126,26 +145,26 @@ class Search {
    * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all single faults are
    * tried.
    */
-  async runInTime(timeoutMs: number): Promise<SimulationReport> {
-    const beganMs = performance.now();
-    const isTimeLeft = (): boolean => performance.now() < beganMs + SPARE_MS;
-    this.#deadlineMs = beganMs + DEADLINE_FRACTION * timeoutMs;
+  async runUntilTimeout(timeoutMs: number): Promise<SimulationReport> {
+    const startMs = performance.now();
+    const hasTimeLeft = (): boolean => performance.now() < startMs + RANDOM_RUNS_DEADLINE_MS;
+    this.#deadlineMs = startMs + DEADLINE_FRACTION * timeoutMs;
     this.#startTimer();
     try {
-      await this.#run((seed) => this.#isPlanned(seed) || (seed <= RUNS && isTimeLeft()));
+      await this.#runSeeds((seed) => this.#isPlanned(seed) || (seed <= RUNS_MAX && hasTimeLeft()));
     } catch (error) {
       if (error !== OUT_OF_TIME) throw error;
-      if (this.#faultlessRun !== undefined && this.#runs === 0) this.#countRun(this.#faultlessRun);
-      const tried = this.#triedFaultCount;
-      const pointCount = this.#faultlessRun && this.#plans.length - 1;
-      const isLoading = this.#resources?.modules.areLoading === true;
-      if (pointCount === undefined || tried < pointCount)
+      if (this.#faultlessRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultlessRun);
+      const triedPointCount = this.#triedFaultCount;
+      const pointCount = this.#faultlessRun && this.#plannedFaults.length - 1;
+      const isLoading = this.#resources?.moduleLoadDetector.isLoading === true;
+      if (pointCount === undefined || triedPointCount < pointCount)
         throw createIncompleteError({
           spentMs: DEADLINE_FRACTION * timeoutMs,
-          tried,
-          places: pointCount,
+          triedPointCount,
+          pointCount: pointCount,
           isLoading,
-          lines: this.#failureTrace.lines,
+          traceLines: this.#failureTrace.lines,
         });
     }
     return this.#report;
@@ -153,19 +172,22 @@ class Search {
 
   #startTimer(): void {
     if (this.#deadlineMs === undefined) return;
-    const leftMs = Math.max(0, this.#deadlineMs - performance.now());
-    this.#timer = setTimeout(() => this.#abortController.abort(OUT_OF_TIME), leftMs);
+    const remainingMs = Math.max(0, this.#deadlineMs - performance.now());
+    this.#timer = setTimeout(() => this.#abortController.abort(OUT_OF_TIME), remainingMs);
   }
 
-  /** Runs these seeds, however long that takes. */
-  async run([first, last]: readonly [number, number]): Promise<SimulationReport> {
-    await this.#run((seed) => seed <= last, first);
+  /** Runs a range of seeds without a time limit. */
+  async runSeedRange([first, last]: readonly [number, number]): Promise<SimulationReport> {
+    await this.#runSeeds((seed) => seed <= last, first);
     return this.#report;
   }
 
-  /** @param first the seed to continue with after seeds 1 and 2, which always run to find the fault injection points */
-  async #run(isWanted: (seed: number) => boolean, first = 3): Promise<void> {
-    for (let seed = 1; isWanted(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, first)) {
+  /**
+   * Runs seeds for as long as `shouldRun` returns true. Seeds 1 and 2 come first, because they find the fault injection points.
+   * The search then continues with `nextSeed`.
+   */
+  async #runSeeds(shouldRun: (seed: number) => boolean, nextSeed = 3): Promise<void> {
+    for (let seed = 1; shouldRun(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, nextSeed)) {
       const result = await (seed === 1 ? this.#runBaseline() : this.#trySeed(seed));
       this.#countRun(result);
       if (seed === 2) this.#planFaults(result);
@@ -174,13 +196,13 @@ class Search {
   }
 
   #countRun({ atMs, log }: RunResult): void {
-    this.#runs += 1;
+    this.#runCount += 1;
     this.#virtualMs += atMs;
-    this.#hash.text(log.hash);
+    this.#hash.addText(log.hash);
   }
 
   get #report(): SimulationReport {
-    return { runs: this.#runs, virtualMs: this.#virtualMs, hash: this.#hash.hex() };
+    return { runs: this.#runCount, virtualMs: this.#virtualMs, hash: this.#hash.toHex() };
   }
 
   close(): void {
@@ -194,31 +216,35 @@ class Search {
     // The very first run may be loading modules, so its failure does not count.
     let previousRun = await this.#runSeed(1);
     this.#planFaults(previousRun);
-    for (let left = REPEATS_MAX; ; left--) {
+    for (let retriesLeft = BASELINE_RETRIES_MAX; ; retriesLeft--) {
       this.#resetResourceTracking();
       const baseline = await this.#trySeed(1);
-      const places = new Set(this.#resources?.places);
+      const places = new Set(this.#resources?.locations);
       this.#planFaults(baseline);
       if (baseline.log.structureHash === previousRun.log.structureHash) {
         if (baseline.log.hash !== previousRun.log.hash)
           process.emitWarning(describeChangingValues(previousRun, baseline));
         this.#resetResourceTracking();
         if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${formatList(places)}`);
-        if (baseline.abandoned.length > 0) process.emitWarning(describeAbandoned(baseline.abandoned));
+        if (baseline.abandonedNames.length > 0)
+          process.emitWarning(describeAbandoned(baseline.abandonedNames));
         return baseline;
       }
-      if (left === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, places));
+      if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, places));
       previousRun = baseline;
     }
   }
 
   /** Plans faults for each point where a process waits. */
   #planFaults(result: RunResult): void {
-    if (result.isFailed) return;
+    if (result.hasFailed) return;
     this.#faultlessRun = result;
-    const { log, processes, hasShownNodes } = result;
-    if (hasShownNodes) this.#nodes = NODES;
-    this.#plans = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(log, processes))];
+    const { log, processes, hasExposedNodes } = result;
+    if (hasExposedNodes) this.#nodeCount = DEFAULT_NODE_COUNT;
+    this.#plannedFaults = [
+      undefined,
+      ...(this.#options.faults === false ? [] : listSingleFaults(log, processes)),
+    ];
   }
 
   /** Stops tracking real resources once a run has used none. */
@@ -230,7 +256,7 @@ class Search {
 
   async #trySeed(seed: number): Promise<RunResult> {
     const result = await this.#runSeed(seed);
-    if (!result.isFailed) return this.#tryShortenFault(seed, result) ? this.#trySeed(seed) : result;
+    if (!result.hasFailed) return this.#tryShortenFault(seed, result) ? this.#trySeed(seed) : result;
     // A failure is explained even beyond the time limit.
     clearTimeout(this.#timer);
     if (await this.#hasMissedResources(seed)) {
@@ -238,15 +264,16 @@ class Search {
       return this.#trySeed(seed);
     }
     throw await explainFailure(seed, result, {
-      rerun: (only, isLogged) => this.#runSeed(seed, only, isLogged),
-      places: this.#resources?.places ?? new Set(),
+      rerun: (faultNames, shouldRecordEvents) => this.#runSeed(seed, faultNames, shouldRecordEvents),
+      resourceLocations: this.#resources?.locations ?? new Set(),
       // A run with a single fault is known to pass without that fault.
-      isSimple: this.#getSingleFault(seed) !== undefined,
+      hasSingleFault: this.#getSingleFault(seed) !== undefined,
     });
   }
 
   /**
-   * Repeats a failed run with tracking enabled, and returns whether it uses real resources. Code may use them only after a fault.
+   * Repeats a failed run with resource tracking enabled, and returns whether it uses real resources. Tracking may have been
+   * turned off too early, because some code uses real resources only after a fault.
    */
   async #hasMissedResources(seed: number): Promise<boolean> {
     if (this.#resources !== undefined) return false;
@@ -257,33 +284,34 @@ class Search {
   }
 
   /**
-   * Shortens a fault that outlasted the test, and returns whether it did. A process must resume for its late actions to be
-   * tested.
+   * Shortens a fault that outlasted the test, and returns whether it did so. Otherwise the process would never resume, and what
+   * it does after the fault would not be tested.
    */
-  #tryShortenFault(seed: number, { isCutShort }: RunResult): boolean {
+  #tryShortenFault(seed: number, { hasActiveFault }: RunResult): boolean {
     const single = this.#getSingleFault(seed);
-    const [ms, ...shorterMs] = single?.shorterMs ?? [];
-    if (!isCutShort || single === undefined || ms === undefined) return false;
-    this.#plans[seed - 2] = { ...single, ms, shorterMs };
+    const [durationMs, ...fallbackDurationsMs] = single?.fallbackDurationsMs ?? [];
+    if (!hasActiveFault || single === undefined || durationMs === undefined) return false;
+    this.#plannedFaults[seed - 2] = { ...single, durationMs, fallbackDurationsMs };
     return true;
   }
 
   #getSingleFault(seed: number): LongFault | undefined {
-    return this.#isPlanned(seed) ? this.#plans[seed - 2] : undefined;
+    return this.#isPlanned(seed) ? this.#plannedFaults[seed - 2] : undefined;
   }
 
   #isPlanned(seed: number): boolean {
-    return seed === 1 || seed - 2 < this.#plans.length;
+    return seed === 1 || seed - 2 < this.#plannedFaults.length;
   }
 
-  #runSeed(seed: number, only?: ReadonlySet<string>, isLogged = false): Promise<RunResult> {
-    const { hangTimeoutMs = HANG_TIMEOUT_MS } = this.#options;
+  #runSeed(seed: number, faultNames?: ReadonlySet<string>, shouldRecordEvents = false): Promise<RunResult> {
+    const { hangTimeoutMs = DEFAULT_HANG_TIMEOUT_MS } = this.#options;
     const { signal } = this.#abortController;
     signal.throwIfAborted();
-    const faults = this.#getFaultPlan(seed, only);
+    const faults = this.#getFaultPlan(seed, faultNames);
     // A single fault needs the seed of the run in which its injection point was found.
     const runSeed = faults.kind === 'seed' ? seed : 1;
-    const { nodes = seed === 1 || hasNodeFaults(faults) ? NODES : this.#nodes } = this.#options;
+    const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } =
+      this.#options;
     this.#failureTrace = new FailureTrace();
     return runOnce(
       {
@@ -293,19 +321,19 @@ class Search {
         faults,
         hangTimeoutMs,
         log: new EventLog(),
-        story: this.#failureTrace,
+        failureTrace: this.#failureTrace,
         signal,
         resources: this.#resources,
-        isLogged,
+        shouldRecordEvents,
       },
       this.#body,
     );
   }
 
-  #getFaultPlan(seed: number, only: ReadonlySet<string> | undefined): FaultPlan {
+  #getFaultPlan(seed: number, faultNames: ReadonlySet<string> | undefined): FaultPlan {
     const single = this.#getSingleFault(seed);
     if (single !== undefined) return { kind: 'single', single };
     if (this.#isPlanned(seed)) return { kind: 'none' };
-    return { kind: 'seed', seed, only: this.#options.faults === false ? new Set() : only };
+    return { kind: 'seed', seed, faultNames: this.#options.faults === false ? new Set() : faultNames };
   }
 }

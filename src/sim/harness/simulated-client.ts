@@ -1,4 +1,7 @@
-/** The clients of simulated processes. `connect()` returns one, too, so that production code runs unchanged. */
+/**
+ * Creates the clients of simulated processes. In a simulation, `connect()` also returns such a client, so that production code
+ * runs unchanged.
+ */
 import {
   type ConnectOptions,
   RemoteCluster,
@@ -11,28 +14,28 @@ import type { StatusDocument } from '../../client/status-document.ts';
 import { at } from '../../lib/assert.ts';
 import { isObject } from '../../lib/validate.ts';
 import { toStatusDocument } from '../../server/json-lines/replies.ts';
-import { CALLER } from './globals.ts';
+import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
 import type { SimulatedStore } from './simulated-store.ts';
 
 /**
- * Opens a client of one or several clusters. It is a proxy for one client per process: a program may keep a client globally, and
- * processes and runs share all global state.
+ * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for the calling
+ * process. This is needed because a program may store its client in a global variable, which all processes and runs share.
  *
- * @param owner the process that gets calls made outside of any process
+ * @param owner the process whose client handles calls from outside any process
  */
 export function createSimulatedClient(
   owner: SimProcess,
-  count = 1,
+  clusterCount = 1,
   options: ConnectOptions = {},
 ): RemoteCluster | RemoteShards {
   const clients = new WeakMap<SimProcess, RemoteCluster | RemoteShards>();
   const getCurrentProcess = (): SimProcess => {
-    const caller = CALLER.getStore();
+    const caller = CURRENT_ENV.getStore();
     return caller instanceof SimProcess ? caller : owner;
   };
   const getClient = (process: SimProcess): RemoteCluster | RemoteShards => {
-    const client = clients.get(process) ?? createProcessClient(process, count, options);
+    const client = clients.get(process) ?? createProcessClient(process, clusterCount, options);
     clients.set(process, client);
     return client;
   };
@@ -50,13 +53,13 @@ export function createSimulatedClient(
 
 function createProcessClient(
   process: SimProcess,
-  count: number,
+  clusterCount: number,
   options: ConnectOptions,
 ): RemoteCluster | RemoteShards {
-  const clients = Array.from({ length: count }, (_, i) =>
+  const clients = Array.from({ length: clusterCount }, (_, i) =>
     createClusterClient(process.store.cluster(i), process, options),
   );
-  return count === 1 ? at(clients, 0) : new RemoteShards(clients);
+  return clusterCount === 1 ? at(clients, 0) : new RemoteShards(clients);
 }
 
 function createClusterClient(
@@ -76,7 +79,7 @@ function createClusterClient(
   return Object.assign(client, {
     // Returns the status in the format that it has over the network.
     async status(): Promise<StatusDocument> {
-      process.store.hasShownNodes = true;
+      process.store.hasExposedNodes = true;
       const response = await client.fetchStatus();
       if (response.kind === 'document') return response.document;
       // The round trip through JSON turns infinite numbers into null, as the network would.
@@ -86,7 +89,7 @@ function createClusterClient(
   });
 }
 
-setSimulatedConnect((count, options) => {
-  const caller = CALLER.getStore();
-  return caller instanceof SimProcess ? createSimulatedClient(caller, count, options) : undefined;
+setSimulatedConnect((clusterCount, options) => {
+  const caller = CURRENT_ENV.getStore();
+  return caller instanceof SimProcess ? createSimulatedClient(caller, clusterCount, options) : undefined;
 });

@@ -14,7 +14,8 @@ import { deriveRunSeed } from '../time-travel/run-settings.ts';
 /** Idle nodes quiesce at once, because heartbeats would take most of the time of a run, and no program can observe them. */
 const QUIESCE_AFTER_MS = 1;
 /**
- * Processes start when the store has had a leader for a while, as in production. A new leader logs the lease clock more often.
+ * Processes start when the store has had a leader for a while, as in production. A newly elected leader would be atypical,
+ * because it writes the lease clock to the log more often.
  */
 const WARM_UP_MS = 5000;
 /** A duration that is shorter than the time between any two events. */
@@ -26,14 +27,14 @@ export class SimulatedStore {
   readonly clients: VirtualClients;
   readonly nodes: readonly StoreNode[];
   /** Whether a program has seen how many nodes there are. */
-  hasShownNodes = false;
+  hasExposedNodes = false;
   readonly seed: number;
   readonly #run: VirtualRun;
   readonly #startingNodes: Set<number> = new Set();
   /** All clusters of the run. The first one drives the clock. */
   readonly clusters: SimulatedStore[];
   /** The time of this cluster's next event. The first cluster does not use it. */
-  #dueMs = Infinity;
+  #nextEventMs = Infinity;
 
   /** @param clusters the clusters that the run already has */
   constructor(seed: number, nodeCount: number, clusters: SimulatedStore[] = []) {
@@ -47,29 +48,29 @@ export class SimulatedStore {
       settings: {
         seed,
         nodes: ids,
-        founders: ids,
+        initialMembers: ids,
         cluster: 'demo',
         engine: 'memory',
-        run: 1,
+        runNumber: 1,
         eager: [],
         broken: undefined,
         quiesceAfterMs: QUIESCE_AFTER_MS,
       },
       host,
       observer: {
-        started: (id) => void this.#startingNodes.add(id),
-        observed: (id) => {
+        onNodeStarted: (id) => void this.#startingNodes.add(id),
+        onTurnFinished: (id) => {
           if (this.#startingNodes.delete(id)) this.clients.handleNodeUp(id);
           this.clients.setLeader(run.scheduler.leader);
           this.clients.afterTurn(id);
         },
-        wentDown: (id) => {
+        onNodeDown: (id) => {
           this.clients.handleNodeDown(id);
           this.clients.setLeader(run.scheduler.leader);
         },
-        submitted: () => undefined,
-        replied: () => undefined,
-        lost: () => undefined,
+        onRequestSubmitted: () => undefined,
+        onReply: () => undefined,
+        onRequestLost: () => undefined,
       },
       onResponse: (id, response) => this.clients.deliverResponse(id, response),
       logAction: () => undefined,
@@ -89,28 +90,28 @@ export class SimulatedStore {
     return this.clusters[index] ?? new SimulatedStore(this.seed + index, this.nodes.length, this.clusters);
   }
 
-  /** Waits until the store has a leader. */
-  async begin(): Promise<void> {
+  /** Runs the store until it has had a leader for a while. */
+  async warmUp(): Promise<void> {
     await this.time.runFor(WARM_UP_MS, () => false);
   }
 
-  /** Calls back after `ms`, before all other events of that moment. */
-  alarm(ms: number, run: () => void): void {
-    this.scheduler.alarm(ms, run);
+  /** Calls `run` after `ms`, before all other events at that virtual time. */
+  setAlarm(ms: number, run: () => void): void {
+    this.scheduler.setAlarm(ms, run);
   }
 
   /** Runs this cluster's events up to now, and sets an alarm in the first cluster for the next event. */
   #catchUp(): void {
     const { scheduler } = this;
-    const first = at(this.clusters, 0);
-    if (first === this) return;
+    const firstCluster = at(this.clusters, 0);
+    if (firstCluster === this) return;
     scheduler.run(this.time.nowMs() - EPSILON_MS);
     const { nextMs } = scheduler;
-    if (nextMs >= this.#dueMs) return;
-    this.#dueMs = nextMs;
-    first.alarm(nextMs - this.time.nowMs(), () => {
-      if (this.#dueMs !== nextMs) return;
-      this.#dueMs = Infinity;
+    if (nextMs >= this.#nextEventMs) return;
+    this.#nextEventMs = nextMs;
+    firstCluster.setAlarm(nextMs - this.time.nowMs(), () => {
+      if (this.#nextEventMs !== nextMs) return;
+      this.#nextEventMs = Infinity;
       // Only one event runs, so that the promises of clients can continue before the next.
       scheduler.run(nextMs, () => true);
       this.#catchUp();
@@ -136,7 +137,7 @@ export class SimulatedStore {
   }
 
   /** Serializes the run so far for `oxide-kv replay`. */
-  get text(): Promise<string> {
+  get encodedRecording(): Promise<string> {
     const { position } = this.#run;
     return encodeRun({
       version: VERSION,

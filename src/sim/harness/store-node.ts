@@ -1,7 +1,7 @@
 /** A node of the simulated store, as tests and the fault injector see it. */
 import type { VirtualAction } from '../time-travel/api.ts';
 import type { SimulatedNode } from './api.ts';
-import type { Target } from './target.ts';
+import type { FaultTarget } from './target.ts';
 
 const BOOT_MS = 50;
 
@@ -12,7 +12,7 @@ interface Store {
   perform(action: VirtualAction): void;
 }
 
-export class StoreNode implements SimulatedNode, Target {
+export class StoreNode implements SimulatedNode, FaultTarget {
   readonly id: number;
   readonly #store: Store;
 
@@ -58,7 +58,7 @@ export class StoreNode implements SimulatedNode, Target {
     this.#store.perform({ kind: 'clock', node: this.id, clock: this.id % 2 === 0 ? 'gaining' : 'losing' });
   }
 
-  adjust(): void {
+  resetClock(): void {
     this.#store.perform({ kind: 'clock', node: this.id, clock: 'normal' });
   }
 

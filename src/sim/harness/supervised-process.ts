@@ -1,5 +1,5 @@
 /** A user's simulated process across all its restarts. */
-import type { Target } from './target.ts';
+import type { FaultTarget } from './target.ts';
 import type { SimProcess } from './process.ts';
 
 /** The delay after which a supervisor restarts a process that has exited. */
@@ -9,20 +9,20 @@ interface SupervisedProcessOptions {
   readonly name: string;
   readonly restarts: boolean;
   /** Creates the process for one start. Starts are counted from 1. */
-  readonly begin: (bootId: number) => SimProcess;
+  readonly createProcess: (bootId: number) => SimProcess;
   readonly run: (process: SimProcess) => unknown;
 }
 
-export class SupervisedProcess implements Target {
+export class SupervisedProcess implements FaultTarget {
   readonly name: string;
   /** Whether the process is restarted after it ends. The simulation kills only such processes. */
   readonly restarts: boolean;
   readonly done: Promise<void>;
   readonly #options: SupervisedProcessOptions;
-  #finish: () => void = () => undefined;
+  #resolveDone: () => void = () => undefined;
   #process: SimProcess;
   /** The instance that has exited and is waiting to be restarted. */
-  #exited: SimProcess | undefined;
+  #exitedProcess: SimProcess | undefined;
   /** Counts the starts of the process, from 1. */
   bootId = 1;
   isDone = false;
@@ -31,7 +31,7 @@ export class SupervisedProcess implements Target {
     this.#options = options;
     this.name = options.name;
     this.restarts = options.restarts;
-    this.done = new Promise((resolve) => (this.#finish = resolve));
+    this.done = new Promise((resolve) => (this.#resolveDone = resolve));
     this.#process = this.#start();
   }
 
@@ -41,18 +41,18 @@ export class SupervisedProcess implements Target {
   }
 
   crash(): void {
-    this.#exited = undefined;
+    this.#exitedProcess = undefined;
     this.#process.kill();
   }
 
-  /** Must be called when the process has called `process.exit()`. */
-  exit(): void {
+  /** Must be called when the process has called `process.handleExit()`. */
+  handleExit(): void {
     this.crash();
-    if (!this.restarts) return this.#end();
+    if (!this.restarts) return this.#markDone();
     const process = this.#process;
-    this.#exited = process;
-    process.store.alarm(RESTART_MS, () => {
-      if (this.#exited === process) this.restart();
+    this.#exitedProcess = process;
+    process.store.setAlarm(RESTART_MS, () => {
+      if (this.#exitedProcess === process) this.restart();
     });
   }
 
@@ -82,21 +82,21 @@ export class SupervisedProcess implements Target {
     this.#process.skew();
   }
 
-  adjust(): void {
+  resetClock(): void {
     this.#process.adjust();
   }
 
   #start(): SimProcess {
-    const process = this.#options.begin(this.bootId);
+    const process = this.#options.createProcess(this.bootId);
     process.start(async () => {
       await this.#options.run(process);
-      this.#end();
+      this.#markDone();
     });
     return process;
   }
 
-  #end(): void {
+  #markDone(): void {
     this.isDone = true;
-    this.#finish();
+    this.#resolveDone();
   }
 }

@@ -1,10 +1,10 @@
 /** The interface through which faults act on the processes and nodes of a run. */
 import type { FaultControls } from './api.ts';
 
-export interface Target extends FaultControls {
+export interface FaultTarget extends FaultControls {
   readonly name: string;
   /** Makes the target's clock wrong. */
   skew(): void;
   /** Makes the target's clock correct again. */
-  adjust(): void;
+  resetClock(): void;
 }

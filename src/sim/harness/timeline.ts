@@ -4,7 +4,9 @@ import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 
 type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
 
-/** The entries of each process. As in Node.js, a process does not see the entries of another. */
+/**
+ * The performance timeline (marks and measures) of each process. As in Node.js, a process does not see the entries of another.
+ */
 const timelines: WeakMap<ProcessEnvironment, readonly TimelineEntry[]> = new WeakMap();
 
 function getTimeline(env: ProcessEnvironment): readonly TimelineEntry[] {
@@ -38,8 +40,10 @@ function resolveMarkTime(env: ProcessEnvironment, nameOrTime: unknown): unknown 
   return Array.isArray(realMarks) && realMarks.length > 0 ? 0 : nameOrTime;
 }
 
-const measure: Fake = (env, [name, from, to], real) => {
-  const { start, end, duration, detail } = isObject(from) ? from : { start: from, end: to };
+const measure: Fake = (env, [name, startOrOptions, endMark], real) => {
+  const { start, end, duration, detail } = isObject(startOrOptions)
+    ? startOrOptions
+    : { start: startOrOptions, end: endMark };
   const hasEnd = end !== undefined || (start !== undefined && duration !== undefined);
   const times = { start: resolveMarkTime(env, start), end: hasEnd ? resolveMarkTime(env, end) : env.nowMs() };
   return addEntry(env, real(name, { ...times, duration, detail }));
@@ -51,7 +55,7 @@ function findEntries(env: ProcessEnvironment, name: unknown, type: unknown): rea
     .toSorted((a, b) => a.startTime - b.startTime);
 }
 
-const clear =
+const createClearFake =
   (type: string): Fake =>
   (env, [name]) => {
     const removedEntries = new Set(findEntries(env, name, type));
@@ -61,15 +65,15 @@ const clear =
     );
   };
 
-export const PERFORMANCE: Fakes = {
+export const PERFORMANCE_FAKES: Fakes = {
   now: (env) => env.nowMs(),
   mark,
   measure,
   getEntries: (env) => findEntries(env, undefined, undefined),
   getEntriesByName: (env, [name, type]) => findEntries(env, name, type),
   getEntriesByType: (env, [type]) => findEntries(env, undefined, type),
-  clearMarks: clear('mark'),
-  clearMeasures: clear('measure'),
-  // A server that measures its own load finds that it is idle.
+  clearMarks: createClearFake('mark'),
+  clearMeasures: createClearFake('measure'),
+  // The event loop is reported as idle, so that a server that measures its own load never considers itself overloaded.
   eventLoopUtilization: (env) => ({ idle: env.nowMs(), active: 0, utilization: 0 }),
 };

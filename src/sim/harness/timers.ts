@@ -18,14 +18,14 @@ export class Timer {
   #disarm: () => void;
   #isClosed = false;
   #hasRef = true;
-  #number: number | undefined;
+  #numericId: number | undefined;
 
   /** @param ms the delay, which is 0 only for `setImmediate` */
-  constructor(env: ProcessEnvironment, ms: number, run: (this: Timer) => void, repeats = false) {
+  constructor(env: ProcessEnvironment, ms: number, run: (this: Timer) => void, isRepeating = false) {
     this.#env = env;
     // As in Node.js, the callback has the asynchronous context of the code that set the timer.
     const callback = AsyncLocalStorage.bind(() => run.call(this));
-    this.#arm = () => env.timer(ms, callback, repeats);
+    this.#arm = () => env.setTimer(ms, callback, isRepeating);
     this.#disarm = this.#arm();
   }
 
@@ -65,17 +65,21 @@ export class Timer {
   [Symbol.toPrimitive](): number {
     const timers = timersWithIds.get(this.#env) ?? [];
     timersWithIds.set(this.#env, timers);
-    this.#number ??= TIMER_ID_BASE + timers.push(this);
-    return this.#number;
+    this.#numericId ??= TIMER_ID_BASE + timers.push(this);
+    return this.#numericId;
   }
 }
 
-/** Finds a simulated timer by its object or numeric id. @param env the caller's environment, if the caller is simulated */
-export function findTimer(given: unknown, env: ProcessEnvironment | undefined): Timer | undefined {
-  // A timer belongs to its process, whichever code stops it.
-  if (given instanceof Timer) return given;
-  if (env === undefined || (typeof given !== 'number' && typeof given !== 'string')) return undefined;
-  return timersWithIds.get(env)?.[Number(given) - TIMER_ID_BASE - 1];
+/**
+ * Finds a simulated timer by its object or numeric id.
+ *
+ * @param env the caller's environment, if the caller is simulated
+ */
+export function findTimer(timerOrId: unknown, env: ProcessEnvironment | undefined): Timer | undefined {
+  // A timer object can be cleared by any code, even outside its process.
+  if (timerOrId instanceof Timer) return timerOrId;
+  if (env === undefined || (typeof timerOrId !== 'number' && typeof timerOrId !== 'string')) return undefined;
+  return timersWithIds.get(env)?.[Number(timerOrId) - TIMER_ID_BASE - 1];
 }
 
 function normalizeDelay(ms: unknown): number {
@@ -100,47 +104,50 @@ function createAbortError(signal: unknown): Error {
 }
 
 /** Resolves after `ms`, unless the signal in its options is aborted before. */
-function pause(env: ProcessEnvironment, ms: number, value: unknown, options: unknown): Promise<unknown> {
+function sleep(env: ProcessEnvironment, ms: number, value: unknown, options: unknown): Promise<unknown> {
   const signal = getValueAtPath(options, 'signal');
   return new Promise((resolve, reject) => {
-    const waiting = new Timer(env, ms, () => {
-      if (isAbortSignal(signal)) signal.removeEventListener('abort', abort);
+    const timer = new Timer(env, ms, () => {
+      if (isAbortSignal(signal)) signal.removeEventListener('abort', onAbort);
       resolve(value);
     });
-    const abort = (): void => {
-      waiting.close();
+    const onAbort = (): void => {
+      timer.close();
       reject(createAbortError(signal));
     };
     if (!isAbortSignal(signal)) return;
-    if (signal.aborted) abort();
-    else signal.addEventListener('abort', abort, { once: true });
+    if (signal.aborted) onAbort();
+    else signal.addEventListener('abort', onAbort, { once: true });
   });
 }
 
-function nothing(): void {}
+function noop(): void {}
 
 /** Fakes the promise version of `setInterval`. As in Node.js, ticks accumulate while the consumer is busy. */
-async function* ticks(env: ProcessEnvironment, [ms, value, options]: readonly unknown[]): AsyncGenerator {
+async function* generateTicks(
+  env: ProcessEnvironment,
+  [ms, value, options]: readonly unknown[],
+): AsyncGenerator {
   const signal = getValueAtPath(options, 'signal');
-  let due = 0;
-  let wake = nothing;
-  const count = (): void => {
-    due += 1;
+  let pendingTickCount = 0;
+  let wake = noop;
+  const onTick = (): void => {
+    pendingTickCount += 1;
     wake();
   };
-  const interval = new Timer(env, normalizeDelay(ms), count, true);
+  const interval = new Timer(env, normalizeDelay(ms), onTick, true);
   const isAborted = (): boolean => isAbortSignal(signal) && signal.aborted;
-  const abort = (): void => wake();
-  if (isAbortSignal(signal)) signal.addEventListener('abort', abort);
+  const onAbort = (): void => wake();
+  if (isAbortSignal(signal)) signal.addEventListener('abort', onAbort);
   try {
     for (;;) {
-      if (due === 0 && !isAborted()) await new Promise<void>((resolve) => (wake = resolve));
+      if (pendingTickCount === 0 && !isAborted()) await new Promise<void>((resolve) => (wake = resolve));
       if (isAborted()) throw createAbortError(signal);
-      for (; due > 0; due--) yield value;
+      for (; pendingTickCount > 0; pendingTickCount--) yield value;
     }
   } finally {
     interval.close();
-    if (isAbortSignal(signal)) signal.removeEventListener('abort', abort);
+    if (isAbortSignal(signal)) signal.removeEventListener('abort', onAbort);
   }
 }
 
@@ -153,19 +160,19 @@ export function abortAfter(env: ProcessEnvironment, [ms]: readonly unknown[]): A
 }
 
 /** Fakes for the timer functions of `node:timers` and the global object. */
-export const TIMERS: Fakes = {
+export const TIMER_FAKES: Fakes = {
   setTimeout: (env, [run, ms, ...args]) => new Timer(env, normalizeDelay(ms), wrapCallback(run, args)),
   setInterval: (env, [run, ms, ...args]) => new Timer(env, normalizeDelay(ms), wrapCallback(run, args), true),
   setImmediate: (env, [run, ...args]) => new Timer(env, 0, wrapCallback(run, args)),
 };
 /** Fakes for `node:timers/promises`. */
-export const PROMISES: Fakes = {
-  setTimeout: (env, [ms, value, options]) => pause(env, normalizeDelay(ms), value, options),
-  setInterval: ticks,
-  setImmediate: (env, [value, options]) => pause(env, 0, value, options),
+export const PROMISE_TIMER_FAKES: Fakes = {
+  setTimeout: (env, [ms, value, options]) => sleep(env, normalizeDelay(ms), value, options),
+  setInterval: generateTicks,
+  setImmediate: (env, [value, options]) => sleep(env, 0, value, options),
 };
 /** Fakes for the `scheduler` of `node:timers/promises`. */
-export const SCHEDULER: Fakes = {
-  wait: (env, [ms, options]) => pause(env, normalizeDelay(ms), undefined, options),
-  yield: (env) => pause(env, 0, undefined, undefined),
+export const SCHEDULER_FAKES: Fakes = {
+  wait: (env, [ms, options]) => sleep(env, normalizeDelay(ms), undefined, options),
+  yield: (env) => sleep(env, 0, undefined, undefined),
 };

@@ -1,10 +1,9 @@
 /**
  * Records the requests and responses of a cluster's clients, so that linearizability can be checked at any time. A request is
- * recorded when it is sent, because a pending one may have taken effect already.
+ * recorded when it is sent, because it may take effect while it is still pending.
  *
- * To bound memory, only the latest operations of each key are kept, and the key's initial value counts as unknown. Older
- * operations are dropped only at a point where one response alone determines the value, so a linearizable history stays
- * linearizable.
+ * To bound memory, only the latest operations of each key are kept, and the key's initial value is treated as unknown. Older
+ * operations are dropped only up to an operation that alone determines the value, so a linearizable history stays linearizable.
  */
 import type { Clock } from '../../client/clock.ts';
 import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
@@ -17,35 +16,35 @@ import { hadNoEffect } from '../../lib/errors.ts';
 import { RewindableCounter } from './rewindable-counter.ts';
 
 /** At least this many ended operations of a key are kept. */
-const KEPT_MIN = 32;
+const KEPT_OPERATIONS_MIN = 32;
 /**
  * The maximum number of ended operations that are kept for a key. It is high because a write with an unknown outcome may take
  * effect at any time.
  */
-const KEPT_MAX = 500;
+const KEPT_OPERATIONS_MAX = 500;
 /** Beyond this number of keys, the least recently used are forgotten. */
 export const KEYS_MAX = 1000;
 /** Longer keys and values are truncated, and a checksum is appended. */
 const CHARACTERS_MAX = 200;
-/** Operations recorded within this time belong to one moment. */
-const MOMENT_MS = 0.001;
+/** A rewind keeps operations that are up to this much later than its target time, because they count as simultaneous with it. */
+const REWIND_TOLERANCE_MS = 0.001;
 /** The step limit of one check, which amounts to a few milliseconds. */
 const STEPS_MAX = 20_000;
 
 /** The result of checking all responses so far. */
 export interface HistoryStatus {
   /** The number of requests that succeeded or were rejected. */
-  readonly answerCount: number;
-  /** The first responses that contradict each other in every possible order, if there are any. */
-  readonly contradiction: Explanation | undefined;
+  readonly responseCount: number;
+  /** The first linearizability violation that was found, if any. */
+  readonly violation: Explanation | undefined;
   /** The keys that cannot be checked, because other programs write them or too many requests overlapped. */
-  readonly unsure: readonly string[];
+  readonly uncheckableKeys: readonly string[];
 }
 
 /** The source of a request. Each source is one process in the history. */
-export type Source = 'screen' | 'load' | 'others';
+export type RequestSource = 'screen' | 'load' | 'others';
 
-export const PROCESSES: Readonly<Record<Source, number>> = { screen: 1, load: 2, others: 3 };
+export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { screen: 1, load: 2, others: 3 };
 
 /**
  * A step with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is the revision of
@@ -55,10 +54,10 @@ export type ObservedStep = Step & { readonly revision?: number; readonly modRevi
 
 /** Records requests, and checks their responses. */
 export interface History {
-  readonly verdict: HistoryStatus;
+  readonly status: HistoryStatus;
   /** Sends a request and records it. `withResponse` adds the response to the step. */
   record<T>(
-    source: Source,
+    source: RequestSource,
     step: Step,
     send: () => Promise<T>,
     withResponse?: (response: T) => ObservedStep,
@@ -73,54 +72,56 @@ export interface RecordedRequest {
 
 interface KeyHistory {
   /** The operations that have ended, in the order of their ends. */
-  ended: Operation[];
-  /** When more operations than this have ended, the old ones are dropped. */
-  endedMax: number;
-  readonly pending: Set<Operation>;
+  endedOperations: Operation[];
+  /** When `endedOperations` grows beyond this length, old operations are dropped. */
+  trimThreshold: number;
+  readonly pendingOperations: Set<Operation>;
   /** Whether writes that may still take effect were dropped. */
   hasGaps: boolean;
   isChecked: boolean;
 }
 
-/** The history of all clients that report to it. */
+/** The combined history of all clients that record their requests here. */
 export class ClientHistory implements History {
   readonly #clock: Pick<Clock, 'nowMs'>;
   #historyClock = new HistoryClock();
   /** The history of each key, least recently used first. */
-  readonly #keys = new Map<string, KeyHistory>();
+  readonly #keyHistories = new Map<string, KeyHistory>();
   readonly #uncheckableKeys = new Set<string>();
-  /** Whether every write was recorded. Otherwise a contradiction may just be a write that is missing. */
+  /** Whether every write was recorded. If not, an apparent violation may be caused by a missing write. */
   #hasAllWrites = true;
-  readonly #responses = new RewindableCounter();
-  #contradiction: Explanation | undefined;
+  readonly #responseCounter = new RewindableCounter();
+  #violation: Explanation | undefined;
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#clock = clock;
   }
 
   /** Checks the operations that are new since the last call, and returns the result. */
-  get verdict(): HistoryStatus {
-    for (const [key, history] of this.#keys) this.#check(key, history);
+  get status(): HistoryStatus {
+    for (const [key, history] of this.#keyHistories) this.#check(key, history);
     return {
-      answerCount: this.#responses.count,
-      contradiction: this.#contradiction,
-      unsure: [...this.#uncheckableKeys],
+      responseCount: this.#responseCounter.count,
+      violation: this.#violation,
+      uncheckableKeys: [...this.#uncheckableKeys],
     };
   }
 
   /**
-   * Rewinds the history to `atMs`. Later requests never happened, and those that were pending at that time may still take effect.
+   * Rewinds the history to `atMs`. Later requests are removed, and writes that were pending at that time get an unknown outcome.
    */
   rewind(atMs: number): void {
     this.#historyClock = new HistoryClock();
-    const now = this.#historyClock.stamp(atMs + MOMENT_MS);
-    this.#contradiction = undefined;
+    const now = this.#historyClock.createTimestamp(atMs + REWIND_TOLERANCE_MS);
+    this.#violation = undefined;
     this.#uncheckableKeys.clear();
-    this.#responses.rewind(atMs);
-    for (const history of this.#keys.values()) {
-      const startedOperations = [...history.ended, ...history.pending].filter(({ start }) => start <= now);
-      history.pending.clear();
-      history.ended = startedOperations.flatMap((operation) =>
+    this.#responseCounter.rewind(atMs);
+    for (const history of this.#keyHistories.values()) {
+      const startedOperations = [...history.endedOperations, ...history.pendingOperations].filter(
+        ({ start }) => start <= now,
+      );
+      history.pendingOperations.clear();
+      history.endedOperations = startedOperations.flatMap((operation) =>
         operation.end !== undefined && operation.end <= now ? [operation] : withoutResponse(operation),
       );
       history.isChecked = false;
@@ -128,36 +129,36 @@ export class ClientHistory implements History {
   }
 
   /** Must be called when a write could not be recorded. */
-  missedWrite(): void {
+  markWriteMissed(): void {
     this.#hasAllWrites = false;
   }
 
   /** Records a request that is about to be sent. */
-  begin(source: Source, step: Step): RecordedRequest {
+  begin(source: RequestSource, step: Step): RecordedRequest {
     const action = shortenStep(step);
     const { key } = action;
     const history = this.#touchHistory(key);
-    const start = this.#historyClock.stamp(this.#clock.nowMs());
-    const process = PROCESSES[source];
+    const start = this.#historyClock.createTimestamp(this.#clock.nowMs());
+    const process = PROCESS_IDS[source];
     const pendingOperation: Operation = { process, action, start, end: undefined, outcome: 'unknown' };
-    history.pending.add(pendingOperation);
+    history.pendingOperations.add(pendingOperation);
     history.isChecked = false;
     return {
-      end: (outcome, completed) => {
-        history.pending.delete(pendingOperation);
-        if (outcome !== 'unknown') this.#responses.add(this.#clock.nowMs());
-        const end = outcome === 'ok' ? this.#historyClock.stamp(this.#clock.nowMs()) : undefined;
+      end: (outcome, completedStep) => {
+        history.pendingOperations.delete(pendingOperation);
+        if (outcome !== 'unknown') this.#responseCounter.add(this.#clock.nowMs());
+        const end = outcome === 'ok' ? this.#historyClock.createTimestamp(this.#clock.nowMs()) : undefined;
         // A request without effect, or a read without a response, does not constrain the order.
-        if (outcome === 'fail' || (outcome === 'unknown' && completed.kind === 'get')) return;
-        history.ended.push({ process, action: shortenStep(completed), start, end, outcome });
+        if (outcome === 'fail' || (outcome === 'unknown' && completedStep.kind === 'get')) return;
+        history.endedOperations.push({ process, action: shortenStep(completedStep), start, end, outcome });
         history.isChecked = false;
-        if (history.ended.length > history.endedMax) this.#shorten(key, history);
+        if (history.endedOperations.length > history.trimThreshold) this.#trimHistory(key, history);
       },
     };
   }
 
   async record<T>(
-    source: Source,
+    source: RequestSource,
     step: Step,
     send: () => Promise<T>,
     withResponse: (response: T) => Step = () => step,
@@ -173,24 +174,25 @@ export class ClientHistory implements History {
     }
   }
 
+  /** Returns the history of a key, and marks it as the most recently used. */
   #touchHistory(key: string): KeyHistory {
-    const known = this.#keys.get(key);
-    const history = known ?? createHistory();
-    this.#keys.delete(key);
-    this.#keys.set(key, history);
-    const [oldest] = this.#keys;
-    if (this.#keys.size > KEYS_MAX && oldest !== undefined) this.#forget(...oldest);
+    const existingHistory = this.#keyHistories.get(key);
+    const history = existingHistory ?? createHistory();
+    this.#keyHistories.delete(key);
+    this.#keyHistories.set(key, history);
+    const [oldestEntry] = this.#keyHistories;
+    if (this.#keyHistories.size > KEYS_MAX && oldestEntry !== undefined) this.#evictKey(...oldestEntry);
     return history;
   }
 
-  #forget(key: string, history: KeyHistory): void {
+  #evictKey(key: string, history: KeyHistory): void {
     this.#check(key, history);
-    this.#keys.delete(key);
-    // A pending write would be missing if the key is used again.
+    this.#keyHistories.delete(key);
+    // If the key is used again, its new history will lack these writes, which may still take effect.
     if (
       history.hasGaps ||
-      history.pending.size > 0 ||
-      history.ended.some(({ outcome }) => outcome === 'unknown')
+      history.pendingOperations.size > 0 ||
+      history.endedOperations.some(({ outcome }) => outcome === 'unknown')
     )
       this.#hasAllWrites = false;
   }
@@ -198,23 +200,25 @@ export class ClientHistory implements History {
   #check(key: string, history: KeyHistory): void {
     if (history.isChecked) return;
     history.isChecked = true;
-    if (this.#contradiction !== undefined || this.#uncheckableKeys.has(key)) return;
-    const operations = [...history.ended, ...history.pending];
-    const verdict = checkHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
-    if (verdict.kind === 'linearizable') return;
-    if (verdict.kind === 'violation' && this.#hasAllWrites && !history.hasGaps)
-      this.#contradiction = verdict.explanation;
+    if (this.#violation !== undefined || this.#uncheckableKeys.has(key)) return;
+    const operations = [...history.endedOperations, ...history.pendingOperations];
+    const result = checkHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
+    if (result.kind === 'linearizable') return;
+    if (result.kind === 'violation' && this.#hasAllWrites && !history.hasGaps)
+      this.#violation = result.explanation;
     else if (this.#uncheckableKeys.size < KEYS_MAX) this.#uncheckableKeys.add(key);
   }
 
   /** Drops all operations before the last response that alone determines the value of the key. */
-  #shorten(key: string, history: KeyHistory): void {
+  #trimHistory(key: string, history: KeyHistory): void {
     this.#check(key, history);
-    const first = findLastDetermining(history)?.start ?? 0n;
-    const kept = history.ended.filter(({ outcome, start }) => outcome === 'unknown' || start >= first);
-    history.hasGaps ||= kept.length > KEPT_MAX;
-    history.ended = kept.slice(-KEPT_MAX);
-    history.endedMax = 2 * Math.max(KEPT_MIN, history.ended.length);
+    const cutoffTime = findTrimPoint(history)?.start ?? 0n;
+    const keptOperations = history.endedOperations.filter(
+      ({ outcome, start }) => outcome === 'unknown' || start >= cutoffTime,
+    );
+    history.hasGaps ||= keptOperations.length > KEPT_OPERATIONS_MAX;
+    history.endedOperations = keptOperations.slice(-KEPT_OPERATIONS_MAX);
+    history.trimThreshold = 2 * Math.max(KEPT_OPERATIONS_MIN, history.endedOperations.length);
   }
 }
 
@@ -224,24 +228,31 @@ function withoutResponse(operation: Operation): readonly Operation[] {
 }
 
 function createHistory(): KeyHistory {
-  return { ended: [], endedMax: 2 * KEPT_MIN, pending: new Set(), hasGaps: false, isChecked: true };
+  return {
+    endedOperations: [],
+    trimThreshold: 2 * KEPT_OPERATIONS_MIN,
+    pendingOperations: new Set(),
+    hasGaps: false,
+    isChecked: true,
+  };
 }
 
 /**
- * Finds the last operation after which the value of the key was certain, because no other was pending. The latest `KEPT_MIN`
- * operations are excluded.
+ * Finds the last operation after which the value of the key was certain, because it overlapped with no other operation. The
+ * latest `KEPT_OPERATIONS_MIN` operations are excluded.
  */
-function findLastDetermining({ ended, pending }: KeyHistory): Operation | undefined {
-  const succeeded = ended.filter(({ outcome }) => outcome === 'ok');
-  let nextStart = [...pending].reduce<bigint | undefined>(
-    (first, { start }) => pickEarlier(first, start),
+function findTrimPoint({ endedOperations, pendingOperations }: KeyHistory): Operation | undefined {
+  const okOperations = endedOperations.filter(({ outcome }) => outcome === 'ok');
+  let nextStart = [...pendingOperations].reduce<bigint | undefined>(
+    (earliest, { start }) => pickEarlier(earliest, start),
     undefined,
   );
-  for (const [i, operation] of [...succeeded.entries()].toReversed()) {
-    const isAlone =
+  for (const [i, operation] of [...okOperations.entries()].toReversed()) {
+    const hasNoOverlap =
       (nextStart === undefined || getEnd(operation) < nextStart) &&
-      (i === 0 || getEnd(at(succeeded, i - 1)) < operation.start);
-    if (isAlone && i < succeeded.length - KEPT_MIN && isValueDetermining(operation.action)) return operation;
+      (i === 0 || getEnd(at(okOperations, i - 1)) < operation.start);
+    if (hasNoOverlap && i < okOperations.length - KEPT_OPERATIONS_MIN && isValueDetermining(operation.action))
+      return operation;
     nextStart = pickEarlier(nextStart, operation.start);
   }
   return undefined;
@@ -251,7 +262,7 @@ function pickEarlier(a: bigint | undefined, b: bigint): bigint {
   return a === undefined || b < a ? b : a;
 }
 
-/** Whether this operation determines the value of its key. */
+/** Whether the value of the key is known after this action, whatever it was before. */
 function isValueDetermining(action: Action): boolean {
   return action.kind !== 'txn' && (action.kind !== 'cas' || action.swapped === true);
 }

@@ -1,12 +1,12 @@
 /**
- * Explains why a history is not linearizable, by showing a few operations that prove it and the point at which every order gets
- * stuck. This code runs only after a check has found a violation.
+ * Explains why a history is not linearizable. An explanation shows a few operations that prove the violation, and why no order of
+ * them is valid. This code runs only after a check has found a violation.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
-import { type InitialState, compile, type Moves } from './moves.ts';
+import { type InitialState, compileHistory, type CompiledHistory } from './moves.ts';
 import { findDeadEnd } from './search.ts';
-import { shrink, type Suspect, type Suspects } from './shrink.ts';
+import { shrink, type Suspect, type ShrunkHistory } from './shrink.ts';
 
 /** Why a history is not linearizable. */
 export interface Explanation {
@@ -35,17 +35,17 @@ interface Violation {
   readonly history: readonly Operation[];
 }
 
-/** Explains why operations are not linearizable. */
-export function explain({ operations, initialState, steps, history }: Violation): Explanation {
+export function explainViolation({ operations, initialState, steps, history }: Violation): Explanation {
   const suspects = shrink(operations, steps, initialState);
-  // A value that no operation wrote may be an initial one, unless the keys were absent at first.
-  const unexplained = initialState === 'empty' ? findUnexplainedValue(suspects.list, history) : undefined;
-  return unexplained ?? { lines: suspects.list.map(createLine), reason: describeDeadEnd(suspects) };
+  // A read of a value that no operation wrote is a violation only if the keys were initially absent.
+  const simpleExplanation =
+    initialState === 'empty' ? findUnexplainedValue(suspects.suspects, history) : undefined;
+  return simpleExplanation ?? { lines: suspects.suspects.map(createLine), reason: describeDeadEnd(suspects) };
 }
 
-function createLine({ original, weaker }: Suspect): ExplanationLine {
+function createLine({ original, weakened }: Suspect): ExplanationLine {
   const hasResponse = original.outcome === 'ok';
-  const steps = listSteps(weaker.action);
+  const steps = listSteps(weakened.action);
   const texts = steps.map((step) => formatStep(step, hasResponse));
   const omittedCount = listSteps(original.action).length - steps.length;
   if (omittedCount > 0) texts.push(`${omittedCount} more`);
@@ -87,42 +87,42 @@ function quote(value: string | undefined): string {
   return JSON.stringify(isLong ? `${value.slice(0, SHOWN_CHARACTERS_MAX)}…` : value);
 }
 
-/** Looks for the simplest explanation, which is a value that no operation can have written in time. */
+/** Looks for the simplest explanation: an operation saw a value that no other operation can have written before it. */
 function findUnexplainedValue(
   suspects: readonly Suspect[],
   history: readonly Operation[],
 ): Explanation | undefined {
   for (const suspect of suspects) {
-    const { original, weaker } = suspect;
+    const { original, weakened } = suspect;
     if (original.outcome !== 'ok') continue;
-    for (const [index, step] of listSteps(weaker.action).entries()) {
+    for (const [index, step] of listSteps(weakened.action).entries()) {
       const value = getRequiredValue(step);
-      const earlierSteps = listSteps(weaker.action).slice(0, index);
+      const earlierSteps = listSteps(weakened.action).slice(0, index);
       if (value === undefined || earlierSteps.some((earlier) => earlier.key === step.key)) continue;
       const writers = history.filter((other) => other !== original && canWrite(other, step.key, value));
-      const origins = writers.filter(hasEffect);
-      if (origins.some(({ start }) => start <= (original.end ?? start))) continue;
-      const [origin] = origins.length > 0 ? origins.toSorted(byStart) : writers;
-      const witness = origin === undefined ? [] : [{ original: origin, weaker: origin }];
-      const shownSuspects = [suspect, ...witness].toSorted((a, b) => byStart(a.original, b.original));
+      const effectiveWriters = writers.filter(hasEffect);
+      if (effectiveWriters.some(({ start }) => start <= (original.end ?? start))) continue;
+      const [origin] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
+      const writerSuspects = origin === undefined ? [] : [{ original: origin, weakened: origin }];
+      const shownSuspects = [suspect, ...writerSuspects].toSorted((a, b) => byStart(a.original, b.original));
       const [readerNumber, writerNumber] = [
         shownSuspects.indexOf(suspect) + 1,
         shownSuspects.length - shownSuspects.indexOf(suspect),
       ];
-      const found = `#${readerNumber} found ${quote(value)} in ${quote(step.key)}`;
+      const readText = `#${readerNumber} found ${quote(value)} in ${quote(step.key)}`;
       return {
         lines: shownSuspects.map(createLine),
-        reason: `${found}, ${describeOrigin(origin, writerNumber)}`,
+        reason: `${readText}, ${describeOrigin(origin, writerNumber)}`,
       };
     }
   }
   return undefined;
 }
 
-function describeOrigin(origin: Operation | undefined, number: number): string {
+function describeOrigin(origin: Operation | undefined, lineNumber: number): string {
   if (origin === undefined) return 'which no operation wrote';
-  if (!hasEffect(origin)) return `and #${number}, which would have written it, certainly had no effect`;
-  return `and ended before #${number} began to write it`;
+  if (!hasEffect(origin)) return `and #${lineNumber}, which would have written it, certainly had no effect`;
+  return `and ended before #${lineNumber} began to write it`;
 }
 
 /** Returns false for a failed operation, and for a cas whose comparison failed. */
@@ -150,39 +150,42 @@ function canWrite({ action }: Operation, key: string, value: string): boolean {
 const DEAD_END_STEPS_MAX = 500_000;
 
 /** Describes the longest valid order, and why no operation can come next. */
-function describeDeadEnd({ list: suspects, initialState }: Suspects): string {
-  const operations = suspects.map(({ weaker }) => weaker);
-  const moves = compile(operations, initialState);
-  const end = findDeadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
-  if (end === undefined) return `No order of these ${suspects.length} operations fits their responses`;
+function describeDeadEnd({ suspects: suspects, initialState }: ShrunkHistory): string {
+  const operations = suspects.map(({ weakened }) => weakened);
+  const moves = compileHistory(operations, initialState);
+  const deadEnd = findDeadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
+  if (deadEnd === undefined) return `No order of these ${suspects.length} operations fits their responses`;
   const formatNumber = (index: number): string => {
     const operation = moves.moves[index]?.operation;
-    return `#${suspects.findIndex(({ weaker }) => weaker === operation) + 1}`;
+    return `#${suspects.findIndex(({ weakened }) => weakened === operation) + 1}`;
   };
-  const list = (indexes: readonly number[]): string => indexes.map(formatNumber).join(', ');
-  const currentValues = decodeHeldValues(moves, end.held);
-  const order = end.order.length === 0 ? 'First' : `The longest is ${list(end.order)}. Next`;
-  const [only, ...others] = end.pending;
-  const obstacles = end.pending.map((index) => {
-    const who = others.length === 0 ? 'it' : formatNumber(index);
-    return `${who} ${describeObstacle(moves, index, currentValues)}`;
+  const formatNumbers = (indexes: readonly number[]): string => indexes.map(formatNumber).join(', ');
+  const currentValues = decodeCurrentValues(moves, deadEnd.currentPairs);
+  const orderText =
+    deadEnd.order.length === 0 ? 'First' : `The longest is ${formatNumbers(deadEnd.order)}. Next`;
+  const [firstPending, ...otherPending] = deadEnd.pendingMoves;
+  const obstacles = deadEnd.pendingMoves.map((index) => {
+    const subject = otherPending.length === 0 ? 'it' : formatNumber(index);
+    return `${subject} ${describeObstacle(moves, index, currentValues)}`;
   });
   const nextText =
-    only !== undefined && others.length === 0 ? formatNumber(only) : `one of ${list(end.pending)}`;
-  const before = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
-  return `No order fits. ${order} must be ${nextText}, but ${obstacles.join('; ')}${before}`;
+    firstPending !== undefined && otherPending.length === 0
+      ? formatNumber(firstPending)
+      : `one of ${formatNumbers(deadEnd.pendingMoves)}`;
+  const initialStateText = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
+  return `No order fits. ${orderText} must be ${nextText}, but ${obstacles.join('; ')}${initialStateText}`;
 }
 
-function decodeHeldValues(
-  { keys, values }: Moves,
-  currentValues: readonly number[],
+function decodeCurrentValues(
+  { keys, values }: CompiledHistory,
+  currentPairs: readonly number[],
 ): Map<string, string | undefined> {
-  return new Map(currentValues.map((pair, key) => [keys[key] ?? '', values[pair]]));
+  return new Map(currentPairs.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
 /** Describes the response of a move that contradicts the current values of the keys. */
 function describeObstacle(
-  { moves }: Moves,
+  { moves }: CompiledHistory,
   index: number,
   currentValues: ReadonlyMap<string, string | undefined>,
 ): string {
@@ -190,8 +193,8 @@ function describeObstacle(
   const action = moves[index]?.operation.action;
   for (const step of action === undefined ? [] : listSteps(action)) {
     const value = valuesByKey.get(step.key);
-    const response = describeMismatch(step, value);
-    if (response !== undefined) return `${response} and ${quote(step.key)} holds ${quote(value)}`;
+    const mismatch = describeMismatch(step, value);
+    if (mismatch !== undefined) return `${mismatch} and ${quote(step.key)} holds ${quote(value)}`;
     if (step.kind === 'set') valuesByKey.set(step.key, step.value);
     if (step.kind === 'delete') valuesByKey.set(step.key, undefined);
     if (step.kind === 'cas' && value === step.expected) valuesByKey.set(step.key, step.value);
@@ -212,9 +215,9 @@ function describeMismatch(step: Step, value: string | undefined): string | undef
       return exists ? 'found nothing to delete' : 'found something to delete';
     }
     case 'cas': {
-      const holds = value === step.expected;
-      if (step.swapped === undefined || step.swapped === holds) return undefined;
-      return holds ? 'was refused' : `replaced ${quote(step.expected)}`;
+      const isMatch = value === step.expected;
+      if (step.swapped === undefined || step.swapped === isMatch) return undefined;
+      return isMatch ? 'was refused' : `replaced ${quote(step.expected)}`;
     }
     default:
       return unreachable(step);

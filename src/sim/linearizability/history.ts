@@ -25,7 +25,7 @@ import {
   expectText,
 } from '../../lib/validate.ts';
 
-/** An operation on one key, with its response. The response counts only if the outcome is `ok`. */
+/** An operation on one key, with its response. The response fields are valid only if the outcome is `ok`. */
 export type Step =
   /** `value` is the value that was read, or undefined if the key was absent. */
   | { readonly kind: 'get'; readonly key: string; readonly value?: string | undefined }
@@ -47,7 +47,7 @@ export type Step =
 /**
  * One step, or an atomic transaction of several, each of which sees the effects of those before it. A scan is a transaction with
  * a `get` for every key that could exist. A `cas` that fails changes nothing and does not stop the steps after it. So if a
- * transaction was rejected as a whole, record only its reads.
+ * transaction was rejected as a whole, only its reads should be recorded.
  */
 export type Action = Step | { readonly kind: 'txn'; readonly steps: readonly Step[] };
 
@@ -65,8 +65,8 @@ export interface Operation {
   /** Nanoseconds on a clock that all clients share. */
   readonly start: bigint;
   /**
-   * When the response arrived, which is not before `start`. It is undefined if there was no response, so never with the outcome
-   * `ok`.
+   * The time at which the response arrived, which is not before `start`. It is undefined if there was no response. An operation
+   * with the outcome `ok` always has an end.
    */
   readonly end: bigint | undefined;
   readonly outcome: Outcome;
@@ -81,7 +81,7 @@ export interface HistoryLimits {
   readonly stepsMax: number;
 }
 
-/** These limits admit any history that can be checked at once, and need a few gigabytes of memory at most. */
+/** These limits are high enough for any history that is practical to check, and need at most a few gigabytes of memory. */
 export const HISTORY_LIMITS: HistoryLimits = {
   bytesMax: 536_870_912,
   lineBytesMax: 4_194_304,
@@ -102,17 +102,17 @@ export class HistoryError extends Error {
 }
 
 /**
- * Converts the times of a simulator, in milliseconds, to unique nanoseconds in increasing order. So the order of events at the same
- * moment, or closer than a nanosecond, is not lost.
+ * Converts a simulator's times, in milliseconds, to strictly increasing nanoseconds. This preserves the order of events that are
+ * simultaneous or less than a nanosecond apart.
  */
 export class HistoryClock {
-  #last = -1n;
+  #lastNs = -1n;
 
   /** @param nowMs must not be less than in earlier calls */
-  stamp(nowMs: number): bigint {
-    const now = BigInt(Math.round(nowMs * 1e6));
-    this.#last = now > this.#last ? now : this.#last + 1n;
-    return this.#last;
+  createTimestamp(nowMs: number): bigint {
+    const nowNs = BigInt(Math.round(nowMs * 1e6));
+    this.#lastNs = nowNs > this.#lastNs ? nowNs : this.#lastNs + 1n;
+    return this.#lastNs;
   }
 }
 
@@ -133,12 +133,12 @@ export function compareTimes(a: bigint, b: bigint): number {
 /** Formats an operation as one line, without the newline. Responses are left out unless the outcome is `ok`. */
 export function formatOperation({ process, action, start, end, outcome }: Operation): string {
   const hasResponse = outcome === 'ok';
-  const what =
+  const actionFields =
     action.kind === 'txn'
       ? { op: 'txn', ops: action.steps.map((step) => encodeStep(step, hasResponse)) }
       : encodeStep(action, hasResponse);
   const times = { start: String(start), ...(end === undefined ? {} : { end: String(end) }) };
-  return JSON.stringify({ process, ...what, ...times, outcome });
+  return JSON.stringify({ process, ...actionFields, ...times, outcome });
 }
 
 function encodeStep(step: Step, hasResponse: boolean): object {
@@ -162,7 +162,7 @@ function encodeStep(step: Step, hasResponse: boolean): object {
 /** Parses JSON lines as they arrive. Ignores empty lines, and fields that the kind of operation does not have. */
 export class HistoryReader {
   readonly #limits: HistoryLimits;
-  readonly #lines: LineSplitter;
+  readonly #lineSplitter: LineSplitter;
   readonly #operations: Operation[] = [];
   #byteCount = 0;
   #lineCount = 0;
@@ -170,20 +170,21 @@ export class HistoryReader {
 
   constructor(limits: HistoryLimits = HISTORY_LIMITS) {
     this.#limits = limits;
-    this.#lines = new LineSplitter(limits.lineBytesMax);
+    this.#lineSplitter = new LineSplitter(limits.lineBytesMax);
   }
 
-  get count(): number {
+  get operationCount(): number {
     return this.#operations.length;
   }
 
   /** Parses more bytes, which may end anywhere. Throws {@link HistoryError}, after which the reader must not be used. */
   push(bytes: Uint8Array): void {
     this.#byteCount += bytes.length;
-    this.#lines.push(bytes);
-    for (let line = this.#lines.next(); line !== undefined; line = this.#lines.next()) this.#read(line);
+    this.#lineSplitter.push(bytes);
+    for (let line = this.#lineSplitter.next(); line !== undefined; line = this.#lineSplitter.next())
+      this.#readLine(line);
     const { bytesMax, lineBytesMax } = this.#limits;
-    if (this.#lines.hasOverflowed)
+    if (this.#lineSplitter.hasOverflowed)
       throw new HistoryError(this.#lineCount + 1, `longer than ${lineBytesMax} bytes`);
     if (this.#byteCount > bytesMax)
       throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in all`);
@@ -191,11 +192,11 @@ export class HistoryReader {
 
   /** Returns the history, after all bytes were pushed. The last line need not have a line end. Throws {@link HistoryError}. */
   finish(): readonly Operation[] {
-    this.#read(this.#lines.unfinishedLine);
+    this.#readLine(this.#lineSplitter.unfinishedLine);
     return this.#operations;
   }
 
-  #read(line: Uint8Array): void {
+  #readLine(line: Uint8Array): void {
     this.#lineCount += 1;
     const json = decodeUtf8(this.#lineCount === 1 ? stripByteOrderMark(line) : line);
     if (json === undefined) throw new HistoryError(this.#lineCount, 'it is not UTF-8');
@@ -203,7 +204,7 @@ export class HistoryReader {
     const operation = this.#parse(json);
     this.#stepCount += listSteps(operation.action).length;
     const { operationsMax, stepsMax } = this.#limits;
-    if (this.count === operationsMax)
+    if (this.operationCount === operationsMax)
       throw new HistoryError(this.#lineCount, `more than ${operationsMax} operations`);
     if (this.#stepCount > stepsMax)
       throw new HistoryError(this.#lineCount, `more than ${stepsMax} steps of transactions in all`);
@@ -251,9 +252,9 @@ function parseOperation(json: unknown): Operation {
     hasResponse || (fields['end'] ?? undefined) !== undefined ? parseTime(fields['end'], 'end') : undefined;
   if (end !== undefined && end < start) throw new CorruptionError(`end is ${end}, before start ${start}`);
   const kind = parseActionKind(fields['op'], 'op');
-  const steps = expectList((step) => parseStep(expectObject(step, 'a step'), hasResponse));
+  const parseSteps = expectList((step) => parseStep(expectObject(step, 'a step'), hasResponse));
   const action: Action =
-    kind === 'txn' ? { kind, steps: steps(fields['ops'], 'ops') } : parseStep(fields, hasResponse);
+    kind === 'txn' ? { kind, steps: parseSteps(fields['ops'], 'ops') } : parseStep(fields, hasResponse);
   return { process, action, start, end, outcome };
 }
 

@@ -1,27 +1,28 @@
 /**
- * The fast check for one key that was only set and read, where each value was set once. It needs no search, and takes O(n log n)
- * time (Gibbons and Korach, "Testing Shared Memories", 1997).
+ * A fast check for a single key that has only plain reads and writes, where no value is written twice. It needs no search, and
+ * takes O(n log n) time (Gibbons and Korach, "Testing Shared Memories", 1997).
  *
- * A write and the reads that saw it form a group, which the paper calls a cluster. Let f be the earliest end and s the latest
- * start in a group. If f < s, the key certainly had this value during the interval [f, s]. Otherwise the group fits anywhere
- * within [s, f]. An unread write with an unknown outcome has an infinite f, and conflicts with nothing. The history is
- * linearizable if and only if no two intervals [f, s] overlap, and none contains the [s, f] of another group.
+ * A write and the reads that saw it form a group, which the paper calls a cluster. Let f be the first end and s the last start in
+ * a group. If f < s, the group is *fixed*: the key must have had this value throughout the interval [f, s]. Otherwise the group
+ * can be placed anywhere within [s, f]. An unread write with an unknown outcome has an infinite f, and conflicts with nothing.
+ * The history is linearizable if and only if no two fixed intervals overlap, and no fixed interval contains the [s, f] of another
+ * group.
  */
 import { at } from '../../lib/assert.ts';
-import { type Move, type Moves, UNKNOWN } from './moves.ts';
+import { type Move, type CompiledHistory, UNKNOWN_PAIR } from './moves.ts';
 
 export type RegisterResult =
   /** The check does not apply, because there are several keys, conditions or deletions, or a value was set twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
   /** The moves with these indexes are enough to prove the violation. */
-  | { readonly kind: 'violation'; readonly culprits: readonly number[] };
+  | { readonly kind: 'violation'; readonly conflictingMoves: readonly number[] };
 
-export function checkRegister({ keys, moves, first }: Moves): RegisterResult {
-  if (keys.length !== 1 || at(first, 0) === UNKNOWN) return { kind: 'inapplicable' };
+export function checkRegister({ keys, moves, initialPairs }: CompiledHistory): RegisterResult {
+  if (keys.length !== 1 || at(initialPairs, 0) === UNKNOWN_PAIR) return { kind: 'inapplicable' };
   // The initial value counts as written before everything else.
-  const initial: ValueGroup = { write: undefined, firstEnd: -1, lastStart: -2, members: [] };
-  const groups = new Map<number, ValueGroup>([[at(first, 0), initial]]);
+  const initialGroup: ValueGroup = { writeIndex: undefined, firstEnd: -1, lastStart: -2, members: [] };
+  const groups = new Map<number, ValueGroup>([[at(initialPairs, 0), initialGroup]]);
   for (const [index, move] of moves.entries()) {
     const [instruction, ...others] = move.instructions;
     if (instruction === undefined || others.length > 0) return { kind: 'inapplicable' };
@@ -33,39 +34,39 @@ export function checkRegister({ keys, moves, first }: Moves): RegisterResult {
     const [instruction] = move.instructions;
     if (instruction?.kind !== 'require') continue;
     const group = groups.get(instruction.pair);
-    if (group === undefined) return { kind: 'violation', culprits: [index] };
-    if (group.write !== undefined && move.end < at(moves, group.write).start)
-      return { kind: 'violation', culprits: [group.write, index] };
+    if (group === undefined) return { kind: 'violation', conflictingMoves: [index] };
+    if (group.writeIndex !== undefined && move.end < at(moves, group.writeIndex).start)
+      return { kind: 'violation', conflictingMoves: [group.writeIndex, index] };
     addRead(group, index, move, moves);
   }
-  const culprits = findConflict([...groups.values()]);
-  return culprits === undefined ? { kind: 'linearizable' } : { kind: 'violation', culprits };
+  const conflictingMoves = findConflict([...groups.values()]);
+  return conflictingMoves === undefined ? { kind: 'linearizable' } : { kind: 'violation', conflictingMoves };
 }
 
 interface ValueGroup {
-  readonly write: number | undefined;
+  readonly writeIndex: number | undefined;
   firstEnd: number;
   lastStart: number;
-  /** The write and the moves that `firstEnd` and `lastStart` come from. */
+  /** The indexes of the write and of the moves that determine `firstEnd` and `lastStart`. */
   members: readonly number[];
 }
 
 function createGroup(index: number, { start, end }: Move): ValueGroup {
-  return { write: index, firstEnd: end, lastStart: start, members: [index] };
+  return { writeIndex: index, firstEnd: end, lastStart: start, members: [index] };
 }
 
 function addRead(group: ValueGroup, index: number, { start, end }: Move, moves: readonly Move[]): void {
   if (end >= group.firstEnd && start <= group.lastStart) return;
   group.firstEnd = Math.min(group.firstEnd, end);
   group.lastStart = Math.max(group.lastStart, start);
-  const { firstEnd, lastStart, write } = group;
+  const { firstEnd, lastStart, writeIndex } = group;
   group.members = [...group.members, index].filter((member) => {
     const move = at(moves, member);
-    return member === write || move.end === firstEnd || move.start === lastStart;
+    return member === writeIndex || move.end === firstEnd || move.start === lastStart;
   });
 }
 
-/** Finds two groups that exclude each other, and returns their members. */
+/** Finds two groups whose intervals conflict, and returns their members. */
 function findConflict(groups: readonly ValueGroup[]): readonly number[] | undefined {
   const fixedGroups = groups.filter(({ firstEnd, lastStart }) => firstEnd < lastStart);
   fixedGroups.sort((a, b) => a.firstEnd - b.firstEnd);

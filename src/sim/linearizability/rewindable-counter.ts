@@ -4,31 +4,31 @@
 const TIMES_MAX = 100_000;
 
 export class RewindableCounter {
-  /** The number of events whose times were dropped. */
-  #earlierCount = 0;
+  /** The number of events whose times are no longer kept. */
+  #droppedCount = 0;
   /** The times of the latest events, in ascending order. */
-  #times: number[] = [];
+  #timesMs: number[] = [];
 
   get count(): number {
-    return this.#earlierCount + this.#times.length;
+    return this.#droppedCount + this.#timesMs.length;
   }
 
   /** Returns the number of events up to `atMs`. Events whose times were dropped always count. */
   countUntil(atMs: number): number {
-    return this.#earlierCount + this.#times.findLastIndex((time) => time <= atMs) + 1;
+    return this.#droppedCount + this.#timesMs.findLastIndex((time) => time <= atMs) + 1;
   }
 
   /** Counts one event. `atMs` never decreases. */
   add(atMs: number): void {
-    this.#times.push(atMs);
-    if (this.#times.length <= TIMES_MAX) return;
+    this.#timesMs.push(atMs);
+    if (this.#timesMs.length <= TIMES_MAX) return;
     const forgottenCount = TIMES_MAX / 2;
-    this.#earlierCount += forgottenCount;
-    this.#times = this.#times.slice(forgottenCount);
+    this.#droppedCount += forgottenCount;
+    this.#timesMs = this.#timesMs.slice(forgottenCount);
   }
 
   /** Removes all events after `atMs`. */
   rewind(atMs: number): void {
-    this.#times.length = this.#times.findLastIndex((time) => time <= atMs) + 1;
+    this.#timesMs.length = this.#timesMs.findLastIndex((time) => time <= atMs) + 1;
   }
 }

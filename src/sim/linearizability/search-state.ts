@@ -1,4 +1,6 @@
-/** The state of a search for an order: the operations that are not placed yet, and the configurations that have failed. */
+/**
+ * The state of a search for a linearization: the moves that have not been placed yet, and the configurations that have failed.
+ */
 import { at } from '../../lib/assert.ts';
 import type { Move } from './moves.ts';
 
@@ -15,32 +17,32 @@ export class RemainingMoves {
    * there.
    */
   readonly #events: Int32Array;
-  readonly #unknownHead: number;
+  readonly #uncertainHead: number;
 
-  constructor(moves: readonly Move[], positions: number) {
+  constructor(moves: readonly Move[], positionCount: number) {
     this.#moves = moves;
-    this.#next = new Int32Array(positions + 2);
-    this.#previous = new Int32Array(positions + 2);
-    this.#events = new Int32Array(positions + 2);
-    this.#unknownHead = positions + 1;
+    this.#next = new Int32Array(positionCount + 2);
+    this.#previous = new Int32Array(positionCount + 2);
+    this.#events = new Int32Array(positionCount + 2);
+    this.#uncertainHead = positionCount + 1;
     for (const [index, { start, end, isCertain }] of moves.entries()) {
       this.#events[start] = index;
       if (isCertain) this.#events[end] = ~index;
     }
-    let last = 0;
-    let lastUnknown = this.#unknownHead;
-    for (let position = 1; position <= positions; position++) {
+    let lastCertain = 0;
+    let lastUncertain = this.#uncertainHead;
+    for (let position = 1; position <= positionCount; position++) {
       const event = at(this.#events, position);
       if (at(moves, Math.max(event, ~event)).isCertain) {
-        this.#join(last, position);
-        last = position;
+        this.#link(lastCertain, position);
+        lastCertain = position;
       } else {
-        this.#join(lastUnknown, position);
-        lastUnknown = position;
+        this.#link(lastUncertain, position);
+        lastUncertain = position;
       }
     }
-    this.#join(last, 0);
-    this.#join(lastUnknown, this.#unknownHead);
+    this.#link(lastCertain, 0);
+    this.#link(lastUncertain, this.#uncertainHead);
   }
 
   /** Whether no certain move remains. */
@@ -49,50 +51,49 @@ export class RemainingMoves {
   }
 
   /** Returns the first remaining position, or 0 if there is none. */
-  first(): number {
+  getFirst(): number {
     return at(this.#next, 0);
   }
 
   /** Returns the next remaining position, or 0 if there is none. `position` may just have been removed. */
-  after(position: number): number {
+  getNext(position: number): number {
     return at(this.#next, position);
   }
 
-  /** Whether the position is an end, or 0. */
+  /** Whether a move ends at this position, or the position is 0, which marks the end of the list. */
   isEnd(position: number): boolean {
     return position === 0 || at(this.#events, position) < 0;
   }
 
   /** Returns the index of the move that starts at this position. */
-  moveAt(position: number): number {
+  getMoveAt(position: number): number {
     return at(this.#events, position);
   }
 
   /** Returns the uncertain moves that started before this position. */
-  unknownBefore(position: number): readonly number[] {
-    const found: number[] = [];
-    let next = at(this.#next, this.#unknownHead);
-    for (; next !== this.#unknownHead && next < position; next = this.after(next))
-      found.push(this.moveAt(next));
-    return found;
+  listUncertainBefore(position: number): readonly number[] {
+    const moveIndexes: number[] = [];
+    let next = at(this.#next, this.#uncertainHead);
+    for (; next !== this.#uncertainHead && next < position; next = this.getNext(next))
+      moveIndexes.push(this.getMoveAt(next));
+    return moveIndexes;
   }
 
-  /** Removes a move. */
-  lift(index: number): void {
+  remove(index: number): void {
     const { start, end, isCertain } = at(this.#moves, index);
     // The end is removed first, so that an iteration that is at the start continues correctly from there.
-    if (isCertain) this.#join(at(this.#previous, end), at(this.#next, end));
-    this.#join(at(this.#previous, start), at(this.#next, start));
+    if (isCertain) this.#link(at(this.#previous, end), at(this.#next, end));
+    this.#link(at(this.#previous, start), at(this.#next, start));
   }
 
   /** Restores the move that was removed last. */
-  unlift(index: number): void {
+  restore(index: number): void {
     const { start, end, isCertain } = at(this.#moves, index);
     this.#insert(start);
     if (isCertain) this.#insert(end);
   }
 
-  #join(position: number, next: number): void {
+  #link(position: number, next: number): void {
     this.#next[position] = next;
     this.#previous[next] = position;
   }
@@ -106,63 +107,71 @@ export class RemainingMoves {
 /**
  * The maximum number of 32-bit words in the cache. Beyond it nothing more is stored, and the search is slower but still correct.
  */
-const WORDS_MAX = 40_000_000;
-/** The estimated overhead of a cache entry, in words. */
-const ENTRY_WORDS = 24;
+const CACHE_WORDS_MAX = 40_000_000;
+const ENTRY_OVERHEAD_WORDS = 24;
 
-/** A cache of the configurations from which no order continues. They are looked up by hash and compared in full. */
+/**
+ * A cache of the configurations from which no valid order can be completed. They are looked up by hash, and then compared in
+ * full.
+ */
 export class FailedConfigurations {
   readonly #currentPairs: Int32Array;
-  readonly #isUsed: Uint8Array;
+  readonly #placedFlags: Uint8Array;
   readonly #entries = new Map<number, Int32Array[]>();
-  #words = 0;
+  #wordCount = 0;
   #pairsHash = 0;
 
-  /** @param held the current pairs of the keys, shared with the search */
-  constructor(held: Int32Array, moveCount: number) {
-    this.#currentPairs = held;
-    this.#isUsed = new Uint8Array(moveCount);
+  /** @param currentPairs the current pairs of the keys, shared with the search */
+  constructor(currentPairs: Int32Array, moveCount: number) {
+    this.#currentPairs = currentPairs;
+    this.#placedFlags = new Uint8Array(moveCount);
   }
 
-  /** Notes that a key has changed from one pair to another. */
-  change(old: number, pair: number): void {
-    this.#pairsHash ^= mixBits(old) ^ mixBits(pair);
+  /** Must be called when a key changes from one pair to another. */
+  updatePair(oldPair: number, newPair: number): void {
+    this.#pairsHash ^= mixBits(oldPair) ^ mixBits(newPair);
   }
 
-  /** Notes that an uncertain move was placed, or removed again. */
-  use(index: number, isUsed: boolean): void {
-    this.#isUsed[index] = isUsed ? 1 : 0;
+  /** Must be called when an uncertain move is placed, or is removed again. */
+  setPlaced(index: number, isPlaced: boolean): void {
+    this.#placedFlags[index] = isPlaced ? 1 : 0;
   }
 
   /** Whether the current configuration has failed before, possibly with more uncertain moves left. */
-  has(firstEnd: number, pending: readonly number[]): boolean {
-    const entries = this.#entries.get(this.#hash(firstEnd, pending));
-    return entries?.some((entry) => this.#covers(entry, firstEnd, pending)) === true;
+  has(firstEnd: number, pendingMoves: readonly number[]): boolean {
+    const entries = this.#entries.get(this.#hash(firstEnd, pendingMoves));
+    return entries?.some((entry) => this.#covers(entry, firstEnd, pendingMoves)) === true;
   }
 
-  /** Stores the current configuration as failed. `used` lists the uncertain moves that were placed in it. */
-  add(firstEnd: number, pending: readonly number[], used: readonly number[]): void {
-    if (this.#words > WORDS_MAX) return;
-    const entry = Int32Array.from([firstEnd, pending.length, ...pending, ...this.#currentPairs, ...used]);
-    this.#words += entry.length + ENTRY_WORDS;
-    const hash = this.#hash(firstEnd, pending);
+  /** Stores the current configuration as failed. `placedMoves` lists the uncertain moves that have been placed. */
+  add(firstEnd: number, pendingMoves: readonly number[], placedMoves: readonly number[]): void {
+    if (this.#wordCount > CACHE_WORDS_MAX) return;
+    const entry = Int32Array.from([
+      firstEnd,
+      pendingMoves.length,
+      ...pendingMoves,
+      ...this.#currentPairs,
+      ...placedMoves,
+    ]);
+    this.#wordCount += entry.length + ENTRY_OVERHEAD_WORDS;
+    const hash = this.#hash(firstEnd, pendingMoves);
     const entries = this.#entries.get(hash);
     if (entries === undefined) this.#entries.set(hash, [entry]);
     else entries.push(entry);
   }
 
-  #hash(firstEnd: number, pending: readonly number[]): number {
+  #hash(firstEnd: number, pendingMoves: readonly number[]): number {
     let hash = this.#pairsHash ^ mixBits(firstEnd);
-    for (const index of pending) hash = mixBits(hash ^ index);
+    for (const index of pendingMoves) hash = mixBits(hash ^ index);
     return hash;
   }
 
-  #covers(entry: Int32Array, firstEnd: number, pending: readonly number[]): boolean {
-    if (entry[0] !== firstEnd || entry[1] !== pending.length) return false;
-    let next = 2;
-    for (const index of pending) if (entry[next++] !== index) return false;
-    for (const pair of this.#currentPairs) if (entry[next++] !== pair) return false;
-    for (; next < entry.length; next++) if (this.#isUsed[at(entry, next)] === 0) return false;
+  #covers(entry: Int32Array, firstEnd: number, pendingMoves: readonly number[]): boolean {
+    if (entry[0] !== firstEnd || entry[1] !== pendingMoves.length) return false;
+    let offset = 2;
+    for (const index of pendingMoves) if (entry[offset++] !== index) return false;
+    for (const pair of this.#currentPairs) if (entry[offset++] !== pair) return false;
+    for (; offset < entry.length; offset++) if (this.#placedFlags[at(entry, offset)] === 0) return false;
     return true;
   }
 }

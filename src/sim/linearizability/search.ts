@@ -1,26 +1,29 @@
 /**
- * Searches for an order in which operations could have taken effect one after the other: the algorithm of Wing and Gong ("Testing and
- * Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability", 2017), as in Porcupine.
+ * Searches for an order in which operations could have taken effect one after the other. This is the algorithm of Wing and Gong
+ * ("Testing and Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability", 2017), as in
+ * Porcupine.
  *
- * The next operation of an order can be any that started before the first end among the remaining ones. Beyond the textbook:
+ * The next operation of an order can be any remaining operation that started before the first of them ended. There are three
+ * optimizations:
  *
- * - An operation that changes nothing is placed as soon as it is possible, and never tried later: it does not affect the others, so an
- *   order that has it later can also have it now.
- * - A move is not tried when it overwrites a value that a remaining operation needs and none can write again.
- * - Only failed configurations are cached, so that a history with an obvious order needs no memory. A configuration is the values of the
- *   keys and the remaining operations. It also fails if it has failed before with more writes of unknown outcome left.
+ * - A read-only operation is placed as soon as it is possible, and never tried later. It does not affect the others, so an order
+ * that has it later can also have it now.
+ * - A move is skipped if it overwrites a value that a remaining operation needs and that none can write again.
+ * - Only failed configurations are cached, so a history with an obvious order needs no memory. A configuration consists of the
+ * values of the keys and the remaining operations. It is also known to fail if it has failed before with more uncertain moves
+ * left.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Operation } from './history.ts';
 import {
   type InitialState,
-  compile,
+  compileHistory,
   type Instruction,
   type ValueDemand,
   computeDemand,
   type Move,
-  type Moves,
-  UNKNOWN,
+  type CompiledHistory,
+  UNKNOWN_PAIR,
 } from './moves.ts';
 import { checkRegister } from './register.ts';
 import { FailedConfigurations, RemainingMoves } from './search-state.ts';
@@ -29,17 +32,17 @@ export interface SearchLimits {
   /** The maximum number of moves to try. */
   readonly stepsMax: number;
   /** Polled periodically. Returning true ends the search. */
-  readonly isOver?: (() => boolean) | undefined;
+  readonly shouldStop?: (() => boolean) | undefined;
 }
 
 /** An order that cannot be continued. */
 export interface DeadEnd {
   /** The longest order, as indexes of moves. */
   readonly order: readonly number[];
-  /** The moves of which one would have to come next, although none is possible. */
-  readonly pending: readonly number[];
+  /** The moves that could come next according to their times. None of them is possible with the current values. */
+  readonly pendingMoves: readonly number[];
   /** The pair of each key after that order. */
-  readonly held: readonly number[];
+  readonly currentPairs: readonly number[];
 }
 
 /** The result of a search, and the number of moves tried. */
@@ -56,14 +59,14 @@ export function checkOperations(
   limits: SearchLimits,
   initialState: InitialState = 'empty',
 ): SearchResult {
-  const moves = compile(operations, initialState);
+  const moves = compileHistory(operations, initialState);
   const registerResult = checkRegister(moves);
   return registerResult.kind === 'inapplicable'
     ? search(moves, limits)
     : { kind: registerResult.kind, steps: 1 };
 }
 
-export function search(moves: Moves, limits: SearchLimits): SearchResult {
+export function search(moves: CompiledHistory, limits: SearchLimits): SearchResult {
   return new Search(moves, limits, false).run();
 }
 
@@ -71,12 +74,12 @@ export function search(moves: Moves, limits: SearchLimits): SearchResult {
  * Finds the longest valid prefix of an order for moves that are not linearizable. Returns undefined if the limits are too low to
  * find it.
  */
-export function findDeadEnd(moves: Moves, limits: SearchLimits): DeadEnd | undefined {
-  const exhaustive = new Search(moves, limits, true);
-  return exhaustive.run().kind === 'violation' ? exhaustive.furthest : undefined;
+export function findDeadEnd(moves: CompiledHistory, limits: SearchLimits): DeadEnd | undefined {
+  const exhaustiveSearch = new Search(moves, limits, true);
+  return exhaustiveSearch.run().kind === 'violation' ? exhaustiveSearch.deepestDeadEnd : undefined;
 }
 
-const STEPS_BETWEEN_CHECKS = 1024;
+const STEPS_BETWEEN_POLLS = 1024;
 
 class Search {
   readonly #moves: readonly Move[];
@@ -84,129 +87,148 @@ class Search {
   /** Whether the search follows every order to its end and keeps the longest, as an explanation needs. */
   readonly #isExhaustive: boolean;
   readonly #demand: ValueDemand;
-  readonly #remaining: RemainingMoves;
+  readonly #remainingMoves: RemainingMoves;
   readonly #failedConfigurations: FailedConfigurations;
   /** The current pair of each key. */
   readonly #currentPairs: Int32Array;
-  /** Keys and their previous pairs, to undo writes. */
+  /** Alternating keys and their previous pairs, with which writes are undone. */
   readonly #undoLog: number[] = [];
   /** Moves placed so far, in their order. */
   readonly #order: number[] = [];
   readonly #placedUncertainMoves: number[] = [];
   #steps = 0;
-  #nextCheck = 0;
-  furthest: DeadEnd = { order: [], pending: [], held: [] };
+  #nextPollStep = 0;
+  deepestDeadEnd: DeadEnd = { order: [], pendingMoves: [], currentPairs: [] };
 
-  constructor({ moves, first, positions }: Moves, limits: SearchLimits, isExhaustive: boolean) {
+  constructor(
+    { moves, initialPairs, positionCount }: CompiledHistory,
+    limits: SearchLimits,
+    isExhaustive: boolean,
+  ) {
     this.#moves = moves;
     this.#limits = limits;
     this.#isExhaustive = isExhaustive;
     this.#demand = computeDemand(moves);
-    this.#remaining = new RemainingMoves(moves, positions);
-    this.#currentPairs = Int32Array.from(first);
+    this.#remainingMoves = new RemainingMoves(moves, positionCount);
+    this.#currentPairs = Int32Array.from(initialPairs);
     this.#failedConfigurations = new FailedConfigurations(this.#currentPairs, moves.length);
   }
 
   run(): SearchResult {
     if (!this.#isExhaustive && this.#hasUnsatisfiableMove()) return { kind: 'violation', steps: 0 };
     const configurations: Configuration[] = [];
-    let configuration = this.#enter();
+    let configuration = this.#enterConfiguration();
     for (;;) {
       if (configuration === undefined) return { kind: 'linearizable', steps: this.#steps };
-      const move = this.#tryNext(configuration);
-      if (move === 'over') return { kind: 'undecided', steps: this.#steps };
+      const move = this.#tryNextCandidate(configuration);
+      if (move === 'stopped') return { kind: 'undecided', steps: this.#steps };
       if (move !== undefined) {
         configurations.push(configuration);
-        configuration = this.#enter();
+        configuration = this.#enterConfiguration();
         continue;
       }
-      if (this.#isExhaustive) this.#keepFurthest(configuration);
-      if (!configuration.isKnown)
+      if (this.#isExhaustive) this.#recordDeadEnd(configuration);
+      if (!configuration.isKnownToFail)
         this.#failedConfigurations.add(
           configuration.firstEnd,
-          configuration.pending,
+          configuration.pendingMoves,
           this.#placedUncertainMoves,
         );
-      this.#leave(configuration);
+      this.#leaveConfiguration(configuration);
       configuration = configurations.pop();
       if (configuration === undefined) return { kind: 'violation', steps: this.#steps };
-      this.#undoMove(configuration.undoFrom);
+      this.#undoMove(configuration.undoStart);
     }
   }
 
-  /** Whether some move needs a value that is neither there at first nor ever written. */
+  /** Whether some move requires a value that the key does not have initially, and that no move writes. */
   #hasUnsatisfiableMove(): boolean {
     return this.#moves.some(({ instructions }) =>
       instructions.some(
         (instruction) =>
           instruction.kind === 'require' &&
-          !this.#canHold(instruction.key, instruction.pair) &&
+          !this.#canHavePair(instruction.key, instruction.pair) &&
           this.#demand.isUnsatisfiable(instruction.pair),
       ),
     );
   }
 
-  /** Places the moves that change nothing, and lists those that may come next. Returns undefined when no certain move remains. */
-  #enter(): Configuration | undefined {
-    const orderFrom = this.#order.length;
-    const pending: number[] = [];
-    const remaining = this.#remaining;
-    let position = remaining.first();
-    for (; !remaining.isEnd(position); position = remaining.after(position)) {
-      const index = remaining.moveAt(position);
+  /**
+   * Places all read-only moves that are possible, and lists the moves that may come next. Returns undefined when no certain move
+   * remains.
+   */
+  #enterConfiguration(): Configuration | undefined {
+    const orderStart = this.#order.length;
+    const pendingMoves: number[] = [];
+    const remaining = this.#remainingMoves;
+    let position = remaining.getFirst();
+    for (; !remaining.isEnd(position); position = remaining.getNext(position)) {
+      const index = remaining.getMoveAt(position);
       const move = at(this.#moves, index);
       if (move.isReadOnly && this.#isPossible(move.instructions)) this.#place(index, move);
-      else pending.push(index);
+      else pendingMoves.push(index);
     }
     if (remaining.isEmpty) return undefined;
-    const candidates = pending.filter((index) => this.#isCandidate(at(this.#moves, index)));
+    const candidates = pendingMoves.filter((index) => this.#isCandidate(at(this.#moves, index)));
     // The move that ends first is the best guess.
     candidates.sort((a, b) => at(this.#moves, a).end - at(this.#moves, b).end);
     const signatures = new Set<number>();
-    for (const index of remaining.unknownBefore(position)) {
+    for (const index of remaining.listUncertainBefore(position)) {
       const { instructions, signature } = at(this.#moves, index);
       if (signatures.has(signature) || !this.#demand.isUseful(instructions)) continue;
       signatures.add(signature);
       candidates.push(index);
     }
-    const isKnown = this.#failedConfigurations.has(position, pending);
-    return { firstEnd: position, pending, candidates, tried: 0, orderFrom, undoFrom: 0, isKnown };
+    const isKnownToFail = this.#failedConfigurations.has(position, pendingMoves);
+    return {
+      firstEnd: position,
+      pendingMoves,
+      candidates,
+      triedCount: 0,
+      orderStart,
+      undoStart: 0,
+      isKnownToFail,
+    };
   }
 
-  /** Makes the next possible move of this configuration. Returns undefined when none is left. */
-  #tryNext(configuration: Configuration): number | undefined | 'over' {
+  /**
+   * Places the next possible candidate of this configuration, and returns its index. Returns undefined when no candidate is left.
+   */
+  #tryNextCandidate(configuration: Configuration): number | undefined | 'stopped' {
     this.#steps += 1;
-    if (configuration.isKnown) return undefined;
-    while (configuration.tried < configuration.candidates.length) {
-      const index = at(configuration.candidates, configuration.tried);
-      configuration.tried += 1;
+    if (configuration.isKnownToFail) return undefined;
+    while (configuration.triedCount < configuration.candidates.length) {
+      const index = at(configuration.candidates, configuration.triedCount);
+      configuration.triedCount += 1;
       this.#steps += 1;
-      if (this.#isOver()) return 'over';
-      configuration.undoFrom = this.#undoLog.length;
+      if (this.#shouldStop()) return 'stopped';
+      configuration.undoStart = this.#undoLog.length;
       if (this.#tryMove(index)) return index;
     }
     return undefined;
   }
 
-  #isOver(): boolean {
+  #shouldStop(): boolean {
     if (this.#steps > this.#limits.stepsMax) return true;
-    if (this.#steps < this.#nextCheck) return false;
-    this.#nextCheck = this.#steps + STEPS_BETWEEN_CHECKS;
-    return this.#limits.isOver?.() === true;
+    if (this.#steps < this.#nextPollStep) return false;
+    this.#nextPollStep = this.#steps + STEPS_BETWEEN_POLLS;
+    return this.#limits.shouldStop?.() === true;
   }
 
-  /** Makes a move. Returns false, and changes nothing, if it is impossible or cannot lead to an order. */
+  /**
+   * Executes and places a move. Returns false, and changes nothing, if the move is impossible or cannot lead to a complete order.
+   */
   #tryMove(index: number): boolean {
     const move = at(this.#moves, index);
-    const undoFrom = this.#undoLog.length;
-    if (!this.#perform(move.instructions) || (!move.isCertain && !this.#isChanged(undoFrom))) {
-      this.#revert(undoFrom);
+    const undoStart = this.#undoLog.length;
+    if (!this.#execute(move.instructions) || (!move.isCertain && !this.#hasChangedSince(undoStart))) {
+      this.#revert(undoStart);
       return false;
     }
     this.#place(index, move);
-    if (this.#isExhaustive || !this.#hasLostNeededValue(undoFrom)) return true;
+    if (this.#isExhaustive || !this.#hasLostNeededValue(undoStart)) return true;
     this.#unplace();
-    this.#revert(undoFrom);
+    this.#revert(undoStart);
     return false;
   }
 
@@ -215,26 +237,27 @@ class Search {
    * unknown initial value of a key.
    */
   #isCandidate({ isReadOnly, instructions }: Move): boolean {
-    return !isReadOnly || instructions.some(({ key }) => this.#currentPairs[key] === UNKNOWN);
+    return !isReadOnly || instructions.some(({ key }) => this.#currentPairs[key] === UNKNOWN_PAIR);
   }
 
-  #canHold(key: number, pair: number): boolean {
-    return this.#currentPairs[key] === pair || this.#currentPairs[key] === UNKNOWN;
+  #canHavePair(key: number, pair: number): boolean {
+    return this.#currentPairs[key] === pair || this.#currentPairs[key] === UNKNOWN_PAIR;
   }
 
-  #perform(instructions: readonly Instruction[]): boolean {
+  #execute(instructions: readonly Instruction[]): boolean {
     for (const instruction of instructions) {
       switch (instruction.kind) {
         case 'write':
           this.#write(instruction.key, instruction.pair);
           break;
         case 'swap':
-          if (this.#canHold(instruction.key, instruction.expected))
+          if (this.#canHavePair(instruction.key, instruction.expected))
             this.#write(instruction.key, instruction.pair);
           break;
         case 'require':
-          if (!this.#canHold(instruction.key, instruction.pair)) return false;
-          if (this.#currentPairs[instruction.key] === UNKNOWN) this.#write(instruction.key, instruction.pair);
+          if (!this.#canHavePair(instruction.key, instruction.pair)) return false;
+          if (this.#currentPairs[instruction.key] === UNKNOWN_PAIR)
+            this.#write(instruction.key, instruction.pair);
           break;
         case 'forbid':
           if (this.#currentPairs[instruction.key] === instruction.pair) return false;
@@ -254,45 +277,48 @@ class Search {
   }
 
   #write(key: number, pair: number): void {
-    const old = at(this.#currentPairs, key);
-    this.#undoLog.push(key, old);
-    this.#failedConfigurations.change(old, pair);
+    const oldPair = at(this.#currentPairs, key);
+    this.#undoLog.push(key, oldPair);
+    this.#failedConfigurations.updatePair(oldPair, pair);
     this.#currentPairs[key] = pair;
   }
 
-  #revert(undoFrom: number): void {
-    while (this.#undoLog.length > undoFrom) {
-      const old = this.#undoLog.pop() ?? 0;
+  #revert(undoStart: number): void {
+    while (this.#undoLog.length > undoStart) {
+      const oldPair = this.#undoLog.pop() ?? 0;
       const key = this.#undoLog.pop() ?? 0;
-      this.#failedConfigurations.change(at(this.#currentPairs, key), old);
-      this.#currentPairs[key] = old;
+      this.#failedConfigurations.updatePair(at(this.#currentPairs, key), oldPair);
+      this.#currentPairs[key] = oldPair;
     }
   }
 
-  #isChanged(undoFrom: number): boolean {
-    for (let i = undoFrom; i < this.#undoLog.length; i += 2) {
+  #hasChangedSince(undoStart: number): boolean {
+    for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const key = at(this.#undoLog, i);
-      const isFirst = !this.#undoLog.slice(undoFrom, i).some((other, n) => n % 2 === 0 && other === key);
-      if (isFirst && this.#currentPairs[key] !== this.#undoLog[i + 1]) return true;
+      const isFirstWriteOfKey = !this.#undoLog
+        .slice(undoStart, i)
+        .some((other, n) => n % 2 === 0 && other === key);
+      if (isFirstWriteOfKey && this.#currentPairs[key] !== this.#undoLog[i + 1]) return true;
     }
     return false;
   }
 
-  #hasLostNeededValue(undoFrom: number): boolean {
-    for (let i = undoFrom; i < this.#undoLog.length; i += 2) {
-      const old = at(this.#undoLog, i + 1);
-      if (this.#currentPairs[at(this.#undoLog, i)] !== old && this.#demand.isUnsatisfiable(old)) return true;
+  #hasLostNeededValue(undoStart: number): boolean {
+    for (let i = undoStart; i < this.#undoLog.length; i += 2) {
+      const oldPair = at(this.#undoLog, i + 1);
+      if (this.#currentPairs[at(this.#undoLog, i)] !== oldPair && this.#demand.isUnsatisfiable(oldPair))
+        return true;
     }
     return false;
   }
 
   #place(index: number, move: Move): void {
     this.#order.push(index);
-    this.#remaining.lift(index);
-    this.#demand.count(move.instructions, -1);
+    this.#remainingMoves.remove(index);
+    this.#demand.updateCounts(move.instructions, -1);
     if (move.isCertain) return;
     this.#placedUncertainMoves.push(index);
-    this.#failedConfigurations.use(index, true);
+    this.#failedConfigurations.setPlaced(index, true);
   }
 
   #unplace(): void {
@@ -300,42 +326,42 @@ class Search {
     const { instructions, isCertain } = at(this.#moves, index);
     if (!isCertain) {
       this.#placedUncertainMoves.pop();
-      this.#failedConfigurations.use(index, false);
+      this.#failedConfigurations.setPlaced(index, false);
     }
-    this.#demand.count(instructions, 1);
-    this.#remaining.unlift(index);
+    this.#demand.updateCounts(instructions, 1);
+    this.#remainingMoves.restore(index);
   }
 
   /** Removes the moves that were placed when the configuration was entered. */
-  #leave({ orderFrom }: Configuration): void {
-    while (this.#order.length > orderFrom) this.#unplace();
+  #leaveConfiguration({ orderStart }: Configuration): void {
+    while (this.#order.length > orderStart) this.#unplace();
   }
 
   /** Undoes the last move with its writes. */
-  #undoMove(undoFrom: number): void {
+  #undoMove(undoStart: number): void {
     this.#unplace();
-    this.#revert(undoFrom);
+    this.#revert(undoStart);
   }
 
-  #keepFurthest({ pending }: Configuration): void {
-    if (this.furthest.pending.length > 0 && this.#order.length <= this.furthest.order.length) return;
-    this.furthest = { order: [...this.#order], pending, held: [...this.#currentPairs] };
+  #recordDeadEnd({ pendingMoves }: Configuration): void {
+    if (this.deepestDeadEnd.pendingMoves.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length)
+      return;
+    this.deepestDeadEnd = { order: [...this.#order], pendingMoves, currentPairs: [...this.#currentPairs] };
   }
 }
 
-/** A node in the tree of orders. */
+/** A node of the search tree. */
 interface Configuration {
-  /** The position of the first end among the remaining moves. Together with `pending`, it identifies the remaining moves. */
+  /** The position of the first end among the remaining moves. Together with `pendingMoves`, it identifies the remaining moves. */
   readonly firstEnd: number;
   /** The remaining certain moves that started before `firstEnd`. */
-  readonly pending: readonly number[];
+  readonly pendingMoves: readonly number[];
   /** Moves that may come next, the best guess first. */
   readonly candidates: readonly number[];
-  tried: number;
+  triedCount: number;
   /** The length of the order before this configuration was entered. */
-  readonly orderFrom: number;
-  /** The length of the undo list before the current move. */
-  undoFrom: number;
-  /** Whether this configuration has failed before. */
-  readonly isKnown: boolean;
+  readonly orderStart: number;
+  /** The length of the undo log before the current move. */
+  undoStart: number;
+  readonly isKnownToFail: boolean;
 }

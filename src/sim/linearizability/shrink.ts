@@ -1,32 +1,34 @@
 /**
  * Shrinks a history that is not linearizable to a small one that still shows the violation.
  *
- * It only weakens the history: it drops the response of an operation, its end, or the certainty that it happened. A linearizable
- * history stays linearizable when it is weakened, so a violation in the weakened history is also one in the original.
+ * Shrinking only weakens the history, by dropping an operation's response, its end time, or the certainty that it happened. A
+ * linearizable history stays linearizable when it is weakened, so a violation in the weakened history is also a violation in the
+ * original.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 import { checkOperations } from './search.ts';
-import { type InitialState, compile, isRelevant, type Moves } from './moves.ts';
+import { type InitialState, compileHistory, isRelevant, type CompiledHistory } from './moves.ts';
 import { checkRegister } from './register.ts';
 
-/** An operation that contributes to the violation, and the weakest form of it that does. */
+/** An operation that contributes to the violation, together with the weakest version of it that still does. */
 export interface Suspect {
   readonly original: Operation;
-  readonly weaker: Operation;
+  readonly weakened: Operation;
 }
 
-/**
- * The maximum number of operations checked and moves tried, in all checks together. Beyond it, the result is not shrunk further.
- */
+/** The limit on the total work of all checks, counted in operations and search steps. When it is reached, shrinking stops. */
 const WORK_MAX = 3_000_000;
-/** A check may take this many steps, or twice as many as the first check. A check that needs more counts as "no violation". */
-const CHECK_STEPS = 10_000;
+/**
+ * Each check may take this many steps, or twice as many as the original check if that is more. A check that exceeds its limit
+ * counts as "no violation".
+ */
+const CHECK_STEPS_MIN = 10_000;
 
 /** Operations that are not linearizable. */
-export interface Suspects {
+export interface ShrunkHistory {
   /** The operations, in the order of their starts. */
-  readonly list: readonly Suspect[];
+  readonly suspects: readonly Suspect[];
   /** `unknown` means that the operations are not linearizable for any initial values. */
   readonly initialState: InitialState;
 }
@@ -40,19 +42,21 @@ export function shrink(
   operations: readonly Operation[],
   steps: number,
   initialState: InitialState,
-): Suspects {
-  const suspects = operations.map((original) => ({ original, weaker: original }));
-  const shrinker = new Shrinker(suspects, initialState, Math.max(CHECK_STEPS, 2 * steps));
+): ShrunkHistory {
+  const suspects = operations.map((original) => ({ original, weakened: original }));
+  const shrinker = new Shrinker(suspects, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps));
   shrinker.run();
-  const list = shrinker.suspects.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
-  return { list, initialState: shrinker.initialState };
+  const sortedSuspects = shrinker.suspects.toSorted((a, b) =>
+    compareTimes(a.original.start, b.original.start),
+  );
+  return { suspects: sortedSuspects, initialState: shrinker.initialState };
 }
 
 class Shrinker {
   suspects: readonly Suspect[];
   initialState: InitialState;
   readonly #stepsMax: number;
-  #work = 0;
+  #workDone = 0;
 
   constructor(suspects: readonly Suspect[], initialState: InitialState, stepsMax: number) {
     this.suspects = suspects;
@@ -61,35 +65,45 @@ class Shrinker {
   }
 
   run(): void {
-    if (!this.#takeCulprits()) {
+    if (!this.#tryRegisterCheck()) {
       this.#trimEnd();
-      if (this.suspects.every(canStartUnknown)) this.#trimBeginning();
+      if (this.suspects.every(supportsUnknownState)) this.#trimBeginning();
     }
     // Reads are removed first. Without them, many writes of unknown outcome make no other move possible, and can be removed, too.
     for (const isWriter of [false, true]) {
-      this.#weakenInParts(
+      this.#weakenInChunks(
         () =>
           this.suspects.filter(
-            ({ weaker }) => weaker.outcome === 'ok' && listSteps(weaker.action).some(isWrite) === isWriter,
+            ({ weakened }) =>
+              weakened.outcome === 'ok' && listSteps(weakened.action).some(isWrite) === isWriter,
           ),
-        (suspect, chosen) => (chosen.has(suspect) ? dropResponse(suspect) : suspect),
+        (suspect, chunk) => (chunk.has(suspect) ? dropResponse(suspect) : suspect),
       );
     }
-    this.#weakenInParts(() => this.suspects.flatMap(({ weaker }) => listReadSteps(weaker)), withoutSteps);
+    this.#weakenInChunks(
+      () => this.suspects.flatMap(({ weakened }) => listReadSteps(weakened)),
+      withoutSteps,
+    );
   }
 
-  /** For one key with plain reads and writes, the fast check returns the operations that exclude each other. */
-  #takeCulprits(): boolean {
+  /** Keeps only the conflicting operations that the fast register check finds, and returns whether that check applied. */
+  #tryRegisterCheck(): boolean {
     const moves = compileSuspects(this.suspects, this.initialState);
     const registerResult = checkRegister(moves);
     if (registerResult.kind !== 'violation') return false;
-    const culprits = new Set(registerResult.culprits.map((index) => at(moves.moves, index).operation));
-    return this.#acceptIfViolation(this.suspects.filter(({ weaker }) => culprits.has(weaker)));
+    const conflictingOperations = new Set(
+      registerResult.conflictingMoves.map((index) => at(moves.moves, index).operation),
+    );
+    return this.#acceptIfViolation(
+      this.suspects.filter(({ weakened }) => conflictingOperations.has(weakened)),
+    );
   }
 
   /** Finds the shortest prefix of the history that is not linearizable, and drops the operations after it. */
   #trimEnd(): void {
-    const ends = this.suspects.flatMap(({ weaker }) => (weaker.outcome === 'ok' ? [getEnd(weaker)] : []));
+    const ends = this.suspects.flatMap(({ weakened }) =>
+      weakened.outcome === 'ok' ? [getEnd(weakened)] : [],
+    );
     ends.sort(compareTimes);
     let low = 0;
     let high = ends.length - 1;
@@ -108,43 +122,43 @@ class Shrinker {
    * that were pending when the suffix began may have taken effect before it, so they become optional.
    */
   #trimBeginning(): void {
-    const starts = this.suspects.map(({ weaker }) => weaker.start).toSorted(compareTimes);
+    const starts = this.suspects.map(({ weakened }) => weakened.start).toSorted(compareTimes);
     // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then bisected.
     let length = 1;
-    while (length < starts.length && !this.#isViolationSince(starts, length)) length *= 2;
+    while (length < starts.length && !this.#isViolationInSuffix(starts, length)) length *= 2;
     let low = Math.floor(length / 2);
     let high = Math.min(length, starts.length);
     while (low + 1 < high) {
       const middle = (low + high) >>> 1;
-      if (this.#isViolationSince(starts, middle)) high = middle;
+      if (this.#isViolationInSuffix(starts, middle)) high = middle;
       else low = middle;
     }
-    if (!this.#isViolationSince(starts, high)) return;
-    const cut = takeSuffix(this.suspects, at(starts, starts.length - high));
+    if (!this.#isViolationInSuffix(starts, high)) return;
+    const suffix = takeSuffix(this.suspects, at(starts, starts.length - high));
     this.initialState = 'unknown';
-    this.#acceptIfViolation(cut);
+    this.#acceptIfViolation(suffix);
   }
 
   /** Whether the suffix that begins with the last `length` operations is not linearizable. */
-  #isViolationSince(starts: readonly bigint[], length: number): boolean {
+  #isViolationInSuffix(starts: readonly bigint[], length: number): boolean {
     return this.#isViolation(takeSuffix(this.suspects, at(starts, starts.length - length)), 'unknown');
   }
 
   /**
-   * Weakens ever smaller parts of the list, and keeps each change after which the history is still not linearizable (Zeller's
+   * Weakens ever smaller chunks of the items, and keeps each change after which the history is still not linearizable (Zeller's
    * delta debugging).
    */
-  #weakenInParts<T>(
-    list: () => readonly T[],
-    weaken: (suspect: Suspect, chosen: ReadonlySet<T>) => Suspect,
+  #weakenInChunks<T>(
+    listItems: () => readonly T[],
+    weaken: (suspect: Suspect, chunk: ReadonlySet<T>) => Suspect,
   ): void {
-    for (let size = list().length; size >= 1; size = Math.floor(size / 2)) {
-      const all = list();
-      for (let to = all.length; to > 0; to -= size) {
-        const chosen = new Set(all.slice(Math.max(0, to - size), to));
-        const weakened = this.suspects.map((suspect) => weaken(suspect, chosen));
-        if (weakened.some((suspect, index) => suspect !== this.suspects[index]))
-          this.#acceptIfViolation(weakened);
+    for (let chunkSize = listItems().length; chunkSize >= 1; chunkSize = Math.floor(chunkSize / 2)) {
+      const items = listItems();
+      for (let end = items.length; end > 0; end -= chunkSize) {
+        const chunk = new Set(items.slice(Math.max(0, end - chunkSize), end));
+        const candidates = this.suspects.map((suspect) => weaken(suspect, chunk));
+        if (candidates.some((suspect, index) => suspect !== this.suspects[index]))
+          this.#acceptIfViolation(candidates);
       }
     }
   }
@@ -152,64 +166,64 @@ class Shrinker {
   #acceptIfViolation(suspects: readonly Suspect[]): boolean {
     if (!this.#isViolation(suspects)) return false;
     const { moves } = compileSuspects(suspects, this.initialState);
-    const needed = new Set(moves.map(({ operation }) => operation));
-    this.suspects = suspects.filter(({ weaker }) => needed.has(weaker));
+    const neededOperations = new Set(moves.map(({ operation }) => operation));
+    this.suspects = suspects.filter(({ weakened }) => neededOperations.has(weakened));
     return true;
   }
 
   #isViolation(suspects: readonly Suspect[], initialState: InitialState = this.initialState): boolean {
-    if (this.#work > WORK_MAX) return false;
-    const operations = suspects.map(({ weaker }) => weaker);
+    if (this.#workDone > WORK_MAX) return false;
+    const operations = suspects.map(({ weakened }) => weakened);
     const result = checkOperations(operations, { stepsMax: this.#stepsMax }, initialState);
-    this.#work += suspects.length + result.steps;
+    this.#workDone += suspects.length + result.steps;
     return result.kind === 'violation';
   }
 }
 
-function compileSuspects(suspects: readonly Suspect[], initialState: InitialState): Moves {
-  return compile(
-    suspects.map(({ weaker }) => weaker),
+function compileSuspects(suspects: readonly Suspect[], initialState: InitialState): CompiledHistory {
+  return compileHistory(
+    suspects.map(({ weakened }) => weakened),
     initialState,
   );
 }
 
 /**
- * Returns the history as it was known at this time, without later operations and without the responses of pending ones. Every
- * such prefix of a linearizable history is linearizable.
+ * Returns the history as it was known at time `end`. Later operations are dropped, and pending operations lose their responses.
+ * Every such prefix of a linearizable history is linearizable.
  */
 export function takePrefix(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
   return suspects
-    .filter(({ weaker }) => weaker.start <= end)
+    .filter(({ weakened }) => weakened.start <= end)
     .map((suspect) => {
-      const { weaker } = suspect;
-      return weaker.outcome === 'ok' && getEnd(weaker) > end ? dropResponse(suspect) : suspect;
+      const { weakened } = suspect;
+      return weakened.outcome === 'ok' && getEnd(weakened) > end ? dropResponse(suspect) : suspect;
     })
-    .filter(({ weaker }) => isRelevant(weaker));
+    .filter(({ weakened }) => isRelevant(weakened));
 }
 
 /**
- * Returns the history since this time, without operations that ended before and without the responses of those that were pending
- * then. Every such suffix of a linearizable history is linearizable for some initial values.
+ * Returns the history from time `start` on. Operations that ended earlier are dropped, and those that were pending lose their
+ * responses. Every such suffix of a linearizable history is linearizable for some initial values.
  */
 export function takeSuffix(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
   return suspects
-    .filter(({ weaker }) => weaker.outcome === 'unknown' || getEnd(weaker) >= start)
-    .map((suspect) => (suspect.weaker.start < start ? dropResponse(suspect) : suspect))
-    .filter(({ weaker }) => isRelevant(weaker));
+    .filter(({ weakened }) => weakened.outcome === 'unknown' || getEnd(weakened) >= start)
+    .map((suspect) => (suspect.weakened.start < start ? dropResponse(suspect) : suspect))
+    .filter(({ weakened }) => isRelevant(weakened));
 }
 
 /** Whether the search supports this operation with unknown initial values; see {@link InitialState}. */
-function canStartUnknown({ weaker: { action, outcome } }: Suspect): boolean {
+function supportsUnknownState({ weakened: { action, outcome } }: Suspect): boolean {
   if (action.kind === 'txn') return action.steps.every(({ kind }) => kind !== 'cas');
   return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
 }
 
 /** Drops the response of an operation. Its writes may then have happened at any time or never, and its reads are removed. */
-function dropResponse({ original, weaker }: Suspect): Suspect {
-  const steps = listSteps(weaker.action).filter(isWrite);
-  if (steps.length === 0) return { original, weaker: { ...weaker, outcome: 'fail' } };
-  const action = weaker.action.kind === 'txn' ? { ...weaker.action, steps } : weaker.action;
-  return { original, weaker: { ...weaker, action, end: undefined, outcome: 'unknown' } };
+function dropResponse({ original, weakened }: Suspect): Suspect {
+  const steps = listSteps(weakened.action).filter(isWrite);
+  if (steps.length === 0) return { original, weakened: { ...weakened, outcome: 'fail' } };
+  const action = weakened.action.kind === 'txn' ? { ...weakened.action, steps } : weakened.action;
+  return { original, weakened: { ...weakened, action, end: undefined, outcome: 'unknown' } };
 }
 
 /** Whether a step with a response may have changed something. */
@@ -237,9 +251,9 @@ function listReadSteps({ action, outcome }: Operation): readonly Step[] {
 }
 
 function withoutSteps(suspect: Suspect, droppedSteps: ReadonlySet<Step>): Suspect {
-  const { original, weaker } = suspect;
-  if (weaker.outcome !== 'ok' || weaker.action.kind !== 'txn') return suspect;
-  if (!weaker.action.steps.some((step) => droppedSteps.has(step))) return suspect;
-  const steps = listSteps(weaker.action).filter((step) => !droppedSteps.has(step));
-  return { original, weaker: { ...weaker, action: { kind: 'txn', steps } } };
+  const { original, weakened } = suspect;
+  if (weakened.outcome !== 'ok' || weakened.action.kind !== 'txn') return suspect;
+  if (!weakened.action.steps.some((step) => droppedSteps.has(step))) return suspect;
+  const steps = listSteps(weakened.action).filter((step) => !droppedSteps.has(step));
+  return { original, weakened: { ...weakened, action: { kind: 'txn', steps } } };
 }

@@ -10,10 +10,10 @@ import { SAFETY_HOOK_MUTANTS } from './node.ts';
 import { RULE_MUTANTS } from './raft.ts';
 
 /** Every mutant, with its bug described in one sentence. */
-export const MUTANTS: readonly { readonly name: string; readonly what: string }[] = [
+export const MUTANTS: readonly { readonly name: string; readonly description: string }[] = [
   ...RULE_MUTANTS,
   ...SAFETY_HOOK_MUTANTS,
-].map(({ name, what }) => ({ name, what }));
+].map(({ name, description }) => ({ name, description }));
 
 /**
  * Returns the rules and safety hooks with the named mutant in place, or the correct ones if no name is given.

@@ -1,6 +1,6 @@
 /**
- * Mutants of the safety hooks in node/safety-hooks.ts, most of them bugs of real systems. Like the mutants of the Raft rules,
- * they are used in lessons, and prove that the simulator finds such bugs.
+ * Mutants of the safety hooks in node/safety-hooks.ts. Most of them reproduce bugs of real systems, which the comments cite. Like
+ * the mutants of the Raft rules, they are used in lessons and prove that the simulator finds such bugs.
  */
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
@@ -13,7 +13,7 @@ export interface SafetyHookMutant {
   /** A kebab-case name that is unique among all mutants. */
   readonly name: string;
   /** The bug, in one sentence. */
-  readonly what: string;
+  readonly description: string;
   readonly safetyHooks: SafetyHooks;
 }
 
@@ -25,13 +25,13 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
     { selectSnapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
   ),
-  // oxide-kv (Rust), node.rs:1897: the error of the write-ahead log is ignored, and the client is told of success.
+  // oxide-kv (Rust), node.rs:1897: an error from the write-ahead log is ignored, and the client gets a success response.
   defineMutant(
     'ignores-a-failed-sync',
     'A node continues after a failed write or sync, as if the data were durable.',
     { shouldStopAfter: () => false },
   ),
-  // This store once confused the two, so that a brief excess of connections stopped a node permanently.
+  // This store once had this bug, so a brief excess of connections stopped a node permanently.
   defineMutant(
     'gives-up-without-a-descriptor',
     'A node that has no free file descriptor takes that for a disk failure, and stops.',
@@ -45,7 +45,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     wrapFileSystem: (fs) =>
       withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
   }),
-  // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed, and the log is cut.
+  // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed without a sync, and then the log is truncated.
   defineMutant('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
     wrapFileSystem: (fs) =>
       withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
@@ -55,7 +55,8 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'A new file is synced, but not its directory, so that a power cut removes the file.',
     { wrapFileSystem: (fs) => withoutDirectorySync(fs) },
   ),
-  // oxide-kv (Rust), restore_wal_log, and NuRaft #185: reading stops at the first bad record, and writing goes on there.
+  // oxide-kv (Rust), restore_wal_log, and NuRaft #185: recovery stops at the first damaged record, and new records are written
+  // from there.
   defineMutant(
     'cuts-at-damage',
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
@@ -65,7 +66,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'cuts-only-in-memory',
     'Entries that were truncated because they conflict with the leader are back after a restart.',
-    { getLastIndexAfterReplay: (written, before) => Math.max(written, before) },
+    { getLastIndexAfterReplay: (writtenEnd, previousEnd) => Math.max(writtenEnd, previousEnd) },
   ),
   // openraft's FAQ and etcd both warn against a node that reuses an id without its data and votes as before.
   defineMutant(
@@ -93,8 +94,8 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   ),
 ];
 
-function defineMutant(name: string, what: string, overrides: Partial<SafetyHooks>): SafetyHookMutant {
-  return { name, what, safetyHooks: { ...SAFETY_HOOKS, ...overrides } };
+function defineMutant(name: string, description: string, overrides: Partial<SafetyHooks>): SafetyHookMutant {
+  return { name, description, safetyHooks: { ...SAFETY_HOOKS, ...overrides } };
 }
 
 function withoutSession(request: LeaderRequest): LeaderRequest {
@@ -107,8 +108,8 @@ function withTruncationAtDamage(fs: FileSystem): FileSystem {
   return {
     ...createPassthrough(fs),
     open: (path, mode) => {
-      const number = parseSegmentNumber(getFileName(path));
-      if (number !== undefined && mode === 'read') truncateAtDamage(fs, path, number);
+      const segmentNumber = parseSegmentNumber(getFileName(path));
+      if (segmentNumber !== undefined && mode === 'read') truncateAtDamage(fs, path, segmentNumber);
       return fs.open(path, mode);
     },
   };
@@ -118,10 +119,10 @@ function getFileName(path: string): string {
   return path.slice(path.lastIndexOf('/') + 1);
 }
 
-function truncateAtDamage(fs: FileSystem, path: string, number: number): void {
+function truncateAtDamage(fs: FileSystem, path: string, segmentNumber: number): void {
   const file = fs.open(path, 'readWrite');
   try {
-    const { end } = scanSegment(file.read(0, file.size()), number);
+    const { end } = scanSegment(file.read(0, file.size()), segmentNumber);
     if (end >= file.size()) return;
     file.truncate(end);
     file.sync();

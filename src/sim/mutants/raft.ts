@@ -1,6 +1,6 @@
 /**
- * Mutants of the Raft rules in raft/rules.ts, most of them bugs of real systems. Each mutant breaks one rule. Lessons use them to
- * show the purpose of a rule, and tests prove that the simulator finds each one.
+ * Mutants of the Raft rules in raft/rules.ts. Each mutant breaks one rule, and most reproduce bugs of real systems, which the
+ * comments cite. Lessons use mutants to show the purpose of a rule, and tests prove that the simulator finds each one.
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
 
@@ -8,7 +8,7 @@ export interface RuleMutant {
   /** A unique kebab-case name, which scripts and lessons use. */
   readonly name: string;
   /** The bug, in one sentence. */
-  readonly what: string;
+  readonly description: string;
   readonly rules: Rules;
 }
 
@@ -20,7 +20,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'longest-log-wins',
     'Voters compare only the lengths of logs, so that a longer log of an older term beats a shorter one of a later term.',
-    { isUpToDate: (candidate, own) => candidate.index >= own.index },
+    { isUpToDate: (candidate, ownLast) => candidate.index >= ownLast.index },
   ),
   defineMutant('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
   // oxide-kv (Rust), handle_pre_vote: does not check for recent messages of a leader. Thesis §4.2.3.
@@ -37,9 +37,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A candidate counts replies instead of voters, so that a duplicated reply counts as two votes.',
     {
       electionResult: (quorums, votes) => {
-        const granted = votes.filter((vote) => vote.granted).length;
+        const grantedCount = votes.filter((vote) => vote.granted).length;
         const voterCount = new Set(quorums.flat()).size;
-        if (granted * 2 > voterCount) return 'won';
+        if (grantedCount * 2 > voterCount) return 'won';
         return votes.length >= voterCount ? 'lost' : 'pending';
       },
     },
@@ -91,9 +91,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant('promises-before-the-disk', 'Votes and acknowledgements are sent before they are durable.', {
     canSendReply: () => true,
   }),
-  // etcd #14370 with one voter; openraft a9f696a9 with several.
+  // etcd #14370 (with one voter) and openraft a9f696a9 (with several voters).
   defineMutant('counts-its-own-memory', 'A leader counts its own copy of an entry before that is durable.', {
-    ownMatch: (_durable, last) => last,
+    ownMatch: (_durable, lastIndex) => lastIndex,
   }),
   // etcd #1207 and #1761, CCF #3723, oxide-kv (Rust) node.rs:1148.
   defineMutant('lets-match-go-back', 'A late acknowledgement lowers the match index of a follower.', {
@@ -115,7 +115,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader commits an entry of an earlier term because a majority holds it.',
     { canCommitByCounting: () => true },
   ),
-  // This store had the bug when a flipped bit brought back entries that had been replaced. Also etcd #13509, #16220.
+  // This store had this bug when a flipped bit brought back entries that had been replaced. See also etcd #13509 and #16220.
   defineMutant(
     'commits-by-heartbeat',
     'A follower commits whatever a heartbeat says, although its damaged log may differ from what it acknowledged.',
@@ -138,13 +138,13 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant(
     'trusts-an-older-probe-for-others',
     'A read at a follower is confirmed by replies to a heartbeat that the leader sent before the request.',
-    { readRound: (lastSent, asker) => (asker === 'leader' ? lastSent + 1 : lastSent) },
+    { readRound: (lastSent, requester) => (requester === 'leader' ? lastSent + 1 : lastSent) },
   ),
   // oxide-kv (Rust), node.rs:1152: the reply of any one peer is enough.
   defineMutant('trusts-one-peer', 'One reply confirms the leadership, whatever the size of the cluster.', {
-    confirmedRound: (quorums, answered) => {
+    confirmedRound: (quorums, getAckedRound) => {
       const voters = [...new Set(quorums.flat())];
-      return voters.map(answered).toSorted((a, b) => b - a)[1] ?? answered(voters[0] ?? 0);
+      return voters.map(getAckedRound).toSorted((a, b) => b - a)[1] ?? getAckedRound(voters[0] ?? 0);
     },
   }),
   // oxide-kv (Rust), request_votes: the peers of both configurations are counted together. etcd's raft.md shows the failing run.
@@ -239,7 +239,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'applies-the-whole-log',
     'A restarted node applies its whole log, including uncommitted entries.',
     {
-      appliedAfterRestart: (_snapshot, last) => last,
+      appliedAfterRestart: (_snapshot, lastIndex) => lastIndex,
     },
   ),
   defineMutant('forgets-its-vote', 'A restarted node has forgotten its vote.', {
@@ -251,7 +251,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
     { mustAbstain: () => false },
   ),
-  // This store's leader once never probed below the match index, and so never repaired the follower.
+  // This store once had this bug: the leader never probed below the match index, and so never repaired the follower.
   defineMutant(
     'trusts-a-damaged-log',
     'A leader assumes that all entries left in the damaged log of a follower match its own.',
@@ -280,6 +280,6 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
 ];
 
-function defineMutant(name: string, what: string, overrides: Partial<Rules>): RuleMutant {
-  return { name, what, rules: { ...RULES, ...overrides } };
+function defineMutant(name: string, description: string, overrides: Partial<Rules>): RuleMutant {
+  return { name, description, rules: { ...RULES, ...overrides } };
 }

@@ -1,6 +1,6 @@
 /**
- * The actions that a user can perform on a cluster. One table holds the command text and the code of each action, and is shared
- * by key bindings, the prompt and scripts.
+ * The actions that a user can perform on a cluster. One table defines how each action is formatted as a command and how it is
+ * executed. Key bindings, the prompt and scripts all use this table.
  */
 import type { MessageAction, TimeAction, ShownCluster, TimeControl } from '../time-travel/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
@@ -17,11 +17,14 @@ export type ClusterChange =
   | { readonly kind: 'add' | 'addLearner' }
   | { readonly kind: 'promote' | 'remove' | 'replace' | 'transfer' | 'snapshot'; readonly node: number };
 
-/** The timeout of a `run until` without `within`. */
-export const RUN_MS_MAX = 10_000;
+/** The timeout of a `run until` command that has no `within` clause. */
+export const RUN_UNTIL_TIMEOUT_MS = 10_000;
 
-/** The error message with which a real cluster rejects actions that control time, timers, single messages or power. */
-export const NEEDS_SIMULATION = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
+/**
+ * The error message with which a real cluster rejects actions that need a simulation: those that control time, timers, individual
+ * messages or the power supply.
+ */
+export const NEEDS_SIMULATION_MESSAGE = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
 
 /** `node` may be {@link LEADER}, which stands for the current leader. */
 interface NodeTarget {
@@ -58,12 +61,12 @@ interface ActionFields {
   readonly time: { readonly action: TimeAction };
   /** Runs time at full speed for `ms`, or until the condition holds. */
   readonly runFor: { readonly ms: number; readonly until?: Condition };
-  /** Ends a lease at once. `word` is the id of the lease, or one of its keys. */
-  readonly expire: { readonly word: string };
-  /** Heals all faults and deletes all keys. Members and revisions stay. */
+  /** Expires a lease immediately. The lease is identified by its id or by one of its keys. */
+  readonly expire: { readonly keyOrLeaseId: string };
+  /** Heals all faults and deletes all keys. The membership is kept, and the revision is not reset. */
   readonly reset: object;
   readonly expect: { readonly condition: Condition };
-  readonly message: { readonly action: MessageAction; readonly which: Selector };
+  readonly message: { readonly action: MessageAction; readonly selector: Selector };
   readonly watchFault: { readonly fault: WatchFault };
   readonly requestFault: { readonly fault: RequestFault };
   /** Compacts the history of the keys; by default up to the current revision. */
@@ -74,7 +77,7 @@ interface ActionFields {
   readonly undo: object;
   /** Opens the tour of the dashboard. */
   readonly tour: object;
-  /** Encodes the run as a text, with which others can replay it. */
+  /** Encodes the run as text that others can use to replay it. */
   readonly share: object;
 }
 
@@ -85,12 +88,14 @@ export type Action<K extends ActionKind = ActionKind> = {
   [P in K]: { readonly kind: P } & ActionFields[P];
 }[K];
 
-/** An action on a node as a whole. */
+/** An action whose only argument is a node. */
 export type NodeAction = Action<
   'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'
 >;
 
-/** The result of an action in a few words, which may be empty. It may contain client data, so sanitize it before showing it. */
+/**
+ * A short description of an action's result, which may be empty. It may contain client data, so sanitize it before showing it.
+ */
 export interface ActionResult {
   readonly text: string;
 }
@@ -108,22 +113,22 @@ export interface TestServerContext {
 /** What actions need from the executor that runs them (executor.ts). */
 export interface ActionContext {
   readonly cluster: ShownCluster;
-  /** @throws OxideError if time is real */
+  /** Reading this property throws an OxideError if the cluster runs in real time. */
   readonly time: TimeControl;
   readonly testServer: TestServerContext;
-  readonly workload: Pick<DemoLoad, 'start' | 'setRate'>;
+  readonly workload: Pick<DemoLoad, 'startLessonLoad' | 'setRate'>;
   request(request: ClientRequest, via: number): Promise<ActionResult>;
   change(change: ClusterChange): Promise<ActionResult>;
-  holds(condition: Condition): boolean;
+  isConditionMet(condition: Condition): boolean;
   expect(condition: Condition): ActionResult;
-  expire(word: string): Promise<ActionResult>;
+  expire(keyOrLeaseId: string): Promise<ActionResult>;
   undo(): Promise<ActionResult>;
   reset(): Promise<void>;
 }
 
 interface ActionDefinition<K extends ActionKind> {
   /** Formats the action as a command that can be typed. */
-  readonly text: (action: Action<K>) => string;
+  readonly format: (action: Action<K>) => string;
   /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
   readonly perform: (
     action: Action<K>,
@@ -134,7 +139,7 @@ interface ActionDefinition<K extends ActionKind> {
 }
 
 const NODE_LIFECYCLE_ACTION: ActionDefinition<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
-  text: ({ kind, node }) => `${kind} ${formatNode(node)}`,
+  format: ({ kind, node }) => `${kind} ${formatNode(node)}`,
   perform: ({ kind, node }, { cluster }) => cluster.node(node)[kind](),
 };
 
@@ -145,13 +150,13 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   thaw: NODE_LIFECYCLE_ACTION,
   wipe: NODE_LIFECYCLE_ACTION,
   cutPower: {
-    text: () => 'power cut',
+    format: () => 'power cut',
     perform(_, { cluster, time }) {
       for (const { id } of cluster.nodes) time.perform({ kind: 'cutPower', node: id });
     },
   },
   timeout: {
-    text: ({ node }) => `timeout ${formatNode(node)}`,
+    format: ({ node }) => `timeout ${formatNode(node)}`,
     perform({ node }, { cluster, time }) {
       const { state } = cluster.node(node);
       if (state !== 'running')
@@ -162,115 +167,119 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     },
   },
   isolate: {
-    text: ({ node }) => `isolate ${formatNode(node)}`,
+    format: ({ node }) => `isolate ${formatNode(node)}`,
     perform: ({ node }, { cluster }) => cluster.isolate(node),
   },
   rejoin: {
-    text: ({ node }) => `rejoin ${formatNode(node)}`,
+    format: ({ node }) => `rejoin ${formatNode(node)}`,
     perform: ({ node }, { cluster }) => cluster.rejoin(node),
   },
   disk: {
-    text: ({ node, disk }) => `disk ${formatNode(node)} ${disk}`,
+    format: ({ node, disk }) => `disk ${formatNode(node)} ${disk}`,
     perform: ({ node, disk }, { cluster }) => cluster.node(node).setDisk(disk),
   },
   clock: {
-    text: ({ node, clock }) => `clock ${formatNode(node)} ${clock}`,
+    format: ({ node, clock }) => `clock ${formatNode(node)} ${clock}`,
     perform: ({ node, clock }, { cluster }) => cluster.node(node).setClock(clock),
   },
   restartAll: {
-    text: () => 'restart all',
+    format: () => 'restart all',
     async perform(_, { cluster }) {
       const stoppedNodes = cluster.nodes.filter(({ state }) => state === 'crashed' || state === 'stopped');
       await Promise.all(stoppedNodes.map((node) => node.restart()));
     },
   },
   partition: {
-    text: ({ groups }) => `partition ${formatGroups(groups)}`,
+    format: ({ groups }) => `partition ${formatGroups(groups)}`,
     perform: ({ groups }, { cluster }) => cluster.partition(groups),
   },
-  heal: { text: () => 'heal', perform: (_, { cluster }) => cluster.heal() },
+  heal: { format: () => 'heal', perform: (_, { cluster }) => cluster.heal() },
   link: {
-    text: formatLinkAction,
+    format: formatLinkAction,
     perform: ({ from, to, faults }, { cluster }) => cluster.link(from, to, faults),
   },
   request: {
-    text: ({ request, via }) => `${formatRequest(request)}${via === 0 ? '' : ` via n${via}`}`,
+    format: ({ request, via }) => `${formatRequest(request)}${via === 0 ? '' : ` via n${via}`}`,
     perform: ({ request, via }, executor) => executor.request(request, via),
   },
   change: {
-    text: ({ change }) => formatChange(change),
+    format: ({ change }) => formatChange(change),
     perform: ({ change }, executor) => executor.change(change),
   },
   workload: {
-    text: ({ isOn, rate }) => `load ${isOn ? (rate ?? 'on') : 'off'}`,
+    format: ({ isOn, rate }) => `load ${isOn ? (rate ?? 'on') : 'off'}`,
     perform: (action, { workload }) => applyLoad(action, workload),
   },
   time: {
-    text: ({ action }) => TIME_COMMANDS[action],
+    format: ({ action }) => TIME_COMMANDS[action],
     perform({ action }, { time }) {
-      time.steer(action);
+      time.control(action);
       return time.waitForStep();
     },
     isReadOnly: true,
   },
   runFor: {
-    text({ ms, until }) {
-      const time = formatDuration(ms);
-      if (until === undefined) return `run ${time}`;
-      return `run until ${until.text}${ms === RUN_MS_MAX ? '' : ` within ${time}`}`;
+    format({ ms, until }) {
+      const duration = formatDuration(ms);
+      if (until === undefined) return `run ${duration}`;
+      return `run until ${until.text}${ms === RUN_UNTIL_TIMEOUT_MS ? '' : ` within ${duration}`}`;
     },
     async perform({ ms, until }, executor) {
-      await executor.time.runFor(ms, () => until !== undefined && executor.holds(until));
+      await executor.time.runFor(ms, () => until !== undefined && executor.isConditionMet(until));
       return until && executor.expect(until);
     },
     isReadOnly: true,
   },
-  expire: { text: ({ word }) => `expire ${word}`, perform: ({ word }, executor) => executor.expire(word) },
-  reset: { text: () => 'reset', perform: (_, executor) => executor.reset() },
+  expire: {
+    format: ({ keyOrLeaseId }) => `expire ${keyOrLeaseId}`,
+    perform: ({ keyOrLeaseId }, executor) => executor.expire(keyOrLeaseId),
+  },
+  reset: { format: () => 'reset', perform: (_, executor) => executor.reset() },
   expect: {
-    text: ({ condition }) => `expect ${condition.text}`,
+    format: ({ condition }) => `expect ${condition.text}`,
     perform: ({ condition }, executor) => executor.expect(condition),
     isReadOnly: true,
   },
   message: {
-    text: ({ action, which }) => `${action} ${formatSelector(which)}`.trim(),
-    perform({ action, which }, { cluster }) {
-      if (cluster.handle === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION);
-      cluster.handle(action, which);
+    format: ({ action, selector }) => `${action} ${formatSelector(selector)}`.trim(),
+    perform({ action, selector }, { cluster }) {
+      if (cluster.applyMessageAction === undefined)
+        throw new OxideError('bad_request', NEEDS_SIMULATION_MESSAGE);
+      cluster.applyMessageAction(action, selector);
       return action === 'duplicate'
         ? { text: 'One copy arrives now, the other at its usual time' }
         : undefined;
     },
   },
   watchFault: {
-    text: ({ fault }) => `${fault} watches`,
+    format: ({ fault }) => `${fault} watches`,
     perform: ({ fault }, { testServer }) => testServer.injectWatchFault(fault),
   },
   requestFault: {
-    text: ({ fault }) => `${formatRequestFault(fault)} ${fault.prefix}`.trim(),
+    format: ({ fault }) => `${formatRequestFault(fault)} ${fault.prefix}`.trim(),
     perform: ({ fault }, { testServer }) => testServer.requestFaults.add(fault),
   },
   compact: {
-    text: ({ revision }) => `compact ${revision ?? ''}`.trim(),
+    format: ({ revision }) => `compact ${revision ?? ''}`.trim(),
     perform: async ({ revision }, { testServer }) => ({
       text: `compacted to revision ${await testServer.compact(revision)}`,
     }),
   },
   help: {
-    text: () => 'help',
+    format: () => 'help',
     perform: (_, { testServer }) => ({ text: testServer.listCommands() }),
     isReadOnly: true,
   },
-  undo: { text: () => 'undo', perform: (_, executor) => executor.undo(), isReadOnly: true },
+  undo: { format: () => 'undo', perform: (_, executor) => executor.undo(), isReadOnly: true },
   tour: {
-    text: () => 'tour',
+    format: () => 'tour',
     perform() {
       throw new OxideError('bad_request', 'the tour needs the screen of the demo');
     },
     isReadOnly: true,
   },
   share: {
-    text: () => 'share',
+    format: () => 'share',
     perform: async (_, { time }) => ({ text: await time.share() }),
     isReadOnly: true,
   },
@@ -279,7 +288,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
 /** Starts, changes or stops the load. */
 export function applyLoad({ isOn, rate }: Action<'workload'>, workload: ActionContext['workload']): void {
   if (!isOn) workload.setRate(0);
-  else if (rate === undefined) workload.start();
+  else if (rate === undefined) workload.startLessonLoad();
   else workload.setRate(rate);
 }
 
@@ -290,7 +299,7 @@ export function isReadOnly({ kind }: Action): boolean {
 
 /** Formats an action as a command that can be typed. */
 export function formatAction<K extends ActionKind>(action: Action<K>): string {
-  return ACTIONS[action.kind].text(action);
+  return ACTIONS[action.kind].format(action);
 }
 
 /** Returns the node that an action targets, or undefined if it concerns links, messages or the whole cluster. */
@@ -355,7 +364,7 @@ function formatChange(change: ClusterChange): string {
   return change.kind === 'add' ? 'add' : 'add learner';
 }
 
-/** The command that stands for each time control. */
+/** The command that is typed for each time action. */
 export const TIME_COMMANDS: Readonly<Record<TimeAction, string>> = {
   run: 'run',
   stop: 'stop',

@@ -1,31 +1,37 @@
 /**
- * The commands that control a cluster. One table serves the `:` prompt, scripts, lessons and the help. Each line is parsed into
- * an action.
+ * The commands that control a cluster. The `:` prompt, scripts, lessons and the help all use this one table. Each command line is
+ * parsed into an action.
  */
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAction, TimeAction } from '../time-travel/api.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { LEADER, parseGroups, parseNodeId, parseSelector } from '../engine/selectors.ts';
-import { type Action, type ClusterChange, type NodeAction, RUN_MS_MAX, TIME_COMMANDS } from './action.ts';
+import {
+  type Action,
+  type ClusterChange,
+  type NodeAction,
+  RUN_UNTIL_TIMEOUT_MS,
+  TIME_COMMANDS,
+} from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { CONDITIONS, parseCondition } from './conditions.ts';
 import { RATE_MAX } from './workload.ts';
 
 export interface CommandDefinition {
   /** An example of the command. Its first word is the command's name. */
-  readonly form: string;
-  readonly does: string;
-  /** The command needs virtual time. */
+  readonly syntax: string;
+  readonly description: string;
+  /** Set if the command needs virtual time. */
   readonly isSimulatedOnly?: true;
   /** Parses the arguments, and returns undefined if they are invalid. */
-  readonly parse: (rest: string) => Action | undefined;
+  readonly parse: (args: string) => Action | undefined;
 }
 
 /** The parsed action, or an error that shows the right syntax. */
 export type ParsedCommand =
   | { readonly kind: 'ok'; readonly action: Action }
-  | { readonly kind: 'error'; readonly why: string };
+  | { readonly kind: 'error'; readonly message: string };
 
 /** All commands, in the order of the help. */
 export const COMMANDS: readonly CommandDefinition[] = [
@@ -54,10 +60,10 @@ export const COMMANDS: readonly CommandDefinition[] = [
   }),
   defineHardwareCommand('clock n1 normal', 'restore the clock rate', { kind: 'clock', clock: 'normal' }),
   {
-    form: 'partition n1 n2 | n3 n4 n5',
-    does: 'partition into groups',
-    parse: (rest) => {
-      const groups = parseGroups(rest);
+    syntax: 'partition n1 n2 | n3 n4 n5',
+    description: 'partition into groups',
+    parse: (args) => {
+      const groups = parseGroups(args);
       return groups === undefined || groups.length < 2 ? undefined : { kind: 'partition', groups };
     },
   },
@@ -74,13 +80,13 @@ export const COMMANDS: readonly CommandDefinition[] = [
   defineRequestCommand('cas x 1 2', 'set x to 2 if it is 1', parseCompareAndSet),
   defineRequestCommand('get x', 'read a key', (text) => parseKeyRequest(text, 'get')),
   {
-    form: 'expire x',
-    does: 'end a lease, by its key or id',
-    parse: (word) => (word === '' ? undefined : { kind: 'expire', word }),
+    syntax: 'expire x',
+    description: 'end a lease, by its key or id',
+    parse: (keyOrLeaseId) => (keyOrLeaseId === '' ? undefined : { kind: 'expire', keyOrLeaseId }),
   },
   defineCommand('load on', 'start a load of 20 writes/s', { kind: 'workload', isOn: true }),
   defineCommand('load off', 'end the load', { kind: 'workload', isOn: false }),
-  { form: `load ${RATE_MAX}`, does: 'this many writes/s, or fewer', parse: parseLoad },
+  { syntax: `load ${RATE_MAX}`, description: 'this many writes/s, or fewer', parse: parseLoad },
   defineCommand('add', 'add a voter', createChangeAction({ kind: 'add' })),
   defineCommand('add learner', 'add a learner', createChangeAction({ kind: 'addLearner' })),
   defineMemberCommand('promote', 'promote a learner to voter'),
@@ -90,10 +96,14 @@ export const COMMANDS: readonly CommandDefinition[] = [
   defineMemberCommand('snapshot', 'snapshot and compact its log'),
   defineTimeCommand('run', 'start time'),
   defineTimeCommand('stop', 'stop time'),
-  markSimulatedOnly({ form: 'run 2s', does: 'run for this long, at full speed', parse: parseRunDuration }),
   markSimulatedOnly({
-    form: 'run until leader',
-    does: 'run until the condition holds',
+    syntax: 'run 2s',
+    description: 'run for this long, at full speed',
+    parse: parseRunDuration,
+  }),
+  markSimulatedOnly({
+    syntax: 'run until leader',
+    description: 'run until the condition holds',
     parse: parseRunUntil,
   }),
   defineTimeCommand('event', 'step to the next event'),
@@ -110,16 +120,19 @@ export const COMMANDS: readonly CommandDefinition[] = [
   markSimulatedOnly(defineCommand('undo', 'undo your last action', { kind: 'undo' })),
   defineCommand('tour', 'open the tour', { kind: 'tour' }),
   markSimulatedOnly(defineCommand('share', 'copy this run, to replay it', { kind: 'share' })),
-  ...CONDITIONS.map(({ form, says }): CommandDefinition => ({
-    form: `expect ${form}`,
-    does: `check: ${says}`,
+  ...CONDITIONS.map(({ syntax, description }): CommandDefinition => ({
+    syntax: `expect ${syntax}`,
+    description: `check: ${description}`,
     parse: parseExpectation,
   })),
 ];
 
-/** The commands that need the screen of the demo, or would take the clock of the test server out of step with its clients. */
+/**
+ * The commands that the test server lacks. They either need the demo's screen, or would desynchronize the server's clock from its
+ * clients.
+ */
 const DEMO_ONLY_COMMANDS: ReadonlySet<string> = new Set([
-  ...Object.values(TIME_COMMANDS).filter((form) => form !== 'run' && form !== 'stop'),
+  ...Object.values(TIME_COMMANDS).filter((syntax) => syntax !== 'run' && syntax !== 'stop'),
   'undo',
   'tour',
   'share',
@@ -133,105 +146,125 @@ export const TEST_SERVER_COMMANDS: readonly CommandDefinition[] = [
   defineWatchCommand('hold', 'hold back the events of all watches, also of new ones'),
   defineWatchCommand('release', 'let held watches catch up, or fail if they are behind a compaction'),
   defineCommand('compact', 'compact the history up to the current revision', { kind: 'compact' }),
-  { form: 'compact 42', does: 'compact it up to this revision', parse: parseCompaction },
-  { form: 'lose response', does: 'apply the next write, and lose its response', parse: parseResponseLoss },
+  { syntax: 'compact 42', description: 'compact it up to this revision', parse: parseCompaction },
   {
-    form: 'lose response /jobs/',
-    does: 'the same, for the next write with this key prefix',
+    syntax: 'lose response',
+    description: 'apply the next write, and lose its response',
     parse: parseResponseLoss,
   },
-  { form: 'fail 3', does: 'fail the next 3 requests with Unavailable, without effect', parse: parseFailure },
-  { form: 'fail 3 /jobs/', does: 'the same, for requests with this key prefix', parse: parseFailure },
-  { form: 'delay 3 2s', does: "delay the next 3 requests by 2s of the store's clock", parse: parseDelay },
-  { form: 'delay 3 2s /jobs/', does: 'the same, for requests with this key prefix', parse: parseDelay },
-  ...COMMANDS.filter(({ form }) => form !== 'reset' && !DEMO_ONLY_COMMANDS.has(form)),
+  {
+    syntax: 'lose response /jobs/',
+    description: 'the same, for the next write with this key prefix',
+    parse: parseResponseLoss,
+  },
+  {
+    syntax: 'fail 3',
+    description: 'fail the next 3 requests with Unavailable, without effect',
+    parse: parseFailure,
+  },
+  {
+    syntax: 'fail 3 /jobs/',
+    description: 'the same, for requests with this key prefix',
+    parse: parseFailure,
+  },
+  {
+    syntax: 'delay 3 2s',
+    description: "delay the next 3 requests by 2s of the store's clock",
+    parse: parseDelay,
+  },
+  {
+    syntax: 'delay 3 2s /jobs/',
+    description: 'the same, for requests with this key prefix',
+    parse: parseDelay,
+  },
+  ...COMMANDS.filter(({ syntax }) => syntax !== 'reset' && !DEMO_ONLY_COMMANDS.has(syntax)),
 ];
 
-/** Error messages truncate longer words, because the file might not be a script at all. */
+/** Error messages truncate words that are longer than this, because the input might not be a script at all. */
 const WORD_CHARACTERS_MAX = 40;
 
-/** When many forms are suggested, those longer than this are left out. */
+/** When an error message lists many variants of a command, arguments longer than this are left out. */
 const SUGGESTED_CHARACTERS_MAX = 12;
 
-/** Finds the first command whose form begins with these words, such as `restart` or `restart all`. */
-export function findCommand(words: string): CommandDefinition | undefined {
-  return COMMANDS.find(({ form }) => form === words || form.startsWith(`${words} `));
+/** Finds the first command whose syntax begins with the given words, such as `restart` or `restart all`. */
+export function findCommand(prefix: string): CommandDefinition | undefined {
+  return COMMANDS.find(({ syntax }) => syntax === prefix || syntax.startsWith(`${prefix} `));
 }
 
-/** Parses one command of a table, by default that of the demo. */
+/** Parses a command line, using the given command table or by default the demo's. */
 export function parseCommand(text: string, commands: readonly CommandDefinition[] = COMMANDS): ParsedCommand {
-  const [name, rest] = splitCommand(text);
-  if (name === '') return { kind: 'error', why: 'Type a command, such as: crash n1' };
-  const forms: string[] = [];
-  for (const { form, parse } of commands) {
-    const [word, exampleArguments] = splitFirstWord(form);
+  const [name, args] = splitCommand(text);
+  if (name === '') return { kind: 'error', message: 'Type a command, such as: crash n1' };
+  const variants: string[] = [];
+  for (const { syntax, parse } of commands) {
+    const [word, exampleArguments] = splitFirstWord(syntax);
     if (word !== name) continue;
-    const action = parse(rest);
+    const action = parse(args);
     if (action !== undefined) return { kind: 'ok', action };
-    forms.push(exampleArguments === '' ? word : form);
+    variants.push(exampleArguments === '' ? word : syntax);
   }
-  if (forms.length > 0) return { kind: 'error', why: suggestSyntax(name, rest, forms) };
+  if (variants.length > 0) return { kind: 'error', message: suggestSyntax(name, args, variants) };
   const nearestMatch = findNearestWord(
     name,
-    commands.map(({ form }) => splitFirstWord(form)[0]),
+    commands.map(({ syntax }) => splitFirstWord(syntax)[0]),
   );
-  const list = commands === COMMANDS ? 'in the demo, ? lists the commands' : '"help" lists the commands';
+  const helpHint = commands === COMMANDS ? 'in the demo, ? lists the commands' : '"help" lists the commands';
   const hint =
     nearestMatch === undefined
-      ? list
-      : `did you mean "${nearestMatch}"?${commands === COMMANDS ? '' : ` ${list}`}`;
-  return { kind: 'error', why: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
+      ? helpHint
+      : `did you mean "${nearestMatch}"?${commands === COMMANDS ? '' : ` ${helpHint}`}`;
+  return { kind: 'error', message: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
 }
 
-/** Whether a text is this command, with any arguments. */
-export function matchesCommand({ form, parse }: CommandDefinition, text: string): boolean {
-  const [name, rest] = splitCommand(text);
-  return name === splitFirstWord(form)[0] && parse(rest) !== undefined;
+/** Whether a command line is a valid use of this command. */
+export function matchesCommand({ syntax, parse }: CommandDefinition, text: string): boolean {
+  const [name, args] = splitCommand(text);
+  return name === splitFirstWord(syntax)[0] && parse(args) !== undefined;
 }
 
-/** Suggests the right syntax. If the command has many forms, it picks the one closest to the typed text. */
-function suggestSyntax(name: string, rest: string, forms: readonly string[]): string {
+/** Suggests the right syntax. If the command has many variants, it picks the one closest to the typed text. */
+function suggestSyntax(name: string, args: string, variants: readonly string[]): string {
   const [, condition = ''] =
-    (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(rest) ?? [];
+    (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(args) ?? [];
   const nearestCondition = findNearestWord(
     condition,
-    CONDITIONS.map(({ form }) => form),
+    CONDITIONS.map(({ syntax }) => syntax),
   );
   if (nearestCondition !== undefined && parseCondition(condition) === undefined)
     return `There is no condition "${condition.slice(0, WORD_CHARACTERS_MAX)}": did you mean "${nearestCondition}"?`;
-  if (forms.length <= 3) return `Type it like this: ${forms.join(', or ')}`;
-  const nearestMatch = findNearestWord(`${name} ${rest}`, forms);
+  if (variants.length <= 3) return `Type it like this: ${variants.join(', or ')}`;
+  const nearestMatch = findNearestWord(`${name} ${args}`, variants);
   if (nearestMatch !== undefined) return `Type it like this: ${nearestMatch}`;
-  // Long forms, and those with a number, are suggested once their beginning is typed.
-  const others = forms
-    .map((form) => splitFirstWord(form)[1])
+  // Variants that are long or contain a number are left out here. They are suggested above, once the typed text resembles them.
+  const shortArguments = variants
+    .map((syntax) => splitFirstWord(syntax)[1])
     .filter(
       (exampleArguments) =>
         !/\d/.test(exampleArguments) && exampleArguments.length <= SUGGESTED_CHARACTERS_MAX,
     );
-  return `Type "${name}" and one of these: ${others.join(', ')}`;
+  return `Type "${name}" and one of these: ${shortArguments.join(', ')}`;
 }
 
 /** Returns the name of a command and its arguments. With a node instead of a link, `cut` means `isolate`. */
-function splitCommand(text: string): readonly [name: string, rest: string] {
-  const [word, rest] = splitFirstWord(text.trim());
-  return [word === 'cut' && parseNodeOrLeader(rest) !== undefined ? 'isolate' : word, rest];
+function splitCommand(text: string): readonly [name: string, args: string] {
+  const [word, args] = splitFirstWord(text.trim());
+  return [word === 'cut' && parseNodeOrLeader(args) !== undefined ? 'isolate' : word, args];
 }
 
 /** Splits a text into its first word and the rest. */
-function splitFirstWord(text: string): readonly [word: string, rest: string] {
+function splitFirstWord(text: string): readonly [word: string, args: string] {
   const end = text.search(/\s/);
   return end === -1 ? [text, ''] : [text.slice(0, end), text.slice(end).trim()];
 }
 
-function defineNodeCommand(kind: NodeAction['kind'], does: string): CommandDefinition {
-  return { form: `${kind} n1`, does, parse: parseWithNode((node) => ({ kind, node })) };
+function defineNodeCommand(kind: NodeAction['kind'], description: string): CommandDefinition {
+  return { syntax: `${kind} n1`, description, parse: parseWithNode((node) => ({ kind, node })) };
 }
 
-function parseWithNode(action: (node: number) => Action): CommandDefinition['parse'] {
-  return (rest) => {
-    const node = parseNodeOrLeader(rest);
-    return node === undefined ? undefined : action(node);
+function parseWithNode(createAction: (node: number) => Action): CommandDefinition['parse'] {
+  return (args) => {
+    const node = parseNodeOrLeader(args);
+    return node === undefined ? undefined : createAction(node);
   };
 }
 
@@ -240,34 +273,34 @@ function parseNodeOrLeader(text: string): number | undefined {
 }
 
 function defineHardwareCommand(
-  form: string,
-  does: string,
-  to: Omit<Action<'disk'>, 'node'> | Omit<Action<'clock'>, 'node'>,
+  syntax: string,
+  description: string,
+  action: Omit<Action<'disk'>, 'node'> | Omit<Action<'clock'>, 'node'>,
 ): CommandDefinition {
-  const expectedState = form.split(' ').at(-1);
-  const parse = (rest: string): Action | undefined => {
-    const [name, state] = splitFirstWord(rest);
+  const expectedState = syntax.split(' ').at(-1);
+  const parse = (args: string): Action | undefined => {
+    const [name, state] = splitFirstWord(args);
     const node = parseNodeOrLeader(name);
-    return node === undefined || state !== expectedState ? undefined : { ...to, node };
+    return node === undefined || state !== expectedState ? undefined : { ...action, node };
   };
-  return { form, does, parse };
+  return { syntax, description, parse };
 }
 
 /** @param parseFaults parses the amount, and returns undefined if it is invalid */
 function defineLinkCommand(
-  form: string,
-  does: string,
+  syntax: string,
+  description: string,
   parseFaults: (amount: string) => LinkFaults | undefined,
 ): CommandDefinition {
-  const [, , example = ''] = form.split(' ');
-  const parse = (rest: string): Action | undefined => {
-    const [link, amount] = splitFirstWord(rest);
+  const [, , exampleAmount = ''] = syntax.split(' ');
+  const parse = (args: string): Action | undefined => {
+    const [link, amount] = splitFirstWord(args);
     const [from, to, ...others] = link.split('>').map(parseNodeId);
-    const faults = (example === '') === (amount === '') ? parseFaults(amount) : undefined;
+    const faults = (exampleAmount === '') === (amount === '') ? parseFaults(amount) : undefined;
     if (from === undefined || to === undefined || others.length > 0 || faults === undefined) return undefined;
     return { kind: 'link', from, to, faults };
   };
-  return { form, does, parse };
+  return { syntax, description, parse };
 }
 
 function parseLinkDelay(amount: string): LinkFaults | undefined {
@@ -282,56 +315,64 @@ function parseLinkLoss(amount: string): LinkFaults | undefined {
 
 function defineMemberCommand(
   kind: Extract<ClusterChange, { readonly node: number }>['kind'],
-  does: string,
+  description: string,
 ): CommandDefinition {
-  return { form: `${kind} n1`, does, parse: parseWithNode((node) => createChangeAction({ kind, node })) };
+  return {
+    syntax: `${kind} n1`,
+    description,
+    parse: parseWithNode((node) => createChangeAction({ kind, node })),
+  };
 }
 
 /** Defines a command without arguments. */
-function defineCommand(form: string, does: string, action: Action): CommandDefinition {
-  const [, expected] = splitFirstWord(form);
-  const parse = (rest: string): Action | undefined => (rest === expected ? action : undefined);
-  return { form, does, parse };
+function defineCommand(syntax: string, description: string, action: Action): CommandDefinition {
+  const [, expectedArgs] = splitFirstWord(syntax);
+  const parse = (args: string): Action | undefined => (args === expectedArgs ? action : undefined);
+  return { syntax, description, parse };
 }
 
 function markSimulatedOnly(command: CommandDefinition): CommandDefinition {
   return { ...command, isSimulatedOnly: true };
 }
 
-function defineTimeCommand(action: TimeAction, does: string): CommandDefinition {
-  return markSimulatedOnly(defineCommand(TIME_COMMANDS[action], does, { kind: 'time', action }));
+function defineTimeCommand(action: TimeAction, description: string): CommandDefinition {
+  return markSimulatedOnly(defineCommand(TIME_COMMANDS[action], description, { kind: 'time', action }));
 }
 
-function defineMessageCommand(action: MessageAction, example: string, does: string): CommandDefinition {
-  const parse = (rest: string): Action | undefined => {
-    const which = action === 'release' && rest !== '' ? undefined : parseSelector(rest);
-    return which && { kind: 'message', action, which };
+function defineMessageCommand(
+  action: MessageAction,
+  example: string,
+  description: string,
+): CommandDefinition {
+  const parse = (args: string): Action | undefined => {
+    const selector = action === 'release' && args !== '' ? undefined : parseSelector(args);
+    return selector && { kind: 'message', action, selector };
   };
-  return markSimulatedOnly({ form: `${action} ${example}`.trim(), does, parse });
+  return markSimulatedOnly({ syntax: `${action} ${example}`.trim(), description, parse });
 }
 
-function defineWatchCommand(fault: Action<'watchFault'>['fault'], does: string): CommandDefinition {
-  return defineCommand(`${fault} watches`, does, { kind: 'watchFault', fault });
+function defineWatchCommand(fault: Action<'watchFault'>['fault'], description: string): CommandDefinition {
+  return defineCommand(`${fault} watches`, description, { kind: 'watchFault', fault });
 }
 
-function parseCompaction(rest: string): Action | undefined {
-  return /^[1-9]\d{0,14}$/.test(rest) ? { kind: 'compact', revision: Number(rest) } : undefined;
+function parseCompaction(args: string): Action | undefined {
+  return /^[1-9]\d{0,14}$/.test(args) ? { kind: 'compact', revision: Number(args) } : undefined;
 }
 
-function parseResponseLoss(rest: string): Action | undefined {
-  const [word, prefix] = splitFirstWord(rest);
+function parseResponseLoss(args: string): Action | undefined {
+  const [word, prefix] = splitFirstWord(args);
   if (word !== 'response' || /\s/.test(prefix)) return undefined;
   return { kind: 'requestFault', fault: { effect: 'loseResponse', count: 1, prefix } };
 }
 
-function parseFailure(rest: string): Action | undefined {
-  const [, count, prefix = ''] = /^([1-9]\d{0,8})(?:\s+(\S+))?$/.exec(rest) ?? [];
+function parseFailure(args: string): Action | undefined {
+  const [, count, prefix = ''] = /^([1-9]\d{0,8})(?:\s+(\S+))?$/.exec(args) ?? [];
   if (count === undefined) return undefined;
   return { kind: 'requestFault', fault: { effect: 'fail', count: Number(count), prefix } };
 }
 
-function parseDelay(rest: string): Action | undefined {
-  const [, count, duration = '', prefix = ''] = /^([1-9]\d{0,8})\s+(\S+)(?:\s+(\S+))?$/.exec(rest) ?? [];
+function parseDelay(args: string): Action | undefined {
+  const [, count, duration = '', prefix = ''] = /^([1-9]\d{0,8})\s+(\S+)(?:\s+(\S+))?$/.exec(args) ?? [];
   const delayMs = parseDuration(duration) ?? 0;
   if (delayMs === 0) return undefined;
   return { kind: 'requestFault', fault: { effect: 'delay', count: Number(count), delayMs, prefix } };
@@ -341,43 +382,43 @@ function createChangeAction(change: ClusterChange): Action {
   return { kind: 'change', change: change };
 }
 
-function parseLoad(rest: string): Action | undefined {
-  const rate = Number(rest);
-  if (!/^\d+$/.test(rest) || rate > RATE_MAX) return undefined;
+function parseLoad(args: string): Action | undefined {
+  const rate = Number(args);
+  if (!/^\d+$/.test(args) || rate > RATE_MAX) return undefined;
   return rate === 0 ? { kind: 'workload', isOn: false } : { kind: 'workload', isOn: true, rate };
 }
 
-function parseRunDuration(rest: string): Action | undefined {
-  const ms = parseDuration(rest);
+function parseRunDuration(args: string): Action | undefined {
+  const ms = parseDuration(args);
   return ms === undefined ? undefined : { kind: 'runFor', ms };
 }
 
 /** Parses arguments such as `until leader within 5s`. */
-function parseRunUntil(rest: string): Action | undefined {
-  const [, condition = '', within = ''] = /^until\s+(.*?)(?:\s+within\s+(\S+))?$/.exec(rest) ?? [];
+function parseRunUntil(args: string): Action | undefined {
+  const [, condition = '', timeoutText = ''] = /^until\s+(.*?)(?:\s+within\s+(\S+))?$/.exec(args) ?? [];
   const until = parseCondition(condition);
-  const ms = within === '' ? RUN_MS_MAX : parseDuration(within);
+  const ms = timeoutText === '' ? RUN_UNTIL_TIMEOUT_MS : parseDuration(timeoutText);
   return until === undefined || ms === undefined ? undefined : { kind: 'runFor', ms, until };
 }
 
-function parseExpectation(rest: string): Action | undefined {
-  const condition = parseCondition(rest);
+function parseExpectation(args: string): Action | undefined {
+  const condition = parseCondition(args);
   return condition && { kind: 'expect', condition };
 }
 
 /** Defines a command that sends a request. An optional `via n1` names the node that receives it. */
 function defineRequestCommand(
-  form: string,
-  does: string,
+  syntax: string,
+  description: string,
   parseRequest: (text: string) => ClientRequest | undefined,
 ): CommandDefinition {
-  const parse = (rest: string): Action | undefined => {
-    const [, before = '', node = ''] = /^(.*)\svia\s+(\S+)$/s.exec(rest) ?? [];
+  const parse = (args: string): Action | undefined => {
+    const [, requestText = '', node = ''] = /^(.*)\svia\s+(\S+)$/s.exec(args) ?? [];
     const via = parseNodeId(node);
-    const request = parseRequest(via === undefined ? rest : before);
+    const request = parseRequest(via === undefined ? args : requestText);
     return request && { kind: 'request', request, via: via ?? 0 };
   };
-  return { form, does, parse };
+  return { syntax, description, parse };
 }
 
 /** The value may contain spaces, but the key may not. */
@@ -387,8 +428,8 @@ function parseSet(text: string): ClientRequest | undefined {
 }
 
 function parseCompareAndSet(text: string): ClientRequest | undefined {
-  const [key, rest] = splitFirstWord(text);
-  const [expected, value] = splitFirstWord(rest);
+  const [key, args] = splitFirstWord(text);
+  const [expected, value] = splitFirstWord(args);
   return value === '' ? undefined : { kind: 'cas', key, expected, value };
 }
 

@@ -13,7 +13,7 @@ import {
   type TestServerContext,
   type Action,
   type ClusterChange,
-  NEEDS_SIMULATION,
+  NEEDS_SIMULATION_MESSAGE,
   formatAction,
   applyLoad,
   resolveLeader,
@@ -23,12 +23,12 @@ import {
 import type { ClientRequest } from './client-request.ts';
 import { ClientHistory, type History, type ObservedStep } from '../linearizability/client-history.ts';
 import { parseCommand } from './commands.ts';
-import type { Condition, ConditionResult, ConditionContext } from './conditions.ts';
+import type { Condition, RequestStatus, ConditionContext } from './conditions.ts';
 import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
 import { createRequestListener } from '../time-travel/request-recorder.ts';
-import { type FollowedWrite, followWrite, updateFollowedWrite } from './write-fate.ts';
+import { type TrackedWrite, createTrackedWrite, updateTrackedWrite } from './write-fate.ts';
 import { DemoLoad } from './workload.ts';
 
 /** How long a client waits for the response to a request. */
@@ -38,22 +38,22 @@ const CHANGE_TIMEOUT_MS = 15_000;
 /** In a slowed-down cluster, both timeouts are multiplied by this factor, so that a request outlasts an election or two. */
 const SLOW_TIMEOUT_FACTOR = 4;
 
-/** The summary of an executor's requests that the header of the screen shows. */
+/** The summary of an executor's requests, which is shown in the header of the screen. */
 export interface HistorySummary {
   /** The number of acknowledged puts by the workload and the user, up to the moment that the view shows. */
   readonly acknowledgedCount: number;
   /**
-   * `unchecked` means that no violation was found, but that a reply cannot be checked, for example because another program may
-   * have deleted a key. On a real cluster this lasts until the executor writes that key again. In a replay it is permanent.
+   * `unchecked` means that no violation was found, but that some response cannot be checked, for example because another program
+   * may have deleted a key. On a real cluster this lasts until the executor writes that key again. In a replay it is permanent.
    */
   readonly verdict: 'linearizable' | 'violated' | 'unchecked';
 }
 
 interface LastRequest {
   readonly atMs: number;
-  verdict: ConditionResult;
+  status: RequestStatus;
   /** This is undefined if the request is a read. */
-  write: FollowedWrite | undefined;
+  write: TrackedWrite | undefined;
 }
 
 /** Executes actions on one cluster. The caller is responsible for stopping the cluster. */
@@ -67,11 +67,12 @@ export class Executor implements ActionContext {
   readonly #fullHistory: ClientHistory | undefined;
   readonly #acknowledgedPuts: RewindableCounter = new RewindableCounter();
   readonly #loadClient: LogClient;
-  /** The clients, keyed by their target node (0 for the leader) and by whether they send a write only once. */
+  /** The clients, keyed by their target node (0 for the leader) and their `atMostOnce` option. */
   readonly #clients: Map<string, LogClient> = new Map();
-  readonly #stopListening: readonly ((() => void) | undefined)[];
+  readonly #unsubscribeCallbacks: readonly ((() => void) | undefined)[];
   /**
-   * Whether the run had commands before this executor was created, as in a replay. The replies to those commands were not seen.
+   * Whether the run had commands before this executor was created, as in a replay. The responses to those commands were not
+   * recorded.
    */
   readonly #hasJoinedLate: boolean;
   readonly #testServer: TestServerContext | undefined;
@@ -87,7 +88,7 @@ export class Executor implements ActionContext {
     this.#loadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
     this.#fullHistory = cluster.onClientRequest && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
-    this.#stopListening = [
+    this.#unsubscribeCallbacks = [
       this.#fullHistory && cluster.onClientRequest?.(createRequestListener(this.#fullHistory)),
       cluster.onView((view) => this.#trackLastWrite(view)),
     ];
@@ -95,19 +96,19 @@ export class Executor implements ActionContext {
       getClient: () => (isTraced(cluster) ? this.#getClient(0, { kind: 'set' }) : this.#loadClient),
       clock: this.clock,
       history: this.history,
-      onOk: () => this.#acknowledgedPuts.add(this.clock.nowMs()),
+      onAcknowledged: () => this.#acknowledgedPuts.add(this.clock.nowMs()),
     });
   }
 
   /** The count of acknowledged writes and the verdict. It is cheap enough to be read for every frame. */
   get summary(): HistorySummary {
-    const { contradiction, unsure } = this.history.verdict;
+    const { violation, uncheckableKeys } = this.history.status;
     const { atMs, time } = this.cluster.view();
     const acknowledgedCount = this.#acknowledgedPuts.countUntil(time?.isPast === true ? atMs : Infinity);
-    if (contradiction !== undefined) return { acknowledgedCount, verdict: 'violated' };
+    if (violation !== undefined) return { acknowledgedCount, verdict: 'violated' };
     return {
       acknowledgedCount,
-      verdict: unsure.length > 0 || this.#hasJoinedLate ? 'unchecked' : 'linearizable',
+      verdict: uncheckableKeys.length > 0 || this.#hasJoinedLate ? 'unchecked' : 'linearizable',
     };
   }
 
@@ -121,9 +122,9 @@ export class Executor implements ActionContext {
     return this.#responseCount < this.#requestCount;
   }
 
-  /** The result of the user's last request, or undefined before the first one. */
-  get lastVerdict(): ConditionResult | undefined {
-    return this.#lastRequest?.verdict;
+  /** The status of the user's last request, or undefined before the first one. */
+  get lastRequestStatus(): RequestStatus | undefined {
+    return this.#lastRequest?.status;
   }
 
   /** Executes an action, which takes a bounded time on the cluster's clock. Rejects if the action fails. */
@@ -133,13 +134,16 @@ export class Executor implements ActionContext {
     ).result;
   }
 
-  /** Resolves when the action has begun. If the view shows the past, the run is first replayed up to that moment. */
+  /**
+   * Starts an action, and resolves as soon as it has started. `result` settles when the action is complete. If the view shows the
+   * past, the run is first replayed up to that moment.
+   */
   async begin(requestedAction: Action): Promise<{ readonly result: Promise<ActionResult> }> {
     const action = resolveLeader(requestedAction, this.cluster.view().leader);
-    const replay = isReadOnly(action) ? undefined : this.cluster.time?.begin(formatAction(action));
+    const replay = isReadOnly(action) ? undefined : this.cluster.time?.beginCommand(formatAction(action));
     if (replay !== undefined) {
       await replay;
-      this.resume();
+      this.syncWithClock();
     }
     return { result: performAction(action, this) };
   }
@@ -147,16 +151,16 @@ export class Executor implements ActionContext {
   /** Ends the workload and all pending requests. It is safe to call this more than once. */
   async close(): Promise<void> {
     this.workload.stop();
-    for (const stop of this.#stopListening) stop?.();
+    for (const stop of this.#unsubscribeCallbacks) stop?.();
     const clients = [this.#loadClient, ...this.#clients.values()];
     this.#clients.clear();
     await Promise.all(clients.map((client) => client.close()));
   }
 
-  /** @throws OxideError if time is real */
+  /** @throws OxideError if the cluster runs in real time */
   get time(): TimeControl {
     const { time } = this.cluster;
-    if (time === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION);
+    if (time === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION_MESSAGE);
     return time;
   }
 
@@ -166,54 +170,55 @@ export class Executor implements ActionContext {
   }
 
   /** Rewinds the workload and the history to the current time. Call this after the run has jumped to another moment. */
-  resume(): void {
+  syncWithClock(): void {
     const atMs = this.clock.nowMs();
     if ((this.#lastRequest?.atMs ?? 0) >= atMs) this.#lastRequest = undefined;
     this.#acknowledgedPuts.rewind(atMs);
     this.#fullHistory?.rewind(atMs);
     this.workload.rewind(atMs);
     const command = this.cluster.time?.commands().findLast(({ text }) => text.startsWith('load '));
-    const load = parseCommand(command?.text ?? 'load off');
-    if (load.kind === 'ok' && load.action.kind === 'workload') applyLoad(load.action, this.workload);
+    const parsedCommand = parseCommand(command?.text ?? 'load off');
+    if (parsedCommand.kind === 'ok' && parsedCommand.action.kind === 'workload')
+      applyLoad(parsedCommand.action, this.workload);
   }
 
   /** Rewinds the run to just before the last command. */
   async undo(): Promise<ActionResult> {
     const undoneCommand = await this.time.undo();
-    this.resume();
+    this.syncWithClock();
     return { text: `Undone: ${undoneCommand}` };
   }
 
   async reset(): Promise<void> {
-    this.#fullHistory?.missedWrite();
+    this.#fullHistory?.markWriteMissed();
     await (this.#testServer ?? this.cluster).reset();
   }
 
-  async expire(word: string): Promise<ActionResult> {
+  async expire(keyOrLeaseId: string): Promise<ActionResult> {
     const client = this.#getClient(0, { kind: 'delete' });
     assert(client instanceof StoreClient, 'Expected a client that can revoke leases');
-    this.#fullHistory?.missedWrite();
-    await expireLease(word, client);
+    this.#fullHistory?.markWriteMissed();
+    await expireLease(keyOrLeaseId, client);
     return { text: '' };
   }
 
   async change(change: ClusterChange): Promise<ActionResult> {
-    return { text: await makeChange(change, this.cluster) };
+    return { text: await applyClusterChange(change, this.cluster) };
   }
 
   /** @param via the node that receives the request, or 0 for the leader */
   async request(request: ClientRequest, via: number): Promise<ActionResult> {
-    const write = request.kind === 'get' ? undefined : followWrite(request, this.cluster.view());
-    const trackedRequest: LastRequest = { atMs: this.clock.nowMs(), verdict: 'waiting', write };
+    const write = request.kind === 'get' ? undefined : createTrackedWrite(request, this.cluster.view());
+    const trackedRequest: LastRequest = { atMs: this.clock.nowMs(), status: 'waiting', write };
     this.#lastRequest = trackedRequest;
     this.#requestCount += 1;
     try {
       const text = await sendRequest(request, this.#getClient(via, request), this.history);
-      trackedRequest.verdict = 'ok';
+      trackedRequest.status = 'ok';
       if (request.kind === 'set') this.#acknowledgedPuts.add(this.clock.nowMs());
       return { text };
     } catch (error) {
-      trackedRequest.verdict = classifyRequestError(error);
+      trackedRequest.status = classifyRequestError(error);
       throw error;
     } finally {
       this.#responseCount += 1;
@@ -222,25 +227,25 @@ export class Executor implements ActionContext {
 
   /** @throws ExpectationFailure with the actual state, if the condition does not hold */
   expect(condition: Condition): ActionResult {
-    const found = this.mismatch(condition);
+    const mismatch = this.findMismatch(condition);
     const { text } = condition;
-    if (found !== undefined) throw new ExpectationFailure(`Expected ${text}, found ${found}`);
+    if (mismatch !== undefined) throw new ExpectationFailure(`Expected ${text}, found ${mismatch}`);
     return { text: `Yes: ${text}` };
   }
 
-  holds(condition: Condition): boolean {
-    return this.mismatch(condition) === undefined;
+  isConditionMet(condition: Condition): boolean {
+    return this.findMismatch(condition) === undefined;
   }
 
   /** Describes the actual state in a few words, or returns undefined if the condition holds. */
-  mismatch(condition: Condition): string | undefined {
-    return condition.mismatch(this.#buildConditionContext());
+  findMismatch(condition: Condition): string | undefined {
+    return condition.findMismatch(this.#buildConditionContext());
   }
 
   /** Returns the evidence for each condition, or undefined if any of them does not hold. */
-  evidence(conditions: readonly Condition[]): readonly string[] | undefined {
+  findEvidence(conditions: readonly Condition[]): readonly string[] | undefined {
     const context = this.#buildConditionContext();
-    const facts = conditions.flatMap((condition) => condition.evidence(context) ?? []);
+    const facts = conditions.flatMap((condition) => condition.findEvidence(context) ?? []);
     return facts.length === conditions.length ? facts : undefined;
   }
 
@@ -249,23 +254,25 @@ export class Executor implements ActionContext {
     this.#trackLastWrite(view);
     return {
       view,
-      verdict: this.#lastRequest?.verdict,
-      write: this.#lastRequest?.write,
+      requestStatus: this.#lastRequest?.status,
+      lastWrite: this.#lastRequest?.write,
       time: this.cluster.time,
-      history: () => this.history.verdict,
+      getHistoryStatus: () => this.history.status,
     };
   }
 
   /** Updates the state of the last write from a new view. Views of the past are ignored. */
   #trackLastWrite(view: ShownView): void {
     if (view.time?.isPast === true) return;
-    const last = this.#lastRequest;
-    if (last?.write !== undefined) last.write = updateFollowedWrite(last.write, view);
+    const lastRequest = this.#lastRequest;
+    if (lastRequest?.write !== undefined) lastRequest.write = updateTrackedWrite(lastRequest.write, view);
   }
 
   /**
-   * A request to a specific node is tried once, to show what becomes of it. A request to the leader (0) is retried until it gets
-   * a response. Retrying a write needs a session, but the logs in the paper have no session entries. A traced run therefore opens
+   * Returns the client for a request. A request to a specific node is sent only once, so that the user sees its outcome. A
+   * request to the leader (`node` 0) is retried until it gets a response.
+   *
+   * Retrying a write safely needs a session, but the logs in the Raft paper have no session entries. A traced run therefore opens
    * no session for a `set`, and retries it only if it certainly had no effect.
    */
   #getClient(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
@@ -296,11 +303,11 @@ export function classifyRequestError(error: unknown): 'refused' | 'unknown' {
   return hadNoEffect(error) ? 'refused' : 'unknown';
 }
 
-/** Sends a request and records it in the history. Returns the reply in a few words. */
+/** Sends a request and records it in the history. Returns a short description of the response. */
 async function sendRequest(request: ClientRequest, client: LogClient, history: History): Promise<string> {
   const { kind, key } = request;
-  const record = <T>(send: () => Promise<T>, addReply: (reply: T) => ObservedStep): Promise<T> =>
-    history.record('screen', request, send, addReply);
+  const record = <T>(send: () => Promise<T>, withResponse: (response: T) => ObservedStep): Promise<T> =>
+    history.record('screen', request, send, withResponse);
   switch (kind) {
     case 'set': {
       const { index } = await record(
@@ -310,11 +317,11 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
       return `at index ${index}`;
     }
     case 'delete': {
-      const wasThere = await record(
+      const didExist = await record(
         () => client.delete(key),
         (existed) => ({ ...request, existed }),
       );
-      return wasThere ? 'deleted' : 'was not there';
+      return didExist ? 'deleted' : 'was not there';
     }
     case 'cas': {
       const { expected, value } = request;
@@ -327,7 +334,7 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
     case 'get': {
       const { value } = await record(
         () => client.read(key),
-        (found) => ({ ...request, ...found }),
+        (result) => ({ ...request, ...result }),
       );
       return value ?? 'no such key';
     }
@@ -336,7 +343,7 @@ async function sendRequest(request: ClientRequest, client: LogClient, history: H
   }
 }
 
-async function makeChange(change: ClusterChange, cluster: ShownCluster): Promise<string> {
+async function applyClusterChange(change: ClusterChange, cluster: ShownCluster): Promise<string> {
   const options = { timeoutMs: scaleTimeout(CHANGE_TIMEOUT_MS, cluster) };
   switch (change.kind) {
     case 'add':

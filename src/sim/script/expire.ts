@@ -1,4 +1,4 @@
-/** The command `expire`, which ends one lease at once. */
+/** Implements the `expire` command, which ends a lease immediately. */
 import type { StoreClient } from '../../client/store-client.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -11,28 +11,29 @@ import { createRejectionError } from '../../net/rejection.ts';
 const HEX_DIGITS_MIN = 14;
 
 /**
- * Revokes a lease, and so deletes all its keys. `word` is a key if that key exists, and otherwise the id of a lease.
+ * Revokes a lease, and so deletes all its keys. `keyOrLeaseId` is read as a key if that key exists, and otherwise as a lease id.
  *
- * @throws OxideError `bad_request` if the word names no lease
+ * @throws OxideError `bad_request` if there is no such lease
  */
-export async function expireLease(word: string, client: StoreClient): Promise<void> {
-  const found = await client.query({ kind: 'row', key: textToLatin1(word) });
-  if (found.kind !== 'row') throw createRejectionError(found);
+export async function expireLease(keyOrLeaseId: string, client: StoreClient): Promise<void> {
+  const lookup = await client.query({ kind: 'row', key: textToLatin1(keyOrLeaseId) });
+  if (lookup.kind !== 'row') throw createRejectionError(lookup);
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
-  if (found.row?.lease === 0n) throw new OxideError('bad_request', `key "${word}" has no lease: ${remedy}`);
-  for (const id of found.row === undefined ? parseLeaseIds(word) : [found.row.lease]) {
+  if (lookup.row?.lease === 0n)
+    throw new OxideError('bad_request', `key "${keyOrLeaseId}" has no lease: ${remedy}`);
+  for (const id of lookup.row === undefined ? parseLeaseIds(keyOrLeaseId) : [lookup.row.lease]) {
     const result = await client.executeOperation({ kind: 'leaseRevoke', id });
     if (result.kind === 'leaseRevoke') return;
   }
-  throw new OxideError('bad_request', `there is no key or lease "${word}": ${remedy}`);
+  throw new OxideError('bad_request', `there is no key or lease "${keyOrLeaseId}": ${remedy}`);
 }
 
 /**
- * Returns the ids that a word may mean, the decimal one first. A word with `0x`, a letter or a leading zero, as etcdctl prints
- * it, is hexadecimal.
+ * Returns the lease ids that a text may denote, the decimal one first. A text with `0x`, a letter or a leading zero (as etcdctl
+ * prints ids) is hexadecimal.
  */
-function parseLeaseIds(word: string): readonly bigint[] {
-  const [, minus, prefix, digits] = /^(-)?(0x)?([\da-f]{1,19})$/i.exec(word) ?? [];
+function parseLeaseIds(text: string): readonly bigint[] {
+  const [, minus, prefix, digits] = /^(-)?(0x)?([\da-f]{1,19})$/i.exec(text) ?? [];
   if (digits === undefined) return [];
   const ids = prefix === undefined && /^[1-9]\d*$/.test(digits) ? [BigInt(digits)] : [];
   if (ids.length === 0 || digits.length >= HEX_DIGITS_MIN) ids.push(BigInt(`0x${digits}`));

@@ -1,4 +1,4 @@
-/** Faults that a test injects into the next requests of the clients of the test server, in every protocol. */
+/** Faults that a test injects into the next client requests to the test server, whichever protocol they use. */
 import type { Clock } from '../../client/clock.ts';
 import type { Operation, Query } from '../../kv/operation.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
@@ -33,9 +33,9 @@ export class RequestFaults {
   readonly noSpaceAlarms: Set<bigint> = new Set();
   readonly #clock: Clock;
   /** The pending faults, oldest first, each with the number of requests that it will still affect. */
-  readonly #pending: Map<RequestFault, number> = new Map();
+  readonly #pendingFaults: Map<RequestFault, number> = new Map();
   /** For each delayed request, the function that fails it. */
-  readonly #delayed: Set<() => void> = new Set();
+  readonly #delayedRequests: Set<() => void> = new Set();
   #pendingWriteCount = 0;
 
   constructor(clock: Clock) {
@@ -49,79 +49,80 @@ export class RequestFaults {
 
   /** @throws OxideError `bad_request` if the faults would affect too many requests */
   add(fault: RequestFault): void {
-    const count = [...this.#pending.values()].reduce(
+    const affectedCount = [...this.#pendingFaults.values()].reduce(
       (sum, remainingCount) => sum + remainingCount,
-      this.#delayed.size,
+      this.#delayedRequests.size,
     );
-    if (count + fault.count > REQUESTS_MAX)
+    if (affectedCount + fault.count > REQUESTS_MAX)
       throwBadRequest(`Faults can wait for at most ${REQUESTS_MAX} requests: choose fewer, or send "reset"`);
-    this.#pending.set({ ...fault }, fault.count);
+    this.#pendingFaults.set({ ...fault }, fault.count);
   }
 
   /** Removes all faults. Delayed requests fail, so that they cannot write into the next test. */
   clear(): void {
-    this.#pending.clear();
+    this.#pendingFaults.clear();
     this.noSpaceAlarms.clear();
-    for (const fail of this.#delayed) fail();
+    for (const fail of this.#delayedRequests) fail();
   }
 
-  /** Returns a `submit` that gives each request the oldest fault that matches it. */
+  /** Returns a `submit` function that applies the oldest matching fault to each request. */
   wrap(service: NodeService): NodeService['submit'] {
     return (request, options, onReply) => {
       if (this.noSpaceAlarms.size > 0 && needsSpace(decodeWriteOperation(request)?.operation))
         return onReply(NO_SPACE_REPLY);
       const writeCount = request.kind === 'write' ? 1 : 0;
       this.#pendingWriteCount += writeCount;
-      const done = (reply: Reply): void => {
+      const respond = (reply: Reply): void => {
         this.#pendingWriteCount -= writeCount;
         onReply(reply);
       };
-      const fault = this.#pending.size === 0 || options.isInternal === true ? undefined : this.#find(request);
-      if (fault === undefined) return service.submit(request, options, done);
+      const fault =
+        this.#pendingFaults.size === 0 || options.isInternal === true ? undefined : this.#findFault(request);
+      if (fault === undefined) return service.submit(request, options, respond);
       if (fault.effect === 'loseResponse')
         return service.submit(request, options, (reply) => {
           // If the write was not applied, the fault is kept for the next write.
           const isApplied = reply.kind === 'done' && reply.result.kind !== 'refused';
-          done(isApplied && this.#consumeFault(fault) ? RESPONSE_LOST_REPLY : reply);
+          respond(isApplied && this.#consumeFault(fault) ? RESPONSE_LOST_REPLY : reply);
         });
       this.#consumeFault(fault);
       if (fault.effect === 'delay')
-        this.#delay(fault.delayMs, () => service.submit(request, options, done), done);
-      else done(INJECTED_FAILURE_REPLY);
+        this.#delay(fault.delayMs, () => service.submit(request, options, respond), respond);
+      else respond(INJECTED_FAILURE_REPLY);
     };
   }
 
   /** Finds the oldest matching fault. Background requests (lease renewals, sessions, status and health) are never affected. */
-  #find(request: Request): RequestFault | undefined {
+  #findFault(request: Request): RequestFault | undefined {
     const call = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
     if (call === undefined || call.kind === 'leaseKeepAlive') return undefined;
     const ranges = listRanges(call);
     // Only writes to keys lose their response, because etcd's Go client silently retries lease calls.
     const writesKeys = request.kind === 'write' && ranges.length > 0;
-    return [...this.#pending.keys()].find(({ effect, prefix }) => {
+    return [...this.#pendingFaults.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;
-      const keys = createPrefixRange(textToLatin1(prefix));
-      return prefix === '' || ranges.some((range) => overlaps(range, keys));
+      const prefixRange = createPrefixRange(textToLatin1(prefix));
+      return prefix === '' || ranges.some((range) => overlaps(range, prefixRange));
     });
   }
 
   /** Counts a request against a fault. Returns false if the fault is used up. */
   #consumeFault(fault: RequestFault): boolean {
-    const remainingCount = this.#pending.get(fault) ?? 0;
-    if (remainingCount > 1) this.#pending.set(fault, remainingCount - 1);
-    else this.#pending.delete(fault);
+    const remainingCount = this.#pendingFaults.get(fault) ?? 0;
+    if (remainingCount > 1) this.#pendingFaults.set(fault, remainingCount - 1);
+    else this.#pendingFaults.delete(fault);
     return remainingCount > 0;
   }
 
-  #delay(delayMs: number, submit: () => void, done: (reply: Reply) => void): void {
-    const end = (then: () => void): void => {
-      stop();
-      this.#delayed.delete(fail);
-      then();
+  #delay(delayMs: number, submit: () => void, respond: (reply: Reply) => void): void {
+    const endDelay = (next: () => void): void => {
+      stopTimer();
+      this.#delayedRequests.delete(fail);
+      next();
     };
-    const fail = (): void => end(() => done(INJECTED_FAILURE_REPLY));
-    const stop = this.#clock.runEvery(delayMs, () => end(submit), false);
-    this.#delayed.add(fail);
+    const fail = (): void => endDelay(() => respond(INJECTED_FAILURE_REPLY));
+    const stopTimer = this.#clock.runEvery(delayMs, () => endDelay(submit), false);
+    this.#delayedRequests.add(fail);
   }
 }
 

@@ -1,10 +1,10 @@
 /**
- * Checks the replies of a real cluster, whose other clients are invisible. Values prove nothing there, because another program
+ * Checks the responses of a real cluster, whose other clients are invisible. Values prove nothing there, because another program
  * may have written any of them. Revisions, however, order all writes of all clients. A linearizable store therefore never
  * responds with a revision older than one that it returned before the request was sent. Jepsen's tests of etcd check the same
  * property.
  *
- * Each reply is checked once, in bounded time and memory.
+ * Each response is checked once, in bounded time and memory.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { equalBytes, encodeUtf8 } from '../../lib/bytes.ts';
@@ -17,15 +17,15 @@ import {
   type HistoryStatus,
   KEYS_MAX,
   type ObservedStep,
-  PROCESSES,
-  type Source,
+  PROCESS_IDS,
+  type RequestSource,
   shortenStep,
 } from '../linearizability/client-history.ts';
 
 /** How many of the latest puts are remembered with their revisions. */
 const PUTS_MAX = 1000;
 
-/** A reply, and the revision that it proves. */
+/** A response, and the revision that it proves the store has reached. */
 interface RevisionEvidence {
   readonly revision: number;
   readonly line: ExplanationLine;
@@ -33,53 +33,60 @@ interface RevisionEvidence {
 
 interface KeyState {
   /** No later read may find a value that is older than this revision. */
-  oldest: RevisionEvidence | undefined;
-  /** The value of the key at the revision `oldest`. It is undefined if the key may be absent, and after a compare-and-set. */
+  lowerBound: RevisionEvidence | undefined;
+  /** The value of the key at the revision `lowerBound`. It is undefined if the key may be absent, and after a compare-and-set. */
   value: string | undefined;
-  /** How many deletions and compare-and-sets were sent, and how many have certainly ended. Their replies carry no revision. */
+  /**
+   * The number of deletions and compare-and-sets that were sent, and the number that have certainly ended. They are called
+   * unversioned because their responses carry no revision.
+   */
   unversionedSent: number;
   unversionedEnded: number;
-  /** Whether a reply since the last acknowledged put can only be explained by another program's write. */
-  isUnsure: boolean;
+  /** Whether a response since the last acknowledged put can only be explained by another program's write. */
+  isUncheckable: boolean;
 }
 
 /** What was known when a request was sent. */
 interface StateAtSend extends Readonly<KeyState> {
-  readonly newest: RevisionEvidence | undefined;
+  readonly highestRevision: RevisionEvidence | undefined;
 }
 
-/** A history that sees only some of the clients of a cluster. */
+/** A history of only some of a cluster's clients, which is checked by comparing revisions. */
 export class RevisionHistory implements History {
   readonly #clock: Clock;
   readonly #historyClock = new HistoryClock();
-  /** The keys are ordered from least to most recently used. */
-  readonly #keys = new Map<string, KeyState>();
+  /** The state of each key, least recently used first. */
+  readonly #keyStates = new Map<string, KeyState>();
   /** The latest acknowledged puts, by revision. */
   readonly #puts = new Map<number, RevisionEvidence>();
-  /** The highest revision in any reply. */
-  #newest: RevisionEvidence | undefined;
+  /** The response with the highest revision so far. */
+  #highestRevision: RevisionEvidence | undefined;
   #responseCount = 0;
-  #contradiction: Explanation | undefined;
+  #violation: Explanation | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  get verdict(): HistoryStatus {
-    const unsureKeys: string[] = [];
-    for (const [key, { isUnsure }] of this.#keys) if (isUnsure) unsureKeys.push(key);
-    return { answerCount: this.#responseCount, contradiction: this.#contradiction, unsure: unsureKeys };
+  get status(): HistoryStatus {
+    const uncheckableKeys: string[] = [];
+    for (const [key, { isUncheckable }] of this.#keyStates) if (isUncheckable) uncheckableKeys.push(key);
+    return {
+      responseCount: this.#responseCount,
+      violation: this.#violation,
+      uncheckableKeys: uncheckableKeys,
+    };
   }
 
   async record<T>(
-    source: Source,
+    source: RequestSource,
     step: Step,
     send: () => Promise<T>,
-    observe: (response: T) => ObservedStep = () => step,
+    withResponse: (response: T) => ObservedStep = () => step,
   ): Promise<T> {
-    const state = this.#useKey(shortenStep(step).key);
-    const before: StateAtSend = { ...state, newest: this.#newest };
-    const start = this.#historyClock.stamp(this.#clock.nowMs());
+    const state = this.#touchKey(shortenStep(step).key);
+    const stateAtSend: StateAtSend = { ...state, highestRevision: this.#highestRevision };
+    const start = this.#historyClock.createTimestamp(this.#clock.nowMs());
     const unversionedCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
     state.unversionedSent += unversionedCount;
     let response: T;
@@ -94,88 +101,91 @@ export class RevisionHistory implements History {
     }
     this.#responseCount += 1;
     state.unversionedEnded += unversionedCount;
-    const action = shortenStep(observe(response));
-    const end = this.#historyClock.stamp(this.#clock.nowMs());
-    const operation = { process: PROCESSES[source], action, start, end, outcome: 'ok' } as const;
-    this.#check(action, { operation, text: describeReply(action) }, before, state);
+    const action = shortenStep(withResponse(response));
+    const end = this.#historyClock.createTimestamp(this.#clock.nowMs());
+    const operation = { process: PROCESS_IDS[source], action, start, end, outcome: 'ok' } as const;
+    this.#check(action, { operation, text: describeResponse(action) }, stateAtSend, state);
     return response;
   }
 
-  #check(reply: ObservedStep, line: ExplanationLine, before: StateAtSend, state: KeyState): void {
-    const { revision = 0, modRevision = 0 } = reply;
-    const { newest } = before;
-    switch (reply.kind) {
+  #check(response: ObservedStep, line: ExplanationLine, stateAtSend: StateAtSend, state: KeyState): void {
+    const { revision = 0, modRevision = 0 } = response;
+    const { highestRevision } = stateAtSend;
+    switch (response.kind) {
       case 'set':
-        if (newest !== undefined && revision <= newest.revision)
+        if (highestRevision !== undefined && revision <= highestRevision.revision)
           this.#reportViolation(
-            newest,
+            highestRevision,
             line,
             'The store gave #2 a revision that it had used before, so it lost a write',
           );
         this.#addPut({ revision, line });
-        state.isUnsure = false;
-        updateKeyState(state, { revision, line }, reply.value);
+        state.isUncheckable = false;
+        updateKeyState(state, { revision, line }, response.value);
         break;
       case 'get':
-        if (newest !== undefined && revision < newest.revision)
+        if (highestRevision !== undefined && revision < highestRevision.revision)
           this.#reportViolation(
-            newest,
+            highestRevision,
             line,
             '#2 was read from an older state of the store than #1 had seen',
           );
-        this.#checkValue(reply, line, before, state);
-        if (reply.value !== undefined) updateKeyState(state, { revision: modRevision, line }, reply.value);
+        this.#checkValue(response, line, stateAtSend, state);
+        if (response.value !== undefined)
+          updateKeyState(state, { revision: modRevision, line }, response.value);
         else updateKeyState(state, { revision: revision + 1, line }, undefined);
         break;
       case 'delete':
       case 'cas': {
         const isAsExpected =
-          reply.kind === 'delete'
-            ? reply.existed === true
-            : reply.swapped === (reply.expected === before.value);
-        if (isValueKnown(before, state, 1) && !isAsExpected) state.isUnsure = true;
+          response.kind === 'delete'
+            ? response.existed === true
+            : response.swapped === (response.expected === stateAtSend.value);
+        if (isValueKnown(stateAtSend, state, 1) && !isAsExpected) state.isUncheckable = true;
         // Whatever the key holds from now on was written after this request was sent.
-        if (reply.kind === 'delete' || reply.swapped === true) {
-          updateKeyState(state, { revision: (newest?.revision ?? 0) + 1, line }, undefined);
+        if (response.kind === 'delete' || response.swapped === true) {
+          updateKeyState(state, { revision: (highestRevision?.revision ?? 0) + 1, line }, undefined);
           state.value = undefined;
         }
         break;
       }
       default:
-        unreachable(reply);
+        unreachable(response);
     }
-    if (revision > (this.#newest?.revision ?? 0)) this.#newest = { revision, line };
+    if (revision > (this.#highestRevision?.revision ?? 0)) this.#highestRevision = { revision, line };
   }
 
   #checkValue(
     read: ObservedStep & { kind: 'get' },
     line: ExplanationLine,
-    before: StateAtSend,
+    stateAtSend: StateAtSend,
     state: KeyState,
   ): void {
     const { revision = 0, modRevision = 0, value } = read;
-    const { oldest } = before;
-    if (oldest === undefined) return;
+    const { lowerBound } = stateAtSend;
+    if (lowerBound === undefined) return;
     if (value !== undefined) {
-      if (modRevision < oldest.revision) this.#reportViolation(oldest, line, '#2 saw a value from before #1');
+      if (modRevision < lowerBound.revision)
+        this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
       else if (
-        modRevision === oldest.revision &&
-        before.value !== undefined &&
-        !isSameText(before.value, value)
+        modRevision === lowerBound.revision &&
+        stateAtSend.value !== undefined &&
+        !isSameText(stateAtSend.value, value)
       )
-        this.#reportViolation(oldest, line, '#1 and #2 show different values at the same revision');
-    } else if (before.value !== undefined && this.#areAllPuts(oldest.revision, revision))
+        this.#reportViolation(lowerBound, line, '#1 and #2 show different values at the same revision');
+    } else if (stateAtSend.value !== undefined && this.#areAllPuts(lowerBound.revision, revision))
       this.#reportViolation(
-        oldest,
+        lowerBound,
         line,
         'Nothing deleted the key between #1 and #2, so the store lost a write',
       );
-    else if (isValueKnown(before, state, 0)) state.isUnsure = true;
+    else if (isValueKnown(stateAtSend, state, 0)) state.isUncheckable = true;
   }
 
-  /** Whether every revision after `after`, up to `last`, is one of the recorded puts. */
-  #areAllPuts(after: number, last: number): boolean {
-    for (let revision = after + 1; revision <= last; revision++) if (!this.#puts.has(revision)) return false;
+  /** Whether every revision after `afterRevision`, up to `lastRevision`, was created by one of the recorded puts. */
+  #areAllPuts(afterRevision: number, lastRevision: number): boolean {
+    for (let revision = afterRevision + 1; revision <= lastRevision; revision++)
+      if (!this.#puts.has(revision)) return false;
     return true;
   }
 
@@ -188,27 +198,27 @@ export class RevisionHistory implements History {
   }
 
   #reportViolation(earlier: RevisionEvidence, line: ExplanationLine, reason: string): void {
-    this.#contradiction ??= { lines: [earlier.line, line], reason };
+    this.#violation ??= { lines: [earlier.line, line], reason };
   }
 
-  #useKey(key: string): KeyState {
-    const state = this.#keys.get(key) ?? {
-      oldest: undefined,
+  #touchKey(key: string): KeyState {
+    const state = this.#keyStates.get(key) ?? {
+      lowerBound: undefined,
       value: undefined,
       unversionedSent: 0,
       unversionedEnded: 0,
-      isUnsure: false,
+      isUncheckable: false,
     };
-    this.#keys.delete(key);
-    this.#keys.set(key, state);
-    dropOldest(this.#keys, KEYS_MAX);
+    this.#keyStates.delete(key);
+    this.#keyStates.set(key, state);
+    dropOldest(this.#keyStates, KEYS_MAX);
     return state;
   }
 }
 
 function updateKeyState(state: KeyState, evidence: RevisionEvidence, value: string | undefined): void {
-  if (evidence.revision < (state.oldest?.revision ?? 0)) return;
-  state.oldest = evidence;
+  if (evidence.revision < (state.lowerBound?.revision ?? 0)) return;
+  state.lowerBound = evidence;
   state.value = value;
 }
 
@@ -217,8 +227,8 @@ function updateKeyState(state: KeyState, evidence: RevisionEvidence, value: stri
  *
  * @param ownCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
  */
-function isValueKnown(before: StateAtSend, state: KeyState, ownCount: number): boolean {
-  return before.value !== undefined && state.unversionedSent === before.unversionedEnded + ownCount;
+function isValueKnown(stateAtSend: StateAtSend, state: KeyState, ownCount: number): boolean {
+  return stateAtSend.value !== undefined && state.unversionedSent === stateAtSend.unversionedEnded + ownCount;
 }
 
 /** Compares texts by their UTF-8 bytes, as the store holds them, because UTF-8 cannot represent lone surrogates. */
@@ -233,17 +243,17 @@ function dropOldest<K>(map: Map<K, unknown>, sizeMax: number): void {
   }
 }
 
-function describeReply(reply: ObservedStep): string {
-  const revisionText = reply.revision === undefined ? '' : ` at revision ${reply.revision}`;
-  switch (reply.kind) {
+function describeResponse(response: ObservedStep): string {
+  const revisionText = response.revision === undefined ? '' : ` at revision ${response.revision}`;
+  switch (response.kind) {
     case 'set':
     case 'cas':
-      return `set "${reply.key}" to "${reply.value}"${revisionText}`;
+      return `set "${response.key}" to "${response.value}"${revisionText}`;
     case 'get':
-      return `get "${reply.key}" saw ${reply.value === undefined ? 'nothing' : `"${reply.value}"`}${revisionText}`;
+      return `get "${response.key}" saw ${response.value === undefined ? 'nothing' : `"${response.value}"`}${revisionText}`;
     case 'delete':
-      return `delete "${reply.key}"`;
+      return `delete "${response.key}"`;
     default:
-      return unreachable(reply);
+      return unreachable(response);
   }
 }

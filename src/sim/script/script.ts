@@ -1,6 +1,6 @@
 /**
- * Scripts for a cluster in virtual time, with one prompt command on each line. `#` begins a comment. Indented lines are the
- * events of an earlier run and are ignored, so the output of a script is a valid script too.
+ * Scripts for a cluster in virtual time. Each line has one command, as it would be typed at the prompt. `#` begins a comment.
+ * Indented lines are the events of an earlier run and are ignored, so the output of a script is also a valid script.
  */
 import type { ShownCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
@@ -22,12 +22,16 @@ export interface ScriptLine {
 export class ScriptFailure extends Error {
   override readonly name = 'ScriptFailure';
 
-  constructor(line: number, why: string) {
-    super(`line ${line}: ${why}`);
+  constructor(line: number, reason: string) {
+    super(`line ${line}: ${reason}`);
   }
 }
 
-/** Parses a script. @throws ScriptFailure for the first invalid line */
+/**
+ * Parses a script.
+ *
+ * @throws ScriptFailure for the first invalid line
+ */
 export function parseScript(source: string, commands?: readonly CommandDefinition[]): readonly ScriptLine[] {
   return source
     .trimEnd()
@@ -37,13 +41,13 @@ export function parseScript(source: string, commands?: readonly CommandDefinitio
       if (/^\s+\S/.test(text)) return [];
       if (text.trim() === '' || text.startsWith('#')) return [{ number, text, action: undefined }];
       const parsed = parseCommand(text, commands);
-      if (parsed.kind === 'error') throw new ScriptFailure(number, parsed.why);
+      if (parsed.kind === 'error') throw new ScriptFailure(number, parsed.message);
       return [{ number, text, action: parsed.action }];
     });
 }
 
 /**
- * Executes a script. Writes and restarts take time, so they complete only while later lines let time run.
+ * Executes a script. Writes and restarts take time, so they complete only if later lines advance the clock.
  *
  * @param report called with each line before it is executed, and with each event
  * @throws ScriptFailure for the first line that fails
@@ -61,7 +65,7 @@ export async function runScript(
   try {
     for (const line of script) {
       report(line);
-      if (line.action !== undefined) await perform(line.action, line.number, executor, report);
+      if (line.action !== undefined) await performLine(line.action, line.number, executor, report);
     }
   } finally {
     stopListening();
@@ -69,9 +73,9 @@ export async function runScript(
   }
 }
 
-async function perform(
+async function performLine(
   action: Action,
-  line: number,
+  lineNumber: number,
   executor: Executor,
   report: (event: ClusterEvent) => void,
 ): Promise<void> {
@@ -81,7 +85,7 @@ async function perform(
     await waitForNextLine(action, result);
   } catch (error) {
     const isExpected = error instanceof OxideError || error instanceof ExpectationFailure;
-    throw isExpected ? new ScriptFailure(line, getErrorMessage(error)) : error;
+    throw isExpected ? new ScriptFailure(lineNumber, getErrorMessage(error)) : error;
   }
 }
 

@@ -12,10 +12,10 @@ import { TEST_SERVER_COMMANDS } from './commands.ts';
 import { Executor } from './executor.ts';
 import { RequestFaults } from './request-faults.ts';
 
-/** How long `reset` waits for requests that a fault has held up. */
+/** How long `reset` waits for requests that a fault has delayed. */
 const DRAIN_TIMEOUT_MS = 2000;
 const POLL_MS = 20;
-/** How many writes are sent together to raise the revision of new nodes. */
+/** The number of writes that are sent together to raise the revision of a rebuilt cluster. */
 const BATCH_WRITES = 2000;
 
 /** The steps of `reset`, in their order. */
@@ -26,7 +26,7 @@ type ResetStep = (typeof RESET_STEPS)[number];
  * The step of `reset` that undoes each kind of action. A new kind does not compile until it is listed here. Revisions and the
  * clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
  */
-const UNDONE_BY: Readonly<Record<Action['kind'], ResetStep | 'nothing to undo'>> = {
+const RESET_STEP_BY_ACTION: Readonly<Record<Action['kind'], ResetStep | 'nothing to undo'>> = {
   requestFault: 'requests',
   watchFault: 'watches',
   workload: 'executor',
@@ -71,37 +71,40 @@ export class TestExecutor implements TestServerContext {
   readonly requestFaults: RequestFaults;
   readonly #watchFaults: WatchFaults = new WatchFaults();
   readonly #cluster: VirtualCluster;
-  readonly #initial: InitialState;
+  readonly #initialState: InitialState;
   readonly #client: StoreClient;
   #executor: Executor;
   /** The highest revision seen before any command. It survives a `wipe` of all nodes. */
-  #revision = 0;
+  #highestRevision = 0;
   #rebuildCount = 0;
 
   readonly #resetSteps: Readonly<Record<ResetStep, () => Promise<void> | void>> = {
     requests: () => this.requestFaults.clear(),
     watches: () => this.injectWatchFault('release'),
     executor: () => this.#executor.close(),
-    messages: () => this.#cluster.handle('release', { links: [], kinds: [], which: 'all' }),
+    messages: () => this.#cluster.applyMessageAction('release', { links: [], kinds: [], selection: 'all' }),
     cluster: () => this.#restoreCluster(),
-    time: () => this.#cluster.time.steer(this.#initial.isStopped ? 'stop' : 'run'),
+    time: () => this.#cluster.time.control(this.#initialState.isStopped ? 'stop' : 'run'),
   };
 
-  constructor(cluster: VirtualCluster, initial: InitialState) {
+  constructor(cluster: VirtualCluster, initialState: InitialState) {
     this.#cluster = cluster;
-    this.#initial = initial;
+    this.#initialState = initialState;
     this.#client = cluster.client();
     this.#executor = new Executor(cluster, this);
     this.requestFaults = new RequestFaults(cluster.time);
   }
 
-  /** Returns the service for clients, which is subject to the injected faults. Requests that commands send bypass them. */
+  /**
+   * Wraps the service that clients use, so that it is subject to the injected faults. The requests of script commands bypass
+   * these faults.
+   */
   wrap(service: NodeService): NodeService {
     return this.#watchFaults.wrap(service, this.requestFaults.wrap(service));
   }
 
   perform(action: Action): Promise<ActionResult> {
-    this.#revision = Math.max(this.#revision, this.#findHighest('revision'));
+    this.#highestRevision = Math.max(this.#highestRevision, this.#findHighest('revision'));
     return this.#executor.perform(action);
   }
 
@@ -119,13 +122,15 @@ export class TestExecutor implements TestServerContext {
   }
 
   listCommands(): string {
-    return TEST_SERVER_COMMANDS.map(({ form, does }) => `${form.padEnd(28)}  ${does}`).join('\n');
+    return TEST_SERVER_COMMANDS.map(({ syntax, description }) => `${syntax.padEnd(28)}  ${description}`).join(
+      '\n',
+    );
   }
 
   async reset(): Promise<void> {
-    const neededSteps = Object.values(UNDONE_BY);
+    const neededSteps = Object.values(RESET_STEP_BY_ACTION);
     // While time is stopped, an election takes no real time.
-    this.#cluster.time.steer('stop');
+    this.#cluster.time.control('stop');
     try {
       for (const step of RESET_STEPS) if (neededSteps.includes(step)) await this.#resetSteps[step]();
     } finally {
@@ -144,11 +149,15 @@ export class TestExecutor implements TestServerContext {
     if (!(await this.#repairNodes())) await this.#rebuildCluster();
     if (!wasBusy) return;
     // A write that has waited for a leader may be applied after the keys were deleted.
-    for (let ms = 0; ms < DRAIN_TIMEOUT_MS && isBusy(); ms += POLL_MS) await sleepFor(time, POLL_MS);
+    for (let waitedMs = 0; waitedMs < DRAIN_TIMEOUT_MS && isBusy(); waitedMs += POLL_MS)
+      await sleepFor(time, POLL_MS);
     await this.#cluster.reset();
   }
 
-  /** Ends the faults of nodes and links, and deletes all keys and leases. Watches stay open. Returns whether that was enough. */
+  /**
+   * Ends the faults of nodes and links, and deletes all keys and leases. Watches stay open. Returns false if the cluster has to
+   * be rebuilt instead.
+   */
   async #repairNodes(): Promise<boolean> {
     if (!this.#hasInitialMembers()) return false;
     try {
@@ -163,8 +172,8 @@ export class TestExecutor implements TestServerContext {
 
   /** Whether the initial nodes are the only members, all of them are voters, and none has lost its data. */
   #hasInitialMembers(): boolean {
-    const { nodes } = this.#initial;
-    const isInitial = (id: number, role: string): boolean => id <= nodes && role === 'voter';
+    const { nodes } = this.#initialState;
+    const isInitialVoter = (id: number, role: string): boolean => id <= nodes && role === 'voter';
     const views = this.#cluster.view().nodes;
     return (
       views.length === nodes &&
@@ -172,7 +181,7 @@ export class TestExecutor implements TestServerContext {
         ({ id, status }) =>
           !this.#cluster.node(id).isWiped &&
           status?.members.length === nodes &&
-          status.members.every((member) => isInitial(member.id, member.role)),
+          status.members.every((member) => isInitialVoter(member.id, member.role)),
       )
     );
   }
@@ -182,8 +191,8 @@ export class TestExecutor implements TestServerContext {
    * silently miss changes. The revision is therefore raised beyond the old one, and all open watches get the compaction error.
    */
   async #rebuildCluster(): Promise<void> {
-    const { nodes, seed } = this.#initial;
-    const lastRevision = Math.max(this.#revision, this.#findHighest('revision'));
+    const { nodes, seed } = this.#initialState;
+    const lastRevision = Math.max(this.#highestRevision, this.#findHighest('revision'));
     this.#rebuildCount += 1;
     this.injectWatchFault('hold');
     // With the same seed, new sessions would get the ids that clients still use.

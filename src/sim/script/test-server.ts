@@ -22,11 +22,11 @@ export interface TestStoreOptions {
     ServerSettings,
     'host' | 'port' | 'tls' | 'probes' | 'connectionsPerAddress'
   >[];
-  /** The client URLs in the member list. Default: the address that the asking client has dialled. */
+  /** The client URLs in the member list. The default is the address that the requesting client connected to. */
   readonly advertisedUrls?: readonly string[] | undefined;
   /** The name of the first member; the others are `NAME-2`, `NAME-3` and so on. Default: `n1`, `n2` and so on. */
   readonly name?: string | undefined;
-  /** How often idle watches report their progress, if they ask for that. Default: every ten minutes. */
+  /** The interval of progress notifications for idle watches that request them. The default is ten minutes. */
   readonly progressMs?: number | undefined;
 }
 
@@ -60,7 +60,7 @@ export class TestStore {
     const store = new TestStore(cluster, options);
     try {
       await store.run('run until leader');
-      if (options.isStopped !== true) cluster.time.steer('run');
+      if (options.isStopped !== true) cluster.time.control('run');
       await store.#listen(options);
     } catch (error) {
       await store.stop();
@@ -83,7 +83,7 @@ export class TestStore {
       if (!(error instanceof ScriptFailure)) throw error;
       return Promise.resolve({ kind: 'unreadable', text: error.message });
     }
-    const outcome = this.#lastScript.then(() => this.#perform(lines));
+    const outcome = this.#lastScript.then(() => this.#performLines(lines));
     this.#lastScript = outcome;
     return outcome;
   }
@@ -128,7 +128,7 @@ export class TestStore {
     done(await this.run(script));
   }
 
-  async #perform(lines: readonly ScriptLine[]): Promise<ScriptOutcome> {
+  async #performLines(lines: readonly ScriptLine[]): Promise<ScriptOutcome> {
     const responses: string[] = [];
     for (const { number, action } of lines) {
       if (action === undefined) continue;

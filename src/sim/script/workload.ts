@@ -10,7 +10,7 @@ import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
 export const RATE_MAX = 500;
 /** The shortest interval between two ticks. At higher rates, each tick sends several writes. */
 const INTERVAL_MS_MIN = 50;
-/** With this many pending writes, the next one is skipped. */
+/** While this many writes are pending, further writes are skipped. */
 const IN_FLIGHT_MAX = 32;
 /** The prefix keeps the load away from the keys of other programs, and from the data of an existing directory. */
 const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
@@ -24,28 +24,28 @@ export class DemoLoad {
   readonly #getClient: () => LogClient;
   readonly #clock: Clock;
   readonly #history: History;
-  readonly #onOk: () => void;
+  readonly #onAcknowledged: () => void;
   #stopTimer: (() => void) | undefined;
   #rate = 0;
   #keys: readonly string[] = KEYS;
-  #inFlight = 0;
+  #inFlightCount = 0;
   /** The count of sent writes determines the key and value of the next one, so that a replay sends the same writes. */
   readonly #sentWrites = new RewindableCounter();
 
   /**
    * @param options.getClient returns the client for the next request; the caller closes it
-   * @param options.onOk called for each acknowledged write
+   * @param options.onAcknowledged called for each acknowledged write
    */
   constructor(options: {
     readonly getClient: () => LogClient;
     readonly clock: Clock;
     readonly history: History;
-    readonly onOk: () => void;
+    readonly onAcknowledged: () => void;
   }) {
     this.#getClient = options.getClient;
     this.#clock = options.clock;
     this.#history = options.history;
-    this.#onOk = options.onOk;
+    this.#onAcknowledged = options.onAcknowledged;
   }
 
   /** The number of writes per second that the load tries to send, or 0 while it is off. */
@@ -62,19 +62,19 @@ export class DemoLoad {
   setRate(writesPerSecond: number): void {
     if (!Number.isInteger(writesPerSecond) || writesPerSecond < 0 || writesPerSecond > RATE_MAX)
       throw new OxideError('bad_request', `The load must be 0 to ${RATE_MAX} writes a second`);
-    this.#run(writesPerSecond, KEYS);
+    this.#configure(writesPerSecond, KEYS);
   }
 
-  /** Starts the load of the lessons: 20 writes a second to the keys x, y and z. */
-  start(): void {
-    this.#run(LESSON_LOAD.rate, LESSON_LOAD.keys);
+  /** Starts the workload that the lessons use: 20 writes a second to the keys x, y and z. */
+  startLessonLoad(): void {
+    this.#configure(LESSON_LOAD.rate, LESSON_LOAD.keys);
   }
 
   stop(): void {
     this.setRate(0);
   }
 
-  #run(rate: number, keys: readonly string[]): void {
+  #configure(rate: number, keys: readonly string[]): void {
     this.#keys = keys;
     if (rate === this.#rate) return;
     this.#rate = rate;
@@ -86,7 +86,7 @@ export class DemoLoad {
     const tick = (): void => {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
-    // Nobody waits for the load, so it does not move a clock that is stopped.
+    // The timer is passed `false` so that it does not advance a stopped clock, since no caller waits for the load.
     this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
   }
 
@@ -97,21 +97,21 @@ export class DemoLoad {
 
   /** Never rejects, because the history records every failure. */
   async #write(): Promise<void> {
-    if (this.#inFlight >= IN_FLIGHT_MAX) return;
-    this.#inFlight += 1;
+    if (this.#inFlightCount >= IN_FLIGHT_MAX) return;
+    this.#inFlightCount += 1;
     this.#sentWrites.add(this.#clock.nowMs());
-    const number = this.#sentWrites.count;
-    const key = at(this.#keys, number % this.#keys.length);
-    if (number % WRITES_PER_READ === 0) void this.#read(key);
-    const write = { kind: 'set', key, value: String(number) } as const;
+    const writeNumber = this.#sentWrites.count;
+    const key = at(this.#keys, writeNumber % this.#keys.length);
+    if (writeNumber % WRITES_PER_READ === 0) void this.#read(key);
+    const write = { kind: 'set', key, value: String(writeNumber) } as const;
     try {
       const send = (): Promise<{ readonly revision: number }> => this.#getClient().write(key, write.value);
       await this.#history.record('load', write, send, ({ revision }) => ({ ...write, revision }));
-      this.#onOk();
+      this.#onAcknowledged();
     } catch {
       // The history has recorded the outcome.
     } finally {
-      this.#inFlight -= 1;
+      this.#inFlightCount -= 1;
     }
   }
 
@@ -123,7 +123,7 @@ export class DemoLoad {
         'load',
         read,
         () => this.#getClient().read(key),
-        (found) => ({ ...read, ...found }),
+        (result) => ({ ...read, ...result }),
       )
       .catch(() => undefined);
   }

@@ -1,6 +1,7 @@
 /**
- * Finds out from the logs of the nodes what becomes of a write that has no response. The functions are pure, and are fed one view
- * of the cluster at a time. Nodes show only the ends of their logs, so entries that come and go between two views are missed.
+ * Determines the outcome of a write that has no response from the nodes' logs. The functions are pure, and are given one view of
+ * the cluster at a time. A view shows only the tail of each log, so entries that appear and disappear between two views are
+ * missed.
  */
 import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
 import type { ShownView } from '../time-travel/view.ts';
@@ -13,51 +14,51 @@ type WriteOutcome = 'logged' | 'committed' | 'dropped';
 /** Index and term identify an entry (Log Matching, Raft §5.3). */
 type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
 
-/** A write that is tracked through the logs. */
-export interface FollowedWrite {
+export interface TrackedWrite {
   readonly request: ClientRequest;
   /** The last index of each node when the write was sent. The write's entry has a higher index. */
-  readonly ends: ReadonlyMap<number, number>;
+  readonly lastIndexes: ReadonlyMap<number, number>;
   /** The log entries of the write. There are several if the client has retried it. */
   readonly entries: readonly EntryId[];
   /** This is undefined until a view shows the write in a log. */
-  readonly fate: WriteOutcome | undefined;
+  readonly outcome: WriteOutcome | undefined;
 }
 
-/** Starts to follow a write that is about to be sent. */
-export function followWrite(request: ClientRequest, { nodes }: Pick<ShownView, 'nodes'>): FollowedWrite {
-  const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
-  return { request, ends: lastIndexes, entries: [], fate: undefined };
-}
-
-/** Updates the write from one more view. The fates `committed` and `dropped` are final. */
-export function updateFollowedWrite(
-  write: FollowedWrite,
+/** Creates the tracking state for a write that is about to be sent. */
+export function createTrackedWrite(
+  request: ClientRequest,
   { nodes }: Pick<ShownView, 'nodes'>,
-): FollowedWrite {
-  if (write.fate === 'committed' || write.fate === 'dropped') return write;
+): TrackedWrite {
+  const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
+  return { request, lastIndexes: lastIndexes, entries: [], outcome: undefined };
+}
+
+/** Updates a tracked write from a new view. The outcomes `committed` and `dropped` are final. */
+export function updateTrackedWrite(write: TrackedWrite, { nodes }: Pick<ShownView, 'nodes'>): TrackedWrite {
+  if (write.outcome === 'committed' || write.outcome === 'dropped') return write;
   const entries = [...write.entries];
   for (const { id, status } of nodes) {
     for (const logEntry of status?.local.log ?? []) {
-      const isKnown = entries.some((entry) => isSame(entry, logEntry));
+      const isKnown = entries.some((entry) => isSameEntry(entry, logEntry));
       const isNew =
-        logEntry.index > (write.ends.get(id) ?? 0) && matchesSummary(write.request, logEntry.summary);
+        logEntry.index > (write.lastIndexes.get(id) ?? 0) && matchesSummary(write.request, logEntry.summary);
       if (isNew && !isKnown) entries.push({ index: logEntry.index, term: logEntry.term });
     }
   }
-  return { ...write, entries, fate: findOutcome(entries, nodes) ?? write.fate };
+  return { ...write, entries, outcome: findOutcome(entries, nodes) ?? write.outcome };
 }
 
 /** Returns undefined if the log entries in the view do not reveal the outcome of the write. */
 function findOutcome(entries: readonly EntryId[], nodes: readonly NodeView[]): WriteOutcome | undefined {
-  const committed = nodes.flatMap(
+  const committedEntries = nodes.flatMap(
     ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
   );
-  if (entries.some((entry) => committed.some((logEntry) => isSame(logEntry, entry)))) return 'committed';
-  if (listHolders({ entries }, nodes).length > 0) return 'logged';
+  if (entries.some((entry) => committedEntries.some((logEntry) => isSameEntry(logEntry, entry))))
+    return 'committed';
+  if (listNodesWithWrite({ entries }, nodes).length > 0) return 'logged';
   // Terms never decrease along a log, so a committed entry at another index can rule an entry out, too.
   const isRuledOut = ({ index, term }: EntryId): boolean =>
-    committed.some(
+    committedEntries.some(
       (logEntry) =>
         (logEntry.index <= index && logEntry.term > term) ||
         (logEntry.index >= index && logEntry.term < term),
@@ -66,16 +67,16 @@ function findOutcome(entries: readonly EntryId[], nodes: readonly NodeView[]): W
 }
 
 /** Lists the nodes that have an entry of the write in their logs. */
-export function listHolders(
-  { entries }: Pick<FollowedWrite, 'entries'>,
+export function listNodesWithWrite(
+  { entries }: Pick<TrackedWrite, 'entries'>,
   nodes: readonly NodeView[],
 ): readonly number[] {
   const hasEntry = ({ status }: NodeView): boolean =>
-    status?.local.log.some((logEntry) => entries.some((entry) => isSame(entry, logEntry))) === true;
+    status?.local.log.some((logEntry) => entries.some((entry) => isSameEntry(entry, logEntry))) === true;
   return nodes.filter(hasEntry).map(({ id }) => id);
 }
 
-function isSame(a: EntryId, b: EntryId): boolean {
+function isSameEntry(a: EntryId, b: EntryId): boolean {
   return a.index === b.index && a.term === b.term;
 }
 
@@ -84,11 +85,11 @@ function matchesSummary(request: ClientRequest, summary: string): boolean {
   const parts = summary.split('…');
   const fullSummary = summarizeRequest(request);
   if (parts.length === 1 || !fullSummary.startsWith(at(parts, 0))) return fullSummary === summary;
-  let from = 0;
+  let searchStart = 0;
   for (const part of parts) {
-    const found = fullSummary.indexOf(part, from);
-    if (found === -1) return false;
-    from = found + part.length;
+    const partIndex = fullSummary.indexOf(part, searchStart);
+    if (partIndex === -1) return false;
+    searchStart = partIndex + part.length;
   }
   return true;
 }

@@ -36,19 +36,20 @@ export type VirtualAction =
       readonly node: number;
       readonly id: number;
       readonly request: Request;
+      /** Whether a follower may forward the request to the leader. */
       readonly forward: boolean;
       readonly repeat?: true;
     };
 
 /**
- * Controls of virtual time. `turn` and `event` advance to the next turn that changes something, and to the next important event;
- * `turnBack` and `eventBack` show the past.
+ * The controls of virtual time. `turn` advances to the next turn of a node that changes something, and `event` to the next
+ * important event. `turnBack` and `eventBack` go back by the same amounts, and show the past.
  */
 export type TimeAction = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
 
 /**
- * Actions on single messages. `hold` keeps matching messages, including later ones, until `release`. `duplicate` delivers one
- * copy now and the other at its usual time.
+ * Actions on individual messages. `hold` holds back matching messages, including later ones, until `release`. `duplicate`
+ * delivers one copy now and the other at its usual time.
  */
 export type MessageAction = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
@@ -64,15 +65,17 @@ export interface RunSetup {
   readonly seed: number;
   /** Whether the run records a trace, see {@link TimeControl.trace}. It does not change the run. Default: false. */
   readonly isTraced?: boolean | undefined;
-  /** The nodes with the shortest election timeouts. With every seed they time out in this order, and before all others. */
+  /**
+   * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other nodes.
+   */
   readonly eager: readonly number[];
   /** The extensions that are switched on; with none, the nodes follow the paper. Default: all, as in the real store. */
   readonly extensions?: readonly Extension[];
   /** The name of the mutant that the nodes run. Default: none. */
   readonly broken?: string;
-  /** A leader sends one entry per message, so that users can deliver them one by one. */
+  /** If set, a leader sends one entry per message, so that users can deliver entries one by one. */
   readonly singleEntries?: true;
-  /** A new leader appends no no-op entry, as in the figures of the paper. */
+  /** If set, a new leader appends no no-op entry, as in the figures of the paper. */
   readonly omitsNoop?: true;
 }
 
@@ -89,20 +92,21 @@ export interface TimeControl extends Clock {
    * @throws OxideError if there is no such node
    */
   perform(action: VirtualAction): void;
-  steer(action: TimeAction): void;
-  /** Resolves when the step that `steer` started is complete or interrupted. */
+  control(action: TimeAction): void;
+  /** Resolves when the step that `control()` started is complete or interrupted. */
   waitForStep(): Promise<void>;
   /**
-   * Runs for `ms` at full speed, or until `isDone`. Requests of other programs wait until the end, as if those programs had stalled.
+   * Runs for `ms` at full speed, or until `isDone` returns true. Requests of other programs wait until the end, as if those programs had stalled.
    *
    * @returns whether `isDone` holds
    */
   runFor(ms: number, isDone: () => boolean): Promise<boolean>;
   /**
    * Must be called with the text of each command before it is executed. If the view shows the past, the run is replayed up to
-   * that moment and branches off there, and the promise settles when that is done. Otherwise the result is undefined.
+   * that moment and continues from there as a new branch, and the returned promise settles when the replay is done. If the view
+   * shows the present, it returns undefined.
    */
-  begin(command: string): Promise<void> | undefined;
+  beginCommand(command: string): Promise<void> | undefined;
   /** Undoes the last command and resolves with its text. Rejects if there is none. */
   undo(): Promise<string>;
   /**
@@ -115,11 +119,15 @@ export interface TimeControl extends Clock {
    */
   share(): Promise<string>;
   /**
-   * The frames of this run up to the present, also while the view shows the past. It is the same array until a frame is added, and
-   * empty unless the run `isTraced`. A long run drops its oldest frames, except those that lead up to a violation.
+   * Returns the frames of this run up to the present, even while the view shows the past. The same array is returned until a
+   * frame is added. It is empty unless the run was set up with `isTraced`. A long run drops its oldest frames, except those that
+   * lead up to a violation.
    */
   trace(): Trace;
-  /** The first violation in a traced run, of the given property or of any. Its `frameIndex` refers to the present {@link trace}. */
+  /**
+   * Returns the first violation of the given property, or of any property, in a traced run. Its `frameIndex` refers to the
+   * current {@link trace}.
+   */
   violation(property?: SafetyProperty): Violation | undefined;
   /** The user's commands in this run, oldest first. */
   commands(): readonly TimedCommand[];
@@ -141,8 +149,8 @@ export interface ShownCluster extends Omit<
   view(): ShownView;
   onView(listener: (view: ShownView) => void): () => void;
   /**
-   * Reads the state machine of one node directly, whatever its links are. It only observes: a simulated run stays the same.
-   * Resolves with undefined if the node does not run or lacks the revision, and rejects if the node fails during the call.
+   * Reads the state machine of one node directly, even if the node is unreachable. The read does not affect a simulated run.
+   * Resolves with undefined if the node is not running or lacks the revision, and rejects if the node fails during the call.
    */
   readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined>;
   readonly time?: TimeControl;
@@ -154,5 +162,5 @@ export interface ShownCluster extends Omit<
    */
   onClientRequest?(listener: ClientRequestListener): () => void;
   /** Applies an action to single messages between nodes. It exists only in virtual time. */
-  handle?(action: MessageAction, which: Selector): void;
+  applyMessageAction?(action: MessageAction, selector: Selector): void;
 }

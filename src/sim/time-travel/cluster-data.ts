@@ -1,4 +1,4 @@
-/** Where a simulated cluster keeps its data. The location does not influence the run. */
+/** The storage of a simulated cluster's data, which is either memory or a real directory. The choice does not affect the run. */
 import { ClusterIdentity } from '../../cluster/identity.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { CrashFileSystem } from '../engine/disk.ts';
@@ -12,18 +12,18 @@ export interface DataOptions {
 
 export interface ClusterData {
   readonly identity: ClusterIdentity;
-  /** Counts the runs on this data, from 1. */
-  readonly run: number;
+  /** The number of this run among all runs on this data, counted from 1. */
+  readonly runNumber: number;
   /** Returns the real directory that mirrors a node's disk, or undefined if the disk exists only in memory. */
   getDiskMirror(id: number): DiskMirror | undefined;
   /** Locks the directory of a node. */
   lockNode(id: number): Promise<void>;
-  /** Removes the data of a node that is down. */
-  forget(id: number, keepData: boolean): void;
+  /** Marks a node that is down as removed, and deletes its data unless `keepData` is set. */
+  removeNode(id: number, keepData: boolean): void;
   /** Restores the data as it was at the beginning of the run. No node may be running. */
   restore(): void;
   /** Keeps only these nodes, and locks their directories. */
-  match(ids: readonly number[]): Promise<void>;
+  keepOnlyNodes(ids: readonly number[]): Promise<void>;
   /** Releases the data. No node may write afterwards. */
   close(): void;
 }
@@ -33,12 +33,12 @@ export function createMemoryData({ nodes, engine, name }: DataOptions): ClusterD
   const identity = ClusterIdentity.open(new CrashFileSystem(), 'cluster', nodes, engine, name);
   return {
     identity,
-    run: identity.incrementRunCount(),
+    runNumber: identity.incrementRunCount(),
     getDiskMirror: () => undefined,
     lockNode: async () => undefined,
-    forget: (id) => identity.markRemoved(id),
+    removeNode: (id) => identity.markRemoved(id),
     restore: () => undefined,
-    match: async (ids) => identity.keepOnly(ids),
+    keepOnlyNodes: async (ids) => identity.keepOnly(ids),
     close: () => undefined,
   };
 }

@@ -1,4 +1,4 @@
-/** The data directory of a simulated cluster that was asked to keep its data. It is locked while in use. */
+/** The data directory of a simulated cluster that stores its data on disk. It is locked while in use. */
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { resolve as absolute, basename, join } from 'node:path';
 import { LOCK_PREFIX } from '../../storage/data-directory.ts';
@@ -13,7 +13,7 @@ import { rejectWitnesses } from '../../cluster/witness-check.ts';
 
 export class ClusterDirectory implements ClusterData {
   readonly identity: ClusterIdentity;
-  readonly run: number;
+  readonly runNumber: number;
   readonly #lock: DirectoryLock;
   readonly #nodeLocks: Map<number, DirectoryLock> = new Map();
   /** The path of a copy of the data from the beginning of the run. It is undefined if the directory was empty. */
@@ -22,7 +22,7 @@ export class ClusterDirectory implements ClusterData {
 
   private constructor(lock: DirectoryLock, identity: ClusterIdentity) {
     this.identity = identity;
-    this.run = identity.incrementRunCount();
+    this.runNumber = identity.incrementRunCount();
     this.#lock = lock;
     this.#initialIds = identity.ids;
     const idsWithData = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
@@ -48,7 +48,8 @@ export class ClusterDirectory implements ClusterData {
       for (const id of identity.ids) rejectWitnesses(fs, identity.getNodeDirectory(id));
       data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.ids) await data.lockNode(id);
-      // The copy is locked, too, or another process would remove it as a leftover. No node has the id 0.
+      // The copy is also locked, or another process would remove it as a leftover. Its lock is stored under id 0, which no node
+      // has.
       if (data.#initialCopy !== undefined)
         data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
       return data;
@@ -67,7 +68,7 @@ export class ClusterDirectory implements ClusterData {
     this.#nodeLocks.set(id, await DirectoryLock.takeNodeDirectory(this.identity.getNodeDirectory(id)));
   }
 
-  forget(id: number, keepData: boolean): void {
+  removeNode(id: number, keepData: boolean): void {
     this.identity.markRemoved(id);
     this.#nodeLocks.get(id)?.release();
     this.#nodeLocks.delete(id);
@@ -79,12 +80,12 @@ export class ClusterDirectory implements ClusterData {
     for (const id of this.#initialIds) {
       const directory = this.identity.getNodeDirectory(id);
       emptyDirectory(directory);
-      const copy = this.#initialCopy === undefined ? undefined : join(this.#initialCopy, String(id));
-      if (copy !== undefined && existsSync(copy)) copyData(copy, directory);
+      const copyPath = this.#initialCopy === undefined ? undefined : join(this.#initialCopy, String(id));
+      if (copyPath !== undefined && existsSync(copyPath)) copyData(copyPath, directory);
     }
   }
 
-  async match(ids: readonly number[]): Promise<void> {
+  async keepOnlyNodes(ids: readonly number[]): Promise<void> {
     this.identity.keepOnly(ids);
     const unlockedIds = ids.filter((id) => !this.#nodeLocks.has(id));
     await Promise.all(unlockedIds.map((id) => this.lockNode(id)));

@@ -1,6 +1,6 @@
 /**
- * One service in front of a whole cluster in virtual time. It sends requests and watches to the leader, and moves them to the next
- * leader, so that its clients notice no fault for as long as a majority works.
+ * A single service in front of a whole cluster in virtual time. It sends requests and watches to the leader, and moves them to
+ * each new leader, so that its clients notice no fault as long as a majority of the nodes works.
  */
 import { canAddSession, writeSession } from '../../kv/command-codec.ts';
 import type { HistoryPosition } from '../../kv/operation.ts';
@@ -35,7 +35,10 @@ import type { VirtualTime } from './virtual-time.ts';
 
 /** The longest time that a request may wait, which is the same as at a node. */
 const TIMEOUT_MS = 10_000;
-/** A majority elects a leader within this time, also after split votes. Until then, clients are not told that there is none. */
+/**
+ * A majority elects a leader within this time, even after split votes. Until it has passed, clients are not told that there is no
+ * leader.
+ */
 const ELECTION_GRACE_MS = 1500;
 const RETRY_MS = 20;
 /** After these errors, another node or a later attempt may succeed. */
@@ -47,7 +50,7 @@ interface ProxyOptions {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   /** Lists the nodes that can respond, which are those that are not down or frozen and whose disk has not failed. */
-  readonly listWorking: () => readonly NodeSummary[];
+  readonly listWorkingNodes: () => readonly NodeSummary[];
   /** Whether all nodes have lost their data, so that the revisions will start over. */
   readonly isWiped: () => boolean;
   /** Begins a backup at a node. It returns undefined if the node is down. */
@@ -59,7 +62,7 @@ interface PendingRequest {
   readonly request: Request;
   readonly done: (reply: Reply) => void;
   readonly deadlineMs: number;
-  /** The unanswered attempt, if there is one. */
+  /** The attempt that is waiting for a response, if there is one. */
   attempt: { readonly node: number; readonly abandon: () => void } | undefined;
   /** Whether an earlier attempt may have taken effect. */
   mayHaveHappened: boolean;
@@ -71,7 +74,7 @@ interface OpenWatch {
   /** The node that serves the watch, or 0 while the watch waits for a leader. */
   node: number;
   source: Watch;
-  /** The listener has all changes up to here. It is undefined until the watch has begun. */
+  /** The listener has received all changes up to this position. It is undefined until the watch has begun. */
   position: HistoryPosition | undefined;
   /** Whether the listener waits for an event. */
   isReady: boolean;
@@ -79,9 +82,9 @@ interface OpenWatch {
 
 export class ClusterProxy implements NodeService {
   readonly #options: ProxyOptions;
-  // The cluster id and the session ids of the run follow from its seed. Clients see random ones, so that they cannot mistake one
-  // store for another, and the run stays repeatable.
-  readonly #cluster: string = crypto.randomUUID();
+  // The real cluster id and session ids are derived from the seed, which keeps the run repeatable. Clients see random ones
+  // instead, so that they cannot mistake one store for another.
+  readonly #clusterId: string = crypto.randomUUID();
   readonly #sessionShift: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
   /**
    * The proxy adds this session to writes that have no session, so that they can be retried at the next leader and still take
@@ -89,13 +92,13 @@ export class ClusterProxy implements NodeService {
    */
   readonly #session: ProxySession = new ProxySession((...write) => this.#enqueue(...write), OPEN_SESSION);
   /** The server's memory budget bounds the number of pending requests. */
-  readonly #pending: Set<PendingRequest> = new Set();
+  readonly #pendingRequests: Set<PendingRequest> = new Set();
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
   /** The id, term and revisions of the node that was selected last. */
   #lastFacts: Omit<NodeSummary, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
-  /** The highest revision so far. A node that takes over may be behind it for a moment. */
-  #revision = 0;
+  /** The highest revision so far. A new leader may briefly be behind it. */
+  #highestRevision = 0;
   /** The current leader, or 0 if there is none. */
   #leader = 0;
   #graceUntilMs = 0;
@@ -107,12 +110,12 @@ export class ClusterProxy implements NodeService {
 
   get summary(): NodeSummary {
     this.#selectNode();
-    const leader = this.#leader === 0 && !this.#isInGrace ? 0 : this.#lastFacts.id;
-    return { ...this.#lastFacts, cluster: this.#cluster, leader, revision: this.#revision };
+    const leader = this.#leader === 0 && !this.#isInGracePeriod ? 0 : this.#lastFacts.id;
+    return { ...this.#lastFacts, cluster: this.#clusterId, leader, revision: this.#highestRevision };
   }
 
   submit(request: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
-    this.#options.clock.admit(() => this.#accept(request, options, done));
+    this.#options.clock.admitRequest(() => this.#accept(request, options, done));
   }
 
   #accept(clientRequest: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
@@ -161,10 +164,10 @@ export class ClusterProxy implements NodeService {
   /** Moves requests and watches to the leader. It must be called after each event of the cluster. */
   followLeader(): void {
     const { clock, isWiped } = this.#options;
-    if (isWiped()) this.#revision = 0;
+    if (isWiped()) this.#highestRevision = 0;
     this.#selectNode();
-    if (this.#pending.size + this.#watches.size === 0) return;
-    // The event may come from the middle of a turn, in which no request can be sent.
+    if (this.#pendingRequests.size + this.#watches.size === 0) return;
+    // The event may be emitted in the middle of a node's turn, during which no request can be sent.
     clock.runClientCode(() =>
       clock.runSoon(() => {
         this.#retry();
@@ -175,21 +178,21 @@ export class ClusterProxy implements NodeService {
     );
   }
 
-  get #isInGrace(): boolean {
+  get #isInGracePeriod(): boolean {
     return this.#options.clock.nowMs() < this.#graceUntilMs;
   }
 
   /** Returns the leader of the highest term, or else the node with the newest data. Returns 0 if no node works. */
   #selectNode(): number {
-    const { clock, listWorking } = this.#options;
-    const [bestNode] = listWorking().toSorted(
+    const { clock, listWorkingNodes } = this.#options;
+    const [bestNode] = listWorkingNodes().toSorted(
       (a, b) => getLeaderTerm(b) - getLeaderTerm(a) || b.revision - a.revision,
     );
     const leader = bestNode !== undefined && bestNode.leader === bestNode.id ? bestNode.id : 0;
     if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
     this.#leader = leader;
     this.#lastFacts = bestNode ?? this.#lastFacts;
-    this.#revision = Math.max(this.#revision, bestNode?.revision ?? 0);
+    this.#highestRevision = Math.max(this.#highestRevision, bestNode?.revision ?? 0);
     return bestNode?.id ?? 0;
   }
 
@@ -197,23 +200,23 @@ export class ClusterProxy implements NodeService {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + Math.min(timeoutMs, TIMEOUT_MS);
     const pending: PendingRequest = { request, done, deadlineMs, attempt: undefined, mayHaveHappened: false };
-    this.#pending.add(pending);
+    this.#pendingRequests.add(pending);
     this.#stopTimer ??= clock.runEvery(RETRY_MS, () => this.#retry());
     this.#send(pending, this.#selectNode());
   }
 
   #retry(): void {
     const node = this.#selectNode();
-    for (const pending of this.#pending) {
-      const isLate = this.#options.clock.nowMs() >= pending.deadlineMs;
+    for (const pending of this.#pendingRequests) {
+      const isPastDeadline = this.#options.clock.nowMs() >= pending.deadlineMs;
       const { attempt, request } = pending;
-      const target = isLocal(request) ? node : this.#leader;
-      if (attempt !== undefined && (isLate || (attempt.node !== target && isRetryable(request)))) {
+      const target = canServeLocally(request) ? node : this.#leader;
+      if (attempt !== undefined && (isPastDeadline || (attempt.node !== target && isRetryable(request)))) {
         attempt.abandon();
         pending.attempt = undefined;
         pending.mayHaveHappened = true;
       }
-      if (isLate) this.#finish(pending, this.#leader === 0 ? NO_LEADER : TIMED_OUT);
+      if (isPastDeadline) this.#finish(pending, this.#leader === 0 ? NO_LEADER : TIMED_OUT);
       else if (pending.attempt === undefined) this.#send(pending, node);
     }
   }
@@ -221,8 +224,9 @@ export class ClusterProxy implements NodeService {
   /** Makes an attempt, unless the request has to wait for a leader. */
   #send(pending: PendingRequest, node: number): void {
     const { request } = pending;
-    if (isLocal(request)) {
-      if (this.#isInGrace && (this.#leader === 0 || this.#lastFacts.revision < this.#revision)) return;
+    if (canServeLocally(request)) {
+      if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastFacts.revision < this.#highestRevision))
+        return;
       if (node === 0) return this.#finish(pending, ALL_DOWN_REPLY);
     } else if (this.#leader === 0) return;
     const onResponse = (response: ClientResponse): void => {
@@ -230,7 +234,7 @@ export class ClusterProxy implements NodeService {
       pending.attempt = undefined;
       if (reply.kind !== 'error' || !RETRYABLE_CODES.has(reply.code) || !isRetryable(request))
         return this.#finish(pending, reply);
-      if (isLocal(request) && !this.#isInGrace) return this.#finish(pending, reply);
+      if (canServeLocally(request) && !this.#isInGracePeriod) return this.#finish(pending, reply);
       pending.mayHaveHappened ||= reply.code === 'unknown';
     };
     const abandon = this.#options.clients.submit(node, request, { forward: true }, onResponse);
@@ -238,8 +242,8 @@ export class ClusterProxy implements NodeService {
   }
 
   #finish(pending: PendingRequest, reply: Reply): void {
-    this.#pending.delete(pending);
-    if (this.#pending.size === 0) {
+    this.#pendingRequests.delete(pending);
+    if (this.#pendingRequests.size === 0) {
       this.#stopTimer?.();
       this.#stopTimer = undefined;
     }
@@ -276,14 +280,16 @@ export class ClusterProxy implements NodeService {
     watch.onEvent(event);
   }
 
+  /** Replaces the real cluster id and session ids in a response with the random ones that clients see. */
   #maskIds(reply: Reply): Reply {
     if (reply.kind === 'session') return { ...reply, id: shiftSessionId(reply.id, this.#sessionShift) };
     if (reply.kind !== 'status') return reply;
     // A follower may still believe in a leader that is gone.
     const leader = this.#leader === 0 ? undefined : reply.status.leader;
-    return { ...reply, status: { ...reply.status, cluster: this.#cluster, leader } };
+    return { ...reply, status: { ...reply.status, cluster: this.#clusterId, leader } };
   }
 
+  /** Converts the session id that a client has sent back to the real one. */
   #unmaskSession(request: Request): Request {
     if (request.kind !== 'write' || canAddSession(request.command)) return request;
     const tag = decodeWriteOperation(request)?.session;
@@ -299,8 +305,8 @@ function getLeaderTerm({ id, leader, term }: NodeSummary): number {
   return leader === id ? term : 0;
 }
 
-/** Whether any node can answer a request by itself. */
-function isLocal(request: Request): boolean {
+/** Whether any node can respond to a request without the leader. */
+function canServeLocally(request: Request): boolean {
   if (request.kind === 'query') return request.serializable === true;
   return request.kind === 'status' || request.kind === 'ready';
 }
@@ -318,8 +324,8 @@ function detach(watch: OpenWatch): void {
   watch.node = 0;
 }
 
-/** Rotates the range of the session ids of clients, which begins at 1. */
+/** Shifts a client session id, and wraps around within the range of such ids, which begins at 1. Other ids are unchanged. */
 function shiftSessionId(id: number, shift: number): number {
-  const count = CLIENT_SESSION_IDS_END - 1;
-  return id > count ? id : 1 + ((id - 1 + shift + count) % count);
+  const idCount = CLIENT_SESSION_IDS_END - 1;
+  return id > idCount ? id : 1 + ((id - 1 + shift + idCount) % idCount);
 }

@@ -1,5 +1,6 @@
 /**
- * The real directory of a node in virtual time. It mirrors the durable content of the node's simulated disk, and is never synced.
+ * The real directory of a node in virtual time. It mirrors the durable content of the node's simulated disk. The real files are
+ * never synced.
  */
 import {
   closeSync,
@@ -46,24 +47,24 @@ export class DiskDirectory implements DiskMirror {
   load(): DiskImage {
     const entries: Entries = new Map();
     if (existsSync(this.#path)) entries.set(DATA_DIRECTORY, createDirectory(loadEntries(this.#path)));
-    return { root: createDirectory(entries), pendingNames: [] };
+    return { root: createDirectory(entries), pendingNameChanges: [] };
   }
 
-  adopt(root: Directory): void {
+  attach(root: Directory): void {
     this.#files = new Map(this.#walkDataFiles(root));
   }
 
-  fileSynced(file: DiskFile, changes: readonly DataChange[]): void {
+  onFileSynced(file: DiskFile, changes: readonly DataChange[]): void {
     if (changes.length === 0) return;
     this.#wrapErrors(() => {
       for (const descriptor of this.#openDescriptors(file))
-        for (const change of changes) write(descriptor, change);
+        for (const change of changes) applyChange(descriptor, change);
     });
   }
 
-  directorySynced(root: Directory): void {
+  onDirectorySynced(root: Directory): void {
     this.#wrapErrors(() => {
-      this.#close();
+      this.#closeOpenFile();
       if (!root.durable.has(DATA_DIRECTORY)) emptyDirectory(this.#path);
       const files = new Map(this.#walkDataFiles(root));
       for (const [path, file] of files) {
@@ -83,13 +84,13 @@ export class DiskDirectory implements DiskMirror {
   /** Opens a descriptor for each name of a file. A file may have two names after a power cut. */
   #openDescriptors(file: DiskFile): readonly number[] {
     if (this.#openFile?.file === file) return this.#openFile.descriptors;
-    this.#close();
+    this.#closeOpenFile();
     const paths = [...this.#files].flatMap(([path, each]) => (each === file ? [path] : []));
     this.#openFile = { file, descriptors: paths.map((path) => openSync(path, 'r+')) };
     return this.#openFile.descriptors;
   }
 
-  #close(): void {
+  #closeOpenFile(): void {
     for (const descriptor of this.#openFile?.descriptors ?? []) closeSync(descriptor);
     this.#openFile = undefined;
   }
@@ -110,7 +111,7 @@ export class DiskDirectory implements DiskMirror {
   }
 }
 
-function write(descriptor: number, change: DataChange): void {
+function applyChange(descriptor: number, change: DataChange): void {
   if (change.kind === 'truncate') return ftruncateSync(descriptor, change.size);
   let writtenBytes = 0;
   while (writtenBytes < change.bytes.length)

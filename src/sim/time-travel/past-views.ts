@@ -16,16 +16,16 @@ interface StoredView {
 export class PastViews {
   #views: StoredView[] = [];
   /**
-   * The index of the view that is shown, and the position that it stands for, which may be a little later. It is undefined while
-   * the present is shown.
+   * The index of the view that is shown, and the position that it represents, which may be a little later than the view's own. It
+   * is undefined while the present is shown.
    */
-  #shown: { readonly index: number; readonly position: Position } | undefined;
+  #cursor: { readonly index: number; readonly position: Position } | undefined;
 
   /** The past view that is shown, or undefined while the present is shown. */
-  get shown(): ShownView | undefined {
-    if (this.#shown === undefined) return undefined;
-    const { view } = at(this.#views, this.#shown.index);
-    const { atMs } = this.#shown.position;
+  get shownView(): ShownView | undefined {
+    if (this.#cursor === undefined) return undefined;
+    const { view } = at(this.#views, this.#cursor.index);
+    const { atMs } = this.#cursor.position;
     return view.time === undefined
       ? view
       : { ...view, atMs, time: { ...view.time, isRunning: false, isPast: true } };
@@ -33,84 +33,86 @@ export class PastViews {
 
   /** The past position that is shown, or undefined while the present is shown. */
   get position(): Position | undefined {
-    return this.#shown?.position;
+    return this.#cursor?.position;
   }
 
   /** Adds the newest view. A second view of the same moment replaces the first. */
   add(view: ShownView, { position, isEvent }: Pick<StoredView, 'position' | 'isEvent'>): void {
-    const last = this.#views.at(-1);
-    const isSameMoment = last !== undefined && last.view.atMs === view.atMs;
+    const lastView = this.#views.at(-1);
+    const isSameMoment = lastView !== undefined && lastView.view.atMs === view.atMs;
     if (isSameMoment) this.#views.pop();
-    const nodes = view.nodes.map((node, i) => shareUnchangedParts(last?.view.nodes[i], node));
+    const nodes = view.nodes.map((node, i) => shareUnchangedParts(lastView?.view.nodes[i], node));
     this.#views.push({
       view: { ...view, nodes },
       position,
-      isEvent: isEvent || (isSameMoment && last.isEvent),
+      isEvent: isEvent || (isSameMoment && lastView.isEvent),
     });
     if (this.#views.length > VIEWS_MAX) this.#views = this.#views.slice(VIEWS_MAX / 10);
   }
 
   /** Shows the previous view, or the previous event. Stops at the oldest. */
-  back(to: 'turn' | 'event'): void {
+  stepBack(unit: 'turn' | 'event'): void {
     if (this.#views.length < 2) return;
-    const from = this.#shown?.index ?? this.#views.length - 1;
-    const index = this.#views.findLastIndex(({ isEvent }, i) => i < from && (isEvent || to === 'turn'));
+    const currentIndex = this.#cursor?.index ?? this.#views.length - 1;
+    const index = this.#views.findLastIndex(
+      ({ isEvent }, i) => i < currentIndex && (isEvent || unit === 'turn'),
+    );
     this.#show(Math.max(0, index));
   }
 
   /** Shows the next view, or the next event. After the last one it returns to the present. */
-  forward(to: 'turn' | 'event'): void {
-    const from = this.#shown?.index ?? this.#views.length;
-    const index = this.#views.findIndex(({ isEvent }, i) => i > from && (isEvent || to === 'turn'));
-    if (index === -1 || index === this.#views.length - 1) this.leave();
+  stepForward(unit: 'turn' | 'event'): void {
+    const currentIndex = this.#cursor?.index ?? this.#views.length;
+    const index = this.#views.findIndex(({ isEvent }, i) => i > currentIndex && (isEvent || unit === 'turn'));
+    if (index === -1 || index === this.#views.length - 1) this.showPresent();
     else this.#show(index);
   }
 
-  /** Shows a position, with the last view at or before it. */
-  lookAt(position: Position): void {
+  /** Shows a position, using the last view at or before it. */
+  showPosition(position: Position): void {
     const { step, atMs, actCount } = position;
     const index = this.#views.findLastIndex(
       ({ position: stored }) => stored.step <= step && stored.atMs <= atMs && stored.actCount <= actCount,
     );
-    this.#shown = { index: Math.max(0, index), position };
+    this.#cursor = { index: Math.max(0, index), position };
   }
 
   /** Drops all views after the one that is shown, because the run continues from there. */
-  forget(): void {
-    if (this.#shown !== undefined) this.#views = this.#views.slice(0, this.#shown.index + 1);
-    this.#shown = undefined;
+  dropLaterViews(): void {
+    if (this.#cursor !== undefined) this.#views = this.#views.slice(0, this.#cursor.index + 1);
+    this.#cursor = undefined;
   }
 
   /** Drops all views, for the start of another run. */
   clear(): void {
     this.#views = [];
-    this.#shown = undefined;
+    this.#cursor = undefined;
   }
 
   #show(index: number): void {
-    this.#shown = { index, position: at(this.#views, index).position };
+    this.#cursor = { index, position: at(this.#views, index).position };
   }
 
-  leave(): void {
-    this.#shown = undefined;
+  showPresent(): void {
+    this.#cursor = undefined;
   }
 }
 
 /** Reuses the large parts of the last view that did not change. */
-function shareUnchangedParts(last: NodeView | undefined, node: NodeView): NodeView {
-  const [before, status] = [last?.status, node.status];
-  if (before === undefined || status === undefined) return node;
+function shareUnchangedParts(previousNode: NodeView | undefined, node: NodeView): NodeView {
+  const [previousStatus, status] = [previousNode?.status, node.status];
+  if (previousStatus === undefined || status === undefined) return node;
   const { raft, local } = status;
-  const peers = reuseIfEqual(before.raft.peers, raft.peers);
-  const members = reuseIfEqual(before.members, status.members);
-  const engine = reuseIfEqual(before.engine, status.engine);
-  const log = reuseIfEqual(before.local.log, local.log);
-  const terms = reuseIfEqual(before.local.terms, local.terms);
-  const recentKeys = reuseIfEqual(before.local.recentKeys, local.recentKeys);
+  const peers = reuseIfEqual(previousStatus.raft.peers, raft.peers);
+  const members = reuseIfEqual(previousStatus.members, status.members);
+  const engine = reuseIfEqual(previousStatus.engine, status.engine);
+  const log = reuseIfEqual(previousStatus.local.log, local.log);
+  const terms = reuseIfEqual(previousStatus.local.terms, local.terms);
+  const recentKeys = reuseIfEqual(previousStatus.local.recentKeys, local.recentKeys);
   const parts = { raft: { ...raft, peers }, members, engine, local: { ...local, log, terms, recentKeys } };
   return { ...node, status: { ...status, ...parts } };
 }
 
-function reuseIfEqual<T>(before: T, value: T): T {
-  return JSON.stringify(before) === JSON.stringify(value) ? before : value;
+function reuseIfEqual<T>(previous: T, value: T): T {
+  return JSON.stringify(previous) === JSON.stringify(value) ? previous : value;
 }

@@ -51,7 +51,7 @@ export interface RecordedCommand {
 
 export interface RecordedAction {
   readonly position: Position;
-  readonly act: VirtualAction;
+  readonly action: VirtualAction;
 }
 
 const BOOT_MS_MAX = 60_000;
@@ -96,48 +96,48 @@ const anyAction: Schema<VirtualAction> = variants({
 });
 
 /**
- * Most actions follow the previous one after a whole number of milliseconds. They use `passedMs`, which takes a byte or two,
- * instead of the eight bytes of `atMs`.
+ * Most actions follow the previous one after a whole number of milliseconds. For those, `passedMs` is stored, which takes a byte
+ * or two, instead of the eight bytes of `atMs`.
  */
-const step = struct({
+const encodedAction = struct({
   steps: natural(0, STEPS_MAX),
   passedMs: optional(natural()),
   atMs: optional(float()),
   hash: text(HASH_CHARS),
   act: anyAction,
 });
-type Step = typeof step extends Schema<infer T> ? T : never;
+type EncodedAction = typeof encodedAction extends Schema<infer T> ? T : never;
 
 /**
  * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
  */
 export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = converted(
-  array(step, ACTIONS_MAX),
-  encodeSteps,
-  decodeSteps,
+  array(encodedAction, ACTIONS_MAX),
+  encodeActions,
+  decodeActions,
 );
 
-function encodeSteps(recorded: readonly RecordedAction[]): readonly Step[] {
-  return recorded.map(({ position, act: action }, i) => {
-    const before = recorded[i - 1]?.position ?? START_POSITION;
-    const passedMs = Math.round(position.atMs - before.atMs);
-    const isWholeMs = passedMs >= 0 && before.atMs + passedMs === position.atMs;
+function encodeActions(recordedActions: readonly RecordedAction[]): readonly EncodedAction[] {
+  return recordedActions.map(({ position, action: action }, i) => {
+    const previous = recordedActions[i - 1]?.position ?? START_POSITION;
+    const passedMs = Math.round(position.atMs - previous.atMs);
+    const isWholeMs = passedMs >= 0 && previous.atMs + passedMs === position.atMs;
     const time = isWholeMs ? { passedMs } : { atMs: position.atMs };
-    return { steps: position.step - before.step, ...time, hash: position.hash, act: action };
+    return { steps: position.step - previous.step, ...time, hash: position.hash, act: action };
   });
 }
 
-function decodeSteps(steps: readonly Step[]): readonly RecordedAction[] {
-  let before = START_POSITION;
-  return steps.map(
-    ({ steps: stepCount, passedMs = 0, atMs = before.atMs + passedMs, hash, act: action }, i) => {
-      before = { step: before.step + stepCount, atMs, actCount: i, hash };
-      return { position: before, act: action };
+function decodeActions(encodedActions: readonly EncodedAction[]): readonly RecordedAction[] {
+  let previous = START_POSITION;
+  return encodedActions.map(
+    ({ steps: stepCount, passedMs = 0, atMs = previous.atMs + passedMs, hash, act: action }, i) => {
+      previous = { step: previous.step + stepCount, atMs, actCount: i, hash };
+      return { position: previous, action: action };
     },
   );
 }
 
-const ACTIONS: Codec<readonly RecordedAction[]> = createCodec('acts', RECORDED_ACTIONS_SCHEMA);
+const ACTIONS_CODEC: Codec<readonly RecordedAction[]> = createCodec('acts', RECORDED_ACTIONS_SCHEMA);
 
 export class Recording {
   /** Older actions are encoded in frames of {@link ACTIONS_PER_FRAME}, because they would take ten times the memory as objects. */
@@ -145,7 +145,7 @@ export class Recording {
   #unencodedActions: RecordedAction[] = [];
   readonly #commands: RecordedCommand[] = [];
   #count = 0;
-  #bytes = 0;
+  #requestBytes = 0;
 
   /** The number of actions so far, whether or not they were recorded. */
   get count(): number {
@@ -158,16 +158,16 @@ export class Recording {
 
   /** Records an action. Once the recording is full, nothing more is recorded, because actions after a gap cannot be replayed. */
   add(recorded: RecordedAction): void {
-    const bytes = countRequestBytes(recorded.act);
-    const { act, position } = recorded;
-    const isComplete = this.#keptCount === this.#count;
+    const bytes = countRequestBytes(recorded.action);
+    const { action, position } = recorded;
+    const isComplete = this.#recordedCount === this.#count;
     this.#count += 1;
-    if (!isComplete || this.#keptCount >= ACTIONS_MAX || this.#bytes + bytes > BYTES_MAX) return;
+    if (!isComplete || this.#recordedCount >= ACTIONS_MAX || this.#requestBytes + bytes > BYTES_MAX) return;
     this.#unencodedActions.push(recorded);
-    this.#bytes += bytes;
-    if (act.kind === 'command') this.#commands.push({ position, text: act.text });
+    this.#requestBytes += bytes;
+    if (action.kind === 'command') this.#commands.push({ position, text: action.text });
     if (this.#unencodedActions.length < ACTIONS_PER_FRAME) return;
-    this.#frames.push(ACTIONS.encode(this.#unencodedActions));
+    this.#frames.push(ACTIONS_CODEC.encode(this.#unencodedActions));
     this.#unencodedActions = [];
   }
 
@@ -177,23 +177,23 @@ export class Recording {
    * @throws OxideError if not all of them were recorded
    */
   listActionsBefore(position: Position): readonly RecordedAction[] {
-    if (position.actCount > this.#keptCount)
+    if (position.actCount > this.#recordedCount)
       throw new OxideError(
         'too_large',
-        `the recording is full: it ends after ${this.#keptCount} actions, before that moment`,
+        `the recording is full: it ends after ${this.#recordedCount} actions, before that moment`,
       );
     return [...this.#frames.flatMap(decodeFrame), ...this.#unencodedActions].slice(0, position.actCount);
   }
 
-  get #keptCount(): number {
+  get #recordedCount(): number {
     return this.#frames.length * ACTIONS_PER_FRAME + this.#unencodedActions.length;
   }
 }
 
 function decodeFrame(frame: Uint8Array, frameIndex: number): readonly RecordedAction[] {
-  return ACTIONS.decode(frame).map(({ position, act }) => ({
+  return ACTIONS_CODEC.decode(frame).map(({ position, action }) => ({
     position: { ...position, actCount: frameIndex * ACTIONS_PER_FRAME + position.actCount },
-    act,
+    action,
   }));
 }
 

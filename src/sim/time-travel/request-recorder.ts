@@ -1,6 +1,6 @@
 /**
- * Records requests in a history as the nodes receive them. They come from external clients at the client ports, or from a traced
- * run.
+ * Records the requests that nodes receive in a history, for the linearizability check. The requests come from external clients at
+ * the client ports, or from a traced run.
  */
 import type { Outcome, Step } from '../linearizability/history.ts';
 import type { ClientRequestListener } from './api.ts';
@@ -14,8 +14,8 @@ import type { ClientHistory, RecordedRequest } from '../linearizability/client-h
 type Request = Parameters<ClientRequestListener>[0];
 type ClientResponse = Parameters<ReturnType<ClientRequestListener>>[0];
 
-/** The number of session requests that are remembered. A client retries either soon or never. */
-const TAGS_MAX = 1000;
+/** The number of session operations that are remembered in order to recognize retries. A client retries either soon or never. */
+const SESSION_OPERATIONS_MAX = 1000;
 
 /** One operation of a client. Within a session, it may take several attempts. */
 interface ClientOperation {
@@ -29,14 +29,14 @@ interface ClientOperation {
 export interface Attempt {
   readonly step: Step;
   readonly isRetry: boolean;
-  /** Records the response. Returns the step, with its reply if the attempt has succeeded. */
+  /** Records the response. Returns the step, with its result filled in if the attempt has succeeded. */
   end(response: ClientResponse): Step;
 }
 
 /** Records each operation once, however often its client retries it. */
 export class RequestRecorder {
   readonly #history: ClientHistory;
-  /** The operations of sessions, oldest first. */
+  /** The operations that belong to a session, keyed by session id and sequence number, oldest first. */
   readonly #sessionOperations: Map<string, ClientOperation> = new Map();
 
   constructor(history: ClientHistory) {
@@ -44,58 +44,61 @@ export class RequestRecorder {
   }
 
   /**
-   * Returns undefined for a request that the history cannot express.
+   * Records the start of an attempt. Returns undefined for a request that the history cannot express.
    *
-   * @param id is kept in the step as `request`, so that the explanation of a contradiction can name it
+   * @param id is stored in the step as `request`, so that the explanation of a violation can refer to the request
    */
   begin(request: Request, id = 0): Attempt | undefined {
-    const parsed = parseStep(request);
-    if (parsed === undefined) {
-      if (decodeWriteOperation(request) !== undefined) this.#history.missedWrite();
+    const parsedStep = parseStep(request);
+    if (parsedStep === undefined) {
+      if (decodeWriteOperation(request) !== undefined) this.#history.markWriteMissed();
       return undefined;
     }
-    const step = { ...parsed, request: id };
+    const step = { ...parsedStep, request: id };
     const session = decodeWriteOperation(request)?.session;
-    const tag = session && `${session.id}/${session.seq}`;
-    const operation = this.#sessionOperations.get(tag ?? '') ?? {
+    const sessionKey = session && `${session.id}/${session.seq}`;
+    const operation = this.#sessionOperations.get(sessionKey ?? '') ?? {
       step,
       recording: this.#history.begin('others', step),
       attemptCount: 0,
       hasEnded: false,
     };
     operation.attemptCount += 1;
-    if (tag !== undefined) this.#sessionOperations.set(tag, operation);
-    if (this.#sessionOperations.size > TAGS_MAX) this.#forgetOldest();
+    if (sessionKey !== undefined) this.#sessionOperations.set(sessionKey, operation);
+    if (this.#sessionOperations.size > SESSION_OPERATIONS_MAX) this.#evictOldestOperation();
     const end = (response: ClientResponse): Step => {
       if (response !== 'lost' && response.kind !== 'error') {
         const result = addResult(step, response);
-        finish(operation, 'ok', result);
+        endOperation(operation, 'ok', result);
         return result;
       }
       if (response !== 'lost' && response.code !== 'unknown' && operation.attemptCount === 1) {
-        finish(operation, 'fail', step);
-        // A retry after a failure without effect is a new operation.
-        this.#sessionOperations.delete(tag ?? '');
-      } else if (tag === undefined) finish(operation, 'unknown', step);
+        endOperation(operation, 'fail', step);
+        // The failed operation had no effect, so a retry counts as a new operation.
+        this.#sessionOperations.delete(sessionKey ?? '');
+      } else if (sessionKey === undefined) endOperation(operation, 'unknown', step);
       // Otherwise the operation stays open, because a retry may still get the reply.
       return step;
     };
     return { step, isRetry: operation.attemptCount > 1, end };
   }
 
-  #forgetOldest(): void {
-    const [tag, operation] = defined(this.#sessionOperations.entries().next().value, 'oldest operation');
-    finish(operation, 'unknown', operation.step);
-    this.#sessionOperations.delete(tag);
+  #evictOldestOperation(): void {
+    const [sessionKey, operation] = defined(
+      this.#sessionOperations.entries().next().value,
+      'oldest operation',
+    );
+    endOperation(operation, 'unknown', operation.step);
+    this.#sessionOperations.delete(sessionKey);
   }
 }
 
-function finish(operation: ClientOperation, outcome: Outcome, step: Step): void {
+function endOperation(operation: ClientOperation, outcome: Outcome, step: Step): void {
   if (!operation.hasEnded) operation.recording.end(outcome, step);
   operation.hasEnded = true;
 }
 
-/** Records the requests of other programs in a history. */
+/** Creates a listener that records the requests of external clients in a history. */
 export function createRequestListener(history: ClientHistory): ClientRequestListener {
   const recorder = new RequestRecorder(history);
   return (request) => {
@@ -136,12 +139,11 @@ function parseWriteStep(operation: Operation): Step | undefined {
   };
 }
 
-/** Decodes a key or value for display. */
 function decodeForDisplay(bytes: string): string {
   return decodeUtf8Lossy(fromLatin1(bytes));
 }
 
-/** Returns the step with the result of its reply filled in. */
+/** Returns the step with the result from the response filled in. */
 function addResult(step: Step, response: Exclude<ClientResponse, 'lost'>): Step {
   const result = response.kind === 'read' || response.kind === 'done' ? response.result : undefined;
   switch (step.kind) {

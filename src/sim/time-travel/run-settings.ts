@@ -12,18 +12,18 @@ import { type RunSetup, EXTENSIONS } from './api.ts';
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
 export interface RunSettings extends Pick<RunSetup, 'seed' | 'eager' | 'isTraced'> {
-  /** See `RunSetup`. */
+  /** The name of the mutant that the nodes run. This field and the next three are described in `RunSetup`. */
   readonly broken: string | undefined;
   readonly singleEntries?: true | undefined;
   readonly omitsNoop?: true | undefined;
   readonly extensions?: RunSetup['extensions'];
   readonly nodes: readonly number[];
-  /** The initial voters. */
-  readonly founders: readonly number[];
+  /** The ids of the initial voters. */
+  readonly initialMembers: readonly number[];
   readonly cluster: string;
   readonly engine: EngineKind;
-  /** Counts the runs on the same data, from 1. */
-  readonly run: number;
+  /** The number of this run among the runs on the same data, starting at 1. */
+  readonly runNumber: number;
   /** See `ClusterOptions`. */
   readonly quiesceAfterMs?: number | undefined;
   /** See `VirtualClusterOptions`. */
@@ -34,36 +34,42 @@ export interface RunSettings extends Pick<RunSetup, 'seed' | 'eager' | 'isTraced
 export const ELECTION_MS = 250;
 
 /** Simulated links are slower than real messages between threads. */
-const QUALITY: LinkQuality = {
+const HEALTHY_LINK_QUALITY: LinkQuality = {
   latencyMsMin: 2,
   jitterMs: 3,
-  tail: 0,
+  tailChance: 0,
   tailFactor: 1,
-  loss: 0,
-  duplicate: 0,
-  replay: 0,
-  reorder: 0,
+  lossChance: 0,
+  duplicateChance: 0,
+  replayChance: 0,
+  reorderChance: 0,
   framesMax: 100_000,
 };
-const TIMING: NodeTiming = {
+const DEFAULT_TIMING: NodeTiming = {
   turnMs: 0.1,
   turnJitterMs: 0.1,
   clientMs: 1,
-  timersFirst: false,
-  dropsOldFrames: true,
+  runsTimersFirst: false,
+  dropsFramesOnRestart: true,
 };
-const INSTANT_TIMING: NodeTiming = { ...TIMING, turnMs: 0, turnJitterMs: 0, clientMs: 0, isInstant: true };
+const INSTANT_TIMING: NodeTiming = {
+  ...DEFAULT_TIMING,
+  turnMs: 0,
+  turnJitterMs: 0,
+  clientMs: 0,
+  isInstant: true,
+};
 
 export function createLinkQuality(
-  { loss, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>,
+  { loss: lossChance, delayMs }: Pick<LinkView, 'loss' | 'delayMs'>,
   isInstant = false,
 ): LinkQuality {
-  if (isInstant) return { ...QUALITY, loss, latencyMsMin: delayMs, jitterMs: 0 };
-  return { ...QUALITY, loss, latencyMsMin: QUALITY.latencyMsMin + delayMs };
+  if (isInstant) return { ...HEALTHY_LINK_QUALITY, lossChance, latencyMsMin: delayMs, jitterMs: 0 };
+  return { ...HEALTHY_LINK_QUALITY, lossChance, latencyMsMin: HEALTHY_LINK_QUALITY.latencyMsMin + delayMs };
 }
 
 /** The simulated faults for each disk state that the user can choose. */
-export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
+export const DISK_STATES: Readonly<Record<Hardware['disk'], DiskState>> = {
   healthy: HEALTHY_DISK,
   slow: { ...HEALTHY_DISK, syncMs: SLOW_SYNC_MS },
   full: { ...HEALTHY_DISK, freeBytes: 0 },
@@ -77,27 +83,31 @@ export const DISKS: Readonly<Record<Hardware['disk'], DiskState>> = {
  * The number of writes that nodes keep, which covers a few minutes of load. It is small because all nodes share the memory of one
  * process.
  */
-const KEPT_WRITES = 5000;
+const RETAINED_WRITES = 5000;
 /**
  * By default etcd never compacts by itself, and tests rely on that. So the test server compacts only to bound its memory. The limit
  * is far below etcd's quota, because one process holds each byte many times: in the store, the log and the snapshot of every node.
  */
-const TEST_SERVER_HISTORY = { historyRevisions: Number.MAX_SAFE_INTEGER, historyBytesMax: 64 * 2 ** 20 };
+const TEST_SERVER_HISTORY_LIMITS = {
+  historyRevisions: Number.MAX_SAFE_INTEGER,
+  historyBytesMax: 64 * 2 ** 20,
+};
 /** An upper bound on how often a node starts in one run. */
 const BOOTS_MAX = 1_000_000;
 /**
- * The distance between the election timeouts of eager nodes, and the width of the range of each, as fractions of the shortest
- * timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last heartbeat.
+ * Eager nodes (see `RunSetup`) time out in a fixed order, because each has its own range of election timeouts. The step is the
+ * distance between the starts of two ranges, and the spread is the width of a range, both as fractions of the minimum timeout.
+ * The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last heartbeat.
  */
-const EAGER_STEP = 0.3;
-const EAGER_SPREAD = 0.05;
+const EAGER_TIMEOUT_STEP = 0.3;
+const EAGER_TIMEOUT_SPREAD = 0.05;
 
-/** Gives each eager node a range of election timeouts of its own. The range of all other nodes follows the last of these. */
-function orderTimeouts(eager: readonly number[], id: number): Partial<RaftConfig> {
-  if (eager.length === 0) return {};
-  const rank = eager.indexOf(id) + 1;
-  if (rank === 0) return { timeoutOffset: (eager.length + 1) * EAGER_STEP };
-  return { timeoutOffset: rank * EAGER_STEP, timeoutSpread: EAGER_SPREAD };
+/** Returns the range of a node's election timeouts. Each eager node has its own range, and all other nodes share a later one. */
+function computeTimeoutRange(eagerIds: readonly number[], id: number): Partial<RaftConfig> {
+  if (eagerIds.length === 0) return {};
+  const rank = eagerIds.indexOf(id) + 1;
+  if (rank === 0) return { timeoutOffset: (eagerIds.length + 1) * EAGER_TIMEOUT_STEP };
+  return { timeoutOffset: rank * EAGER_TIMEOUT_STEP, timeoutSpread: EAGER_TIMEOUT_SPREAD };
 }
 
 /** Derives the seed of all randomness in a run, including that of its disks. */
@@ -110,10 +120,10 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
   const {
     seed,
     nodes,
-    founders,
+    initialMembers,
     cluster,
     engine,
-    run,
+    runNumber,
     eager,
     broken,
     singleEntries,
@@ -124,35 +134,35 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
   return {
     nodes,
     plan: {
-      voters: founders,
+      voters: initialMembers,
       seed: deriveRunSeed(seed),
       raft: {
         electionMs: ELECTION_MS,
-        // 100 ms is etcd's default. While a node is down the others never quiesce, so heartbeats are the whole cost of an idle
-        // server or of a jump in time.
+        // 100 ms is etcd's default. The longer interval saves CPU in the test server: while a node is down the others never
+        // quiesce, so heartbeats are the whole cost of idling or of skipping time.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
         noop: settings.omitsNoop !== true,
         preVote: extensions.includes('pre-vote'),
         checkQuorum: extensions.includes('check-quorum'),
         stickiness: extensions.includes('stickiness'),
-        // The first entry of a message may exceed the limit, so each message has one.
+        // A message always carries at least one entry, so a limit of one byte gives exactly one entry per message.
         ...(singleEntries === true ? { appendBytesMax: 1 } : {}),
       },
       cluster,
       requestTimeoutMs: 10_000,
-      snapshotEntries: KEPT_WRITES,
+      snapshotEntries: RETAINED_WRITES,
       trailingEntries: 1000,
       segmentBytesMax: 1024 * 1024,
-      ...(isInstant ? TEST_SERVER_HISTORY : { historyRevisions: KEPT_WRITES }),
+      ...(isInstant ? TEST_SERVER_HISTORY_LIMITS : { historyRevisions: RETAINED_WRITES }),
       reserveBytes: 0,
       storage: { kind: engine },
       broken,
     },
-    tuneNode: (id) => orderTimeouts(eager, id),
-    pace: isInstant ? INSTANT_TIMING : TIMING,
+    getRaftOverrides: (id) => computeTimeoutRange(eager, id),
+    timing: isInstant ? INSTANT_TIMING : DEFAULT_TIMING,
     quality: createLinkQuality({ loss: 0, delayMs: 0 }, isInstant),
-    earlierBoots: (run - 1) * BOOTS_MAX,
+    earlierBoots: (runNumber - 1) * BOOTS_MAX,
   };
 }
 
@@ -163,8 +173,8 @@ type SelectableSettings = Pick<
 
 /** Copies only those settings that a lesson or a shared run may choose. */
 export function pickSelectableSettings(
-  from: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
+  source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {
-  const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = from;
+  const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = source;
   return { seed, eager, broken, singleEntries, omitsNoop, extensions };
 }

@@ -29,6 +29,7 @@ export interface SharedRun extends RunSetup {
   readonly engine: EngineKind;
   /** See `ClusterOptions`. */
   readonly quiesceAfterMs?: number;
+  /** The user's actions, each with the position at which it was performed. */
   readonly acts: readonly RecordedAction[];
   /** The end of the run. */
   readonly position: Position;
@@ -36,11 +37,14 @@ export interface SharedRun extends RunSetup {
 
 const FORMAT_VERSION = '1';
 const TEXT_CHARS_MAX = 8 * 1024 * 1024;
-const FRAME_BYTES_MAX = 64 * 1024 * 1024;
-/** Hashes detect a replay that diverges. A hash takes as much space as two actions, so not every action has one. */
+const INFLATED_BYTES_MAX = 64 * 1024 * 1024;
+/**
+ * State hashes detect a replay that diverges. A hash takes as much space as two actions, so only every 50th action keeps its
+ * hash.
+ */
 const ACTIONS_PER_HASH = 50;
-/** A longer run would take hours to replay. */
-const DAY_MS = 86_400_000;
+/** A run may last one day of virtual time. A longer one would take hours to replay. */
+const RUN_MS_MAX = 86_400_000;
 const STEPS_MAX = 1_000_000_000;
 const VERSION_PATTERN = /^\d+\.\d+\.\d+[\w.+-]{0,40}$/;
 const INITIAL_MEMBERS_MAX = 9;
@@ -70,9 +74,9 @@ const RUN_CODEC: Codec<SharedRun> = createCodec(
  * @throws OxideError if the text would be too long
  */
 export async function encodeRun(run: SharedRun): Promise<string> {
-  const actionsWithFewerHashes = run.acts.map(({ position, act }, i) => {
+  const actionsWithFewerHashes = run.acts.map(({ position, action }, i) => {
     const hash = i % ACTIONS_PER_HASH === ACTIONS_PER_HASH - 1 ? position.hash : '';
-    return { position: { ...position, hash }, act };
+    return { position: { ...position, hash }, action };
   });
   const bytes = RUN_CODEC.encode({ ...run, acts: actionsWithFewerHashes });
   const body = await packBytes(bytes);
@@ -122,7 +126,7 @@ export async function packBytes(bytes: Uint8Array): Promise<string> {
 }
 
 /** Reverses {@link packBytes}. Rejects if the text is invalid, or if it inflates to more than `bytesMax`. */
-export async function unpackBytes(text: string, bytesMax: number = FRAME_BYTES_MAX): Promise<Uint8Array> {
+export async function unpackBytes(text: string, bytesMax: number = INFLATED_BYTES_MAX): Promise<Uint8Array> {
   return await pipeBytes(Buffer.from(text, 'base64'), new DecompressionStream('deflate-raw'), bytesMax);
 }
 
@@ -132,15 +136,15 @@ export async function unpackBytes(text: string, bytesMax: number = FRAME_BYTES_M
 async function pipeBytes(
   bytes: Uint8Array,
   stream: CompressionStream | DecompressionStream,
-  bytesMax: number = FRAME_BYTES_MAX,
+  bytesMax: number = INFLATED_BYTES_MAX,
 ): Promise<Uint8Array> {
   const reader = new Blob([new Uint8Array(bytes)]).stream().pipeThrough(stream).getReader();
   const parts: Uint8Array[] = [];
-  let size = 0;
+  let totalBytes = 0;
   for (let next = await reader.read(); next.value !== undefined; next = await reader.read()) {
     parts.push(next.value);
-    size += next.value.length;
-    if (size > bytesMax) {
+    totalBytes += next.value.length;
+    if (totalBytes > bytesMax) {
       await reader.cancel();
       throw new Error(`it has more than ${bytesMax} bytes`);
     }
@@ -148,25 +152,25 @@ async function pipeBytes(
   return new Uint8Array(Buffer.concat(parts));
 }
 
-function createDecodeError(why: string): OxideError {
-  return new OxideError('bad_request', `Cannot read this run: ${why}`);
+function createDecodeError(reason: string): OxideError {
+  return new OxideError('bad_request', `Cannot read this run: ${reason}`);
 }
 
 function computeChecksum(body: string): string {
   return crc32(encodeUtf8(body)).toString(16).padStart(8, '0');
 }
 
-/** Whether the positions are in order and within the limits. */
+/** Whether the version is well-formed, and the positions are in order and within the limits. */
 function isValidRun({ version, acts: actions, position }: SharedRun): boolean {
   const positions = [...actions.map((each) => each.position), position];
   const isInOrder = positions.every(({ step, atMs }, i) => {
-    const before = positions[i - 1];
-    return before === undefined || (step >= before.step && atMs >= before.atMs);
+    const previous = positions[i - 1];
+    return previous === undefined || (step >= previous.step && atMs >= previous.atMs);
   });
   return (
     VERSION_PATTERN.test(version) &&
     isInOrder &&
     position.actCount === actions.length &&
-    position.atMs <= DAY_MS
+    position.atMs <= RUN_MS_MAX
   );
 }

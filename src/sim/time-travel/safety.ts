@@ -1,11 +1,13 @@
-/** Checks the five safety properties of Figure 3 of the paper on the frames of a run, whichever implementation made them. */
+/**
+ * Checks the five safety properties of Figure 3 of the Raft paper on the frames of a run, whichever implementation produced them.
+ */
 import type { Frame, LogEntry, SafetyProperty, ServerState, Trace, Violation } from './trace.ts';
 
 /** The checker remembers at most this many committed entries, applied entries and leaders. Older ones are no longer checked. */
-const REMEMBERED_MAX = 20_000;
+const TRACKED_ITEMS_MAX = 20_000;
 
 /** An entry, with the first server that committed or applied it, and that server's term at the time. */
-interface EntrySighting {
+interface ObservedEntry {
   readonly entry: LogEntry;
   readonly server: number;
   readonly term: number;
@@ -25,35 +27,38 @@ export function findViolation(trace: Trace): Violation | undefined {
 
 /** Checks a run frame by frame. A server whose state is the same object as in the previous frame is skipped. */
 export class SafetyChecker {
-  readonly #previous: Map<number, ServerState> = new Map();
-  /** The leader of each term. */
-  readonly #leaders: Map<number, number> = new Map();
+  readonly #previousStates: Map<number, ServerState> = new Map();
+  readonly #leadersByTerm: Map<number, number> = new Map();
   /** The maps of committed and applied entries are keyed by log index. */
-  readonly #committed: Map<number, EntrySighting> = new Map();
-  readonly #applied: Map<number, EntrySighting> = new Map();
+  readonly #committedEntries: Map<number, ObservedEntry> = new Map();
+  readonly #appliedEntries: Map<number, ObservedEntry> = new Map();
 
-  /** Takes the next frame, and returns the violations that its step reveals, in the order of Figure 3 for each server. */
+  /**
+   * Checks the next frame, and returns the violations that it reveals. The violations of each server are in the order of Figure
+   * 3.
+   */
   check({ servers }: Frame, frameIndex: number): readonly Violation[] {
     const findings: (Finding | undefined)[] = [];
     for (const server of servers) {
-      const before = this.#previous.get(server.id);
-      if (server === before) continue;
-      this.#previous.set(server.id, server);
-      const keepsLeading = isLeader(server) && isLeader(before) && before?.currentTerm === server.currentTerm;
-      const hasNewLog = server.log !== before?.log;
-      if (isLeader(server) && !keepsLeading) findings.push(this.#checkElection(server));
-      if (keepsLeading && hasNewLog) findings.push(checkAppendOnly(before, server));
+      const previous = this.#previousStates.get(server.id);
+      if (server === previous) continue;
+      this.#previousStates.set(server.id, server);
+      const isStillLeader =
+        isLeader(server) && isLeader(previous) && previous?.currentTerm === server.currentTerm;
+      const hasNewLog = server.log !== previous?.log;
+      if (isLeader(server) && !isStillLeader) findings.push(this.#checkElection(server));
+      if (isStillLeader && hasNewLog) findings.push(checkAppendOnly(previous, server));
       if (hasNewLog) findings.push(...servers.map((other) => checkLogMatching(server, other)));
-      if (isLeader(server) && !keepsLeading)
-        findings.push(checkCompleteness(server, this.#committed.values()));
+      if (isLeader(server) && !isStillLeader)
+        findings.push(checkCompleteness(server, this.#committedEntries.values()));
       if (server.status === 'crashed') continue;
       // commitIndex and lastApplied are volatile, so a server that has restarted is checked from the start of its log.
-      const previousValue = before?.status === 'crashed' ? undefined : before;
-      const committed = this.#noteCommitted(server, previousValue?.commitIndex ?? 0);
+      const previousIfUp = previous?.status === 'crashed' ? undefined : previous;
+      const newlyCommitted = this.#recordCommitted(server, previousIfUp?.commitIndex ?? 0);
       findings.push(
-        ...servers.filter(isLeader).map((leader) => checkCompleteness(leader, committed, server.id)),
+        ...servers.filter(isLeader).map((leader) => checkCompleteness(leader, newlyCommitted, server.id)),
       );
-      findings.push(this.#checkApplied(server, previousValue?.lastApplied ?? 0));
+      findings.push(this.#checkApplied(server, previousIfUp?.lastApplied ?? 0));
     }
     return findings.flatMap((finding) =>
       finding === undefined ? [] : [{ ...finding, frameIndex, requests: [] }],
@@ -62,36 +67,42 @@ export class SafetyChecker {
 
   /** Election Safety: at most one leader can be elected in a given term (§5.2). */
   #checkElection({ id, currentTerm }: ServerState): Finding | undefined {
-    const first = setIfAbsent(this.#leaders, currentTerm, id);
-    if (first === id) return undefined;
-    const text = `n${first} and n${id} were both elected leader in term ${currentTerm}.`;
-    return { property: 'Election Safety', servers: [id, first], entry: undefined, text };
+    const firstLeader = setIfAbsent(this.#leadersByTerm, currentTerm, id);
+    if (firstLeader === id) return undefined;
+    const text = `n${firstLeader} and n${id} were both elected leader in term ${currentTerm}.`;
+    return { property: 'Election Safety', servers: [id, firstLeader], entry: undefined, text };
   }
 
   /** Returns the entries that this server is the first to commit. */
-  #noteCommitted(server: ServerState, after: number): readonly EntrySighting[] {
-    return listSightings(server, after, server.commitIndex).filter(
-      (sighting) => setIfAbsent(this.#committed, sighting.entry.index, sighting) === sighting,
+  #recordCommitted(server: ServerState, afterIndex: number): readonly ObservedEntry[] {
+    return listObservedEntries(server, afterIndex, server.commitIndex).filter(
+      (observedEntry) =>
+        setIfAbsent(this.#committedEntries, observedEntry.entry.index, observedEntry) === observedEntry,
     );
   }
 
   /** State Machine Safety: if a server has applied an entry at an index, no other server ever applies a different one there (§5.4.3). */
-  #checkApplied(server: ServerState, after: number): Finding | undefined {
+  #checkApplied(server: ServerState, afterIndex: number): Finding | undefined {
     let finding: Finding | undefined;
-    for (const sighting of listSightings(server, after, server.lastApplied)) {
-      const { entry } = sighting;
-      const first = setIfAbsent(this.#applied, entry.index, sighting);
-      if (isSameEntry(first.entry, entry)) continue;
-      const text = `n${server.id} applied ${describeEntry(entry)} at index ${entry.index}, where n${first.server} had applied ${describeEntry(first.entry)}.`;
-      finding ??= createFinding('State Machine Safety', [server.id, first.server], first.entry, text);
+    for (const observedEntry of listObservedEntries(server, afterIndex, server.lastApplied)) {
+      const { entry } = observedEntry;
+      const firstApplied = setIfAbsent(this.#appliedEntries, entry.index, observedEntry);
+      if (isSameEntry(firstApplied.entry, entry)) continue;
+      const text = `n${server.id} applied ${describeEntry(entry)} at index ${entry.index}, where n${firstApplied.server} had applied ${describeEntry(firstApplied.entry)}.`;
+      finding ??= createFinding(
+        'State Machine Safety',
+        [server.id, firstApplied.server],
+        firstApplied.entry,
+        text,
+      );
     }
     return finding;
   }
 }
 
 /** Leader Append-Only: a leader never overwrites or deletes entries in its log (§5.3). */
-function checkAppendOnly(before: ServerState, leader: ServerState): Finding | undefined {
-  const entry = before.log.find((each) => !hasEntry(leader, each));
+function checkAppendOnly(previous: ServerState, leader: ServerState): Finding | undefined {
+  const entry = previous.log.find((each) => !hasEntry(leader, each));
   if (entry === undefined) return undefined;
   const text = `n${leader.id} removed ${describeEntry(entry)} at index ${entry.index} from its log while it was the leader.`;
   return createFinding('Leader Append-Only', [leader.id], entry, text);
@@ -111,22 +122,22 @@ function checkLogMatching(server: ServerState, other: ServerState): Finding | un
 /**
  * Leader Completeness: an entry that is committed in a given term is in the logs of the leaders of all higher terms (§5.4).
  *
- * @param actor the server that took the step
+ * @param steppingServer the server that took the step
  */
 function checkCompleteness(
   leader: ServerState,
-  committed: Iterable<EntrySighting>,
-  actor = leader.id,
+  committedEntries: Iterable<ObservedEntry>,
+  steppingServer = leader.id,
 ): Finding | undefined {
-  for (const { entry, server, term } of committed) {
+  for (const { entry, server, term } of committedEntries) {
     if (term >= leader.currentTerm || hasEntry(leader, entry)) continue;
     const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${describeEntry(entry)} at index ${entry.index}, which n${server} committed in term ${term}.`;
-    return createFinding('Leader Completeness', [actor, leader.id, server], entry, text);
+    return createFinding('Leader Completeness', [steppingServer, leader.id, server], entry, text);
   }
   return undefined;
 }
 
-/** Returns the entry at an index, or undefined if the log has ended there or a snapshot has replaced it. */
+/** Returns the entry at an index, or undefined if the index is past the end of the log or is covered by the snapshot. */
 export function findEntry({ log }: ServerState, index: number): LogEntry | undefined {
   return log[index - (log[0]?.index ?? 0)];
 }
@@ -155,22 +166,24 @@ function hasEntry(server: ServerState, entry: LogEntry): boolean {
   return entry.index < lastIncludedIndex || entry.term === lastIncludedTerm;
 }
 
-function listSightings(
+function listObservedEntries(
   { id, log, currentTerm }: ServerState,
-  after: number,
-  upTo: number,
-): readonly EntrySighting[] {
-  const base = (log[0]?.index ?? 1) - 1;
-  const entries = log.slice(Math.max(0, after - base), Math.max(0, upTo - base));
+  afterIndex: number,
+  upToIndex: number,
+): readonly ObservedEntry[] {
+  const baseIndex = (log[0]?.index ?? 1) - 1;
+  const entries = log.slice(Math.max(0, afterIndex - baseIndex), Math.max(0, upToIndex - baseIndex));
   return entries.map((entry) => ({ entry, server: id, term: currentTerm }));
 }
 
-/** Stores a value unless the key has one already, and returns the value that the key has now. */
+/**
+ * Stores a value unless the key has one already, and returns the value that the key has now. Evicts the oldest key of a full map.
+ */
 function setIfAbsent<T>(map: Map<number, T>, key: number, value: T): T {
-  const previousValue = map.get(key);
-  if (previousValue !== undefined) return previousValue;
+  const existingValue = map.get(key);
+  if (existingValue !== undefined) return existingValue;
   map.set(key, value);
-  if (map.size > REMEMBERED_MAX) map.delete(map.keys().next().value ?? key);
+  if (map.size > TRACKED_ITEMS_MAX) map.delete(map.keys().next().value ?? key);
   return value;
 }
 

@@ -23,24 +23,24 @@ const NO_TRACE: Trace = [];
 
 interface TimeTravelOptions {
   readonly run: VirtualRun;
-  readonly past: PastViews;
+  readonly pastViews: PastViews;
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   readonly nodes: VirtualNodes;
   readonly identity: ClusterIdentity;
   readonly mutantRegistry: MutantRegistry | undefined;
   /** Replaces all nodes with new ones, in their state at the start of the run. */
-  readonly startOver: (why: string) => NodeHost;
-  /** Called with an event when the run has reached its new position. */
-  readonly onArrived: (kind: 'fork' | 'undo' | 'begin', text: string) => void;
+  readonly resetNodes: (reason: string) => NodeHost;
+  /** Called when a rewind has finished, with the kind and the text of the event to log. */
+  readonly onRewound: (kind: 'fork' | 'undo' | 'begin', text: string) => void;
   readonly onChange: () => void;
 }
 
-interface Rewind {
-  readonly to: Position;
-  readonly why: string;
-  /** The command that is undone. */
-  readonly undone?: string | undefined;
+interface RewindOptions {
+  readonly target: Position;
+  readonly reason: string;
+  /** The text of the command that this rewind undoes, if any. */
+  readonly undoneCommand?: string | undefined;
   /** The settings of a new run. Without them, the current run branches off. */
   readonly settings?: RunSettings;
 }
@@ -49,33 +49,33 @@ interface Rewind {
 export class TimeTravel implements TimeControl {
   readonly #options: TimeTravelOptions;
   #isRewinding = false;
-  #isPlaying = false;
-  #rewinding: Promise<unknown> = Promise.resolve();
+  #isPlayingSharedRun = false;
+  #pendingRewind: Promise<unknown> = Promise.resolve();
 
   constructor(options: TimeTravelOptions) {
     this.#options = options;
   }
 
-  /** Whether a shared run is being replayed, whose events are new to this user. */
-  get isPlaying(): boolean {
-    return this.#isPlaying;
+  /** Whether a shared run is being replayed. Unlike in a rewind, the user has not seen its events before. */
+  get isPlayingSharedRun(): boolean {
+    return this.#isPlayingSharedRun;
   }
 
   /** Whether the run is replaying events that the user has already seen. */
-  get isAlreadyShown(): boolean {
-    return this.#options.run.isReplaying && !this.isPlaying;
+  get isReplayingShownEvents(): boolean {
+    return this.#options.run.isReplaying && !this.isPlayingSharedRun;
   }
 
   nowMs(): number {
     return this.#options.clock.nowMs();
   }
 
-  runSoon(call: () => void): void {
-    this.#options.clock.runSoon(call);
+  runSoon(callback: () => void): void {
+    this.#options.clock.runSoon(callback);
   }
 
-  runEvery(ms: number, call: () => void, holds?: boolean): () => void {
-    return this.#options.clock.runEvery(ms, call, holds);
+  runEvery(ms: number, callback: () => void, keepsProcessAlive?: boolean): () => void {
+    return this.#options.clock.runEvery(ms, callback, keepsProcessAlive);
   }
 
   waitForStep(): Promise<void> {
@@ -88,7 +88,7 @@ export class TimeTravel implements TimeControl {
   }
 
   runFor(ms: number, isDone: () => boolean): Promise<boolean> {
-    this.#options.past.leave();
+    this.#options.pastViews.showPresent();
     return this.#options.clock.runFor(ms, isDone);
   }
 
@@ -105,24 +105,24 @@ export class TimeTravel implements TimeControl {
   }
 
   /** Steps through the past views first, and advances the run only when the present is shown. */
-  steer(action: TimeAction): void {
-    const { past, clock, onChange } = this.#options;
-    if (this.#isRewinding || this.#isPlaying) return;
+  control(action: TimeAction): void {
+    const { pastViews, clock, onChange } = this.#options;
+    if (this.#isRewinding || this.#isPlayingSharedRun) return;
     switch (action) {
       case 'turnBack':
       case 'eventBack':
-        this.#checkRecorded();
+        this.#checkRunIsRecorded();
         clock.steer('stop');
-        past.back(action === 'turnBack' ? 'turn' : 'event');
+        pastViews.stepBack(action === 'turnBack' ? 'turn' : 'event');
         return onChange();
       case 'turn':
       case 'event':
-        if (past.shown === undefined) return clock.steer(action);
-        past.forward(action);
+        if (pastViews.shownView === undefined) return clock.steer(action);
+        pastViews.stepForward(action);
         return onChange();
       case 'run':
       case 'stop':
-        past.leave();
+        pastViews.showPresent();
         return clock.steer(action);
       case 'slower':
       case 'faster':
@@ -132,22 +132,22 @@ export class TimeTravel implements TimeControl {
     }
   }
 
-  begin(text: string): Promise<void> | undefined {
-    const { run, past } = this.#options;
-    const { position } = past;
+  beginCommand(text: string): Promise<void> | undefined {
+    const { run, pastViews } = this.#options;
+    const { position } = pastViews;
     if (position !== undefined)
-      return this.#goBack(position).then(() => run.perform({ kind: 'command', text }));
+      return this.#rewindTo(position).then(() => run.perform({ kind: 'command', text }));
     run.perform({ kind: 'command', text });
     return undefined;
   }
 
   async undo(): Promise<string> {
-    const { run, past } = this.#options;
-    this.#checkRecorded();
-    const { actCount } = past.position ?? run.position;
+    const { run, pastViews } = this.#options;
+    this.#checkRunIsRecorded();
+    const { actCount } = pastViews.position ?? run.position;
     const command = run.commands.findLast(({ position }) => position.actCount < actCount);
     if (command === undefined) throw new OxideError('bad_request', 'there is no earlier command');
-    await this.#goBack(command.position, command.text);
+    await this.#rewindTo(command.position, command.text);
     return command.text;
   }
 
@@ -166,44 +166,44 @@ export class TimeTravel implements TimeControl {
       ...pickSelectableSettings(setup),
       isTraced: setup.isTraced,
       nodes: ids,
-      founders: ids,
+      initialMembers: ids,
     };
-    await this.#trackRewind(this.#rewind({ to: START_POSITION, why: 'Another run begins', settings }));
+    await this.#trackRewind(this.#rewind({ target: START_POSITION, reason: 'Another run begins', settings }));
     // The id of a node that this run adds must not depend on earlier runs.
     identity.releaseRemovedIds();
     await nodes.startAll();
   }
 
   async share(): Promise<string> {
-    const { run, past, identity } = this.#options;
-    this.#checkRecorded();
+    const { run, pastViews, identity } = this.#options;
+    this.#checkRunIsRecorded();
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
-    const { seed, eager, ...choices } = pickSelectableSettings(run.settings);
+    const { seed, eager, ...otherSettings } = pickSelectableSettings(run.settings);
     const { nodes, quiesceAfterMs } = run.settings;
-    const position = past.position ?? run.position;
+    const position = pastViews.position ?? run.position;
     return await encodeRun({
       version: VERSION,
       seed,
       nodes: nodes.length,
       eager,
       engine: identity.engine,
-      ...omitUndefined({ ...choices, quiesceAfterMs }),
+      ...omitUndefined({ ...otherSettings, quiesceAfterMs }),
       acts: run.listActionsBefore(position),
       position,
     });
   }
 
-  /** Replays a shared run to its end. The present run must be empty. */
-  async play({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
+  /** Replays a shared run to its end. The current run must be empty. */
+  async playSharedRun({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
     const { run, clock, identity, onChange } = this.#options;
-    for (const { act } of acts) if (act.kind === 'add') identity.markUsed(act.node);
-    this.#isPlaying = true;
+    for (const { action } of acts) if (action.kind === 'add') identity.markUsed(action.node);
+    this.#isPlayingSharedRun = true;
     try {
       await this.#trackRewind(run.replay(host, position, acts));
     } finally {
-      this.#isPlaying = false;
-      clock.adopt();
+      this.#isPlayingSharedRun = false;
+      clock.attachToNewScheduler();
       onChange();
     }
   }
@@ -211,45 +211,49 @@ export class TimeTravel implements TimeControl {
   /** Stops a replay. */
   async close(): Promise<void> {
     this.#options.run.close();
-    await this.#rewinding;
+    await this.#pendingRewind;
   }
 
-  #checkRecorded(): void {
+  #checkRunIsRecorded(): void {
     if (this.#options.run.settings.isInstant === true)
       throw new OxideError('bad_request', 'this store does not record its run: use "reset" to start over');
   }
 
-  #goBack(to: Position, undoneCommand?: string): Promise<void> {
-    const why = `The run branches off at ${(to.atMs / 1000).toFixed(3)} s`;
-    return this.#trackRewind(this.#rewind({ to, why, undone: undoneCommand }));
+  #rewindTo(target: Position, undoneCommand?: string): Promise<void> {
+    const reason = `The run branches off at ${(target.atMs / 1000).toFixed(3)} s`;
+    return this.#trackRewind(this.#rewind({ target, reason, undoneCommand: undoneCommand }));
   }
 
-  #trackRewind(rewinding: Promise<void>): Promise<void> {
-    this.#rewinding = rewinding.catch(() => undefined);
-    return rewinding;
+  #trackRewind(rewind: Promise<void>): Promise<void> {
+    this.#pendingRewind = rewind.catch(() => undefined);
+    return rewind;
   }
 
-  /** During the replay, the view shows the target position, or the end of the run that is being replaced. */
-  async #rewind({ to, why, undone, settings }: Rewind): Promise<void> {
-    const { run, past, clock, clients, nodes, startOver, onArrived, onChange } = this.#options;
+  /**
+   * Replays the run up to the target position. Meanwhile the view shows that position, or the end of the run that is being
+   * replaced.
+   */
+  async #rewind({ target, reason, undoneCommand, settings }: RewindOptions): Promise<void> {
+    const { run, pastViews, clock, clients, nodes, resetNodes, onRewound, onChange } = this.#options;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');
-    run.listActionsBefore(to);
+    // This call throws if the recording is incomplete, before anything has been changed.
+    run.listActionsBefore(target);
     this.#isRewinding = true;
     clock.steer('stop');
-    past.lookAt(settings === undefined ? to : run.position);
+    pastViews.showPosition(settings === undefined ? target : run.position);
     onChange();
     try {
-      await clients.endRequests(why);
+      await clients.failAllRequests(reason);
       if (settings !== undefined) run.settings = settings;
-      await run.replay(startOver(why), to);
+      await run.replay(resetNodes(reason), target);
     } finally {
-      clock.adopt();
-      if (settings === undefined) past.forget();
-      else past.clear();
+      clock.attachToNewScheduler();
+      if (settings === undefined) pastViews.dropLaterViews();
+      else pastViews.clear();
       this.#isRewinding = false;
-      await nodes.match();
-      if (undone !== undefined) onArrived('undo', `undoes: ${undone}`);
-      else onArrived(settings === undefined ? 'fork' : 'begin', why);
+      await nodes.reconcileResources();
+      if (undoneCommand !== undefined) onRewound('undo', `undoes: ${undoneCommand}`);
+      else onRewound(settings === undefined ? 'fork' : 'begin', reason);
     }
   }
 }

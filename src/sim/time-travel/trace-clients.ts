@@ -1,20 +1,20 @@
-/** Turns the requests of a traced run and their responses into occurrences, and checks that they are linearizable. */
+/** Turns the client requests and responses of a traced run into trace events, and checks that they are linearizable. */
 import type { Clock } from '../../client/clock.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Request } from '../../net/protocol.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import { ClientHistory, shortenStep } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
-import type { LogEntry, Occurrence, Violation } from './trace.ts';
+import type { LogEntry, TraceEvent, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './request-recorder.ts';
 
-/** Only this many unanswered attempts are remembered, because a response comes either soon or never. */
-const OPEN_ATTEMPTS_MAX = 1000;
+/** Only this many pending attempts are remembered, because a response comes either soon or never. */
+const PENDING_ATTEMPTS_MAX = 1000;
 
 export class TraceClients {
   readonly #history: ClientHistory;
   readonly #recorder: RequestRecorder;
-  readonly #openAttempts: Map<number, { readonly server: number; readonly attempt: Attempt }> = new Map();
+  readonly #pendingAttempts: Map<number, { readonly server: number; readonly attempt: Attempt }> = new Map();
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#history = new ClientHistory(clock);
@@ -22,12 +22,12 @@ export class TraceClients {
   }
 
   /** Records an attempt. Returns undefined for a request that is not about a single key. */
-  begin(id: number, server: number, request: Request): Occurrence | undefined {
+  begin(id: number, server: number, request: Request): TraceEvent | undefined {
     const attempt = this.#recorder.begin(request, id);
     if (attempt === undefined) return undefined;
-    this.#openAttempts.set(id, { server, attempt });
-    if (this.#openAttempts.size > OPEN_ATTEMPTS_MAX)
-      this.#openAttempts.delete(this.#openAttempts.keys().next().value ?? id);
+    this.#pendingAttempts.set(id, { server, attempt });
+    if (this.#pendingAttempts.size > PENDING_ATTEMPTS_MAX)
+      this.#pendingAttempts.delete(this.#pendingAttempts.keys().next().value ?? id);
     const text = `${describeRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
     return { kind: 'request', id, server, text };
   }
@@ -41,24 +41,24 @@ export class TraceClients {
     id: number,
     reply: ClientResponse,
     findEntry: (server: number, index: number) => LogEntry | undefined,
-  ): Occurrence | undefined {
-    const open = this.#openAttempts.get(id);
-    if (open === undefined) return undefined;
-    this.#openAttempts.delete(id);
-    const { server, attempt } = open;
-    const result = attempt.end(reply);
-    const response = { kind: 'response', id, server, entry: undefined } as const;
+  ): TraceEvent | undefined {
+    const pendingAttempt = this.#pendingAttempts.get(id);
+    if (pendingAttempt === undefined) return undefined;
+    this.#pendingAttempts.delete(id);
+    const { server, attempt } = pendingAttempt;
+    const completedStep = attempt.end(reply);
+    const baseEvent = { kind: 'response', id, server, entry: undefined } as const;
     if (reply === 'lost' || (reply.kind === 'error' && reply.code === 'unknown'))
-      return { ...response, outcome: 'unknown', text: 'outcome unknown' };
+      return { ...baseEvent, outcome: 'unknown', text: 'outcome unknown' };
     if (reply.kind === 'error')
-      return { ...response, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
+      return { ...baseEvent, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
     const entry = reply.kind === 'done' ? findEntry(server, reply.index) : undefined;
-    return { ...response, outcome: 'ok', text: describeResponse(shortenStep(result)), entry };
+    return { ...baseEvent, outcome: 'ok', text: describeResponse(shortenStep(completedStep)), entry };
   }
 
   /** Returns a violation if no order of the operations explains the responses so far. */
   findViolation(): Pick<Violation, 'requests' | 'text'> | undefined {
-    const lines = this.#history.verdict.contradiction?.lines;
+    const lines = this.#history.status.violation?.lines;
     if (lines === undefined) return undefined;
     const actions = lines.map(({ operation }) => operation.action);
     const requests = actions.flatMap((action) => ('request' in action ? [Number(action.request)] : []));

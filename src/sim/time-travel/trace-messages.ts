@@ -1,4 +1,7 @@
-/** Describes the messages and log entries of our nodes in the names of Figure 2 of the paper, with a note where they differ from it. */
+/**
+ * Describes the messages and log entries of our nodes in the terms of Figure 2 of the paper, with a note where they differ from
+ * it.
+ */
 import { unreachable } from '../../lib/assert.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import { summarizeEntry } from '../../node/status.ts';
@@ -7,7 +10,7 @@ import { decodeConfig, isJoint } from '../../raft/membership.ts';
 import type { Message as RaftMessage } from '../../raft/messages.ts';
 import type { LogEntry, Message } from './trace.ts';
 
-/** The parts of a message that do not depend on its way through the network. */
+/** The parts of a message that do not depend on how the network delivers it. */
 export type MessageContent = Omit<Message, 'id' | 'from' | 'to' | 'sentMs' | 'dueMs'>;
 
 type Fields = Readonly<Record<string, string | number | boolean>>;
@@ -26,7 +29,7 @@ const NOTES = {
     'Once a follower’s log matches, this leader advances nextIndex when it sends, without waiting for the reply.',
   match: 'Figure 2 has no matchIndex in the reply. It tells the leader which request succeeded.',
   hint: 'Figure 2 decrements nextIndex by one. With the hint, the leader can skip a whole term of conflicting entries (§5.3).',
-  read: 'Not in the paper: a follower asks the leader up to which index it must apply before it answers a read (thesis §6.4).',
+  read: 'Not in the paper: a follower asks the leader up to which index it must apply before it serves a read (thesis §6.4).',
   forward: 'In the paper a follower redirects the client to the leader (§8). Here it forwards the request.',
   snapshot: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',
   snapshotReply:
@@ -36,7 +39,7 @@ const NOTES = {
   loss: 'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not vote until it has them again.',
 } as const;
 
-/** Converts an entry of the core. The configurations of a membership change have the names of §6. */
+/** Converts a log entry of the Raft core to an entry of the trace. Configuration entries are named as in §6 of the paper. */
 export function describeEntry(entry: Entry): LogEntry {
   const { index, term } = entry;
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
@@ -61,10 +64,10 @@ export function describeEnvelope(
       return describeRaftMessage(envelope.message);
     case 'snapshotPart': {
       const { term, position, offset, bytes, totalBytes } = envelope;
-      const last = { lastIncludedIndex: position.index, lastIncludedTerm: position.term };
+      const lastIncluded = { lastIncludedIndex: position.index, lastIncludedTerm: position.term };
       const fields = {
         leaderId: `n${sender.id}`,
-        ...last,
+        ...lastIncluded,
         offset,
         done: offset + bytes.length === totalBytes,
       };
@@ -152,7 +155,7 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
       return createContent('heartbeat', 'request', term, fields, NOTES.heartbeat);
     }
     case 'heartbeatReply':
-      // The core rejects every AppendEntries of an earlier term with a reply to round 0.
+      // The Raft core rejects an AppendEntries of an earlier term by sending a heartbeat reply with round 0.
       if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
       return createContent('heartbeat', 'accepted', term, { success: true });
     case 'timeoutNow':

@@ -1,4 +1,4 @@
-/** Records the trace of one run of a simulated cluster, and checks its safety properties. It only reads, so the run stays the same. */
+/** Records the trace of one run of a simulated cluster, and checks its safety properties. Recording does not affect the run. */
 import type { LinkView } from '../../cluster/view.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
@@ -7,11 +7,14 @@ import { SafetyChecker, findEntry } from './safety.ts';
 import { TraceClients } from './trace-clients.ts';
 import { TraceServers } from './trace-servers.ts';
 import { TraceTraffic } from './trace-traffic.ts';
-import type { Frame, Occurrence, SafetyProperty, Trace, Violation } from './trace.ts';
+import type { Frame, TraceEvent, SafetyProperty, Trace, Violation } from './trace.ts';
 
 /** The maximum number of frames in a trace, which is enough for about a minute of heartbeats between five servers. */
 export const FRAMES_MAX = 10_000;
-/** Each change of a log copies its list of entries, so a run with long logs keeps fewer frames. */
+/**
+ * The limit on the number of frames times the length of the longest log. Each change of a log copies its entries, so a run with
+ * long logs keeps fewer frames.
+ */
 const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
 /** The frames that lead up to a violation are never dropped, so that it can still be explained. */
 const FRAMES_BEFORE_VIOLATION = 500;
@@ -26,10 +29,10 @@ export class TraceRecorder {
   /** The first violation of each property, oldest first. */
   #violations: readonly Violation[] = [];
   #frames: Frame[] = [];
-  /** A copy of the frames for readers, which never changes. It is undefined when it is out of date. */
+  /** An immutable copy of the frames for readers. It is reset to undefined when a frame is added. */
   #publishedTrace: Trace | undefined;
   #links: Frame['links'] = [];
-  #recordedStep = 0;
+  #lastRecordedStep = 0;
 
   constructor(scheduler: Scheduler, host: InProcessHost, listFaultyLinks: () => readonly LinkView[]) {
     this.#scheduler = scheduler;
@@ -56,10 +59,10 @@ export class TraceRecorder {
       return { from, to, fault: blocked ? 'cut' : loss > 0 ? 'lossy' : 'slow' } as const;
     });
     if (JSON.stringify(links) !== JSON.stringify(this.#links)) this.#links = links;
-    let occurrence: Occurrence | undefined;
-    if (action.kind === 'command') occurrence = { kind: 'command', text: action.text };
-    if (action.kind === 'request') occurrence = this.#clients.begin(action.id, action.node, action.request);
-    this.#record('act', occurrence);
+    let event: TraceEvent | undefined;
+    if (action.kind === 'command') event = { kind: 'command', text: action.text };
+    if (action.kind === 'request') event = this.#clients.begin(action.id, action.node, action.request);
+    this.#record('action', event);
   }
 
   /** Records the response to a request, when it reaches its client. */
@@ -70,86 +73,93 @@ export class TraceRecorder {
     });
     if (response?.kind !== 'response') return;
     this.#record('step', response);
-    const found = response.outcome === 'unknown' ? undefined : this.#clients.findViolation();
-    if (found === undefined) return;
+    const violation = response.outcome === 'unknown' ? undefined : this.#clients.findViolation();
+    if (violation === undefined) return;
     const frameIndex = this.#frames.length - 1;
-    this.#report({
+    this.#addViolation({
       property: 'Linearizability',
       frameIndex,
       servers: [response.server],
       entry: undefined,
-      ...found,
+      ...violation,
     });
   }
 
   /**
    * Records a step of the scheduler if it has changed anything.
    *
-   * @param actor the server that has taken a turn, if any
+   * @param serverId the server that took a turn in this step, if any
    */
-  recordStep(actor?: number): void {
-    this.#record(actor ?? 'step', undefined);
-    this.#recordedStep = this.#scheduler.steps;
+  recordStep(serverId?: number): void {
+    this.#record(serverId ?? 'step', undefined);
+    this.#lastRecordedStep = this.#scheduler.stepCount;
   }
 
   /** Records a step in which no server took a turn, such as the loss of a message. */
   finishStep(): void {
-    if (this.#recordedStep !== this.#scheduler.steps) this.recordStep();
+    if (this.#lastRecordedStep !== this.#scheduler.stepCount) this.recordStep();
   }
 
-  #record(cause: number | 'act' | 'step', occurrence: Occurrence | undefined): void {
+  /** Adds a frame unless nothing has changed. A numeric `cause` is the id of the server that took a turn. */
+  #record(cause: number | 'action' | 'step', event: TraceEvent | undefined): void {
     const { nodes, nowMs } = this.#scheduler;
-    const { pending, received, sent } = this.#traffic.follow(typeof cause === 'number' ? cause : 0);
-    const servers = this.#servers.read(received);
-    const last = this.#frames.at(-1);
+    const { pending, received, sent } = this.#traffic.collectTraffic(typeof cause === 'number' ? cause : 0);
+    const servers = this.#servers.readStates(received);
+    const lastFrame = this.#frames.at(-1);
     // The first frame shows the cluster once all of its servers have started.
-    if (last === undefined && this.#scheduler.steps === 0 && nodes.some(({ isUp }) => !isUp)) return;
+    if (lastFrame === undefined && this.#scheduler.stepCount === 0 && nodes.some(({ isUp }) => !isUp)) return;
     const frame: Frame = {
       atMs: nowMs,
-      servers: keepIfSame(last?.servers, servers),
+      servers: reuseIfEqual(lastFrame?.servers, servers),
       links: this.#links,
-      pending: keepIfSame(last?.pending, pending),
+      pending: reuseIfEqual(lastFrame?.pending, pending),
       received,
       sent,
-      occurrences: occurrence === undefined ? [] : [occurrence],
+      events: event === undefined ? [] : [event],
     };
-    const hasEvents = received.length + sent.length + frame.occurrences.length > 0;
-    if (last !== undefined && !hasEvents && frame.servers === last.servers && frame.links === last.links) {
+    const hasEvents = received.length + sent.length + frame.events.length > 0;
+    if (
+      lastFrame !== undefined &&
+      !hasEvents &&
+      frame.servers === lastFrame.servers &&
+      frame.links === lastFrame.links
+    ) {
       // The arrival of a message gets no frame of its own, because the receiver's turn follows at once. The loss of a message
       // gets one.
       const isArrival =
-        cause !== 'act' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
-      const changedMessages = pending.filter((each) => !last.pending.includes(each));
+        cause !== 'action' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
+      const changedMessages = pending.filter((each) => !lastFrame.pending.includes(each));
       if (changedMessages.every(({ status }) => isArrival && status !== 'lost')) return;
     }
     this.#frames.push(frame);
     this.#publishedTrace = undefined;
-    for (const violation of this.#checker.check(frame, this.#frames.length - 1)) this.#report(violation);
+    for (const violation of this.#checker.check(frame, this.#frames.length - 1))
+      this.#addViolation(violation);
     const entryCount = Math.max(1, ...servers.map(({ log }) => log.length));
     const framesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount);
     if (this.#frames.length > framesMax + this.#violations.length * FRAMES_BEFORE_VIOLATION)
-      this.#keepNewest(0.75 * framesMax);
+      this.#dropOldFrames(0.75 * framesMax);
   }
 
-  #report(violation: Violation): void {
+  #addViolation(violation: Violation): void {
     if (this.findViolation(violation.property) === undefined)
       this.#violations = [...this.#violations, violation];
   }
 
-  #keepNewest(count: number): void {
-    const all = this.#frames;
+  #dropOldFrames(keepCount: number): void {
+    const allFrames = this.#frames;
     const isKept = (i: number): boolean =>
-      i >= all.length - count ||
+      i >= allFrames.length - keepCount ||
       this.#violations.some(({ frameIndex }) => i <= frameIndex && i > frameIndex - FRAMES_BEFORE_VIOLATION);
-    const keptFrames = all.filter((_, i) => isKept(i));
+    const keptFrames = allFrames.filter((_, i) => isKept(i));
     this.#violations = this.#violations.map((violation) => ({
       ...violation,
-      frameIndex: keptFrames.findIndex((frame) => frame === all[violation.frameIndex]),
+      frameIndex: keptFrames.findIndex((frame) => frame === allFrames[violation.frameIndex]),
     }));
     this.#frames = keptFrames;
   }
 }
 
-function keepIfSame<T>(before: readonly T[] | undefined, list: readonly T[]): readonly T[] {
-  return before?.length === list.length && before.every((item, i) => item === list[i]) ? before : list;
+function reuseIfEqual<T>(previous: readonly T[] | undefined, list: readonly T[]): readonly T[] {
+  return previous?.length === list.length && previous.every((item, i) => item === list[i]) ? previous : list;
 }

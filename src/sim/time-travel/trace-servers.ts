@@ -1,4 +1,4 @@
-/** Reads the state of each server of a traced run. Whatever has not changed stays the same object. */
+/** Reads the state of each server of a traced run. A state or log that has not changed keeps its object identity. */
 import type { Node } from '../../node/node.ts';
 import { getMemberRole } from '../../node/status.ts';
 import { type Config, listMembers } from '../../raft/membership.ts';
@@ -13,9 +13,9 @@ import type { LogEntry, Message, ServerState } from './trace.ts';
 interface CachedState {
   readonly state: ServerState;
   /** The state is read again only if one of these values has changed. */
-  readonly sources: readonly unknown[];
-  /** The node's last observation, which includes its deadline on its own clock. */
-  readonly seen: ScheduledNode['observation'];
+  readonly dependencies: readonly unknown[];
+  /** The observation from which the state was read. It has the election deadline on the node's own clock. */
+  readonly lastObservation: ScheduledNode['observation'];
 }
 
 const EMPTY_RAFT_STATE = {
@@ -34,78 +34,80 @@ export class TraceServers {
   readonly #host: InProcessHost;
   readonly #cachedStates: Map<number, CachedState> = new Map();
   /** When each follower last heard from the leader of its term, on its own clock. */
-  readonly #heardMs: Map<number, number> = new Map();
+  readonly #leaderContactMs: Map<number, number> = new Map();
 
   constructor(scheduler: Scheduler, host: InProcessHost) {
     this.#scheduler = scheduler;
     this.#host = host;
   }
 
-  /** Must be called after every turn, because an observation has only that turn's changes of the log. */
-  read(received: readonly Message[]): readonly ServerState[] {
+  /** Must be called after every turn, because an observation contains only the log changes of that turn. */
+  readStates(received: readonly Message[]): readonly ServerState[] {
     const { nodes, config, nowMs } = this.#scheduler;
     return nodes.map((node) => {
       const { id, observation, clock, syncMs, pausedUntilMs } = node;
       const status = observation === undefined ? 'crashed' : pausedUntilMs > nowMs ? 'frozen' : 'running';
       const membership = findMembership(config ?? node.config, id);
-      const sources = [observation ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
-      const before = this.#cachedStates.get(id);
-      if (before?.sources.every((source, i) => source === sources[i]) === true) return before.state;
-      const read = {
+      const dependencies = [observation ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
+      const cached = this.#cachedStates.get(id);
+      if (cached?.dependencies.every((dependency, i) => dependency === dependencies[i]) === true)
+        return cached.state;
+      const newState = {
         id,
         status,
         membership,
         faults: listFaults(node),
-        ...this.#readRaft(node, before, received),
+        ...this.#readRaftState(node, cached, received),
       } as const;
-      const state = reuseUnchanged(before?.state, read);
-      this.#cachedStates.set(id, { state, sources, seen: observation });
+      const state = reuseUnchanged(cached?.state, newState);
+      this.#cachedStates.set(id, { state, dependencies, lastObservation: observation });
       return state;
     });
   }
 
-  #readRaft(
+  #readRaftState(
     { id, observation, clock }: ScheduledNode,
-    before: CachedState | undefined,
+    cached: CachedState | undefined,
     received: readonly Message[],
   ): Omit<ServerState, 'id' | 'status' | 'membership' | 'faults'> {
     const { nowMs } = this.#scheduler;
     const simNode = this.#host.node(id);
-    const previousState = before?.state;
+    const previousState = cached?.state;
     if (observation === undefined || simNode.node === undefined) {
       const recoveredNode = simNode.recoverCopy();
       if (recoveredNode === undefined)
         return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };
       const log = recoveredNode.getLogTail(Infinity).map(describeEntry);
-      return { ...describeRaft(recoveredNode.observe()), lastApplied: 0, log, electionTimer: undefined };
+      return { ...convertRaftState(recoveredNode.observe()), lastApplied: 0, log, electionTimer: undefined };
     }
     const { role, term, deadlineMs, config, last } = observation.raft;
     const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
-    const isSameTimer = before?.seen?.raft.deadlineMs === deadlineMs;
+    const isSameTimer = cached?.lastObservation?.raft.deadlineMs === deadlineMs;
     const startMs = (isSameTimer ? previousState?.electionTimer?.startMs : undefined) ?? nowMs;
     const hasTimer = role !== 'leader' && isVoter && Number.isFinite(deadlineMs);
-    const hearsLeader = received.some(
+    const hasHeardFromLeader = received.some(
       (message) => message.to === id && message.term === term && isFromLeader(message),
     );
     if (previousState?.currentTerm !== term || previousState.status === 'crashed' || role !== 'follower')
-      this.#heardMs.delete(id);
-    if (hearsLeader && role === 'follower') this.#heardMs.set(id, clock.read(nowMs));
-    const heardMs = this.#heardMs.get(id);
+      this.#leaderContactMs.delete(id);
+    if (hasHeardFromLeader && role === 'follower') this.#leaderContactMs.set(id, clock.read(nowMs));
+    const leaderContactMs = this.#leaderContactMs.get(id);
     const changedEntries =
-      observation === before?.seen
+      observation === cached?.lastObservation
         ? []
         : simNode.node.getLogTail(observation.appended.length).map(describeEntry);
     return {
-      ...describeRaft(observation),
+      ...convertRaftState(observation),
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
-      trustsLeaderUntilMs: heardMs === undefined ? undefined : clock.toTrueTime(heardMs + ELECTION_MS),
+      trustsLeaderUntilMs:
+        leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
       isAbstaining: observation.isAbstaining,
     };
   }
 }
 
-function describeRaft({
+function convertRaftState({
   raft,
   base,
 }: ReturnType<Node['observe']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE> {
@@ -121,7 +123,7 @@ function describeRaft({
   };
 }
 
-/** Returns the log after `baseIndex` and up to `lastIndex`, which ends with the `changedEntries` entries. */
+/** Returns the entries after `baseIndex` and up to `lastIndex`, of which the last ones are replaced by `changedEntries`. */
 function updateLog(
   log: readonly LogEntry[],
   baseIndex: number,
@@ -141,17 +143,17 @@ function updateLog(
 }
 
 /** Reuses the earlier state, or at least its log, if the new one is equal to it. */
-function reuseUnchanged(before: ServerState | undefined, state: ServerState): ServerState {
-  if (before === undefined) return state;
+function reuseUnchanged(previous: ServerState | undefined, state: ServerState): ServerState {
+  if (previous === undefined) return state;
   const isSameLog =
-    before.log === state.log ||
-    (before.log.length === state.log.length &&
-      before.log.every(
+    previous.log === state.log ||
+    (previous.log.length === state.log.length &&
+      previous.log.every(
         (entry, i) => entry.index === state.log[i]?.index && isSameEntry(entry, state.log[i]),
       ));
   if (!isSameLog) return state;
-  const isSame = JSON.stringify({ ...before, log: 0 }) === JSON.stringify({ ...state, log: 0 });
-  return isSame ? before : { ...state, log: before.log };
+  const isSame = JSON.stringify({ ...previous, log: 0 }) === JSON.stringify({ ...state, log: 0 });
+  return isSame ? previous : { ...state, log: previous.log };
 }
 
 function findMembership(config: Config | undefined, id: number): ServerState['membership'] {

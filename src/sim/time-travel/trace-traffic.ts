@@ -17,7 +17,7 @@ export class TraceTraffic {
    * time.
    */
   readonly #sentMs: WeakMap<object, number> = new WeakMap();
-  #pending: readonly PendingMessage[] = [];
+  #pendingMessages: readonly PendingMessage[] = [];
   /** The ids of the messages that have arrived and wait for a turn of their receiver. */
   #arrivedIds: ReadonlySet<number> = new Set();
   #lastId = 0;
@@ -30,28 +30,31 @@ export class TraceTraffic {
   /**
    * Returns the traffic since the last call.
    *
-   * @param actor the server that has just taken a turn, or 0
+   * @param steppingServer the server that has just taken a turn, or 0 if there is none
    */
-  follow(actor: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
-    const { inFlight, lost, messages, nodes, nowMs } = this.#scheduler;
-    const before = new Map(this.#pending.map((pending) => [pending.message.id, pending]));
+  collectTraffic(steppingServer: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
+    const { inFlightMessages, lostMessages, messages, nodes, nowMs } = this.#scheduler;
+    const previousById = new Map(this.#pendingMessages.map((pending) => [pending.message.id, pending]));
     const pending: PendingMessage[] = [];
     const sent: Message[] = [];
-    const counts = new Map<string, number>();
-    const add = (
-      raw: InFlightMessage,
+    const selectorCounts = new Map<string, number>();
+    const addPending = (
+      networkMessage: InFlightMessage,
       status: PendingMessage['status'],
       dueMs: number | undefined,
       canSelect: boolean,
     ): number => {
-      const isNew = !this.#messages.has(raw.envelope);
-      const message = this.#describe(raw, dueMs);
+      const isNew = !this.#messages.has(networkMessage.envelope);
+      const message = this.#describe(networkMessage, dueMs);
       if (message === undefined) return 0;
       if (isNew) sent.push(message);
-      const selector = canSelect ? createSelector(raw, counts) : undefined;
-      const previous = before.get(message.id);
-      before.delete(message.id);
-      const lacksHandshake = this.#host.node(raw.to).node?.lacksHandshake(raw.from, raw.envelope) === true;
+      const selector = canSelect ? createSelector(networkMessage, selectorCounts) : undefined;
+      const previous = previousById.get(message.id);
+      previousById.delete(message.id);
+      const lacksHandshake =
+        this.#host
+          .node(networkMessage.to)
+          .node?.lacksHandshake(networkMessage.from, networkMessage.envelope) === true;
       const isSame =
         previous?.message === message && previous.status === status && previous.selector === selector;
       pending.push(
@@ -61,27 +64,29 @@ export class TraceTraffic {
       );
       return message.id;
     };
-    const inboxes = nodes.flatMap(({ id, frames }) =>
+    const inboxMessages = nodes.flatMap(({ id, frames }) =>
       frames.flatMap((frame) => decodeFrameMessages({ ...frame, to: id })),
     );
-    const arrived = inboxes.map((raw) => {
-      const dueMs = Math.min(nowMs, this.#messages.get(raw.envelope)?.dueMs ?? nowMs);
-      return add(raw, 'inFlight', dueMs, false);
+    const arrivedIds = inboxMessages.map((networkMessage) => {
+      const dueMs = Math.min(nowMs, this.#messages.get(networkMessage.envelope)?.dueMs ?? nowMs);
+      return addPending(networkMessage, 'inFlight', dueMs, false);
     });
-    for (const raw of inFlight) add(raw, 'inFlight', raw.atMs, true);
-    for (const raw of messages.held) add(raw, 'held', undefined, true);
-    for (const raw of lost) add(raw, 'lost', raw.atMs, false);
+    for (const networkMessage of inFlightMessages)
+      addPending(networkMessage, 'inFlight', networkMessage.atMs, true);
+    for (const networkMessage of messages.heldMessages) addPending(networkMessage, 'held', undefined, true);
+    for (const networkMessage of lostMessages) addPending(networkMessage, 'lost', networkMessage.atMs, false);
+    // The messages that remain in `previousById` have left the network: they were either received or lost.
     const received: Message[] = [];
-    for (const vanishedMessage of before.values()) {
+    for (const vanishedMessage of previousById.values()) {
       const { message, status } = vanishedMessage;
-      if (message.to === actor && this.#arrivedIds.has(message.id)) received.push(message);
+      if (message.to === steppingServer && this.#arrivedIds.has(message.id)) received.push(message);
       else if (status !== 'lost') {
         const dueMs = message.dueMs ?? nowMs;
         pending.push({ message: { ...message, dueMs }, status: 'lost', selector: undefined });
       } else if ((message.dueMs ?? 0) > nowMs) pending.push(vanishedMessage);
     }
-    this.#arrivedIds = new Set(arrived);
-    this.#pending = pending;
+    this.#arrivedIds = new Set(arrivedIds);
+    this.#pendingMessages = pending;
     return { pending, received, sent };
   }
 

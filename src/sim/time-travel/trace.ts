@@ -1,5 +1,5 @@
 /**
- * A run of a Raft cluster as plain data, in the names of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The web page draws
+ * A run of a Raft cluster as plain data, in the terms of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The web page draws
  * only this data, and the safety properties are checked on it, so it may come from our simulator or from any other
  * implementation.
  *
@@ -42,11 +42,11 @@ export interface ServerState {
   /** The running election timer. Leaders and crashed servers have none. */
   readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
   /**
-   * Until when a follower assumes that its leader is alive. This is the minimum election timeout, on the follower's clock, after
-   * it last heard from the leader (§6).
+   * The time until which a follower assumes that its leader is alive. That is one minimum election timeout, measured on the
+   * follower's clock, after it last heard from the leader (§6).
    */
   readonly trustsLeaderUntilMs?: number | undefined;
-  /** Whether the server refuses to vote because its disk may have lost entries. The paper does not consider this case. */
+  /** Whether the server abstains from voting because its disk may have lost entries. The paper does not consider this case. */
   readonly isAbstaining?: boolean;
   /** The faults of the server's disk or clock, such as `slow clock`. */
   readonly faults: readonly string[];
@@ -62,24 +62,24 @@ export interface Message {
   readonly rpc: 'RequestVote' | 'PreVote' | 'AppendEntries' | 'heartbeat' | 'InstallSnapshot' | 'other';
   /** The name to show, such as `AppendEntries reply`. */
   readonly name: string;
-  /** A reply says whether the request was granted or succeeded. */
+  /** For a reply, the kind says whether the request was accepted or rejected. */
   readonly kind: 'request' | 'accepted' | 'rejected';
   readonly term: number;
   /** The arguments or results in the order of Figure 2, without the entries. */
   readonly fields: readonly { readonly name: string; readonly value: string }[];
   readonly entries: readonly LogEntry[];
-  /** Where the message differs from Figure 2, in a sentence. */
+  /** A sentence that explains how the message differs from Figure 2, if it does. */
   readonly note: string | undefined;
   readonly sentMs: number;
   /** When the message arrives, or would have arrived. It is undefined while the message is held back. */
   readonly dueMs: number | undefined;
 }
 
-/** Whether the receiver accepts a message, and the checks of Figure 2 that decide it. */
-export interface Reception {
+/** Predicts whether the receiver will accept a message, and lists the checks of Figure 2 that decide it. */
+export interface DeliveryPreview {
   /** A sentence such as `On delivery, n3 will append the entry`. */
   readonly summary: string;
-  readonly checks: readonly { readonly holds: boolean; readonly text: string }[];
+  readonly checks: readonly { readonly isMet: boolean; readonly text: string }[];
 }
 
 /** A message that has been sent and has not arrived. */
@@ -93,8 +93,8 @@ export interface PendingMessage {
   readonly lacksHandshake?: boolean;
 }
 
-/** Something that a client or the user did or saw. */
-export type Occurrence =
+/** A command of the user, or a request or response of a client. */
+export type TraceEvent =
   | { readonly kind: 'command'; readonly text: string }
   | { readonly kind: 'request'; readonly id: number; readonly server: number; readonly text: string }
   | {
@@ -122,7 +122,7 @@ export interface Frame {
   /** The messages that servers received and sent in this step. */
   readonly received: readonly Message[];
   readonly sent: readonly Message[];
-  readonly occurrences: readonly Occurrence[];
+  readonly events: readonly TraceEvent[];
 }
 
 /** The frames of a run, oldest first. */
@@ -148,6 +148,6 @@ export interface Violation {
   readonly entry: LogEntry | undefined;
   /** The ids of the client requests whose responses contradict each other. */
   readonly requests: readonly number[];
-  /** What is wrong, in a sentence. */
+  /** A sentence that describes the violation. */
   readonly text: string;
 }

@@ -1,9 +1,9 @@
 /** Decides which moments of a run the user can step to. */
 import type { HostResult, Observation } from '../engine/host.ts';
 
-/** Every turn is kept as a view for this long after an event, which is enough for a message and its reply. */
-const WATCH_MS = 12;
-/** Requests that are closer together than this count as a workload, and only the first of them gets views. */
+/** After an event, a view of every turn is stored for this long, which is enough for a message and its reply. */
+const CAPTURE_WINDOW_MS = 12;
+/** Requests that are closer together than this count as a workload. Views are stored only for the first of them. */
 const WORKLOAD_GAP_MS = 100;
 
 /**
@@ -12,43 +12,53 @@ const WORKLOAD_GAP_MS = 100;
  */
 export type TurnKind = 'event' | 'request' | 'turn';
 
-/** Classifies the turns of nodes. Most change nothing, such as those with heartbeats only. */
+/** Classifies the turns of nodes. Most turns change nothing, such as those that only handle heartbeats. */
 export class TurnClassifier {
   readonly #observations: Map<number, Observation> = new Map();
-  /** The highest term and commit index of any node. */
-  #term = 0;
-  #commit = 0;
-  #watchUntilMs = 0;
-  /** When the last request was sent or answered. */
-  #requestMs = -Infinity;
+  #highestTerm = 0;
+  #highestCommitIndex = 0;
+  #captureUntilMs = 0;
+  /** When a request was last sent or last received its response. */
+  #lastRequestMs = -Infinity;
 
-  /** Returns whether the user may want to step back to this change. A view of every turn under load would cost too much. */
-  watch(kind: TurnKind, nowMs: number): boolean {
-    const isWatching = nowMs < this.#watchUntilMs;
-    if (kind === 'turn') return isWatching;
-    const isLoad = kind === 'request' && !isWatching && nowMs - this.#requestMs < WORKLOAD_GAP_MS;
-    if (kind === 'request') this.#requestMs = nowMs;
-    if (!isLoad) this.#watchUntilMs = nowMs + WATCH_MS;
-    return !isLoad;
+  /**
+   * Records a change, and returns whether a view of it should be stored for the user to step back to. Storing a view of every
+   * turn would cost too much under load.
+   */
+  recordChange(kind: TurnKind, nowMs: number): boolean {
+    const isCapturing = nowMs < this.#captureUntilMs;
+    if (kind === 'turn') return isCapturing;
+    const isWorkload = kind === 'request' && !isCapturing && nowMs - this.#lastRequestMs < WORKLOAD_GAP_MS;
+    if (kind === 'request') this.#lastRequestMs = nowMs;
+    if (!isWorkload) this.#captureUntilMs = nowMs + CAPTURE_WINDOW_MS;
+    return !isWorkload;
   }
 
   /** Returns undefined for a turn that has changed nothing. */
-  classify(id: number, { events, seen }: Extract<HostResult, { readonly kind: 'up' }>): TurnKind | undefined {
-    const before = this.#observations.get(id);
-    const { raft, cutAfter } = seen;
-    const isNewTerm = raft.term > this.#term;
-    const isCommitted = raft.commit > this.#commit;
-    this.#observations.set(id, seen);
-    this.#term = Math.max(this.#term, raft.term);
-    this.#commit = Math.max(this.#commit, raft.commit);
-    if (isNewTerm || cutAfter !== undefined || (before !== undefined && before.raft.role !== raft.role))
+  classify(
+    id: number,
+    { events, observation }: Extract<HostResult, { readonly kind: 'up' }>,
+  ): TurnKind | undefined {
+    const previous = this.#observations.get(id);
+    const { raft, truncatedAfter } = observation;
+    const isNewTerm = raft.term > this.#highestTerm;
+    const hasNewCommit = raft.commit > this.#highestCommitIndex;
+    this.#observations.set(id, observation);
+    this.#highestTerm = Math.max(this.#highestTerm, raft.term);
+    this.#highestCommitIndex = Math.max(this.#highestCommitIndex, raft.commit);
+    if (
+      isNewTerm ||
+      truncatedAfter !== undefined ||
+      (previous !== undefined && previous.raft.role !== raft.role)
+    )
       return 'event';
-    if (isCommitted) return 'request';
-    return events.length > 0 || before === undefined || hasChanged(before, seen) ? 'turn' : undefined;
+    if (hasNewCommit) return 'request';
+    return events.length > 0 || previous === undefined || hasChanged(previous, observation)
+      ? 'turn'
+      : undefined;
   }
 
-  /** Must be called when a node goes down. */
-  forget(id: number): void {
+  handleNodeDown(id: number): void {
     this.#observations.delete(id);
   }
 }

@@ -1,4 +1,4 @@
-/** The clients of a cluster in virtual time. Their requests and replies are events of the run. */
+/** The clients of a cluster in virtual time. Their requests and responses are events of the run. */
 import { PortTransport } from '../../client/port-transport.ts';
 import { StoreClient } from '../../client/store-client.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../net/codec.ts';
@@ -24,32 +24,33 @@ import { type VirtualTime, yieldToEventLoop } from './virtual-time.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** See `Node.createDetachedWatches`. Returns undefined if the node is down. */
-type OpenWatches = (node: number, wake: () => void) => Watches | undefined;
+type OpenWatches = (node: number, onWake: () => void) => Watches | undefined;
 
-/** The program that a client belongs to. */
-export interface Program {
-  /** Whether messages between the program and the nodes arrive. */
+/** The process that a client runs in. A simulation can pause it, or cut it off from the nodes. */
+export interface ClientProcess {
+  /** Whether messages between the process and the nodes arrive. */
   readonly isConnected: boolean;
   /**
-   * Runs code of the program's clients as soon as the program can run. `request` and `reply` are given if `run` delivers a reply.
+   * Runs a callback of one of the process's clients as soon as the process can run. `request` and `reply` are given if the
+   * callback delivers a reply.
    */
-  deliver(run: () => void, request?: Request, reply?: Reply): void;
+  deliver(callback: () => void, request?: Request, reply?: Reply): void;
 }
 
 /** Nodes time out every request sooner than this. */
 const RESPONSE_MS_MAX = 15_000;
 
-/** A program without faults. */
-const ALWAYS_CONNECTED: Program = { isConnected: true, deliver: (run) => run() };
+/** A process without faults. */
+const ALWAYS_CONNECTED: ClientProcess = { isConnected: true, deliver: (callback) => callback() };
 
 export class VirtualClients {
   readonly #run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'perform'>;
   readonly #time: VirtualTime;
   readonly #openClients: Map<StoreClient, PortTransport> = new Map();
-  readonly #programs: Map<PortTransport, Program> = new Map();
-  /** The clients for membership changes, which are closed when another run begins. */
+  readonly #transportOwners: Map<PortTransport, ClientProcess> = new Map();
+  /** The clients that make membership changes. They are closed when another run begins. */
   readonly #runScopedClients: Set<StoreClient> = new Set();
-  /** Unanswered requests with their callbacks and the times at which they were sent. */
+  /** The requests that await a response, by id, with their callbacks and the times at which they were sent. */
   readonly #pendingRequests: Map<
     number,
     { readonly onResponse: (response: ClientResponse) => void; readonly sentMs: number }
@@ -57,7 +58,7 @@ export class VirtualClients {
   /** The watches of each running node. */
   readonly #watches: Map<number, Watches> = new Map();
   readonly #openWatches: OpenWatches;
-  readonly #onRequest: (isAnswered: boolean) => void;
+  readonly #onRequest: (hasSucceeded: boolean) => void;
   #leader = 0;
 
   /** @param onRequest called when a request that the user may want to follow is sent, and when it succeeds */
@@ -65,7 +66,7 @@ export class VirtualClients {
     run: Pick<VirtualRun, 'scheduler' | 'nextRequestId' | 'perform'>,
     time: VirtualTime,
     openWatches: OpenWatches,
-    onRequest: (isAnswered: boolean) => void = () => undefined,
+    onRequest: (hasSucceeded: boolean) => void = () => undefined,
   ) {
     this.#run = run;
     this.#time = time;
@@ -81,7 +82,7 @@ export class VirtualClients {
       onClose: () => {
         this.#openClients.delete(client);
         this.#runScopedClients.delete(client);
-        this.#programs.delete(transport);
+        this.#transportOwners.delete(transport);
       },
       clock: this.#time,
     });
@@ -92,23 +93,23 @@ export class VirtualClients {
   }
 
   /** Connects the transport of a client to the nodes, until {@link disconnect} is called. */
-  connect(transport: PortTransport, program: Program): void {
-    this.#programs.set(transport, program);
-    for (const { id } of this.#run.scheduler.up) transport.attach(id, this.#createPort(id, program));
+  connect(transport: PortTransport, owner: ClientProcess): void {
+    this.#transportOwners.set(transport, owner);
+    for (const { id } of this.#run.scheduler.runningNodes) transport.attach(id, this.#createPort(id, owner));
     transport.setLeader(this.#leader);
   }
 
   disconnect(transport: PortTransport): void {
-    this.#programs.delete(transport);
+    this.#transportOwners.delete(transport);
   }
 
   handleNodeUp(id: number): void {
     const watches = this.#openWatches(id, () => this.#time.runSoon(() => this.afterTurn(id)));
     if (watches !== undefined) this.#watches.set(id, watches);
-    this.#updateTransports((transport, program) => transport.attach(id, this.#createPort(id, program)));
+    this.#updateTransports((transport, owner) => transport.attach(id, this.#createPort(id, owner)));
   }
 
-  /** @param isRemoved whether the node is gone for good */
+  /** @param isRemoved whether the node was removed permanently */
   handleNodeDown(id: number, isRemoved = false): void {
     this.#watches.get(id)?.close(createErrorReply('unavailable', `Node ${id} is down`));
     this.#watches.delete(id);
@@ -122,70 +123,72 @@ export class VirtualClients {
     this.#updateTransports((transport) => transport.setLeader(leader));
   }
 
-  /** Replaces the connections of a program, so that its requests in flight are lost. */
-  reconnect(program: Program): void {
-    for (const { id } of this.#run.scheduler.up)
-      this.#updateTransports((transport, owner) => {
-        if (owner === program) transport.attach(id, this.#createPort(id, program));
+  /** Replaces the connections of a process, so that its requests in flight are lost. */
+  reconnect(owner: ClientProcess): void {
+    for (const { id } of this.#run.scheduler.runningNodes)
+      this.#updateTransports((transport, transportOwner) => {
+        if (transportOwner === owner) transport.attach(id, this.#createPort(id, owner));
       });
   }
 
-  #updateTransports(update: (transport: PortTransport, program: Program) => void): void {
-    for (const [transport, program] of this.#programs) program.deliver(() => update(transport, program));
+  #updateTransports(update: (transport: PortTransport, owner: ClientProcess) => void): void {
+    for (const [transport, owner] of this.#transportOwners) owner.deliver(() => update(transport, owner));
   }
 
   async close(): Promise<void> {
     await Promise.all([...this.#openClients.keys()].map((client) => client.close()));
   }
 
-  /** Fails all requests with an unknown outcome and the message `why`, before the run is replayed. */
-  async endRequests(why: string): Promise<void> {
-    // A membership change that fails opens another client to undo itself, which must not reach the next run either.
+  /** Fails all requests with an unknown outcome and the message `reason`. It is called before the run is replayed. */
+  async failAllRequests(reason: string): Promise<void> {
+    // A failed membership change opens another client to roll itself back. The loop closes that client too, so that it cannot
+    // affect the next run.
     while (this.#runScopedClients.size > 0) {
       await Promise.all([...this.#runScopedClients].map((client) => client.close()));
       await yieldToEventLoop();
     }
     for (const [client, transport] of this.#openClients) {
-      client.resetSession(why);
+      client.resetSession(reason);
       transport.reset();
     }
     this.#leader = 0;
-    for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', why));
+    for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', reason));
     this.#watches.clear();
-    const waiting = [...this.#pendingRequests.values()];
+    const pendingRequests = [...this.#pendingRequests.values()];
     this.#pendingRequests.clear();
-    for (const { onResponse } of waiting) onResponse({ kind: 'error', code: 'unknown', message: why });
+    for (const { onResponse } of pendingRequests)
+      onResponse({ kind: 'error', code: 'unknown', message: reason });
     // The callbacks of these requests must run before the clock changes to that of the new run.
     await yieldToEventLoop();
   }
 
   /**
-   * Sends a request to a node. Returns a function that abandons the request, after which `done` is not called and time no longer
-   * advances for it.
+   * Sends a request to a node. Returns a function that abandons the request, after which `onResponse` is not called and time no
+   * longer advances for it.
    */
   submit(
     node: number,
     request: Request,
     { forward, repeat = false }: SubmitOptions,
-    done: (response: ClientResponse) => void,
+    onResponse: (response: ClientResponse) => void,
   ): () => void {
-    // The recording could not be decoded with an oversized request in it.
+    // An oversized request is rejected here, because a recording that contained it could not be decoded.
     const rejection = validateRequest(request);
     if (rejection !== undefined) {
-      done(rejection);
+      onResponse(rejection);
       return () => undefined;
     }
-    // The user does not follow the status requests and session openings that clients send by themselves.
-    const opensSession = request.kind === 'write' && decodeWriteOperation(request) === undefined;
-    const isAwaited = request.kind !== 'status' && !opensSession;
-    if (isAwaited) this.#onRequest(false);
+    // The status requests and session requests that clients send by themselves are of no interest to the user.
+    const isSessionRequest = request.kind === 'write' && decodeWriteOperation(request) === undefined;
+    const isUserRequest = request.kind !== 'status' && !isSessionRequest;
+    if (isUserRequest) this.#onRequest(false);
     const id = this.#run.nextRequestId;
-    this.onReply(id, (response) => {
-      if (isAwaited && response !== 'lost' && response.kind !== 'error') this.#onRequest(true);
-      this.#time.runClientCode(() => done(response));
+    this.expectResponse(id, (response) => {
+      if (isUserRequest && response !== 'lost' && response.kind !== 'error') this.#onRequest(true);
+      this.#time.runClientCode(() => onResponse(response));
     });
     this.#run.perform({ kind: 'request', node, id, request, forward, ...(repeat ? { repeat } : {}) });
-    this.#time.runWhileAwaited();
+    this.#time.advanceWhileAwaited();
     return () => void this.#pendingRequests.delete(id);
   }
 
@@ -197,7 +200,7 @@ export class VirtualClients {
     node: number,
     request: WatchRequest,
     onEvent: (event: WatchEvent) => void,
-    submit: (request: Request, done: (reply: Reply) => void) => void,
+    submit: (request: Request, onResponse: (reply: Reply) => void) => void,
   ): Watch {
     const watches = this.#watches.get(node);
     if (watches !== undefined)
@@ -211,8 +214,8 @@ export class VirtualClients {
     this.#watches.get(node)?.advance(this.#time.nowMs());
   }
 
-  /** Calls `onResponse` with the reply to a request, also in the replay of a shared run. */
-  onReply(id: number, onResponse: (response: ClientResponse) => void): void {
+  /** Registers the callback for the response to a request. The replay of a shared run uses this method too. */
+  expectResponse(id: number, onResponse: (response: ClientResponse) => void): void {
     this.#pendingRequests.set(id, { onResponse, sentMs: this.#time.nowMs() });
   }
 
@@ -220,54 +223,54 @@ export class VirtualClients {
    * Whether a request may still get a response. Timed-out requests do not count, because a frozen node would otherwise keep time
    * running forever.
    */
-  get hasPending(): boolean {
-    const sinceMs = this.#time.nowMs() - RESPONSE_MS_MAX;
-    for (const { sentMs } of this.#pendingRequests.values()) if (sentMs > sinceMs) return true;
+  get hasPendingRequests(): boolean {
+    const cutoffMs = this.#time.nowMs() - RESPONSE_MS_MAX;
+    for (const { sentMs } of this.#pendingRequests.values()) if (sentMs > cutoffMs) return true;
     return false;
   }
 
   /** Passes a response to the callback of its request. In a replay there may be no callback. */
   deliverResponse(id: number, response: ClientResponse): void {
-    const waiting = this.#pendingRequests.get(id);
+    const pendingRequest = this.#pendingRequests.get(id);
     this.#pendingRequests.delete(id);
-    waiting?.onResponse(response);
+    pendingRequest?.onResponse(response);
   }
 
   /** Creates the client's end of a simulated connection to a node. */
-  #createPort(node: number, program: Program): FramePort {
+  #createPort(node: number, owner: ClientProcess): FramePort {
     const listeners: ((frame: unknown) => void)[] = [];
-    const deliver: Program['deliver'] = (run, ...exchange) => {
-      if (program.isConnected) program.deliver(run, ...exchange);
+    const deliver: ClientProcess['deliver'] = (callback, ...exchange) => {
+      if (owner.isConnected) owner.deliver(callback, ...exchange);
     };
-    const submitToNode: NodeService['submit'] = (request, options, done) =>
+    const submitToNode: NodeService['submit'] = (request, options, onResponse) =>
       this.submit(node, request, options, (response) => {
         // The client learns of a lost request when its connection closes.
-        if (response !== 'lost') done(response);
+        if (response !== 'lost') onResponse(response);
       });
-    const submit: NodeService['submit'] = (request, options, done) =>
-      submitToNode(request, options, (reply) => deliver(() => done(reply), request, reply));
+    const submit: NodeService['submit'] = (request, options, onResponse) =>
+      submitToNode(request, options, (reply) => deliver(() => onResponse(reply), request, reply));
     const watch: NodeService['watch'] = (request, options, onEvent) => {
-      const forward = (event: WatchEvent): void => deliver(() => onEvent(event));
-      // `runSoon` defers the read until any replay has ended.
-      return this.watch(node, request, forward, (read, done) =>
-        this.#time.runSoon(() => submitToNode(read, options, done)),
+      const forwardEvent = (event: WatchEvent): void => deliver(() => onEvent(event));
+      // The read is deferred until any replay has ended.
+      return this.watch(node, request, forwardEvent, (read, onResponse) =>
+        this.#time.runSoon(() => submitToNode(read, options, onResponse)),
       );
     };
     const onItems = (): void => {
-      const frame = NODE_FRAME_CODEC.encode(client.takeItems());
+      const frame = NODE_FRAME_CODEC.encode(handler.takeItems());
       for (const listener of listeners) listener(frame);
     };
-    const client = new NativeHandler({ submit, watch }, { onItems });
+    const handler = new NativeHandler({ submit, watch }, { onItems });
     return {
       postMessage: (frame) => {
-        if (program.isConnected) client.handleItems(CLIENT_FRAME_CODEC.decode(frame));
+        if (owner.isConnected) handler.handleItems(CLIENT_FRAME_CODEC.decode(frame));
       },
       on: (event: 'message' | 'close', listener: (frame: unknown) => void) => {
         if (event === 'message') listeners.push(listener);
       },
       close: () => {
         listeners.splice(0);
-        client.close();
+        handler.close();
       },
     };
   }

@@ -49,7 +49,7 @@ import { type TurnKind, TurnClassifier } from './turn-classifier.ts';
 import { VirtualTime } from './virtual-time.ts';
 import { toStartError } from '../../cluster/start-error.ts';
 
-const VIEW_EVERY_MS = 100;
+const VIEW_INTERVAL_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
 const USER_EVENT = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
 const QUIET_EVENT = { kind: 'time', text: 'nothing happened for a second' } as const;
@@ -73,9 +73,9 @@ export interface VirtualClusterOptions
   readonly eager?: readonly number[];
   /** See {@link RunSetup}. This option also applies to the replay of a shared run. */
   readonly isTraced?: boolean | undefined;
-  /** Looks up mutants by name. It is required if `broken` is set. */
-  readonly breaker?: MutantRegistry;
-  /** Leaves the start of the nodes to {@link VirtualCluster.play}. Default false. */
+  /** Looks up mutants by name. It is required if the options name a mutant. */
+  readonly mutantRegistry?: MutantRegistry;
+  /** If true, the nodes are not started until {@link VirtualCluster.playSharedRun} is called. Default false. */
   readonly isForReplay?: boolean;
   /**
    * Makes stopped time advance by itself while a client waits for a response. The clock then does not keep the process alive.
@@ -87,7 +87,7 @@ export interface VirtualClusterOptions
    * keeps up with real time however many requests are served. The run is not recorded, so it cannot be rewound. Default false.
    */
   readonly isInstant?: boolean;
-  /** Time advances only in `runFor`, and the cluster owns no real timer, so that it uses no CPU in between. Default false. */
+  /** If true, time advances only in `runFor`. The cluster then owns no real timer, and uses no CPU in between. Default false. */
   readonly isManual?: boolean;
 }
 
@@ -106,7 +106,7 @@ export class VirtualCluster implements ShownCluster {
   readonly time: TimeControl;
   readonly #options: VirtualClusterOptions;
   readonly #clock: VirtualTime;
-  readonly #past: PastViews = new PastViews();
+  readonly #pastViews: PastViews = new PastViews();
   readonly #data: ClusterData;
   readonly #timeTravel: TimeTravel;
   #host: InProcessHost;
@@ -118,7 +118,7 @@ export class VirtualCluster implements ShownCluster {
   readonly #clientRequestListeners: Set<ClientRequestListener> = new Set();
   readonly #refreshTimer: NodeJS.Timeout;
   #classifier: TurnClassifier = new TurnClassifier();
-  #shownAtMs = -1;
+  #lastViewMs = -1;
   /** Whether an event has happened since the last view. */
   #hasEvent = false;
 
@@ -126,9 +126,9 @@ export class VirtualCluster implements ShownCluster {
    * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is left running.
    */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
-    const { broken, breaker } = options;
-    // A shared run may name a rule that this version does not know.
-    breaker?.(broken);
+    const { broken, mutantRegistry } = options;
+    // This lookup throws for an unknown mutant, which a shared run from another version may name.
+    mutantRegistry?.(broken);
     const data = await openData(options).catch((error: unknown) => {
       throw toStartError(error);
     });
@@ -153,7 +153,14 @@ export class VirtualCluster implements ShownCluster {
     [this.#options, this.#data] = [options, data];
     this.#host = this.#createHost(seed);
     const run = new VirtualRun({
-      settings: { ...chosenSettings, nodes: ids, founders: initialMembers, cluster, engine, run: data.run },
+      settings: {
+        ...chosenSettings,
+        nodes: ids,
+        initialMembers: initialMembers,
+        cluster,
+        engine,
+        runNumber: data.runNumber,
+      },
       host: this.#host,
       observer: this.#createObserver(),
       onResponse: (id, response) => this.#clients.deliverResponse(id, response),
@@ -172,7 +179,7 @@ export class VirtualCluster implements ShownCluster {
       isAwaited:
         options.autoAdvances === true
           ? () =>
-              this.#clients.hasPending ||
+              this.#clients.hasPendingRequests ||
               (isInstant !== true && run.isCatchingUp) ||
               this.#nodes.all.some(({ state }) => state === 'starting')
           : undefined,
@@ -180,23 +187,23 @@ export class VirtualCluster implements ShownCluster {
     this.#clients = new VirtualClients(
       run,
       this.#clock,
-      (id, wake) => this.#host.node(id).node?.createDetachedWatches(wake),
-      (isAnswered) =>
-        void (isAnswered
+      (id, onWake) => this.#host.node(id).node?.createDetachedWatches(onWake),
+      (hasSucceeded) =>
+        void (hasSucceeded
           ? this.#reportChange('request')
-          : this.#classifier.watch('request', this.time.nowMs())),
+          : this.#classifier.recordChange('request', this.time.nowMs())),
     );
     this.#nodes = this.#createNodes();
     this.#timeTravel = new TimeTravel({
       run,
-      past: this.#past,
+      pastViews: this.#pastViews,
       clock: this.#clock,
       clients: this.#clients,
       nodes: this.#nodes,
       identity: data.identity,
-      mutantRegistry: options.breaker,
-      startOver: (why) => this.#startOver(why),
-      onArrived: (kind, text) => {
+      mutantRegistry: options.mutantRegistry,
+      resetNodes: (reason) => this.#resetNodes(reason),
+      onRewound: (kind, text) => {
         this.#events.discardAfter(this.time.nowMs());
         this.#logAction(0, { kind }, text);
       },
@@ -204,8 +211,8 @@ export class VirtualCluster implements ShownCluster {
     });
     this.time = this.#timeTravel;
     this.#refreshTimer = setInterval(() => {
-      if (this.#shownAtMs !== this.time.nowMs()) this.#publishView();
-    }, VIEW_EVERY_MS);
+      if (this.#lastViewMs !== this.time.nowMs()) this.#publishView();
+    }, VIEW_INTERVAL_MS);
     if (options.autoAdvances === true) this.#refreshTimer.unref();
     if (isInstant === true) clearInterval(this.#refreshTimer);
     if (options.isManual === true) this.#stopTimers();
@@ -218,12 +225,12 @@ export class VirtualCluster implements ShownCluster {
 
   #createObserver(): SchedulerObserver {
     return {
-      started: () => undefined,
-      observed: (id, result) => this.#handleTurn(id, result),
-      wentDown: (id, result) => this.#handleDown(id, result),
-      submitted: () => undefined,
-      replied: () => undefined,
-      lost: () => undefined,
+      onNodeStarted: () => undefined,
+      onTurnFinished: (id, result) => this.#handleTurn(id, result),
+      onNodeDown: (id, result) => this.#handleDown(id, result),
+      onRequestSubmitted: () => undefined,
+      onReply: () => undefined,
+      onRequestLost: () => undefined,
     };
   }
 
@@ -231,7 +238,7 @@ export class VirtualCluster implements ShownCluster {
     return new InProcessHost({
       seed: deriveRunSeed(seed),
       getDiskMirror: (id) => this.#data.getDiskMirror(id),
-      breaker: this.#options.breaker,
+      mutantRegistry: this.#options.mutantRegistry,
     });
   }
 
@@ -241,19 +248,19 @@ export class VirtualCluster implements ShownCluster {
    *
    * @throws OxideError if the run diverges, or an action is impossible
    */
-  async play(run: SharedRun): Promise<void> {
-    await this.#timeTravel.play(run, this.#host);
-    await this.#nodes.match();
+  async playSharedRun(run: SharedRun): Promise<void> {
+    await this.#timeTravel.playSharedRun(run, this.#host);
+    await this.#nodes.reconcileResources();
   }
 
-  /** Whether a node has a request that it has not answered yet. */
+  /** Whether any request is still waiting for its response. */
   get hasPendingRequests(): boolean {
-    return this.#clients.hasPending;
+    return this.#clients.hasPendingRequests;
   }
 
   /** The hash of all events so far, which is the same in identical runs. */
   get hash(): string {
-    return this.#run.scheduler.hash.hex();
+    return this.#run.scheduler.hash.toHex();
   }
 
   get nodes(): readonly ClusterNode[] {
@@ -306,12 +313,13 @@ export class VirtualCluster implements ShownCluster {
     this.#run.perform({ kind: 'heal' });
   }
 
-  handle(action: MessageAction, which: Selector): void {
-    const found = action === 'release' ? this.#run.scheduler.messages.held : this.#run.find(which);
-    if (found.length === 0 && action !== 'hold' && action !== 'release')
+  applyMessageAction(action: MessageAction, selector: Selector): void {
+    const selectedMessages =
+      action === 'release' ? this.#run.scheduler.messages.heldMessages : this.#run.findMessages(selector);
+    if (selectedMessages.length === 0 && action !== 'hold' && action !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
-    this.#run.perform({ kind: 'message', act: action, which });
-    for (const { from, to, envelope } of found) {
+    this.#run.perform({ kind: 'message', act: action, which: selector });
+    for (const { from, to, envelope } of selectedMessages) {
       const name = describeEnvelope(envelope, { id: from, term: 0 })?.name;
       if (name === undefined) continue;
       const text = `${MESSAGE_EVENT_TEXTS[action]} n${to}: ${name}`;
@@ -339,8 +347,8 @@ export class VirtualCluster implements ShownCluster {
     const proxy = new ClusterProxy({
       clock: this.#clock,
       clients: this.#clients,
-      listWorking: () =>
-        (this.#run.isReplaying ? [] : this.#run.scheduler.up)
+      listWorkingNodes: () =>
+        (this.#run.isReplaying ? [] : this.#run.scheduler.runningNodes)
           .filter(
             ({ pausedUntilMs, observation }) =>
               pausedUntilMs !== Infinity && observation?.storage !== 'failed',
@@ -354,9 +362,9 @@ export class VirtualCluster implements ShownCluster {
     return proxy;
   }
 
-  /** The view of the moment that is shown, in the present or the past. */
+  /** Returns the view that the user sees, which may be of the present or of the past. */
   view(): ShownView {
-    return this.#past.shown ?? this.#buildPresentView();
+    return this.#pastViews.shownView ?? this.#buildPresentView();
   }
 
   #buildPresentView(): ShownView {
@@ -416,7 +424,7 @@ export class VirtualCluster implements ShownCluster {
       getClientAddress: (id) => this.#nodes.servers?.getAddress(id) ?? '',
       shownIndex: () => findNewestConfigStatus(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
       logAction: (id, detail, text) => this.#logAction(id, detail, text),
-      logPorts: (node, text) => {
+      logPortNotice: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
         this.#publishView();
       },
@@ -440,34 +448,34 @@ export class VirtualCluster implements ShownCluster {
       getFacts: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
     });
-    const { note } = this.#nodes.servers;
-    if (note !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: note });
+    const { portNotice } = this.#nodes.servers;
+    if (portNotice !== '') this.#log({ atMs: 0, node: 0, level: 0, kind: 'ports', text: portNotice });
   }
 
-  /** Reports the request of an external client to the listeners, and returns a function that reports its reply. */
+  /** Reports the request of an external client to the listeners, and returns a function that reports its response. */
   #reportClientRequest(request: Request): ReturnType<ClientRequestListener> {
-    const listeners = [...this.#clientRequestListeners].map((listener) => listener(request));
+    const responseListeners = [...this.#clientRequestListeners].map((listener) => listener(request));
     return (response) => {
-      for (const onResponse of listeners) onResponse(response);
+      for (const onResponse of responseListeners) onResponse(response);
     };
   }
 
   /** Called before each action, including those of a replay. */
   #beforeAction(action: VirtualAction): void {
-    if (this.#timeTravel.isPlaying) this.#logReplayedAction(action);
+    if (this.#timeTravel.isPlayingSharedRun) this.#logReplayedAction(action);
     this.#nodes.beforeAction(action);
-    this.#clock.runWhileAwaited();
+    this.#clock.advanceWhileAwaited();
   }
 
-  /** Logs the input of a shared run, which is new to this user. */
+  /** Logs an action of a shared run, which the user has not seen before. */
   #logReplayedAction(action: VirtualAction): void {
     if (action.kind === 'command') this.#log({ ...USER_EVENT, atMs: this.time.nowMs(), text: action.text });
     if (action.kind === 'request')
-      this.#clients.onReply(action.id, this.#reportClientRequest(action.request));
+      this.#clients.expectResponse(action.id, this.#reportClientRequest(action.request));
   }
 
-  #startOver(why: string): InProcessHost {
-    this.#nodes.startOver(why);
+  #resetNodes(reason: string): InProcessHost {
+    this.#nodes.reset(reason);
     this.#classifier = new TurnClassifier();
     this.#host = this.#createHost(this.#run.settings.seed);
     return this.#host;
@@ -484,15 +492,16 @@ export class VirtualCluster implements ShownCluster {
       this.#clients.handleNodeUp(id);
     }
     const turnKind = this.#classifier.classify(id, result);
-    const isWatched = turnKind !== undefined && this.#reportChange(turnKind);
-    // Showing the view also stores it, so that the user can step back to this moment.
-    if (isWatched || (this.#timeTravel.isPlaying && turnKind === 'request')) this.#publishView();
+    const shouldStoreView = turnKind !== undefined && this.#reportChange(turnKind);
+    // Publishing the view also stores it, so that the user can step back to this moment.
+    if (shouldStoreView || (this.#timeTravel.isPlayingSharedRun && turnKind === 'request'))
+      this.#publishView();
     this.#clients.setLeader(scheduler.leader);
     this.#clients.afterTurn(id);
   }
 
   #handleDown(id: number, { reason, cause }: Extract<HostResult, { readonly kind: 'down' }>): void {
-    this.#classifier.forget(id);
+    this.#classifier.handleNodeDown(id);
     const node = this.#nodes.find(id);
     if (node === undefined) return;
     if (node.state !== 'crashed') this.#clock.runClientCode(() => node.handleDown(reason));
@@ -514,9 +523,9 @@ export class VirtualCluster implements ShownCluster {
   /** Reports a change to the clock, and returns whether a view of it should be stored. */
   #reportChange(kind: TurnKind): boolean {
     this.#hasEvent ||= kind !== 'turn';
-    this.#clock.notice(kind !== 'turn');
+    this.#clock.reportChange(kind !== 'turn');
     if (this.#options.isInstant === true) return kind === 'event';
-    return this.#classifier.watch(kind, this.time.nowMs());
+    return this.#classifier.recordChange(kind, this.time.nowMs());
   }
 
   #readStatus(id: number): Required<NodeStatus> {
@@ -531,18 +540,18 @@ export class VirtualCluster implements ShownCluster {
   }
 
   #log(event: Omit<PendingEvent, 'epochMs'> & Pick<ClusterEvent, 'atMs' | 'node'>): void {
-    if (this.#timeTravel.isAlreadyShown) return;
+    if (this.#timeTravel.isReplayingShownEvents) return;
     this.#events.add(event.node, { ...event, epochMs: event.atMs });
     // Simulated events are already in order, so the stream can be flushed at once.
     this.#events.end();
   }
 
   #publishView(): void {
-    this.#shownAtMs = this.time.nowMs();
-    const past = this.#past.shown;
-    const view = past ?? this.#buildPresentView();
-    if (past === undefined) {
-      this.#past.add(view, { position: this.#run.position, isEvent: this.#hasEvent });
+    this.#lastViewMs = this.time.nowMs();
+    const pastView = this.#pastViews.shownView;
+    const view = pastView ?? this.#buildPresentView();
+    if (pastView === undefined) {
+      this.#pastViews.add(view, { position: this.#run.position, isEvent: this.#hasEvent });
       this.#hasEvent = false;
     }
     this.#viewListeners.notify(view);

@@ -32,21 +32,21 @@ export class VirtualNode implements ClusterNode {
   readonly id: number;
   readonly #context: NodeContext;
   #state: NodeState = 'starting';
-  #reason = '';
+  #stateReason = '';
   #isWiped = false;
-  #sinceMs: number;
+  #stateChangedMs: number;
   /** The last status, which is stale while the node is frozen or crashed. */
   #status: NodeView['status'];
   #hardware: Hardware = { disk: 'healthy', clock: 'normal' };
-  /** When the status was read. It cannot change before the next event. */
-  #readAt: { readonly ms: number; readonly eventCount: number } | undefined;
+  /** The time and the scheduler's event count at which the status was read. The status is reused until one of them changes. */
+  #statusReadAt: { readonly ms: number; readonly eventCount: number } | undefined;
   /** The callers that wait for the node to start. */
   #startWaiters: StartWaiter[] = [];
 
   constructor(id: number, context: NodeContext) {
     this.id = id;
     this.#context = context;
-    this.#sinceMs = this.#nowMs;
+    this.#stateChangedMs = this.#nowMs;
   }
 
   get state(): NodeState {
@@ -103,16 +103,16 @@ export class VirtualNode implements ClusterNode {
   }
 
   setDisk(state: Hardware['disk']): void {
-    this.#checkPresent();
+    this.#checkNotRemoved();
     this.#context.run.perform({ kind: 'disk', node: this.id, disk: checkDiskState(state) });
   }
 
   setClock(state: Hardware['clock']): void {
-    this.#checkPresent();
+    this.#checkNotRemoved();
     this.#context.run.perform({ kind: 'clock', node: this.id, clock: checkClockState(state) });
   }
 
-  #checkPresent(): void {
+  #checkNotRemoved(): void {
     if (!this.#context.run.scheduler.nodes.some(({ id }) => id === this.id))
       throw new OxideError('closed', `Node ${this.id} was removed`);
   }
@@ -129,7 +129,7 @@ export class VirtualNode implements ClusterNode {
     if (action.kind === 'start') this.#setState('starting', '');
     if (action.kind === 'freeze') this.#setState('frozen', 'frozen on purpose');
     if (action.kind === 'thaw') this.#setState('running', '');
-    // The scheduler reports the crash of a running node.
+    // The scheduler reports only the crash of a running node, so the crash of a starting node is handled here.
     if (this.#state === 'starting' && (action.kind === 'crash' || action.kind === 'cutPower'))
       this.handleDown('crashed while it started');
     if (action.kind === 'disk') this.#hardware = { ...this.#hardware, disk: action.disk };
@@ -153,7 +153,7 @@ export class VirtualNode implements ClusterNode {
     for (const { reject } of this.#startWaiters.splice(0)) reject(error);
   }
 
-  /** Returns the node's view, to which the cluster adds `isIsolated`, `group` and `memberRole`. */
+  /** Returns the view of the node, to which the cluster adds `isIsolated`, `group` and `memberRole`. */
   view(): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     if (this.#state === 'running') this.#refreshStatus();
     // A failing disk fails only one write, so it is healthy again after that failure.
@@ -162,8 +162,8 @@ export class VirtualNode implements ClusterNode {
     return {
       id: this.id,
       state: this.#state,
-      reason: this.#reason,
-      stateMs: this.#nowMs - this.#sinceMs,
+      reason: this.#stateReason,
+      stateMs: this.#nowMs - this.#stateChangedMs,
       threadId: undefined,
       client: this.client,
       status: this.#status,
@@ -176,10 +176,10 @@ export class VirtualNode implements ClusterNode {
   }
 
   #refreshStatus(): void {
-    const now = { ms: this.#nowMs, eventCount: this.#context.run.scheduler.events };
-    if (this.#readAt?.ms === now.ms && this.#readAt.eventCount === now.eventCount) return;
+    const now = { ms: this.#nowMs, eventCount: this.#context.run.scheduler.eventCount };
+    if (this.#statusReadAt?.ms === now.ms && this.#statusReadAt.eventCount === now.eventCount) return;
     this.#status = this.#context.readStatus(this.id);
-    this.#readAt = now;
+    this.#statusReadAt = now;
   }
 
   #waitUntilRunning(): Promise<void> {
@@ -191,9 +191,9 @@ export class VirtualNode implements ClusterNode {
 
   #setState(state: NodeState, reason: string): void {
     this.#state = state;
-    this.#reason = reason;
-    this.#sinceMs = this.#nowMs;
-    this.#readAt = undefined;
+    this.#stateReason = reason;
+    this.#stateChangedMs = this.#nowMs;
+    this.#statusReadAt = undefined;
   }
 
   #log(kind: NodeActionKind): void {

@@ -11,7 +11,7 @@ import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** Virtual time until an added node needs its directory and its client port. */
+/** The virtual time by which the directory and the client port of an added node must be ready. */
 const PREPARE_MS = 1;
 
 interface VirtualNodesOptions extends NodeContext {
@@ -20,8 +20,8 @@ interface VirtualNodesOptions extends NodeContext {
   readonly data: ClusterData;
   /** The index of the newest configuration that the view shows. */
   readonly shownIndex: () => number;
-  /** Logs a remark about the client port of a node. */
-  readonly logPorts: (node: number, text: string) => void;
+  /** Logs a notice about the client port of a node. */
+  readonly logPortNotice: (node: number, text: string) => void;
 }
 
 export class VirtualNodes {
@@ -41,7 +41,7 @@ export class VirtualNodes {
     return this.#nodes;
   }
 
-  /** Changes the membership of the present run. */
+  /** The object that changes the membership of the current run. */
   get members(): Members {
     return this.#members;
   }
@@ -63,8 +63,8 @@ export class VirtualNodes {
   }
 
   /** Creates new nodes for a replay, with the data from the beginning of the run. */
-  startOver(why: string): void {
-    for (const node of this.#nodes) node.handleDown(why);
+  reset(reason: string): void {
+    for (const node of this.#nodes) node.handleDown(reason);
     this.#members = this.#createMembers();
     this.#nodes = this.#options.run.settings.nodes.map((id) => new VirtualNode(id, this.#options));
     this.#options.data.restore();
@@ -78,24 +78,24 @@ export class VirtualNodes {
   }
 
   /** Updates directories and ports to match the nodes that exist after a replay. */
-  async match(): Promise<void> {
+  async reconcileResources(): Promise<void> {
     const ids = this.#nodes.map(({ id }) => id);
-    await this.#options.data.match(ids);
-    await this.servers?.match(ids);
+    await this.#options.data.keepOnlyNodes(ids);
+    await this.servers?.reconcile(ids);
   }
 
   #createMembers(): Members {
     const { clock, clients, shownIndex: getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
-    const guardAgainstRestart = <T>(run: () => T): T => {
+    const ifSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members)
         throw new OxideError('closed', 'The run has been replaced: repeat the command');
-      return run();
+      return callback();
     };
     const members: Members = new Members({
-      startNode: () => guardAgainstRestart(() => this.#startNode()),
-      discardNode: (id, keepData) => guardAgainstRestart(() => this.#forgetNode(id, keepData)),
-      createClient: (timeoutMs) => guardAgainstRestart(() => clients.open({ timeoutMs }, true)),
+      startNode: () => ifSameRun(() => this.#startNode()),
+      discardNode: (id, keepData) => ifSameRun(() => this.#discardNode(id, keepData)),
+      createClient: (timeoutMs) => ifSameRun(() => clients.open({ timeoutMs }, true)),
       getViewConfigIndex,
       clock,
       logAction,
@@ -110,48 +110,48 @@ export class VirtualNodes {
     run.perform({ kind: 'add', node: id });
     const node = this.get(id);
     const startPromise = node.start();
-    const preparation = this.#prepareDirectory(id);
+    const preparationPromise = this.#prepareResources(id);
     // Virtual time waits for the preparation, because a replay could otherwise diverge.
-    clock.waitAt(clock.nowMs() + PREPARE_MS, preparation);
+    clock.blockUntilDone(clock.nowMs() + PREPARE_MS, preparationPromise);
     try {
       await startPromise;
-      const failure = await preparation;
+      const failure = await preparationPromise;
       if (failure !== undefined) throw failure;
     } catch (error) {
-      if (this.#nodes.includes(node)) await this.#forgetNode(id, false);
+      if (this.#nodes.includes(node)) await this.#discardNode(id, false);
       throw error;
     }
     return node;
   }
 
   /** Prepares the directory and the client port of a new node. Resolves with the error if the directory is unavailable. */
-  async #prepareDirectory(id: number): Promise<unknown> {
-    const { data, logPorts } = this.#options;
+  async #prepareResources(id: number): Promise<unknown> {
+    const { data, logPortNotice } = this.#options;
     try {
       await data.lockNode(id);
     } catch (error) {
       return error;
     }
     try {
-      const note = await this.servers?.add(id);
-      if (note !== undefined) logPorts(id, note);
+      const notice = await this.servers?.add(id);
+      if (notice !== undefined) logPortNotice(id, notice);
     } catch (error) {
-      logPorts(id, getErrorMessage(error));
+      logPortNotice(id, getErrorMessage(error));
     }
     return undefined;
   }
 
-  /** Stops a node that was removed, or was never added. */
-  async #forgetNode(id: number, keepData: boolean): Promise<void> {
+  /** Stops and discards a node that was removed from the cluster, or that failed to join it. */
+  async #discardNode(id: number, keepData: boolean): Promise<void> {
     const { run, clients, data, logAction } = this.#options;
     if (this.find(id) === undefined) return;
-    // The node leaves the list first, so that its crash is not reported as an event.
+    // The node is removed from the list first, so that its crash is not reported as an event.
     this.#nodes = this.#nodes.filter((node) => node.id !== id);
     run.perform({ kind: 'crash', node: id });
     run.perform({ kind: 'remove', node: id });
     clients.handleNodeDown(id, true);
     void this.servers?.remove(id);
-    data.forget(id, keepData);
+    data.removeNode(id, keepData);
     logAction(id, { kind: 'removed' }, describeRemoval(keepData));
   }
 }

@@ -18,12 +18,12 @@ import { type RecordedCommand, type Position, type RecordedAction, Recording } f
 import type { LinkView } from '../../cluster/view.ts';
 import { TraceRecorder } from './trace-recorder.ts';
 import { yieldToEventLoop } from './virtual-time.ts';
-import { DISKS, type RunSettings, createLinkQuality, buildSchedulerOptions } from './run-settings.ts';
+import { DISK_STATES, type RunSettings, createLinkQuality, buildSchedulerOptions } from './run-settings.ts';
 
 /** How long to wait for a node that lags behind the leader. */
 const CATCH_UP_MS = 1000;
 /** A query that reads nothing, and only serves to wake a quiesced node. */
-const WAKING_READ: Request = { kind: 'query', query: { kind: 'row', key: '' } };
+const WAKE_UP_QUERY: Request = { kind: 'query', query: { kind: 'row', key: '' } };
 /** The longest slice of work before the event loop gets control again. */
 const SLICE_MS = 10;
 
@@ -46,18 +46,19 @@ export class VirtualRun {
   #scheduler: Scheduler;
   /** When the last action was executed. */
   #lastActionMs = 0;
-  /** The user's faults, which {@link #applyFaults} copies to the scheduler's network. */
-  #network: NetworkFaults;
+  /** The network faults that the user has set. {@link #applyFaults} copies them to the scheduler's network. */
+  #networkFaults: NetworkFaults;
   /** The links with faults in the scheduler's network. */
   #faultyLinks: readonly LinkView[] = [];
   #recording: Recording = new Recording();
   #recorder: TraceRecorder | undefined;
   /** The recorder of the run that a replay replaces. Its trace is shown until the replay has ended. */
   #replacedRecorder: TraceRecorder | undefined;
+  /** Maps each node that is about to start to a token. The start is cancelled if the token is removed or replaced. */
   #pendingStarts: Map<number, symbol> = new Map();
   #isReplaying = false;
   #isClosed = false;
-  /** The end of the present slice of {@link replay}. */
+  /** The real time at which {@link replay} next yields to the event loop. */
   #sliceEndMs = 0;
   #lastRequestId = 0;
 
@@ -65,7 +66,7 @@ export class VirtualRun {
     this.#options = options;
     this.#settings = options.settings;
     this.#scheduler = this.#createScheduler(options.host);
-    this.#network = this.#createNetwork();
+    this.#networkFaults = this.#createNetworkFaults();
   }
 
   /** Use the scheduler only to read state and to advance time. {@link replay} replaces it. */
@@ -74,7 +75,7 @@ export class VirtualRun {
   }
 
   get network(): Pick<NetworkFaults, 'isIsolated' | 'getGroupName' | 'faultyLinks'> {
-    return this.#network;
+    return this.#networkFaults;
   }
 
   /** The trace recorder, or undefined if the run is not traced. */
@@ -96,22 +97,25 @@ export class VirtualRun {
     return this.#isReplaying;
   }
 
-  /** Whether a node that the leader can reach has committed writes left to apply. It is true only shortly after an action. */
+  /**
+   * Whether a node that the leader can reach has committed writes left to apply. It is always false once `CATCH_UP_MS` have
+   * passed since the last action.
+   */
   get isCatchingUp(): boolean {
-    const { leader, nowMs, up } = this.#scheduler;
+    const { leader, nowMs, runningNodes } = this.#scheduler;
     if (leader === 0 || nowMs - this.#lastActionMs > CATCH_UP_MS) return false;
     const commit = this.#scheduler.node(leader).observation?.raft.commit ?? 0;
-    return up.some(
+    return runningNodes.some(
       ({ id, observation, pausedUntilMs }) =>
         observation !== undefined &&
         observation.raft.applied < commit &&
         pausedUntilMs <= nowMs &&
-        !this.#isCut(leader, id),
+        !this.#isLinkCut(leader, id),
     );
   }
 
-  #isCut(a: number, b: number): boolean {
-    return this.#network.faultyLinks.some(
+  #isLinkCut(a: number, b: number): boolean {
+    return this.#networkFaults.faultyLinks.some(
       ({ from, to, blocked }) => blocked && ((from === a && to === b) || (from === b && to === a)),
     );
   }
@@ -130,8 +134,8 @@ export class VirtualRun {
   }
 
   get position(): Position {
-    const { steps, nowMs, hash } = this.#scheduler;
-    return { step: steps, atMs: nowMs, actCount: this.#recording.count, hash: hash.hex() };
+    const { stepCount, nowMs, hash } = this.#scheduler;
+    return { step: stepCount, atMs: nowMs, actCount: this.#recording.count, hash: hash.toHex() };
   }
 
   /**
@@ -164,16 +168,16 @@ export class VirtualRun {
       this.#pendingStarts = new Map();
       this.#lastRequestId = 0;
       this.#scheduler = this.#createScheduler(host);
-      this.#network = this.#createNetwork();
+      this.#networkFaults = this.#createNetworkFaults();
       this.#faultyLinks = [];
-      for (const recorded of actions) {
-        await this.#goTo(recorded.position);
-        const { act } = recorded;
-        if (!this.#isPossible(act))
-          throw new OxideError('bad_request', `"${act.kind}" cannot be done in this run`);
-        this.#recordAndPerform(act);
+      for (const recordedAction of actions) {
+        await this.#advanceTo(recordedAction.position);
+        const { action } = recordedAction;
+        if (!this.#canPerform(action))
+          throw new OxideError('bad_request', `"${action.kind}" cannot be done in this run`);
+        this.#recordAndPerform(action);
       }
-      await this.#goTo(position);
+      await this.#advanceTo(position);
     } finally {
       this.#isReplaying = false;
       this.#replacedRecorder = undefined;
@@ -187,23 +191,23 @@ export class VirtualRun {
 
   #recordAndPerform(action: VirtualAction): void {
     // The action is recorded first, because clients may react to it with further actions.
-    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, act: action });
+    if (this.#settings.isInstant !== true) this.#recording.add({ position: this.position, action: action });
     this.#lastActionMs = this.#scheduler.nowMs;
     this.#options.beforeAction(action);
     this.#perform(action);
     this.#recorder?.recordAction(action);
     const { quiesceAfterMs = 0 } = this.#options.settings;
     // No node quiesces before its first turn.
-    const canQuiesce = quiesceAfterMs > 0 && this.#scheduler.steps > 0;
+    const canQuiesce = quiesceAfterMs > 0 && this.#scheduler.stepCount > 0;
     if (canQuiesce && action.kind !== 'request' && action.kind !== 'command') this.#wakeNodes();
   }
 
-  /** Quiesced nodes send no heartbeats, so they would notice a fault too late. */
+  /** Wakes all nodes, because quiesced nodes send no heartbeats and would notice a fault too late. */
   #wakeNodes(): void {
-    for (const { id } of this.#scheduler.up) this.#scheduler.submit(id, WAKING_READ);
+    for (const { id } of this.#scheduler.runningNodes) this.#scheduler.submit(id, WAKE_UP_QUERY);
   }
 
-  async #goTo(position: Position): Promise<void> {
+  async #advanceTo(position: Position): Promise<void> {
     const scheduler = this.#scheduler;
     while (!scheduler.runTo(position, () => performance.now() > this.#sliceEndMs)) {
       await yieldToEventLoop();
@@ -218,7 +222,7 @@ export class VirtualRun {
       );
   }
 
-  #isPossible(action: VirtualAction): boolean {
+  #canPerform(action: VirtualAction): boolean {
     const { nodes } = this.#scheduler;
     const hasNode = (node: number): boolean => nodes.some(({ id }) => id === node);
     if (action.kind === 'add') return !hasNode(action.node);
@@ -242,22 +246,22 @@ export class VirtualRun {
     // The recorder runs first, so that the step is already in the trace when the observer notifies its listeners.
     const recordingObserver: SchedulerObserver = {
       ...observer,
-      observed: (id, result) => {
+      onTurnFinished: (id, result) => {
         this.#recorder?.recordStep(id);
-        observer.observed(id, result);
+        observer.onTurnFinished(id, result);
       },
-      wentDown: (id, result, inTurn) => {
+      onNodeDown: (id, result, inTurn) => {
         this.#recorder?.recordStep(inTurn ? id : undefined);
-        observer.wentDown(id, result, inTurn);
+        observer.onNodeDown(id, result, inTurn);
       },
-      stepped: () => this.#recorder?.finishStep(),
+      onStep: () => this.#recorder?.finishStep(),
     };
     const scheduler = new Scheduler({ ...options, observer: recordingObserver });
-    this.#recorder = new TraceRecorder(scheduler, host, () => this.#network.faultyLinks);
+    this.#recorder = new TraceRecorder(scheduler, host, () => this.#networkFaults.faultyLinks);
     return scheduler;
   }
 
-  #createNetwork(): NetworkFaults {
+  #createNetworkFaults(): NetworkFaults {
     const network = new NetworkFaults(this.#options.logAction);
     for (const id of this.#settings.nodes) network.add(id);
     return network;
@@ -268,14 +272,14 @@ export class VirtualRun {
     switch (action.kind) {
       case 'add':
         scheduler.add(action.node);
-        this.#network.add(action.node);
+        this.#networkFaults.add(action.node);
         return this.#applyFaults();
       case 'remove':
-        this.#network.remove(action.node);
+        this.#networkFaults.remove(action.node);
         this.#applyFaults();
         return scheduler.remove(action.node);
       case 'start':
-        return this.#boot(action.node, action.bootMs);
+        return this.#scheduleStart(action.node, action.bootMs);
       case 'crash':
         this.#pendingStarts.delete(action.node);
         return scheduler.crash(action.node);
@@ -292,23 +296,23 @@ export class VirtualRun {
       case 'timeout':
         return scheduler.fireElectionTimer(action.node);
       case 'partition':
-        this.#network.partition(action.groups);
+        this.#networkFaults.partition(action.groups);
         return this.#applyFaults();
       case 'isolate':
       case 'rejoin':
-        this.#network[action.kind](action.node);
+        this.#networkFaults[action.kind](action.node);
         return this.#applyFaults();
       case 'heal':
-        this.#network.heal();
+        this.#networkFaults.heal();
         return this.#applyFaults();
       case 'link':
-        this.#network.link(action.from, action.to, action.faults);
+        this.#networkFaults.link(action.from, action.to, action.faults);
         return this.#applyFaults();
       case 'message':
         return this.#performMessageAction(action.act, action.which);
       case 'disk':
         if (action.disk === 'healthy') scheduler.healDisk(action.node);
-        else scheduler.setDisk(action.node, DISKS[action.disk]);
+        else scheduler.setDisk(action.node, DISK_STATES[action.disk]);
         return this.#options.logAction(
           action.node,
           { kind: 'disk', disk: action.disk },
@@ -344,7 +348,7 @@ export class VirtualRun {
 
   /** Applies the user's faults to the scheduler's network. */
   #applyFaults(): void {
-    const { faultyLinks } = this.#network;
+    const { faultyLinks } = this.#networkFaults;
     for (const { from, to } of this.#faultyLinks)
       if (!faultyLinks.some((link) => link.from === from && link.to === to))
         this.#setLink({ from, to, blocked: false, loss: 0, delayMs: 0 });
@@ -360,41 +364,44 @@ export class VirtualRun {
   }
 
   /** Finds the selected messages among those that are in flight or held. */
-  find(which: Selector): readonly InFlightMessage[] {
-    const { inFlight, messages } = this.scheduler;
-    return selectItems(which.which, [...inFlight, ...messages.held].filter(createMessageFilter(which)));
+  findMessages(selector: Selector): readonly InFlightMessage[] {
+    const { inFlightMessages, messages } = this.scheduler;
+    return selectItems(
+      selector.selection,
+      [...inFlightMessages, ...messages.heldMessages].filter(createMessageFilter(selector)),
+    );
   }
 
-  #performMessageAction(action: MessageAction, which: Selector): void {
+  #performMessageAction(action: MessageAction, selector: Selector): void {
     const { messages } = this.scheduler;
-    const filter = createMessageFilter(which);
+    const filter = createMessageFilter(selector);
     switch (action) {
       case 'hold':
-        messages.pick(filter, which.which);
+        messages.selectAndHold(filter, selector.selection);
         // Later messages are held too, unless a single message was selected.
-        return which.which === 'all' ? messages.hold(filter) : undefined;
+        return selector.selection === 'all' ? messages.startHolding(filter) : undefined;
       case 'release':
         return messages.release();
       case 'drop':
       case 'deliver':
-        return messages[action](messages.pick(filter, which.which));
+        return messages[action](messages.selectAndHold(filter, selector.selection));
       case 'duplicate':
         // Copies are delivered, so that the originals stay where they are.
         return messages.deliver(
-          this.find(which).map((message) => ({ ...message, envelope: { ...message.envelope } })),
+          this.findMessages(selector).map((message) => ({ ...message, envelope: { ...message.envelope } })),
         );
       default:
         return unreachable(action);
     }
   }
 
-  #boot(node: number, bootMs: number): void {
+  #scheduleStart(node: number, bootMs: number): void {
     this.#pendingStarts.delete(node);
     if (bootMs === 0) return void this.#scheduler.start(node);
-    const boot = Symbol(`start of node ${node}`);
-    this.#pendingStarts.set(node, boot);
-    this.#scheduler.after(bootMs, () => {
-      if (this.#pendingStarts.get(node) !== boot) return;
+    const startToken = Symbol(`start of node ${node}`);
+    this.#pendingStarts.set(node, startToken);
+    this.#scheduler.schedule(bootMs, () => {
+      if (this.#pendingStarts.get(node) !== startToken) return;
       this.#pendingStarts.delete(node);
       this.#scheduler.start(node);
     });

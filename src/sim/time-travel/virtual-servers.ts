@@ -8,8 +8,8 @@ import { ClientPorts } from '../../cluster/ports.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The linger time is short, because the last requests get no reply while time is stopped. */
-const LIMITS = { lingerMs: 100 };
+/** The linger time is short, because the last requests get no response while time is stopped. */
+const SERVER_LIMITS = { lingerMs: 100 };
 const PAUSED_MESSAGE = 'Time is stopped in the demo: press Space there, and try again';
 const NODE_CRASHED_MESSAGE = 'The node crashed before it answered: the request may still take effect';
 
@@ -55,16 +55,16 @@ export class VirtualServers {
     return servers;
   }
 
-  /** See `ClientPorts.note`. */
-  get note(): string {
+  /** The notice for the user about the choice of ports, or an empty string if there is none. */
+  get portNotice(): string {
     return this.#ports.notice;
   }
 
-  /** Opens the port of an added node, and resolves with the note from `ClientPorts.add`. */
+  /** Opens the port of an added node, and resolves with the notice from `ClientPorts.add`, if there is one. */
   async add(id: number): Promise<string | undefined> {
-    const note = await this.#ports.add(id);
+    const notice = await this.#ports.add(id);
     await this.#listen(id);
-    return note;
+    return notice;
   }
 
   async remove(id: number): Promise<void> {
@@ -74,8 +74,8 @@ export class VirtualServers {
     await server?.close();
   }
 
-  /** Opens and closes ports to match these nodes. */
-  async match(ids: readonly number[]): Promise<void> {
+  /** Opens and closes ports, so that exactly the given nodes have one. */
+  async reconcile(ids: readonly number[]): Promise<void> {
     const removedIds = [...this.#servers.keys()].filter((id) => !ids.includes(id));
     const addedIds = ids.filter((id) => !this.#servers.has(id));
     await Promise.all(removedIds.map((id) => this.remove(id)));
@@ -96,27 +96,28 @@ export class VirtualServers {
     const address = defined(this.#ports.get(id), 'port of a server');
     const service = createService(id, this.#options, this.#addresses);
     this.#ports.release(id);
-    const server = await NodeServer.listen({ ...address, service, limits: LIMITS });
+    const server = await NodeServer.listen({ ...address, service, limits: SERVER_LIMITS });
     this.#servers.set(id, server);
     this.#addresses.set(id, address.client);
   }
 }
 
-/** Creates the service behind a client port. It rejects requests while time is stopped, because they would get no reply. */
+/** Creates the service behind a client port. It rejects requests while time is stopped, because they would get no response. */
 function createService(
   id: number,
   { time, clients, cluster, getFacts, onClientRequest }: VirtualServersOptions,
   addresses: ReadonlyMap<number, string>,
 ): NodeService {
-  const submit: NodeService['submit'] = (request, options, done) => {
-    if (!time.canRespond) return done({ kind: 'error', code: 'paused', message: PAUSED_MESSAGE });
+  const submit: NodeService['submit'] = (request, options, onResponse) => {
+    if (!time.canRespond) return onResponse({ kind: 'error', code: 'paused', message: PAUSED_MESSAGE });
     if (getFacts(id) === undefined)
-      return done({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
+      return onResponse({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
     const reportResponse = onClientRequest(request);
     clients.submit(id, request, options, (response) => {
       reportResponse(response);
-      if (response === 'lost') return done({ kind: 'error', code: 'unknown', message: NODE_CRASHED_MESSAGE });
-      done(
+      if (response === 'lost')
+        return onResponse({ kind: 'error', code: 'unknown', message: NODE_CRASHED_MESSAGE });
+      onResponse(
         response.kind === 'status'
           ? { ...response, status: addClientAddresses(response.status, id, addresses) }
           : response,
@@ -127,9 +128,9 @@ function createService(
     get summary() {
       return getFacts(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
     },
-    submit: (request, options, done) => time.admit(() => submit(request, options, done)),
+    submit: (request, options, onResponse) => time.admitRequest(() => submit(request, options, onResponse)),
     watch: (request, options, onEvent) =>
-      clients.watch(id, request, onEvent, (read, done) => submit(read, options, done)),
+      clients.watch(id, request, onEvent, (read, onResponse) => submit(read, options, onResponse)),
   };
 }
 

@@ -8,10 +8,13 @@ import type { Clock } from '../../client/clock.ts';
 import type { TimeAction } from './api.ts';
 
 const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
-/** The finite factor that stands for full speed. No machine can reach it. */
+/** The finite factor that is used in place of an infinite speed. No machine can reach it. */
 const FULL_SPEED = 1000;
 const TICK_MS = 20;
-/** An instant run draws no screen, and each tick costs CPU while it is idle. Requests do not wait for a tick. */
+/**
+ * An instant run (see `VirtualClusterOptions.isInstant`) ticks less often to save CPU. It has no screen to update, and its
+ * requests do not wait for a tick.
+ */
 const INSTANT_TICK_MS = 100;
 /** The longest slice of work before the event loop can handle key presses again. */
 const SLICE_MS = 10;
@@ -19,7 +22,7 @@ const SLICE_MS = 10;
 const LAG_MS_MAX = 100;
 /** A step ends after this much virtual time if nothing happens. */
 const STEP_MS_MAX = 1000;
-/** Smaller remainders are rounding errors. */
+/** A remainder of real time below this limit is a rounding error. */
 const REMAINDER_MS_MIN = 0.001;
 
 /** A timer with a shorter interval than this means that a client is waiting for a response. */
@@ -28,48 +31,54 @@ const AWAITED_INTERVAL_MS = 100;
 /** This margin is smaller than the time between any two events. */
 const EPSILON_MS = 1e-6;
 
-/** Events that are this close count as due now, because a node with more work asks for its next turn with the shortest timer. */
-const DUE_MS = 2 * TIMER_MS_MIN;
+/**
+ * Events that are at most this far in the future count as due now, because a node with more work schedules its next turn with the
+ * shortest possible timer.
+ */
+const DUE_TOLERANCE_MS = 2 * TIMER_MS_MIN;
 /** If a node always has more work, the event loop gets control again after this many turns. */
 const DUE_ROUNDS_MAX = 100;
 
 interface PeriodicTimer {
-  readonly run: () => void;
-  readonly everyMs: number;
+  readonly callback: () => void;
+  readonly intervalMs: number;
   /** Whether a client waits for this timer, in which case stopped time advances by itself. */
   readonly isAwaited: boolean;
 }
 
-type ClockMode = 'stopped' | 'running' | 'toTurn' | 'toEvent' | 'toGoal';
+/**
+ * `untilTurn` and `untilEvent` are the modes during a single step, and `untilDone` is the mode during {@link VirtualTime.runFor}.
+ */
+type ClockMode = 'stopped' | 'running' | 'untilTurn' | 'untilEvent' | 'untilDone';
 
-/** Lets the event loop handle keys, clients and the screen between two slices of work. */
+/** Lets the event loop handle key presses, clients and screen updates between two slices of work. */
 export async function yieldToEventLoop(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
 /** Drives the scheduler of a run. Time is stopped at first. The instance owns a real timer until {@link close} is called. */
 export class VirtualTime implements Clock {
-  readonly #source: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
+  readonly #run: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
   readonly #onChange: (isQuiet: boolean) => void;
   readonly #isAwaited: (() => boolean) | undefined;
   readonly #isInstant: boolean;
-  /** Requests of other programs that wait for {@link #admitRequests}. */
-  readonly #requests: (() => void)[] = [];
+  /** The requests of external clients that wait for {@link #admitRequests}. */
+  readonly #queuedRequests: (() => void)[] = [];
   #isAutoAdvanceScheduled = false;
-  readonly #timer: NodeJS.Timeout;
+  readonly #tickTimer: NodeJS.Timeout;
   #isAdvanceScheduled = false;
   #mode: ClockMode = 'stopped';
   #speedIndex: number = SPEEDS.indexOf(1);
   /** The real time up to which virtual time has advanced. */
   #advancedToRealMs = 0;
-  #stepUntilMs = 0;
+  #stepDeadlineMs = 0;
   #isStepDone = false;
   #hasRunClientCode = false;
   /** Maps each pending task outside the run to a virtual time. The clock must not reach that time before the task is done. */
   readonly #blockingTasks: Map<Promise<unknown>, number> = new Map();
-  /** The periodic timers, oldest first. */
-  readonly #timers: Set<PeriodicTimer> = new Set();
-  /** The callbacks of {@link runSoon} that wait for the end of a replay. */
+  /** The set keeps the timers in the order of their creation. */
+  readonly #periodicTimers: Set<PeriodicTimer> = new Set();
+  /** The deferred callbacks that wait for the end of a replay. */
   readonly #deferredCallbacks: (() => void)[] = [];
 
   /**
@@ -84,12 +93,12 @@ export class VirtualTime implements Clock {
     readonly isAwaited?: (() => boolean) | undefined;
     readonly isInstant?: boolean | undefined;
   }) {
-    this.#source = options.run;
+    this.#run = options.run;
     this.#onChange = options.onChange;
     this.#isAwaited = options.isAwaited;
     this.#isInstant = options.isInstant === true;
-    this.#timer = setInterval(() => this.#advance(), this.#isInstant ? INSTANT_TICK_MS : TICK_MS);
-    if (options.isAwaited !== undefined) this.#timer.unref();
+    this.#tickTimer = setInterval(() => this.#advance(), this.#isInstant ? INSTANT_TICK_MS : TICK_MS);
+    if (options.isAwaited !== undefined) this.#tickTimer.unref();
   }
 
   get isRunning(): boolean {
@@ -111,56 +120,56 @@ export class VirtualTime implements Clock {
   }
 
   /** The callback runs even while time is stopped, so that a request is recorded before the next command. */
-  runSoon(run: () => void): void {
+  runSoon(callback: () => void): void {
     queueMicrotask(() => {
-      if (this.#source.isReplaying) this.#deferredCallbacks.push(run);
-      else run();
+      if (this.#run.isReplaying) this.#deferredCallbacks.push(callback);
+      else callback();
     });
   }
 
-  runEvery(ms: number, run: () => void, keepsProcessAlive = true): () => void {
+  runEvery(ms: number, callback: () => void, keepsProcessAlive = true): () => void {
     const timer = {
-      run,
-      everyMs: ms,
+      callback,
+      intervalMs: ms,
       isAwaited: ms < AWAITED_INTERVAL_MS && (keepsProcessAlive || !this.#isInstant),
     };
-    this.#timers.add(timer);
-    // During a replay, {@link adopt} schedules the timer when the replay ends.
-    if (!this.#source.isReplaying) this.#scheduleTimer(timer, this.#lagMs);
-    this.runWhileAwaited();
-    return () => void this.#timers.delete(timer);
+    this.#periodicTimers.add(timer);
+    // During a replay the timer is not scheduled yet; {@link attachToNewScheduler} does that when the replay ends.
+    if (!this.#run.isReplaying) this.#scheduleTimer(timer, this.#lagMs);
+    this.advanceWhileAwaited();
+    return () => void this.#periodicTimers.delete(timer);
   }
 
   /**
    * Sends the request of an external client. The request waits during {@link runFor}, and in an instant run until the clock is up
    * to date.
    */
-  admit(send: () => void): void {
-    if (!this.#isInstant && this.#mode !== 'toGoal') return send();
-    this.#requests.push(send);
-    this.runWhileAwaited();
+  admitRequest(send: () => void): void {
+    if (!this.#isInstant && this.#mode !== 'untilDone') return send();
+    this.#queuedRequests.push(send);
+    this.advanceWhileAwaited();
   }
 
   /** Stops time and registers all timers with the new scheduler. It must be called after a replay. */
-  adopt(): void {
+  attachToNewScheduler(): void {
     this.#mode = 'stopped';
     this.#blockingTasks.clear();
-    for (const timer of this.#timers) this.#scheduleTimer(timer);
-    for (const run of this.#deferredCallbacks.splice(0)) run();
+    for (const timer of this.#periodicTimers) this.#scheduleTimer(timer);
+    for (const callback of this.#deferredCallbacks.splice(0)) callback();
   }
 
   /** Runs client code, and then interrupts the advance of time so that the client's promises can continue. */
-  runClientCode(run: () => void): void {
+  runClientCode(callback: () => void): void {
     this.#hasRunClientCode = true;
-    run();
+    callback();
   }
 
-  /** Holds time just before `atMs` until `work` is done. `work` is outside the run, and must not reject. */
-  waitAt(atMs: number, work: Promise<unknown>): void {
-    this.#blockingTasks.set(work, atMs);
+  /** Stops time just before `atMs` until `task` is done. The task runs outside the simulation, and must not reject. */
+  blockUntilDone(atMs: number, task: Promise<unknown>): void {
+    this.#blockingTasks.set(task, atMs);
     const resume = async (): Promise<void> => {
-      await work;
-      this.#blockingTasks.delete(work);
+      await task;
+      this.#blockingTasks.delete(task);
       this.#advancedToRealMs = performance.now();
       this.#advance();
     };
@@ -171,10 +180,10 @@ export class VirtualTime implements Clock {
    * Must be called when something has changed, which may end a step. `isEvent` is true if the change is more than an ordinary
    * turn.
    */
-  notice(isEvent: boolean): void {
-    this.#isStepDone ||= this.#mode === 'toTurn' || (this.#mode === 'toEvent' && isEvent);
-    // Time waits while the caller of `runFor` checks its goal.
-    this.#hasRunClientCode ||= this.#mode === 'toGoal';
+  reportChange(isEvent: boolean): void {
+    this.#isStepDone ||= this.#mode === 'untilTurn' || (this.#mode === 'untilEvent' && isEvent);
+    // Time must pause so that `runFor` can call `isDone` after this change.
+    this.#hasRunClientCode ||= this.#mode === 'untilDone';
   }
 
   /** See `TimeControl.runFor`. */
@@ -182,25 +191,25 @@ export class VirtualTime implements Clock {
     const wasRunning = this.#isInstant && this.#mode === 'running';
     // In an instant run, nothing advances the clock after this call. Without the margin, a lease that is due at the last moment
     // would not expire.
-    const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_MS : 0);
-    this.#mode = 'toGoal';
-    let hasReached = isDone();
-    while (!hasReached && this.#mode === 'toGoal' && this.nowMs() < untilMs) {
+    const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_TOLERANCE_MS : 0);
+    this.#mode = 'untilDone';
+    let isGoalReached = isDone();
+    while (!isGoalReached && this.#mode === 'untilDone' && this.nowMs() < untilMs) {
       this.#advanceTo(Math.min(untilMs, this.#limitMs), performance.now() + SLICE_MS, () => false);
       await yieldToEventLoop();
-      hasReached = isDone();
+      isGoalReached = isDone();
     }
-    if (this.#mode === 'toGoal') this.steer(wasRunning ? 'run' : 'stop');
+    if (this.#mode === 'untilDone') this.steer(wasRunning ? 'run' : 'stop');
     this.runSoon(() => this.#admitRequests());
-    this.runWhileAwaited();
-    return hasReached;
+    this.advanceWhileAwaited();
+    return isGoalReached;
   }
 
   /** See `TimeControl.waitForStep`. */
   async waitForStep(): Promise<void> {
-    const step = this.#mode;
-    if (step !== 'toTurn' && step !== 'toEvent') return;
-    while (this.#mode === step) await yieldToEventLoop();
+    const stepMode = this.#mode;
+    if (stepMode !== 'untilTurn' && stepMode !== 'untilEvent') return;
+    while (this.#mode === stepMode) await yieldToEventLoop();
   }
 
   steer(action: Exclude<TimeAction, 'turnBack' | 'eventBack'>): void {
@@ -211,9 +220,9 @@ export class VirtualTime implements Clock {
         this.#advancedToRealMs = performance.now();
         return this.#onChange(false);
       case 'turn':
-        return this.#step('toTurn');
+        return this.#beginStep('untilTurn');
       case 'event':
-        return this.#step('toEvent');
+        return this.#beginStep('untilEvent');
       case 'slower':
         this.#speedIndex = Math.max(0, this.#speedIndex - 1);
         return this.#onChange(false);
@@ -227,26 +236,27 @@ export class VirtualTime implements Clock {
 
   close(): void {
     this.#mode = 'stopped';
-    clearInterval(this.#timer);
+    clearInterval(this.#tickTimer);
   }
 
   /** Advances stopped time for as long as a client waits. Does nothing without the option `isAwaited`. */
-  runWhileAwaited(): void {
+  advanceWhileAwaited(): void {
     const isAwaited = this.#isAwaited;
     if (isAwaited === undefined || this.#isAutoAdvanceScheduled) return;
     this.#isAutoAdvanceScheduled = true;
     setImmediate(() => {
       this.#isAutoAdvanceScheduled = false;
-      if (this.#isInstant && this.#mode !== 'toGoal' && this.#serveRequests()) return this.runWhileAwaited();
+      if (this.#isInstant && this.#mode !== 'untilDone' && this.#serveRequests())
+        return this.advanceWhileAwaited();
       if (this.#mode !== 'stopped') return;
-      const hasAwaitedTimer = [...this.#timers].some((timer) => timer.isAwaited);
+      const hasAwaitedTimer = [...this.#periodicTimers].some((timer) => timer.isAwaited);
       if (!hasAwaitedTimer && !isAwaited()) return;
       this.#advanceTo(
         this.nowMs() + AWAITED_INTERVAL_MS,
         performance.now() + SLICE_MS,
         () => !hasAwaitedTimer && !isAwaited(),
       );
-      this.runWhileAwaited();
+      this.advanceWhileAwaited();
     });
   }
 
@@ -254,20 +264,20 @@ export class VirtualTime implements Clock {
   #serveRequests(): boolean {
     this.#advance();
     const scheduler = this.#scheduler;
-    const { steps } = scheduler;
+    const { stepCount } = scheduler;
     // Real time must not decide which events come before a request, or stopped runs would not be repeatable.
     const runDueEvents = (): void => {
-      for (let i = 0; i < DUE_ROUNDS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_MS; i++)
+      for (let i = 0; i < DUE_ROUNDS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_TOLERANCE_MS; i++)
         scheduler.run(scheduler.nextMs);
     };
     runDueEvents();
     this.#admitRequests();
     runDueEvents();
-    return scheduler.steps > steps;
+    return scheduler.stepCount > stepCount;
   }
 
   #admitRequests(): void {
-    if (this.#mode !== 'toGoal') for (const send of this.#requests.splice(0)) send();
+    if (this.#mode !== 'untilDone') for (const send of this.#queuedRequests.splice(0)) send();
   }
 
   /**
@@ -279,30 +289,30 @@ export class VirtualTime implements Clock {
   }
 
   get #scheduler(): Scheduler {
-    return this.#source.scheduler;
+    return this.#run.scheduler;
   }
 
   #scheduleTimer(timer: PeriodicTimer, lagMs = 0): void {
-    const { run, everyMs } = timer;
-    const isStopped = (): boolean => !this.#timers.has(timer);
+    const { callback, intervalMs } = timer;
+    const isStopped = (): boolean => !this.#periodicTimers.has(timer);
     const fire = (): void => {
       if (isStopped()) return;
-      this.runClientCode(run);
+      this.runClientCode(callback);
       this.#scheduleTimer(timer);
     };
-    this.#scheduler.alarm(lagMs + everyMs, fire, isStopped);
+    this.#scheduler.setAlarm(lagMs + intervalMs, fire, isStopped);
   }
 
-  /** Runs until {@link notice} reports a turn or an event. */
-  #step(to: 'toTurn' | 'toEvent'): void {
-    this.#mode = to;
+  /** Begins a step, which lasts until {@link reportChange} reports a turn or an event. */
+  #beginStep(mode: 'untilTurn' | 'untilEvent'): void {
+    this.#mode = mode;
     this.#isStepDone = false;
-    this.#stepUntilMs = this.nowMs() + STEP_MS_MAX;
+    this.#stepDeadlineMs = this.nowMs() + STEP_MS_MAX;
     this.#advance();
   }
 
-  /** Advances time at most once per iteration of the event loop, which leaves room for other work. */
-  #advanceSoon(): void {
+  /** Schedules an advance for the next iteration of the event loop, so that other work can run in between. */
+  #scheduleAdvance(): void {
     if (this.#isAdvanceScheduled) return;
     this.#isAdvanceScheduled = true;
     setImmediate(() => {
@@ -312,31 +322,31 @@ export class VirtualTime implements Clock {
   }
 
   #advance(): void {
-    if (this.#mode === 'stopped' || this.#mode === 'toGoal' || this.nowMs() >= this.#limitMs) return;
+    if (this.#mode === 'stopped' || this.#mode === 'untilDone' || this.nowMs() >= this.#limitMs) return;
     const sliceEndMs = performance.now() + SLICE_MS;
-    if (this.#mode === 'running') this.#run(sliceEndMs);
+    if (this.#mode === 'running') this.#followRealTime(sliceEndMs);
     else this.#continueStep(sliceEndMs);
   }
 
-  /** Advances virtual time by the real time that has passed, at the present speed. */
-  #run(sliceEndMs: number): void {
-    const nowMs = performance.now();
+  /** Advances virtual time by the real time that has passed, multiplied by the current speed. */
+  #followRealTime(sliceEndMs: number): void {
+    const realNowMs = performance.now();
     const speed = Math.min(FULL_SPEED, this.speed);
     const untilMs =
       this.nowMs() +
-      speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, nowMs - this.#advancedToRealMs);
+      speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, realNowMs - this.#advancedToRealMs);
     this.#advanceTo(Math.min(untilMs, this.#limitMs), sliceEndMs, () => false);
     // Client code or the end of the slice may have stopped the clock early. The remaining time is then due at once.
     const remainingMs = Math.max(0, untilMs - this.nowMs()) / speed;
-    this.#advancedToRealMs = nowMs - remainingMs;
-    if (remainingMs > REMAINDER_MS_MIN || this.#hasRunClientCode) this.#advanceSoon();
+    this.#advancedToRealMs = realNowMs - remainingMs;
+    if (remainingMs > REMAINDER_MS_MIN || this.#hasRunClientCode) this.#scheduleAdvance();
   }
 
   #continueStep(sliceEndMs: number): void {
-    this.#advanceTo(Math.min(this.#stepUntilMs, this.#limitMs), sliceEndMs, () => this.#isStepDone);
-    const isQuiet = !this.#isStepDone && this.nowMs() >= this.#stepUntilMs;
+    this.#advanceTo(Math.min(this.#stepDeadlineMs, this.#limitMs), sliceEndMs, () => this.#isStepDone);
+    const isQuiet = !this.#isStepDone && this.nowMs() >= this.#stepDeadlineMs;
     if (!this.#isStepDone && !isQuiet) {
-      this.#advanceSoon();
+      this.#scheduleAdvance();
       return;
     }
     this.#mode = 'stopped';
@@ -345,7 +355,7 @@ export class VirtualTime implements Clock {
 
   /** The virtual time beyond which the clock must not advance. */
   get #limitMs(): number {
-    // Time stops just before the held moment, because the events of that moment have to wait.
+    // Time stops just before the time of a blocking task, because the events at that time must wait for the task.
     return this.#blockingTasks.size === 0 ? Infinity : Math.min(...this.#blockingTasks.values()) - EPSILON_MS;
   }
 

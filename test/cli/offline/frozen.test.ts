@@ -63,7 +63,7 @@ function createDisk({ files }: Frozen, directory: string): CrashFileSystem {
   for (const [path, bytes] of files) {
     const slash = path.lastIndexOf('/');
     if (slash > 0) fs.makeDirectory(`${directory}/${path.slice(0, slash)}`);
-    fs.poke(`${directory}/${path}`, bytes);
+    fs.overwriteFile(`${directory}/${path}`, bytes);
   }
   return fs;
 }
@@ -106,7 +106,7 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(Array.from(stored.keyValues, ({ key, value }) => [key, value])).toEqual(fixture.rows);
     stored.close();
     expect(readAllFiles(fs)).toEqual(before);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('opens in a node, which has exactly the known keys before and after a restart', () => {

@@ -12,9 +12,9 @@ import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirecto
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;
 
 function flip(fs: CrashFileSystem, path: string, offset: number, mask = 0x01): void {
-  const bytes = new Uint8Array(fs.peek(path));
+  const bytes = new Uint8Array(fs.peekFile(path));
   bytes[offset] = (bytes[offset] ?? 0) ^ mask;
-  fs.poke(path, bytes);
+  fs.overwriteFile(path, bytes);
 }
 
 function refuse(): never {
@@ -65,7 +65,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       expect(second).toMatchObject({ records: 2, entries: 4, firstIndex: 7, lastIndex: 10, firstTerm: 2 });
     }
     expect(readAllFiles(fs)).toEqual(before);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('detects a changed byte at any position', () => {
@@ -75,7 +75,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     for (const path of paths) {
       // A manifest ends with a marker that no later record confirms, so damage there looks like a torn write.
       const spare = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
-      const length = whole.peek(path).length - spare;
+      const length = whole.peekFile(path).length - spare;
       const unseen: number[] = [];
       for (let offset = 0; offset < length; offset += getStride()) {
         flip(whole, path, offset);
@@ -103,7 +103,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       const cut = createDataDirectory(kind);
       // An edit without a marker after it may have been torn by a crash.
       if (path.includes('MANIFEST')) continue;
-      cut.poke(path, cut.peek(path).slice(0, -1));
+      cut.overwriteFile(path, cut.peekFile(path).slice(0, -1));
       const { findings, log } = inspectDirectory(cut, false);
       const isTorn = log?.segments.some(({ tornBytes }) => tornBytes > 0) === true;
       expect(isTorn || findings.length > 0, path).toBe(true);
@@ -153,7 +153,7 @@ describe('inspect()', () => {
 
   test('distinguishes a torn tail from damage', () => {
     const fs = createDataDirectory('memory');
-    fs.poke(SEGMENT_2, Buffer.concat([fs.peek(SEGMENT_2), Buffer.from('half a record')]));
+    fs.overwriteFile(SEGMENT_2, Buffer.concat([fs.peekFile(SEGMENT_2), Buffer.from('half a record')]));
     const { log, findings } = inspectDirectory(fs, true);
     expect(findings).toEqual([]);
     expect(log?.segments.map(({ tornBytes }) => tornBytes)).toEqual([0, 13]);
@@ -163,14 +163,14 @@ describe('inspect()', () => {
   test('lists leftover files, and reports files that do not belong there', () => {
     const fs = createDataDirectory('lsm');
     for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp'])
-      fs.poke(`${DIRECTORY}/${path}`, new Uint8Array(3));
+      fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
     expect(inspectDirectory(fs, false).leftovers).toEqual([
       'lsm/000099.sst',
       'lsm/MANIFEST-000009',
       'snapshots/x.tmp',
     ]);
     for (const path of ['lsm/notes.txt', 'wal/notes.txt', 'snapshots/notes.txt'])
-      fs.poke(`${DIRECTORY}/${path}`, new Uint8Array(3));
+      fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
     const message = 'it does not belong there; move it away';
     expect(inspectDirectory(fs, false).findings).toEqual(
       ['wal', 'lsm', 'snapshots'].map((folder) => ({
@@ -207,7 +207,7 @@ describe('inspect()', () => {
       const fs = createDataDirectory(random.chance(0.5) ? 'memory' : 'lsm');
       const paths = listFiles(fs, DIRECTORY);
       const path = paths[random.int(0, paths.length - 1)] ?? '';
-      fs.poke(
+      fs.overwriteFile(
         path,
         Uint8Array.from({ length: random.int(0, 400) }, () => random.int(0, 255)),
       );
@@ -224,7 +224,7 @@ describe('inspect()', () => {
       'lsm/000001.sst',
       'lsm/000002.state',
     ]);
-    for (const { file, bytes } of steps) expect(bytes).toBe(fs.peek(`${DIRECTORY}/${file}`).length);
+    for (const { file, bytes } of steps) expect(bytes).toBe(fs.peekFile(`${DIRECTORY}/${file}`).length);
   });
 
   test('listNodeDirectories() finds a node, the nodes of a cluster in order, or nothing', () => {
@@ -232,7 +232,7 @@ describe('inspect()', () => {
     expect(listNodeDirectories(DIRECTORY, fs)).toEqual([DIRECTORY]);
     expect(listNodeDirectories('data', fs)).toEqual([]);
     for (const id of [10, 2]) fs.makeDirectory(`data/node-${id}`);
-    fs.poke('data/cluster.json', new Uint8Array(0));
+    fs.overwriteFile('data/cluster.json', new Uint8Array(0));
     expect(listNodeDirectories('data', fs)).toEqual(['data/node-1', 'data/node-2', 'data/node-10']);
   });
 });

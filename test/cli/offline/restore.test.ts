@@ -81,7 +81,7 @@ function encodeWithChecksum(buckets: readonly BoltBucket[]): Uint8Array {
 
 function createDisk(bytes: Uint8Array): CrashFileSystem {
   const fs = new CrashFileSystem();
-  fs.poke(FILE, bytes);
+  fs.overwriteFile(FILE, bytes);
   return fs;
 }
 
@@ -155,7 +155,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   test('has all keys with their revisions and leases, and continues from there', () => {
     const fs = createDisk(buildEtcdBackup(ROWS));
     restore(fs, engine);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
     expect(readIdentity(fs, 'data')).toMatchObject({ cluster: 'new', nodeId: 1, engine });
     for (let boot = 0; boot < 2; boot++) {
       const solo = start(fs, engine);

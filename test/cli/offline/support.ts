@@ -103,7 +103,7 @@ export function listFiles(fs: FileSystem, directory: string): readonly string[] 
 /** Reads the contents of all files, so that a test can see whether anything changed. */
 export function readAllFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
-    listFiles(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peek(path)).toString('latin1')]),
+    listFiles(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peekFile(path)).toString('latin1')]),
   );
 }
 

@@ -51,7 +51,7 @@ test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
     await playLevel(level, level.solution, executor);
     const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
     expect(ruleEffect?.text).toMatch(defined(RULE_EFFECTS.get(name), name));
-    expect(executor.evidence(parseGoals(level))).toBeUndefined();
+    expect(executor.findEvidence(parseGoals(level))).toBeUndefined();
   },
 );
 
@@ -76,7 +76,7 @@ run until two leaders
 describe('parseLevel()', () => {
   test('builds a level from headers and commands', () => {
     const { tools, ...level } = parseLevel(TEXT);
-    expect(tools.map(({ form }) => form)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
+    expect(tools.map(({ syntax }) => syntax)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
     expect(level).toEqual({
       name: 'two-kings-again',
       title: 'Two kings, again',

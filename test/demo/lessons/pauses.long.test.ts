@@ -30,7 +30,7 @@ async function move(line: string): Promise<void> {
 }
 
 function isSolved(level: Level): boolean {
-  return executor.evidence(parseGoals(level)) !== undefined;
+  return executor.findEvidence(parseGoals(level)) !== undefined;
 }
 
 /** Lets time run until it stops by itself, and returns the reason. */
@@ -53,7 +53,8 @@ test.each(LEVELS_WITH_RULE_OFF)(
       }
       const endMs = executor.clock.nowMs() + action.ms;
       const isOver = (): boolean =>
-        executor.clock.nowMs() >= endMs || (action.until !== undefined && executor.holds(action.until));
+        executor.clock.nowMs() >= endMs ||
+        (action.until !== undefined && executor.isConditionMet(action.until));
       while (!isSolved(level) && !isOver()) await pressPlay(level);
     }
     expect(isSolved(level)).toBe(true);

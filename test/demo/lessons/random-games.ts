@@ -29,18 +29,18 @@ async function playGame(seed: number, executor: Executor): Promise<Game> {
   const level = at(LEVELS, LEVELS.length - 1);
   await startLesson({ ...level, seed, eager: [], prelude: ['run until leader'] }, executor);
   const lines = ['load on'];
-  for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.tools).form, random));
+  for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.tools).syntax, random));
   for (const line of lines) {
     const action = parseAction(line);
     // A command that is impossible in the current state, such as thawing a running node, is skipped.
     await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
     await executor.time.runFor(random.pick(PAUSES_MS), () => false);
-    const violation = FORBIDDEN_CONDITIONS.flatMap((condition) => executor.evidence([condition]) ?? []).join(
-      '; ',
-    );
+    const violation = FORBIDDEN_CONDITIONS.flatMap(
+      (condition) => executor.findEvidence([condition]) ?? [],
+    ).join('; ');
     if (violation !== '') return { lines, violation, responseCount: 0 };
   }
-  return { lines, violation: undefined, responseCount: executor.history.verdict.answerCount };
+  return { lines, violation: undefined, responseCount: executor.history.status.responseCount };
 }
 
 /** Generates a command from its syntax in the help, with random nodes and another value. */

@@ -8,7 +8,7 @@ import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type {
   Frame,
   LogEntry,
-  Occurrence,
+  TraceEvent,
   ServerState,
   Trace,
   Violation,
@@ -42,7 +42,7 @@ describe('a trace without a clock or messages', () => {
     electionTimer: undefined,
     faults: [],
   };
-  type Change = readonly [id: number, state: Partial<ServerState>, occurrence?: Occurrence];
+  type Change = readonly [id: number, state: Partial<ServerState>, occurrence?: TraceEvent];
   const RIVALS: readonly Change[] = [
     [1, { role: 'leader' }],
     [1, { log: [X1] }],
@@ -61,7 +61,7 @@ describe('a trace without a clock or messages', () => {
         pending: [],
         received: [],
         sent: [],
-        occurrences: occurrence === undefined ? [] : [occurrence],
+        events: occurrence === undefined ? [] : [occurrence],
       };
     });
   }

@@ -120,7 +120,7 @@ function listFacts(fromIndex: number): readonly string[] {
     ...links.map(({ from, to, fault }) => `n${from}>n${to} ${fault}`),
     ...received.filter(({ kind }) => kind === 'request').map(({ to, rpc }) => `n${to} received ${rpc}`),
     ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} refused n${to}`),
-    `client ${executor.lastVerdict}`,
+    `client ${executor.lastRequestStatus}`,
   ];
 }
 
@@ -138,10 +138,10 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
   const startIndex = executor.time.trace().length;
   expectFacts(start, startIndex);
   const goals = parseGoals(page);
-  expect(goals.every((goal) => executor.holds(goal))).toBe(page.solution.length === 0);
+  expect(goals.every((goal) => executor.isConditionMet(goal))).toBe(page.solution.length === 0);
   for (const action of page.solution.map(parseAction))
     await waitForNextLine(action, executor.perform(action));
-  expect(goals.flatMap((goal) => executor.mismatch(goal) ?? [])).toEqual([]);
+  expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
   expectFacts(end, startIndex);
   expect(page.question?.choices.get(page.question.correctKey)).toBe(answer);
   expect(executor.time.violation()).toBeUndefined();

@@ -75,7 +75,7 @@ describe('a simulated cluster', () => {
     expect(await readRows(cluster)).toEqual(stale);
     await cluster.node(3).wipe();
     expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
-    do cluster.time.steer('turnBack');
+    do cluster.time.control('turnBack');
     while (cluster.view().atMs > healthyMs);
     expect(await readRows(cluster)).toEqual(['gone=1 = = =', 'x=1 = = =']);
   });

@@ -38,7 +38,7 @@ export class Student {
   /** Begins a command, and lets time pass. A change of members is awaited. */
   async type(command: string): Promise<void> {
     const parsed = parseCommand(command);
-    if (parsed.kind === 'error') throw new Error(`${command}: ${parsed.why}`);
+    if (parsed.kind === 'error') throw new Error(`${command}: ${parsed.message}`);
     this.typed.push(command);
     const results: unknown[] = [];
     const recordResult = (result: unknown): number => results.push(result);

@@ -16,7 +16,7 @@ test.concurrent.for(['channel', 'tcp'] as const)(
     });
     const type = async (command: string): Promise<string> => {
       const parsed = parseCommand(command);
-      if (parsed.kind === 'error') throw new Error(parsed.why);
+      if (parsed.kind === 'error') throw new Error(parsed.message);
       return (await executor.perform(parsed.action)).text;
     };
     for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4'])

@@ -30,7 +30,7 @@ function createServer(id: number, terms: readonly number[], more: Partial<Server
 }
 
 function createFrame(atMs: number, ...servers: ServerState[]): Frame {
-  return { atMs, servers, links: [], pending: [], received: [], sent: [], occurrences: [] };
+  return { atMs, servers, links: [], pending: [], received: [], sent: [], events: [] };
 }
 
 function createHeldMessage(id: number, from: number, to: number): PendingMessage {
@@ -171,9 +171,9 @@ test.each([
     const response = { ...request, kind: 'response', outcome: 'ok', text: 'ok', entry: undefined } as const;
     const frame = {
       ...createFrame(responseMs ?? 1),
-      occurrences: responseMs === undefined ? [] : [response],
+      events: responseMs === undefined ? [] : [response],
     };
-    const trace = [{ ...createFrame(0), occurrences: [request] }, frame];
+    const trace = [{ ...createFrame(0), events: [request] }, frame];
     expect(renderToStaticMarkup(createElement(Client, { trace, frame, nowMs }))).toContain(
       `to n1: ${answer}`,
     );

@@ -47,7 +47,7 @@ describe('a follower far behind', () => {
     'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
     (seed) => {
       const { network } = startWithSnapshot({ rows: 60, rowBytes: 30_000, seed });
-      degradeLinks(network, { loss: 0.1, duplicate: 0.2, reorder: 1, jitterMs: 5 });
+      degradeLinks(network, { lossChance: 0.1, duplicateChance: 0.2, reorderChance: 1, jitterMs: 5 });
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       network.heal();
       network.run(network.nowMs + 3000);
@@ -58,7 +58,7 @@ describe('a follower far behind', () => {
   test('starts no election while parts arrive, even if they delay every heartbeat', () => {
     const { network, watch } = startWithSnapshot({ rows: 900, rowBytes: 10_000 });
     const leader = network.runUntilElected();
-    network.messages.lose(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
+    network.messages.startDropping(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
     network.link(leader.id, 3, { jitterMs: 150 });
     network.link(3, leader.id, { jitterMs: 150 });
     const startMs = network.nowMs;
@@ -74,7 +74,7 @@ describe('a follower far behind', () => {
     const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
     const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], since: [] };
     const senseless = buildSnapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
-    for (const id of [1, 2]) network.host(id).fs.poke(path, senseless);
+    for (const id of [1, 2]) network.host(id).fs.overwriteFile(path, senseless);
     expect(network.runUntil(() => watch.ends.includes('damaged'), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
     expect(network.host(3).running.status().storage).toBe('ok');
@@ -110,7 +110,7 @@ describe('a follower far behind', () => {
       raft: { electionMs: 100, heartbeatMs: 20 },
     });
     network.runUntilElected();
-    degradeLinks(network, { loss: 0.4 });
+    degradeLinks(network, { lossChance: 0.4 });
     expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
     expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
     expect(watch.partBytes.get(3)).toBeLessThan(totalBytes * 4);
@@ -182,10 +182,10 @@ describe('a leader', () => {
     const { network } = startWithSnapshot({ rows: 3, rowBytes: 10 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
-    const { openFiles } = leader.fs;
+    const { openFileCount } = leader.fs;
     expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
-    expect(leader.fs.openFiles).toBe(openFiles - 1);
+    expect(leader.fs.openFileCount).toBe(openFileCount - 1);
   });
 
   test(
@@ -218,7 +218,7 @@ describe('a leader', () => {
     const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
     const leader = network.runUntilElected();
     const ends: number[] = [];
-    network.messages.lose(({ envelope }) => {
+    network.messages.startDropping(({ envelope }) => {
       if (envelope.kind === 'snapshotEnd') ends.push(network.nowMs);
       return envelope.kind === 'snapshotEnd';
     });
@@ -235,7 +235,7 @@ describe('a leader', () => {
       [leader.id, 3],
       [3, leader.id],
     ] as const)
-      network.link(from, to, { jitterMs: 200, loss: 0.2 });
+      network.link(from, to, { jitterMs: 200, lossChance: 0.2 });
     write(400);
     network.run(network.nowMs + 5000);
     expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);

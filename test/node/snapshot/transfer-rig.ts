@@ -67,7 +67,7 @@ export class TransferRig {
     const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
     const writer = this.#ownStore.begin(POSITION, lines);
     while (!writer.advance());
-    this.bytes = this.ownFs.peek(this.ownPath);
+    this.bytes = this.ownFs.peekFile(this.ownPath);
     this.#store = new MemoryStore({ fs: this.fs, directory: DIRECTORY });
     this.receiver = this.#newReceiver();
   }
@@ -131,7 +131,7 @@ export class TransferRig {
 
   /** Whether the installed snapshot equals the one that was sent. */
   get isSame(): boolean {
-    return this.installs === 1 && equalBytes(this.fs.peek(this.ownPath), this.bytes);
+    return this.installs === 1 && equalBytes(this.fs.peekFile(this.ownPath), this.bytes);
   }
 
   #newReceiver(): SnapshotReceiver {

@@ -228,7 +228,7 @@ describe('SnapshotSender', () => {
     expect(rig.run()?.ok).toBe(true);
     expect(rig.isSame).toBe(true);
     rig.sender.clear();
-    expect(rig.ownFs.openFiles).toBe(0);
+    expect(rig.ownFs.openFileCount).toBe(0);
   });
 
   test('sends no byte of a damaged snapshot, and reports the damage', () => {
@@ -236,7 +236,7 @@ describe('SnapshotSender', () => {
       const rig = new TransferRig(5 * SLICE);
       const bytes = rig.bytes.slice();
       bytes[at] = (bytes[at] ?? 0) ^ 4;
-      rig.ownFs.poke(rig.ownPath, bytes);
+      rig.ownFs.overwriteFile(rig.ownPath, bytes);
       expect(() => rig.start().run()).toThrow(CorruptionError);
       expect(rig.envelopes).toBe(0);
     }
@@ -373,7 +373,7 @@ describe('SnapshotReceiver', () => {
     expect(from(4, 6, 1)).toBeUndefined();
     expect(from(4, 6, 3)).toMatchObject(ack);
     expect(from(4, 6)).toBeUndefined();
-    expect([rig.fs.list('snapshots').length, rig.fs.openFiles]).toEqual([1, 1]);
+    expect([rig.fs.list('snapshots').length, rig.fs.openFileCount]).toEqual([1, 1]);
   });
 
   test('declines with a reason a snapshot that is too large or not needed, and ignores a deposed leader', () => {
@@ -434,10 +434,10 @@ describe('SnapshotReceiver', () => {
   test('discards a partial snapshot and frees its space once the log has caught up', () => {
     const rig = new TransferRig(20 * SLICE).start();
     while (rig.sentParts < 8) rig.step();
-    expect(rig.fs.openFiles).toBe(1);
+    expect(rig.fs.openFileCount).toBe(1);
     rig.receiver.advance({ ...rig.view, needsSnapshot: () => false });
     expect(rig.receiver.incoming).toBeUndefined();
-    expect([rig.fs.openFiles, rig.fs.list('snapshots')]).toEqual([0, []]);
+    expect([rig.fs.openFileCount, rig.fs.list('snapshots')]).toEqual([0, []]);
   });
 });
 

@@ -124,7 +124,7 @@ export class FakeNode {
       storage: this.storage,
       isAbstaining: this.isAbstaining,
       base: { index: base, term: this.baseTerm ?? this.#termAt(base) },
-      cutAfter: isCut ? unchangedCount : undefined,
+      truncatedAfter: isCut ? unchangedCount : undefined,
       appended,
       snapshotIndex: this.snapshotIndex,
       stateHash:

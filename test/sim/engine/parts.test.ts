@@ -93,7 +93,7 @@ describe('Network', () => {
   });
 
   test('duplicates and replays Raft messages, but never a forwarded request', () => {
-    const net = createNetwork({ duplicate: 1, replay: 1 });
+    const net = createNetwork({ duplicateChance: 1, replayChance: 1 });
     const countArrivals = (bytes: Uint8Array): number =>
       Array.from({ length: 300 }, (_, i) => net.send(1, 2, bytes, i).arrivals.length).reduce((a, b) => a + b);
     expect(countArrivals(FORWARD)).toBe(300);
@@ -102,7 +102,7 @@ describe('Network', () => {
   });
 
   test('duplicates only the repeatable messages of a mixed frame', () => {
-    const net = createNetwork({ duplicate: 1 });
+    const net = createNetwork({ duplicateChance: 1 });
     const mixed = ENVELOPES_CODEC.encode([
       { kind: 'raft', message: { kind: 'heartbeat', from: 1, to: 2, term: 1, commit: 0, round: 1 } },
       { kind: 'forward', id: 1, request: createGetRequest(toLatin1(new Uint8Array([1]))) },
@@ -113,10 +113,10 @@ describe('Network', () => {
 
   test('keeps a link cut until every cut has ended, and drops its frames in flight', () => {
     const net = createNetwork({});
-    const { frame } = net.send(1, 2, HEARTBEAT, 0);
+    const { frameNumber } = net.send(1, 2, HEARTBEAT, 0);
     net.cut(1, 2);
     net.cut(1, 2);
-    expect(net.arrive(1, 2, frame)).toBe(false);
+    expect(net.recordArrival(1, 2, frameNumber)).toBe(false);
     net.restore(1, 2);
     expect(net.isCut(1, 2)).toBe(true);
     net.restore(1, 2);
@@ -126,11 +126,11 @@ describe('Network', () => {
 
   test('loses the frames in flight when a connection is reset, but no later ones', () => {
     const net = createNetwork({});
-    const before = net.send(1, 2, HEARTBEAT, 0).frame;
+    const before = net.send(1, 2, HEARTBEAT, 0).frameNumber;
     net.reset(1, 2);
-    const after = net.send(1, 2, HEARTBEAT, 0).frame;
-    expect(net.arrive(1, 2, before)).toBe(false);
-    expect(net.arrive(1, 2, after)).toBe(true);
+    const after = net.send(1, 2, HEARTBEAT, 0).frameNumber;
+    expect(net.recordArrival(1, 2, before)).toBe(false);
+    expect(net.recordArrival(1, 2, after)).toBe(true);
   });
 
   test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
@@ -197,26 +197,26 @@ describe('flipBit()', () => {
 function computeHash(feed: (hash: RunHash) => void): string {
   const hash = new RunHash();
   feed(hash);
-  return hash.hex();
+  return hash.toHex();
 }
 
 describe('RunHash', () => {
   test('depends on every number, text and byte, and on their order', () => {
     const all = new Set([
       computeHash(() => undefined),
-      computeHash((hash) => hash.number(1)),
-      computeHash((hash) => hash.number(1.5)),
-      computeHash((hash) => hash.number(-1)),
-      computeHash((hash) => hash.text('a')),
-      computeHash((hash) => hash.text('b')),
-      computeHash((hash) => hash.bytes(new Uint8Array([1]))),
+      computeHash((hash) => hash.addNumber(1)),
+      computeHash((hash) => hash.addNumber(1.5)),
+      computeHash((hash) => hash.addNumber(-1)),
+      computeHash((hash) => hash.addText('a')),
+      computeHash((hash) => hash.addText('b')),
+      computeHash((hash) => hash.addBytes(new Uint8Array([1]))),
       computeHash((hash) => {
-        hash.number(1);
-        hash.number(2);
+        hash.addNumber(1);
+        hash.addNumber(2);
       }),
       computeHash((hash) => {
-        hash.number(2);
-        hash.number(1);
+        hash.addNumber(2);
+        hash.addNumber(1);
       }),
     ]);
     expect(all.size).toBe(9);
@@ -231,8 +231,8 @@ describe('a sync that reports success without writing', () => {
     file.write(new Uint8Array([1, 2, 3]), 0);
     file.sync();
     fs.syncDirectory('');
-    expect(fs.peek('a').length).toBe(3);
-    expect(fs.hasPending).toBe(lies);
+    expect(fs.peekFile('a').length).toBe(3);
+    expect(fs.hasPendingChanges).toBe(lies);
     expect(fs.crash(new Random(1), 'worst').exists('a')).toBe(!lies);
   });
 });

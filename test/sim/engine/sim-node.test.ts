@@ -65,8 +65,8 @@ class NodeDriver {
       nowMs: this.#nowMs,
       clockRate: 1,
       stalledMs: 0,
-      heardEverything: true,
-      connected: [],
+      hasAllInput: true,
+      connectedPeers: [],
       frames: [],
       requests: requests.map((request) => ({ id: this.#nextId++, request, options: { forward: true } })),
     });
@@ -77,7 +77,7 @@ class NodeDriver {
     expectUp(this.start());
     expectUp(this.turn());
     expectUp(this.turn([], 1000));
-    expect(expectUp(this.turn()).seen.raft.role).toBe('leader');
+    expect(expectUp(this.turn()).observation.raft.role).toBe('leader');
   }
 
   disk(state: Partial<DiskState>): void {
@@ -108,10 +108,10 @@ describe('SimNode', () => {
     driver.lead();
     const writeResult = expectUp(driver.turn([createPutRequest('a', '1')]));
     expect(writeResult.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
-    const { appended, raft, stateHash } = writeResult.seen;
+    const { appended, raft, stateHash } = writeResult.observation;
     expect(appended).toMatchObject([{ index: raft.last.index, term: raft.term }]);
     const idle = expectUp(driver.turn());
-    expect(idle.seen).toMatchObject({ appended: [], cutAfter: undefined, stateHash });
+    expect(idle.observation).toMatchObject({ appended: [], truncatedAfter: undefined, stateHash });
     expect(describeReply(expectUp(driver.turn([createGetRequest('a')])))).toBe('1');
   });
 
@@ -130,18 +130,20 @@ describe('SimNode', () => {
   test('reports its whole log in the first observation after a start', () => {
     const driver = new NodeDriver();
     driver.lead();
-    const before = expectUp(driver.turn([createPutRequest('a', '1'), createPutRequest('b', '2')])).seen.raft
-      .last.index;
+    const before = expectUp(driver.turn([createPutRequest('a', '1'), createPutRequest('b', '2')])).observation
+      .raft.last.index;
     driver.call({ kind: 'crash' });
-    const { seen } = expectUp(driver.start());
-    expect(seen.appended.map(({ index }) => index)).toEqual(Array.from({ length: before }, (_, i) => i + 1));
+    const { observation } = expectUp(driver.start());
+    expect(observation.appended.map(({ index }) => index)).toEqual(
+      Array.from({ length: before }, (_, i) => i + 1),
+    );
   });
 
   test('is empty after a wipe', () => {
     const driver = new NodeDriver();
     driver.lead();
     driver.call({ kind: 'wipe' });
-    expect(expectUp(driver.start()).seen.raft).toMatchObject({ term: 0, last: { index: 0 } });
+    expect(expectUp(driver.start()).observation.raft).toMatchObject({ term: 0, last: { index: 0 } });
   });
 
   test('goes down in the call during which the power is cut', () => {
@@ -161,7 +163,7 @@ describe('SimNode', () => {
     driver.lead();
     driver.disk({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
     const failed = expectUp(driver.turn([createPutRequest('a', '1')]));
-    expect(failed.seen.storage).toBe('failed');
+    expect(failed.observation.storage).toBe('failed');
     expect(failed.replies).toMatchObject([{ reply: { kind: 'error' } }]);
     driver.call({ kind: 'crash' });
     driver.lead();
@@ -174,7 +176,7 @@ describe('SimNode', () => {
     const driver = new NodeDriver();
     driver.lead();
     driver.disk({ freeBytes: 20 });
-    expect(expectUp(driver.turn([createPutRequest('a', 'x'.repeat(100))])).seen.storage).toBe('full');
+    expect(expectUp(driver.turn([createPutRequest('a', 'x'.repeat(100))])).observation.storage).toBe('full');
     driver.call({ kind: 'crash' });
     driver.disk({});
     driver.lead();
@@ -195,8 +197,8 @@ describe('SimNode', () => {
     driver.lead();
     for (let i = 0; i < 20; i++) expectUp(driver.turn([createPutRequest(`key ${i}`, 'value')]));
     driver.call({ kind: 'crash' });
-    const done = driver.call({ kind: 'damage', how: 'flip' });
-    expect(done).toMatchObject({ kind: 'done', what: expect.stringMatching(/^flipped bit/) });
+    const done = driver.call({ kind: 'damage', method: 'flip' });
+    expect(done).toMatchObject({ kind: 'done', description: expect.stringMatching(/^flipped bit/) });
     expect(driver.start()).toMatchObject({ kind: 'down', cause: 'corruption' });
   });
 
@@ -209,8 +211,8 @@ describe('SimNode', () => {
       nowMs: 5000,
       clockRate: 1,
       stalledMs: 0,
-      heardEverything: true,
-      connected: [],
+      hasAllInput: true,
+      connectedPeers: [],
       requests: [],
     } as const;
     expect(driver.call({ ...turn, frames: [malformedFrame] })).toMatchObject({ kind: 'down', cause: 'bug' });
@@ -218,10 +220,10 @@ describe('SimNode', () => {
 
   test('runs the given mutant, and reports the votes that it sent before going down', () => {
     const powerCutResult = { kind: 'down', cause: 'powerCut' };
-    expect(voteDuringPowerCut(undefined)).toMatchObject({ ...powerCutResult, granted: [] });
+    expect(voteDuringPowerCut(undefined)).toMatchObject({ ...powerCutResult, sentVotes: [] });
     expect(voteDuringPowerCut('promises-before-the-disk')).toMatchObject({
       ...powerCutResult,
-      granted: [{ term: 8, candidate: 2 }],
+      sentVotes: [{ term: 8, candidate: 2 }],
     });
   });
 });
@@ -251,8 +253,8 @@ function createVoteTurn(term: number, before: readonly Envelope[]): HostCall {
     nowMs: term,
     clockRate: 1,
     stalledMs: 0,
-    heardEverything: true,
-    connected: [],
+    hasAllInput: true,
+    connectedPeers: [],
     frames,
     requests: [],
   };
@@ -269,11 +271,11 @@ function voteDuringPowerCut(broken: string | undefined): HostResult {
     clockRate: 1,
   });
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
-  const sent = handshakeResult.kind === 'up' ? handshakeResult.sent : [];
+  const sent = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
   const [first] = sent.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));
   const greeted = first?.kind === 'hello' ? at(first.lives, 0).run : 0;
   expect(node.call(createVoteTurn(7, [{ ...HELLO, greeted }]))).toMatchObject({
-    granted: [{ term: 7, candidate: 2 }],
+    sentVotes: [{ term: 7, candidate: 2 }],
   });
   const faults = [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] as const;
   node.call({ kind: 'disk', state: { ...HEALTHY_DISK, faults } });

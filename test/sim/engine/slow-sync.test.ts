@@ -17,12 +17,12 @@ const HEALTHY_LINK = {
 const FRAME = new Uint8Array([1]);
 const ignore = (): void => undefined;
 const OBSERVER: SchedulerObserver = {
-  started: ignore,
-  observed: ignore,
-  wentDown: ignore,
-  submitted: ignore,
-  replied: ignore,
-  lost: ignore,
+  onNodeStarted: ignore,
+  onTurnFinished: ignore,
+  onNodeDown: ignore,
+  onRequestSubmitted: ignore,
+  onReply: ignore,
+  onRequestLost: ignore,
 };
 
 /** Node 1 responds to a request and sends a frame to node 2 after its disk has blocked it for `afterMs`. */
@@ -36,11 +36,18 @@ class SlowHost implements NodeHost {
   }
 
   call(node: number, call: HostCall): HostResult {
-    const emptyOutput = { sent: [], replies: [], granted: [], messages: 0 };
+    const emptyOutput = { sentFrames: [], replies: [], sentVotes: [], messageCount: 0 };
     if (call.kind === 'crash') return { kind: 'down', reason: 'crashed', cause: 'requested', ...emptyOutput };
     const afterMs = this.#afterMs;
-    const seen = new FakeNode(node).show();
-    const up = { kind: 'up', deadlineMs: Infinity, diskMs: 0, events: [], seen, ...emptyOutput } as const;
+    const observation = new FakeNode(node).show();
+    const up = {
+      kind: 'up',
+      deadlineMs: Infinity,
+      diskMs: 0,
+      events: [],
+      observation,
+      ...emptyOutput,
+    } as const;
     if (call.kind !== 'turn') return up;
     if (node === 2 && call.frames.length > 0) this.arrived.push(call.nowMs);
     if (node === 2 || call.requests.length === 0) return up;
@@ -49,7 +56,7 @@ class SlowHost implements NodeHost {
       reply: { kind: 'ok', index: 1 } as const,
       afterMs,
     }));
-    return { ...up, diskMs: afterMs, sent: [{ to: 2, bytes: FRAME, afterMs }], replies };
+    return { ...up, diskMs: afterMs, sentFrames: [{ to: 2, bytes: FRAME, afterMs }], replies };
   }
 }
 
@@ -76,7 +83,13 @@ function createCluster(afterMs: number): {
       storage: { kind: 'memory' },
       broken: undefined,
     },
-    pace: { turnMs: 0.1, turnJitterMs: 0, clientMs: 0.1, timersFirst: false, dropsOldFrames: true },
+    timing: {
+      turnMs: 0.1,
+      turnJitterMs: 0,
+      clientMs: 0.1,
+      runsTimersFirst: false,
+      dropsFramesOnRestart: true,
+    },
     quality: HEALTHY_LINK,
     host,
     observer: OBSERVER,
@@ -125,10 +138,10 @@ describe('a node on a slow disk', () => {
 });
 
 test('groupOutputBatches() groups output by the time it is sent, and keeps its order', () => {
-  const sent = [0, 0, 5, 9].map((afterMs) => ({ to: 2, bytes: FRAME, afterMs }));
+  const sentFrames = [0, 0, 5, 9].map((afterMs) => ({ to: 2, bytes: FRAME, afterMs }));
   const replies = [5, 7].map((afterMs, id) => ({ id, reply: { kind: 'ok', index: 1 } as const, afterMs }));
-  const batches = groupOutputBatches({ sent, replies });
-  expect(batches.map((one) => [one.afterMs, one.sent.length, one.replies.length])).toEqual([
+  const batches = groupOutputBatches({ sentFrames, replies });
+  expect(batches.map((one) => [one.afterMs, one.sentFrames.length, one.replies.length])).toEqual([
     [0, 2, 0],
     [5, 1, 1],
     [7, 0, 1],

@@ -57,7 +57,7 @@ describe('configuration safety', () => {
     follow(fakes, 2, 3, 4, 5);
     // The old majority may be gone now.
     for (const id of [2, 3]) {
-      fakes.checker.wiped(id);
+      fakes.checker.recordWipe(id);
       fakes.start(id);
       fakes.node(id).entries = [];
       fakes.node(id).commits(0);

@@ -1,12 +1,12 @@
 /** Helpers for hand-written runs of a few fake nodes, which the invariant checker observes. */
 import { expect } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { Invariants } from '../../../src/sim/fuzz/invariants.ts';
+import { InvariantChecker } from '../../../src/sim/fuzz/invariants.ts';
 import { type InvariantName, InvariantViolation } from '../../../src/sim/fuzz/violation.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 
 export class FakeCluster {
-  readonly checker: Invariants;
+  readonly checker: InvariantChecker;
   readonly nodes: readonly FakeNode[];
   readonly #bootIds: Map<number, number> = new Map();
 
@@ -14,7 +14,7 @@ export class FakeCluster {
   constructor(count = 3, all: number = count) {
     const ids = Array.from({ length: all }, (_, i) => i + 1);
     const voters = ids.slice(0, count);
-    this.checker = new Invariants({ voters });
+    this.checker = new InvariantChecker({ voters });
     this.nodes = ids.map((id) => new FakeNode(id, voters));
     for (const id of ids) this.start(id);
   }
@@ -26,18 +26,21 @@ export class FakeCluster {
   start(id: number): void {
     const bootId = (this.#bootIds.get(id) ?? 0) + 1;
     this.#bootIds.set(id, bootId);
-    this.checker.started(id, bootId);
+    this.checker.recordStart(id, bootId);
     this.node(id).restarts();
   }
 
   /** Lets the checker observe these nodes in order, or all nodes if none are given. */
   observe(...ids: number[]): void {
     for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids)
-      this.checker.observed(id, { seen: this.node(id).show(), granted: this.node(id).granted.splice(0) });
+      this.checker.checkNode(id, {
+        observation: this.node(id).show(),
+        sentVotes: this.node(id).granted.splice(0),
+      });
   }
 
   down(id: number, inTurn = false): void {
-    this.checker.wentDown(id, { cause: 'requested', reason: 'crashed', granted: [] }, inTurn);
+    this.checker.recordDown(id, { cause: 'requested', reason: 'crashed', sentVotes: [] }, inTurn);
   }
 
   /**

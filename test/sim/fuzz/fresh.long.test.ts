@@ -1,13 +1,13 @@
 /** Runs new random seeds each time, and prints them in the test titles. The fixed seeds are in the corpus. */
 import { expect, test } from 'vitest';
-import { planCore } from '../../../src/sim/fuzz/core/plan.ts';
+import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { replayEntry } from '../../support/corpus.ts';
 
 const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
 
 /** Whether the members change all the time in this run of the core. */
 function isTurnover(seed: number): boolean {
-  return planCore(seed).faults.some(({ kind }) => kind === 'turnover');
+  return generateCorePlan(seed).faults.some(({ kind }) => kind === 'turnover');
 }
 
 test.each([

@@ -17,7 +17,7 @@ describe('election safety', () => {
   test('detects a second leader in a term', () => {
     const cluster = new FakeCluster().elect('a');
     // Without its directory, n2 counts as a different voter, so both leaders have a majority.
-    cluster.checker.wiped(2);
+    cluster.checker.recordWipe(2);
     cluster.start(2);
     cluster.node(2).entries = [];
     cluster.node(2).votes(1, 3);
@@ -53,7 +53,7 @@ describe('election safety', () => {
 
   test('counts the votes that a node sent before it crashed', () => {
     const cluster = new FakeCluster();
-    cluster.checker.wentDown(2, { ...POWER_CUT, granted: [{ term: 1, candidate: 1 }] }, true);
+    cluster.checker.recordDown(2, { ...POWER_CUT, sentVotes: [{ term: 1, candidate: 1 }] }, true);
     cluster.node(1).leads(1);
     cluster.observe(1);
   });
@@ -74,7 +74,7 @@ describe('one vote per term', () => {
 
   test('counts a vote that was sent before a crash', () => {
     const cluster = new FakeCluster();
-    cluster.checker.wentDown(2, { ...POWER_CUT, granted: [{ term: 1, candidate: 1 }] }, true);
+    cluster.checker.recordDown(2, { ...POWER_CUT, sentVotes: [{ term: 1, candidate: 1 }] }, true);
     cluster.start(2);
     cluster.node(2).votes(1, 3);
     expectViolation('one vote per term', () => cluster.observe(2));
@@ -103,7 +103,7 @@ describe('one vote per term', () => {
     const cluster = new FakeCluster();
     cluster.node(2).votes(3, 1);
     cluster.observe();
-    cluster.checker.wiped(2);
+    cluster.checker.recordWipe(2);
     cluster.start(2);
     cluster.node(2).votes(3, 3);
     cluster.observe();
@@ -359,13 +359,13 @@ describe('committed is durable', () => {
   test('detects a committed entry that a majority has lost', () => {
     const cluster = new FakeCluster(5).elect('ab').commit();
     for (const id of [2, 3]) {
-      cluster.checker.wiped(id);
+      cluster.checker.recordWipe(id);
       cluster.start(id);
       cluster.node(id).entries = [];
       cluster.node(id).commits(0);
       cluster.observe(id);
     }
-    cluster.checker.wiped(4);
+    cluster.checker.recordWipe(4);
     cluster.start(4);
     cluster.node(4).entries = [];
     cluster.node(4).commits(0);
@@ -488,7 +488,7 @@ describe('assertion', () => {
     const cluster = new FakeCluster();
     cluster.down(1);
     expectViolation('assertion', () =>
-      cluster.checker.wentDown(2, { cause: 'bug', reason: 'Index out of range', granted: [] }, true),
+      cluster.checker.recordDown(2, { cause: 'bug', reason: 'Index out of range', sentVotes: [] }, true),
     );
   });
 });

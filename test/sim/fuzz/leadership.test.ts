@@ -7,7 +7,7 @@ import { ScheduledNode } from '../../../src/sim/engine/scheduled-node.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 import { expectViolation } from './fake-cluster.ts';
 
-const IDLE_TURN = { diskMs: 0, appended: 0 };
+const IDLE_TURN = { diskMs: 0, appendedCount: 0 };
 
 /** Creates a node that leads a term, and holds a lease until its own clock shows `leaseUntilMs`. */
 function leader(
@@ -27,7 +27,7 @@ function leader(
     storage,
     base,
     isAbstaining: false,
-    cutAfter: undefined,
+    truncatedAfter: undefined,
     appended: [],
     snapshotIndex: 0,
     stateHash: '',
@@ -40,9 +40,9 @@ describe('a lease of an earlier term', () => {
   test('must have expired when a later leader is elected', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const winner = leader(2, 5);
-    checker.observed(winner, IDLE_TURN, [leader(1, 4, 1000), winner], 1000);
+    checker.checkNode(winner, IDLE_TURN, [leader(1, 4, 1000), winner], 1000);
     expectViolation('linearizable read', () =>
-      new LeaderChecker({ storageStallMs: 100 }).observed(
+      new LeaderChecker({ storageStallMs: 100 }).checkNode(
         winner,
         IDLE_TURN,
         [leader(1, 4, 1001), winner],
@@ -56,28 +56,28 @@ describe('a lease of an earlier term', () => {
     const old = leader(1, 4, 1000);
     old.clock.setRate(0.5, 0);
     expectViolation('linearizable read', () =>
-      new LeaderChecker({ storageStallMs: 100 }).observed(winner, IDLE_TURN, [old], 1999),
+      new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [old], 1999),
     );
-    new LeaderChecker({ storageStallMs: 100 }).observed(winner, IDLE_TURN, [old], 2000);
+    new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [old], 2000);
   });
 
   test('is compared once for each election, and not with later terms', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
-    checker.observed(leader(2, 5), IDLE_TURN, [leader(1, 6, 9000)], 0);
-    checker.observed(leader(2, 5), IDLE_TURN, [leader(1, 4, 9000)], 0);
+    checker.checkNode(leader(2, 5), IDLE_TURN, [leader(1, 6, 9000)], 0);
+    checker.checkNode(leader(2, 5), IDLE_TURN, [leader(1, 4, 9000)], 0);
   });
 });
 
 describe('a disk that is too slow for a leader', () => {
-  const slow = { diskMs: 101, appended: 1 };
+  const slow = { diskMs: 101, appendedCount: 1 };
 
   function afterTurn(syncMs: number, turn: typeof slow, voters?: readonly number[]): () => void {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const node = leader(1, 3, 0, voters);
     node.syncMs = syncMs;
     // A node may write in the turn in which it wins, because only then does it learn that its disk is slow.
-    checker.observed(node, slow, [node], 0);
-    return () => checker.observed(node, turn, [node], 10);
+    checker.checkNode(node, slow, [node], 0);
+    return () => checker.checkNode(node, turn, [node], 10);
   }
 
   test('is a violation if the leader does not step down', () => {
@@ -86,7 +86,7 @@ describe('a disk that is too slow for a leader', () => {
 
   test('is no violation if the disk is fast enough, nothing was written, or no other node can lead', () => {
     afterTurn(100, slow)();
-    afterTurn(101, { diskMs: 101, appended: 0 })();
+    afterTurn(101, { diskMs: 101, appendedCount: 0 })();
     afterTurn(101, slow, bootstrapConfig([1]).voters)();
   });
 });

@@ -31,8 +31,8 @@ function createFailedCas(text: string): Reply {
 function createChecker(...exchanges: readonly (readonly [Request, Reply])[]): ResponseChecker {
   const judge = new ResponseChecker();
   for (const [i, [request, reply]] of exchanges.entries()) {
-    judge.submitted(i + 1, request);
-    judge.replied(i + 1, reply);
+    judge.recordRequest(i + 1, request);
+    judge.checkResponse(i + 1, reply);
   }
   return judge;
 }
@@ -40,14 +40,14 @@ function createChecker(...exchanges: readonly (readonly [Request, Reply])[]): Re
 describe('the invariant "one response"', () => {
   test('detects a second response', () => {
     const judge = createChecker([set(), createPutReply(1)]);
-    expectViolation('one response', () => judge.replied(1, createPutReply(1)));
+    expectViolation('one response', () => judge.checkResponse(1, createPutReply(1)));
   });
 
   test('detects a response to a request that was lost in a crash', () => {
     const judge = createChecker();
-    judge.submitted(1, set());
-    judge.lost(1);
-    expectViolation('one response', () => judge.replied(1, createPutReply(1)));
+    judge.recordRequest(1, set());
+    judge.forgetRequest(1);
+    expectViolation('one response', () => judge.checkResponse(1, createPutReply(1)));
   });
 
   test('detects a response of the wrong kind, and accepts an error for any request', () => {

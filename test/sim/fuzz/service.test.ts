@@ -5,7 +5,7 @@ import { expectViolation } from './fake-cluster.ts';
 
 /** Creates a meter for three nodes that has counted the given messages and appended entries. */
 function createMeter(messages: number, copies = 30): TrafficMeter {
-  const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
+  const meter = new TrafficMeter({ memberCount: 3, heartbeatMs: 50 });
   meter.recordTurn(1, messages, copies);
   return meter;
 }
@@ -19,9 +19,9 @@ describe('bounded traffic', () => {
   });
 
   test('counts only the messages since the meter was reset', () => {
-    const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
+    const meter = new TrafficMeter({ memberCount: 3, heartbeatMs: 50 });
     meter.recordTurn(1, 5000, 0);
-    meter.begin(1000);
+    meter.reset(1000);
     meter.recordTurn(1, 40, 0);
     meter.check(1000);
     meter.recordTurn(1, 1, 0);
@@ -31,14 +31,14 @@ describe('bounded traffic', () => {
     meter.check(1050);
     meter.recordTurn(1, 40, 0);
     expectViolation('bounded traffic', () => meter.check(1050));
-    meter.readReceived();
+    meter.recordRead();
     meter.check(1050);
   });
 
   test('does not count the log with which a node starts', () => {
-    const meter = new TrafficMeter({ members: 3, heartbeatMs: 50 });
-    meter.begin(0);
-    meter.started(2);
+    const meter = new TrafficMeter({ memberCount: 3, heartbeatMs: 50 });
+    meter.reset(0);
+    meter.recordStart(2);
     meter.recordTurn(2, 41, 100);
     expectViolation('bounded traffic', () => meter.check(0));
     meter.recordTurn(2, 0, 100);
@@ -49,9 +49,9 @@ describe('bounded traffic', () => {
 describe('availability', () => {
   test('accepts steady writes, and detects a long gap', () => {
     const watch = new AvailabilityChecker(100, 0);
-    for (let t = 50; t <= 500; t += 50) watch.acknowledged(t);
+    for (let t = 50; t <= 500; t += 50) watch.recordAck(t);
     watch.check(600);
     expectViolation('availability', () => watch.check(601));
-    expectViolation('availability', () => watch.acknowledged(700));
+    expectViolation('availability', () => watch.recordAck(700));
   });
 });

@@ -72,7 +72,7 @@ describe('shrink()', () => {
     const { failure } = run({ seed: 1 });
     if (failure === undefined) throw new Error('the whole script fails');
     const shrunk = shrink(run, { seed: 1 }, failure, 3);
-    expect(shrunk.runs).toBe(3);
+    expect(shrunk.runCount).toBe(3);
     expect(shrunk.failure.script.length).toBeGreaterThan(2);
   });
 });

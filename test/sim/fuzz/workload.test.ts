@@ -92,11 +92,11 @@ class Harness {
   constructor(options: Partial<WorkloadOptions> = {}) {
     this.workload = new Workload({
       seed: 'bench',
-      clients: 4,
-      keys: 3,
+      clientCount: 4,
+      keyCount: 3,
       clientTimeoutMs: 50,
       thinkMsMax: 10,
-      scans: true,
+      hasScans: true,
       nowMs: () => this.nowMs,
       send: (node, request, done) => {
         this.asks.push({ node, request, done });
@@ -233,7 +233,7 @@ describe('Workload', () => {
   test.each(Array.from({ length: 20 }, (_, i) => i))(
     'records a linearizable history against an unreliable store (seed %i)',
     (seed) => {
-      const harness = new Harness({ seed: `${seed}`, scans: seed % 2 === 0 });
+      const harness = new Harness({ seed: `${seed}`, hasScans: seed % 2 === 0 });
       harness.run(1500, createUnreliableHandler(harness.store, new Random(`mood ${seed}`)));
       harness.settle();
       harness.workload.beginFinalReads();
@@ -276,7 +276,7 @@ describe('Workload', () => {
   });
 
   test('follows the leader hint in an error', () => {
-    const harness = new Harness({ clients: 1 });
+    const harness = new Harness({ clientCount: 1 });
     let refused = 0;
     harness.run(1000, ({ node, request }) => {
       if (node === 3) return harness.store.answer(request);
@@ -290,7 +290,7 @@ describe('Workload', () => {
   });
 
   test('continues as a new process after an operation with an unknown outcome', () => {
-    const harness = new Harness({ clients: 1 });
+    const harness = new Harness({ clientCount: 1 });
     harness.run(20_000, createUnreliableHandler(harness.store, new Random('mood')));
     const open = new Set<number>();
     for (const { process, outcome } of harness.workload.history) {
@@ -301,7 +301,7 @@ describe('Workload', () => {
   });
 
   test('times out, ignores late responses, and begins no operation when told not to', () => {
-    const harness = new Harness({ clients: 1, clientTimeoutMs: 100 });
+    const harness = new Harness({ clientCount: 1, clientTimeoutMs: 100 });
     harness.run(100, () => undefined);
     const [first] = harness.all;
     assert(first !== undefined, 'a first request');
@@ -327,7 +327,7 @@ describe('Workload', () => {
   });
 
   test('reports its next deadline', () => {
-    const harness = new Harness({ clients: 1 });
+    const harness = new Harness({ clientCount: 1 });
     harness.act();
     expect(harness.workload.deadlineMs).toBe(50);
     expect(harness.workload.isIdle).toBe(false);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
-import { Ids, IdNormalizer, createIdMask } from '../../../src/sim/harness/ids.ts';
+import { IdGenerator, IdNormalizer, createIdMask } from '../../../src/sim/harness/ids.ts';
 import { captureWarnings } from './failure.ts';
 
 /** Generates ids in the ways that programs commonly do. */
@@ -51,7 +51,7 @@ test('ids never repeat, even for the same seed, whereas numbers depend on the se
 });
 
 function generateMaskedIds(seed: number): readonly string[] {
-  const ids = new Ids(String(seed), createIdMask());
+  const ids = new IdGenerator(String(seed), createIdMask());
   return Array.from({ length: 10 }, () => {
     const id = Buffer.alloc(16);
     ids.fill(id);

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type SingleFault, listSingleFaults } from '../../../src/sim/harness/faults.ts';
 import { simulateGlobals } from '../../../src/sim/harness/globals.ts';
-import { type Body, type RunResult, runOnce } from '../../../src/sim/harness/run.ts';
+import { type TestBody, type RunResult, runOnce } from '../../../src/sim/harness/run.ts';
 import { EventLog } from '../../../src/sim/harness/event-log.ts';
 import type { ProcessContext } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
@@ -23,7 +23,7 @@ async function work({ name, client }: ProcessContext, ttlMs: number, lock: Share
   if ((await client.getText('lock')) === name) await client.delete('lock');
 }
 
-async function run(body: Body, single?: SingleFault): Promise<RunResult> {
+async function run(body: TestBody, single?: SingleFault): Promise<RunResult> {
   const leave = simulateGlobals(globalThis);
   try {
     const faults = single === undefined ? { kind: 'none' as const } : { kind: 'single' as const, single };
@@ -37,7 +37,7 @@ test.each([1000, 90_000])(
   'a lock of %d ms expires while its holder is frozen or dead, and another process takes it',
   async (ttlMs) => {
     let takeovers: string[] = [];
-    const body: Body = async ({ spawn }) => {
+    const body: TestBody = async ({ spawn }) => {
       takeovers = [];
       const lock: SharedLock = { holder: undefined, takeovers };
       for (const name of ['anna', 'ben'])
@@ -49,8 +49,8 @@ test.each([1000, 90_000])(
     const found = new Set<string>();
     for (const single of listSingleFaults(calm.log, calm.processes)) {
       if (single.process !== 'anna' || single.fault === 'isolate') continue;
-      const { isCutShort } = await run(body, single);
-      expect(isCutShort).toBe(false);
+      const { hasActiveFault } = await run(body, single);
+      expect(hasActiveFault).toBe(false);
       if (takeovers.includes('anna to ben')) found.add(single.fault);
     }
     expect([...found].toSorted()).toEqual(['crash', 'freeze']);

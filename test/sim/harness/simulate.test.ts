@@ -52,7 +52,7 @@ test('replaying the file of a failure reproduces what the store did', async () =
   const shared = await decodeRun(readFileSync(path, 'utf8'));
   const cluster = await VirtualCluster.start({ ...shared, isForReplay: true });
   // This rejects if the replay differs from the recording.
-  await cluster.play(shared);
+  await cluster.playSharedRun(shared);
   expect(cluster.hash.startsWith(shared.position.hash)).toBe(true);
   await cluster.stop();
 });

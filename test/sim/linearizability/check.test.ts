@@ -5,7 +5,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { type Operation, type Step, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { Explanation } from '../../../src/sim/linearizability/explanation.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
-import { compile } from '../../../src/sim/linearizability/moves.ts';
+import { compileHistory } from '../../../src/sim/linearizability/moves.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { scaleIterations } from '../../support/iterations.ts';
@@ -334,7 +334,7 @@ describe('checkHistory() agrees with trying every order', () => {
     let bad = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`register ${seed}`);
-      const moves = compile(injectStaleReads(random, generateCorrectHistory(random, params)));
+      const moves = compileHistory(injectStaleReads(random, generateCorrectHistory(random, params)));
       const quick = checkRegister(moves);
       const { kind } = search(moves, { stepsMax: 1_000_000 });
       if (quick.kind !== kind) expect.fail(`seed ${seed}: ${quick.kind}, not ${kind}`);

@@ -74,7 +74,7 @@ describe('formatOperation() and parseHistory()', () => {
         from += size;
       }
       expect(formatHistory(reader.finish()), `seed ${seed}`).toBe(formatHistory(told));
-      expect(reader.count).toBe(history.length);
+      expect(reader.operationCount).toBe(history.length);
     }
   });
 
@@ -228,7 +228,7 @@ test('parseHistory() throws only HistoryError for any input', () => {
 
 test('HistoryClock keeps the order of events that have the same time in milliseconds', () => {
   const clock = new HistoryClock();
-  const times = [0, 0, 1.5, 1.5, 1.500_000_1, 1.5, 2, 1e9 + 0.1].map((ms) => clock.stamp(ms));
+  const times = [0, 0, 1.5, 1.5, 1.500_000_1, 1.5, 2, 1e9 + 0.1].map((ms) => clock.createTimestamp(ms));
   expect(times).toEqual([
     0n,
     1n,

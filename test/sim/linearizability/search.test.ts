@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
-import { type InitialState, compile } from '../../../src/sim/linearizability/moves.ts';
+import { type InitialState, compileHistory } from '../../../src/sim/linearizability/moves.ts';
 import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
 import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
@@ -37,12 +37,12 @@ describe('checkHistory() within limits', () => {
     const verdict = checkHistory([...hard, ...easy], { stepsMax: 50_000 });
     expect(verdict).toMatchObject({ kind: 'undecided', keys: ['k'] });
     expect(checkHistory([...hard, ...easy], { stepsMax: 50_000 })).toEqual(verdict);
-    if (verdict.kind === 'undecided') expect(verdict.after).toBeLessThan(50_100);
+    if (verdict.kind === 'undecided') expect(verdict.steps).toBeLessThan(50_100);
   });
 
   test('stops when isOver returns true', () => {
     let asked = 0;
-    const verdict = checkHistory(hard, { isOver: () => ++asked > 40 });
+    const verdict = checkHistory(hard, { shouldStop: () => ++asked > 40 });
     expect(verdict).toMatchObject({ kind: 'undecided' });
     expect(asked).toBeLessThan(50);
   });
@@ -108,7 +108,7 @@ describe('shrinking', () => {
     })) {
       for (let seed = 1; seed <= scaleIterations(300); seed++) {
         const history = generateCorrectHistory(new Random(`${name} ${seed}`), params);
-        const suspects = history.map((original) => ({ original, weaker: original }));
+        const suspects = history.map((original) => ({ original, weakened: original }));
         for (const { start, end } of history) {
           for (const time of end === undefined ? [start] : [start, end]) {
             expect(checkSuspects(takePrefix(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
@@ -135,20 +135,20 @@ describe('shrinking', () => {
     ['1 get k a 0-1 \n 2 cas k a b refused 2-3', 'violation'],
     ['1 get k a & get m b 0-1 \n 2 get m c 2-3', 'violation'],
   ])('checks %j against the values that the keys may have had before', (text, verdict) => {
-    const suspects = script(text).map((original) => ({ original, weaker: original }));
+    const suspects = script(text).map((original) => ({ original, weakened: original }));
     expect(checkSuspects(suspects, 'unknown')).toBe(verdict);
   });
 });
 
 function checkSuspects(suspects: readonly Suspect[], initialState: InitialState): string {
-  const operations = suspects.map(({ weaker }) => weaker);
+  const operations = suspects.map(({ weakened }) => weakened);
   return checkOperations(operations, { stepsMax: 1_000_000 }, initialState).kind;
 }
 
 test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
   const held = Int32Array.of(1, 2);
   const failed = new FailedConfigurations(held, 4);
-  failed.use(3, true);
+  failed.setPlaced(3, true);
   failed.add(7, [0, 1], [3]);
   expect(failed.has(7, [0, 1])).toBe(true);
   expect(failed.has(7, [0])).toBe(false);
@@ -157,9 +157,9 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
   held[1] = 3;
   expect(failed.has(7, [0, 1])).toBe(false);
   held[1] = 2;
-  failed.use(2, true);
+  failed.setPlaced(2, true);
   expect(failed.has(7, [0, 1])).toBe(true);
-  failed.use(3, false);
+  failed.setPlaced(3, false);
   expect(failed.has(7, [0, 1])).toBe(false);
 });
 
@@ -170,7 +170,7 @@ test('the search prunes a move that overwrites a value that a later operation ne
     operations: 3000,
     processes: 32,
   });
-  const result = search(compile(history), { stepsMax: 1_000_000 });
+  const result = search(compileHistory(history), { stepsMax: 1_000_000 });
   expect(result.kind).toBe('linearizable');
   expect(result.steps).toBeLessThan(60_000);
 });

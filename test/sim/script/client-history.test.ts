@@ -42,9 +42,9 @@ describe('the verdict', () => {
   test('lists exactly the responses that contradict each other', () => {
     const history = createHistory();
     play(history, script('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
-    expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: [] });
+    expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: [] });
     play(history, script('1 get k red 8-9'));
-    const contradiction = defined(history.verdict.contradiction, 'contradiction');
+    const contradiction = defined(history.status.violation, 'contradiction');
     expect(contradiction.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
   });
 
@@ -53,17 +53,17 @@ describe('the verdict', () => {
     play(history, script('1 set k red 0-1'));
     const write = history.begin('screen', { kind: 'set', key: 'k', value: 'blue' });
     play(history, script('1 get k blue 0-1 \n 1 get k blue 2-3'));
-    expect(history.verdict.contradiction).toBeUndefined();
+    expect(history.status.violation).toBeUndefined();
     write.end('fail', { kind: 'set', key: 'k', value: 'blue' });
     play(history, script('1 get k blue 0-1'));
-    expect(history.verdict.contradiction).toBeDefined();
+    expect(history.status.violation).toBeDefined();
   });
 
   test('reports no violation if other programs may write unseen', () => {
     const history = createHistory();
-    history.missedWrite();
+    history.markWriteMissed();
     play(history, script('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
-    expect(history.verdict).toEqual({ answerCount: 4, contradiction: undefined, unsure: ['k'] });
+    expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: ['k'] });
   });
 });
 
@@ -78,10 +78,10 @@ describe('a long history', () => {
       });
       const history = createHistory();
       play(history, operations);
-      expect(history.verdict, `seed ${seed}`).toMatchObject({ contradiction: undefined, unsure: [] });
+      expect(history.status, `seed ${seed}`).toMatchObject({ violation: undefined, uncheckableKeys: [] });
       const { key } = at(listSteps(at(operations, 0).action), 0);
       play(history, script(`1 set ${key} new 0-1 \n 1 get ${key} old 2-3`));
-      expect(history.verdict.contradiction, `seed ${seed}`).toBeDefined();
+      expect(history.status.violation, `seed ${seed}`).toBeDefined();
     }
   });
 
@@ -94,7 +94,7 @@ describe('a long history', () => {
       }
       return () => {
         history.begin('load', { kind: 'get', key: 'k1', value: undefined });
-        expect(history.verdict).toMatchObject({ contradiction: undefined, unsure: [] });
+        expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: [] });
       };
     });
     expect(ms).toBeLessThan(50);
@@ -111,7 +111,7 @@ describe('requests of external clients', () => {
     play(history, script('1 set k red 0-1'));
     createRequestListener(history)(set('blue'))(createPutReply(2));
     play(history, script('1 get k blue 0-1'));
-    expect(history.verdict).toEqual({ answerCount: 3, contradiction: undefined, unsure: [] });
+    expect(history.status).toEqual({ responseCount: 3, violation: undefined, uncheckableKeys: [] });
   });
 
   test('count as one write, however often they are retried', () => {
@@ -121,7 +121,7 @@ describe('requests of external clients', () => {
     play(history, script('1 get k red 0-1 \n 1 set k blue 2-3'));
     recordRequest(set('red'))(createPutReply(2));
     play(history, script('1 get k blue 0-1'));
-    expect(history.verdict.contradiction).toBeUndefined();
+    expect(history.status.violation).toBeUndefined();
   });
 
   test('may take effect if they were rejected and then retried', () => {
@@ -131,7 +131,7 @@ describe('requests of external clients', () => {
     play(history, script('1 set k blue 2-3'));
     recordRequest(set('red'))(createPutReply(2));
     play(history, script('1 get k red 0-1'));
-    expect(history.verdict.contradiction).toBeUndefined();
+    expect(history.status.violation).toBeUndefined();
   });
 
   test('leave the result unchecked if the history cannot express them', () => {
@@ -139,6 +139,6 @@ describe('requests of external clients', () => {
     play(history, script('1 set k red 0-1'));
     createRequestListener(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));
     play(history, script('1 get k blue 0-1'));
-    expect(history.verdict).toMatchObject({ contradiction: undefined, unsure: ['k'] });
+    expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: ['k'] });
   });
 });

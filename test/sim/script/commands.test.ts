@@ -5,12 +5,12 @@ import { COMMANDS, parseCommand } from '../../../src/sim/script/commands.ts';
 
 function parseAction(text: string): Action {
   const parsed = parseCommand(text);
-  if (parsed.kind === 'error') throw new Error(parsed.why);
+  if (parsed.kind === 'error') throw new Error(parsed.message);
   return parsed.action;
 }
 
 describe('parseCommand()', () => {
-  test.each(COMMANDS.map(({ form }) => form))(
+  test.each(COMMANDS.map(({ syntax }) => syntax))(
     'parses "%s", and formats the action as the same text',
     (form) => {
       const action = parseAction(form);
@@ -60,6 +60,9 @@ describe('parseCommand()', () => {
     ['load 1.5', /or load 500/],
     ['constructor', /lists the commands/],
   ])('suggests the right syntax for "%s"', (text, why) => {
-    expect(parseCommand(text)).toMatchObject({ kind: 'error', why: expect.stringMatching(why) as unknown });
+    expect(parseCommand(text)).toMatchObject({
+      kind: 'error',
+      message: expect.stringMatching(why) as unknown,
+    });
   });
 });

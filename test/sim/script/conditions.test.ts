@@ -7,15 +7,15 @@ import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.t
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
 
-function findMismatch(text: string, view: ShownView, verdict?: 'ok' | 'waiting'): string | undefined {
+function findMismatch(text: string, view: ShownView, requestStatus?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
   if (condition === undefined) throw new Error(`Not a condition: ${text}`);
-  const history = { answerCount: 0, contradiction: undefined, unsure: [] };
-  return condition.mismatch({ view, verdict, history: () => history });
+  const history = { responseCount: 0, violation: undefined, uncheckableKeys: [] };
+  return condition.findMismatch({ view, requestStatus, getHistoryStatus: () => history });
 }
 
 describe('parseCondition()', () => {
-  test.each(CONDITIONS.map(({ form }) => form))('parses "%s" as the help writes it', (form) => {
+  test.each(CONDITIONS.map(({ syntax }) => syntax))('parses "%s" as the help writes it', (form) => {
     expect(parseCondition(form)?.text).toBe(form);
   });
 
@@ -43,7 +43,7 @@ describe('a condition', () => {
 
   async function runCommand(text: string): Promise<ActionResult> {
     const parsed = parseCommand(text);
-    if (parsed.kind === 'error') throw new Error(parsed.why);
+    if (parsed.kind === 'error') throw new Error(parsed.message);
     return await executor.perform(parsed.action);
   }
 

@@ -15,7 +15,7 @@ function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: 
   onTestFinished(() => executor.close());
   const run = async (line: string): Promise<string> => {
     const parsed = parseCommand(line);
-    if (parsed.kind === 'error') throw new Error(parsed.why);
+    if (parsed.kind === 'error') throw new Error(parsed.message);
     return (await executor.perform(parsed.action)).text;
   };
   return { executor, run };

@@ -14,7 +14,7 @@ afterEach(async () => {
 
 async function start(broken?: string): Promise<Executor> {
   const cluster = await VirtualCluster.start({
-    breaker: mutantRegistry,
+    mutantRegistry: mutantRegistry,
     nodes: 5,
     seed: 3,
     ...(broken === undefined ? {} : { broken }),
@@ -24,14 +24,14 @@ async function start(broken?: string): Promise<Executor> {
     () => executor.close(),
     () => cluster.stop(),
   );
-  for (let i = 0; i < 5; i++) cluster.time.steer('faster');
-  cluster.time.steer('run');
+  for (let i = 0; i < 5; i++) cluster.time.control('faster');
+  cluster.time.control('run');
   return executor;
 }
 
 function runCommand(executor: Executor, text: string): Promise<ActionResult> {
   const parsed = parseCommand(text);
-  if (parsed.kind === 'error') throw new Error(parsed.why);
+  if (parsed.kind === 'error') throw new Error(parsed.message);
   return executor.perform(parsed.action);
 }
 
@@ -55,8 +55,8 @@ async function writeToMinority(executor: Executor): Promise<void> {
 test('a write is lost if two of five nodes count as a majority', async () => {
   const executor = await start('commits-one-short');
   await writeToMinority(executor);
-  const { contradiction } = executor.history.verdict;
-  expect(contradiction?.lines.map(({ text }) => text)).toEqual([
+  const { violation } = executor.history.status;
+  expect(violation?.lines.map(({ text }) => text)).toEqual([
     'set "color" to "red"',
     'get "color" saw nothing',
   ]);
@@ -73,5 +73,5 @@ test('"expect history" fails with the responses that contradict each other', asy
 test('the same actions cause no violation in the correct store', async () => {
   const executor = await start();
   await writeToMinority(executor);
-  expect(executor.history.verdict).toEqual({ answerCount: 1, contradiction: undefined, unsure: [] });
+  expect(executor.history.status).toEqual({ responseCount: 1, violation: undefined, uncheckableKeys: [] });
 });

@@ -33,7 +33,7 @@ const SWAPPED: ObservedStep = { kind: 'cas', key: 'k', expected: 'a', value: 'b'
 async function checkReplies(replies: readonly ObservedStep[]): Promise<HistoryStatus> {
   const history = new RevisionHistory(CLOCK);
   for (const reply of replies) await history.record('screen', reply, () => Promise.resolve());
-  return history.verdict;
+  return history.status;
 }
 
 describe('a violation', () => {
@@ -60,17 +60,17 @@ describe('a violation', () => {
       [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3), createGetStep('k', 'a', 2, 3)],
     ],
   ])('is found in %s', async (_, replies) => {
-    expect((await checkReplies(replies.slice(0, -1))).contradiction).toBeUndefined();
-    expect((await checkReplies(replies)).contradiction?.lines).toHaveLength(2);
+    expect((await checkReplies(replies.slice(0, -1))).violation).toBeUndefined();
+    expect((await checkReplies(replies)).violation?.lines).toHaveLength(2);
   });
 });
 
 test('a key that another program may have deleted is unchecked until it is written again', async () => {
   const replies = [createPutStep('k', 'a', 2), createGetStep('k', undefined, 0, 3)];
-  expect(await checkReplies(replies)).toMatchObject({ contradiction: undefined, unsure: ['k'] });
+  expect(await checkReplies(replies)).toMatchObject({ violation: undefined, uncheckableKeys: ['k'] });
   expect(await checkReplies([...replies, createPutStep('k', 'b', 4)])).toMatchObject({
-    contradiction: undefined,
-    unsure: [],
+    violation: undefined,
+    uncheckableKeys: [],
   });
 });
 
@@ -79,7 +79,7 @@ test('old keys are forgotten', async () => {
     createPutStep(`${i}`, 'a', 2 * i + 1),
     createGetStep(`${i}`, undefined, 0, 2 * i + 2),
   ]);
-  expect((await checkReplies(replies.flat())).unsure).toHaveLength(1000);
+  expect((await checkReplies(replies.flat())).uncheckableKeys).toHaveLength(1000);
 });
 
 /** A correct store with etcd's revisions. */
@@ -129,6 +129,6 @@ test('a correct store has no violation, despite overlapping requests, timeouts a
       }
     };
     await Promise.all([runClient(true), runClient(true), runClient(true), runClient(seed % 2 === 0)]);
-    expect(history.verdict.contradiction, `seed ${seed}`).toBeUndefined();
+    expect(history.status.violation, `seed ${seed}`).toBeUndefined();
   }
 });

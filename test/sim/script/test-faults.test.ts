@@ -258,7 +258,7 @@ describe('reset', () => {
     'duplicate append n1>n2': 'hold\nrun 1s\nduplicate next',
     'expire x': 'expire 7',
   };
-  const commands = TEST_SERVER_COMMANDS.map(({ form }) => SCRIPTS[form] ?? form).filter(
+  const commands = TEST_SERVER_COMMANDS.map(({ syntax }) => SCRIPTS[syntax] ?? syntax).filter(
     (form) => !form.startsWith('expect ') && form !== 'compact 42',
   );
 

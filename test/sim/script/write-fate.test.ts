@@ -5,10 +5,10 @@ import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import {
-  type FollowedWrite,
-  followWrite,
-  listHolders,
-  updateFollowedWrite,
+  type TrackedWrite,
+  createTrackedWrite,
+  listNodesWithWrite,
+  updateTrackedWrite,
 } from '../../../src/sim/script/write-fate.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
@@ -28,23 +28,24 @@ async function trackWrite(
     () => executor.close(),
     () => cluster.stop(),
   );
-  let write: FollowedWrite | undefined;
+  let write: TrackedWrite | undefined;
   const states: string[] = [];
-  cluster.onView((view) => void (write = write && updateFollowedWrite(write, view)));
+  cluster.onView((view) => void (write = write && updateTrackedWrite(write, view)));
   const runCommand = async (text: string): Promise<void> => {
     const parsed = parseCommand(text);
-    if (parsed.kind === 'error') throw new Error(parsed.why);
+    if (parsed.kind === 'error') throw new Error(parsed.message);
     await executor.perform(parsed.action);
   };
   await runCommand('run until leader');
   const { leader } = cluster.view();
   await runCommand(`isolate n${leader}`);
-  write = followWrite(request, cluster.view());
+  write = createTrackedWrite(request, cluster.view());
   const response = executor.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
   for (const command of commands) {
     await runCommand(command.replace('LEADER', `n${leader}`));
-    const fate = write?.fate;
-    const holders = write !== undefined && fate === 'logged' ? listHolders(write, cluster.view().nodes) : [];
+    const fate = write?.outcome;
+    const holders =
+      write !== undefined && fate === 'logged' ? listNodesWithWrite(write, cluster.view().nodes) : [];
     states.push([fate, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
   await Promise.all([executor.close(), response]);

@@ -26,13 +26,18 @@ const SCRIPT = [
 ];
 
 async function computeRunHash(options: Partial<VirtualClusterOptions>): Promise<string> {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry, ...options });
+  const cluster = await VirtualCluster.start({
+    nodes: 3,
+    seed: 5,
+    mutantRegistry: mutantRegistry,
+    ...options,
+  });
   onTestFinished(() => cluster.stop());
   const executor = new Executor(cluster);
   onTestFinished(() => executor.close());
   for (const line of SCRIPT) {
     const parsed = parseCommand(line);
-    if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.why}`);
+    if (parsed.kind !== 'ok') throw new Error(`${line}: ${parsed.message}`);
     const result = executor.perform(parsed.action);
     // All other commands complete while later lines let time run.
     if (/^(run|undo)/.test(line)) await result;

@@ -25,8 +25,8 @@ function createTempDirectory(): string {
 async function startCluster(options: Partial<VirtualClusterOptions>): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ seed: 3, ...options });
   onTestFinished(() => cluster.stop());
-  for (let i = 0; i < 3; i++) cluster.time.steer('faster');
-  cluster.time.steer('run');
+  for (let i = 0; i < 3; i++) cluster.time.control('faster');
+  cluster.time.control('run');
   return cluster;
 }
 
@@ -61,11 +61,11 @@ describe('the data directory of a VirtualCluster', () => {
       const second = await startCluster({ dataDir });
       expect(await second.client().getText('color')).toBe('blue');
       expect(await second.client().getText('shape')).toBe('round');
-      await second.time.begin('set color green');
+      await second.time.beginCommand('set color green');
       await second.client().set('color', 'green');
       expect((await second.addNode()).id).toBe(4);
       await second.time.undo();
-      second.time.steer('run');
+      second.time.control('run');
       expect(await second.client().getText('color')).toBe('blue');
       const { nodes } = second;
       await second.stop();

@@ -46,7 +46,7 @@ function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
       try {
         files.push([
           `${path}/${name}`.slice('data/'.length),
-          Buffer.from(crashedDisk.peek(`${path}/${name}`)).toString('hex'),
+          Buffer.from(crashedDisk.peekFile(`${path}/${name}`)).toString('hex'),
         ]);
       } catch {
         walk(`${path}/${name}`);

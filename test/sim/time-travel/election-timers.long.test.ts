@@ -10,12 +10,12 @@ const ignore = (): void => undefined;
 test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 seeds', () => {
   const nodes = [1, 2, 3, 4, 5];
   const observer = {
-    started: ignore,
-    observed: ignore,
-    wentDown: ignore,
-    submitted: ignore,
-    replied: ignore,
-    lost: ignore,
+    onNodeStarted: ignore,
+    onTurnFinished: ignore,
+    onNodeDown: ignore,
+    onRequestSubmitted: ignore,
+    onReply: ignore,
+    onRequestLost: ignore,
   };
   for (let seed = 1; seed <= 200; seed++) {
     const random = new Random(seed);
@@ -26,10 +26,10 @@ test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 
       eager,
       extensions,
       nodes,
-      founders: nodes,
+      initialMembers: nodes,
       broken: undefined,
       cluster: 'test',
-      run: 1,
+      runNumber: 1,
     };
     const host = new InProcessHost({ seed: `${seed}` });
     const scheduler = new Scheduler({

@@ -49,7 +49,7 @@ test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { exte
     const run = await decodeRun(await first.time.share());
     expect(run.extensions).toEqual(setup.extensions);
     const second = await start({ ...run, isForReplay: true });
-    await second.play(run);
+    await second.playSharedRun(run);
     expect(second.hash).toBe(first.hash);
   },
 );

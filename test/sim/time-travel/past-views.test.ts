@@ -28,35 +28,35 @@ describe('PastViews', () => {
   test('steps back and forward by views and by events, and ends in the present', () => {
     const past = createPastViews(10, [2, 5]);
     const positions = (['turn', 'event', 'event', 'event', 'turn'] as const).map((to) => {
-      past.back(to);
-      return past.shown?.atMs;
+      past.stepBack(to);
+      return past.shownView?.atMs;
     });
     expect(positions).toEqual([8, 5, 2, 0, 0]);
-    expect(past.shown?.time).toMatchObject({ isPast: true, isRunning: false });
+    expect(past.shownView?.time).toMatchObject({ isPast: true, isRunning: false });
     const forwardTimes = (['turn', 'event', 'event', 'event'] as const).map((to) => {
-      past.forward(to);
-      return past.shown?.atMs;
+      past.stepForward(to);
+      return past.shownView?.atMs;
     });
     expect(forwardTimes).toEqual([1, 2, 5, undefined]);
   });
 
   test('continues from a position, and forgets all later views', () => {
     const past = createPastViews(10, [2, 5]);
-    past.lookAt(createPosition(6));
+    past.showPosition(createPosition(6));
     expect(past.position).toEqual(createPosition(6));
-    past.forget();
-    expect(past.shown).toBeUndefined();
-    past.back('turn');
-    expect(past.shown?.atMs).toBe(5);
+    past.dropLaterViews();
+    expect(past.shownView).toBeUndefined();
+    past.stepBack('turn');
+    expect(past.shownView?.atMs).toBe(5);
   });
 
   test('shows the earlier view for a position between two views', () => {
     const past = createPastViews(10, []);
     const position = { step: 9, atMs: 6.5, actCount: 3, hash: '' };
-    past.lookAt(position);
-    expect([past.position, past.shown?.atMs]).toEqual([position, 6.5]);
-    past.back('turn');
-    expect(past.shown?.atMs).toBe(5);
+    past.showPosition(position);
+    expect([past.position, past.shownView?.atMs]).toEqual([position, 6.5]);
+    past.stepBack('turn');
+    expect(past.shownView?.atMs).toBe(5);
   });
 
   test('stores unchanged parts only once', () => {
@@ -64,18 +64,18 @@ describe('PastViews', () => {
     const past = new PastViews();
     for (const atMs of [0, 1, 2])
       past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: false });
-    past.back('turn');
-    const later = past.shown?.nodes[0]?.status;
-    past.back('turn');
-    const earlier = past.shown?.nodes[0]?.status;
+    past.stepBack('turn');
+    const later = past.shownView?.nodes[0]?.status;
+    past.stepBack('turn');
+    const earlier = past.shownView?.nodes[0]?.status;
     expect(later?.local.log).toBe(earlier?.local.log);
     expect(later?.local.recentKeys).toBe(earlier?.local.recentKeys);
   });
 
   test('discards the oldest views when it is full', () => {
     const past = createPastViews(5000, []);
-    past.back('event');
-    expect(past.shown?.atMs).toBeGreaterThan(2900);
-    expect(past.shown?.atMs).toBeLessThan(3300);
+    past.stepBack('event');
+    expect(past.shownView?.atMs).toBeGreaterThan(2900);
+    expect(past.shownView?.atMs).toBeLessThan(3300);
   });
 });

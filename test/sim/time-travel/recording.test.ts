@@ -17,7 +17,7 @@ test('a recording returns the actions before a position, however many there are'
   const recording = new Recording();
   const actions = Array.from({ length: 2500 }, (_, i): RecordedAction => {
     const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actCount: i, hash: `hash ${i}` };
-    return { position, act: createAction(i) };
+    return { position, action: createAction(i) };
   });
   for (const recorded of actions) recording.add(recorded);
   expect(recording.count).toBe(2500);

@@ -14,7 +14,7 @@ test.each(['add', 'replace n3'])(
     });
     const play = async (): Promise<unknown> => {
       await executor.time.restart({ nodes: 3, seed: 1, eager: [1], extensions: [], isTraced: true });
-      executor.resume();
+      executor.syncWithClock();
       const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
       for (const action of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction))
         await waitForNextLine(action, executor.perform(action));

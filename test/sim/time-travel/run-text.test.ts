@@ -25,7 +25,7 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
   });
   for (const command of commands) {
     const parsed = parseCommand(command);
-    if (parsed.kind === 'error') throw new Error(parsed.why);
+    if (parsed.kind === 'error') throw new Error(parsed.message);
     const done = stage.perform(parsed.action);
     // Only the commands that let time run are awaited.
     if (parsed.action.kind === 'runFor') await done;
@@ -38,9 +38,9 @@ async function perform(cluster: VirtualCluster, commands: readonly string[]): Pr
 async function replay(
   run: SharedRun,
 ): Promise<{ readonly cluster: VirtualCluster; readonly stage: Executor }> {
-  const cluster = await VirtualCluster.start({ ...run, breaker: mutantRegistry, isForReplay: true });
+  const cluster = await VirtualCluster.start({ ...run, mutantRegistry: mutantRegistry, isForReplay: true });
   const stage = await perform(cluster, []);
-  await cluster.play(run);
+  await cluster.playSharedRun(run);
   return { cluster, stage };
 }
 
@@ -52,7 +52,7 @@ function createRun(...actions: readonly VirtualAction[]): SharedRun {
     nodes: 3,
     eager: [],
     engine: 'memory',
-    acts: actions.map((act, actCount) => ({ position: { ...position, actCount }, act })),
+    acts: actions.map((action, actCount) => ({ position: { ...position, actCount }, action })),
     position: { ...position, actCount: actions.length },
   };
 }
@@ -102,22 +102,22 @@ describe('a run as text', () => {
     expect(cluster.hash).toBe(first.hash);
     expect(listRunningNodes(cluster.view())).toEqual(listRunningNodes(first.view()));
     expect(cluster.time.commands()).toEqual(first.time.commands());
-    expect(stage.history.verdict).toEqual(history.verdict);
+    expect(stage.history.status).toEqual(history.status);
     expect(await cluster.time.share()).toBe(text);
     const events: ClusterEvent[] = [];
     cluster.onEvent((event) => events.push(event));
     expect(events.map(({ text: eventText }) => eventText)).toEqual(
       expect.arrayContaining(['load on', 'crash n1']),
     );
-    cluster.time.steer('eventBack');
+    cluster.time.control('eventBack');
     expect(cluster.view().atMs).toBeLessThan(first.view().atMs);
-    cluster.time.steer('event');
+    cluster.time.control('event');
     await stage.perform({ kind: 'undo' });
     expect(cluster.node(1).state).toBe('running');
   });
 
   test('preserves the mutant, the single-entry option and power cuts', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry: mutantRegistry });
     const setup = {
       nodes: 3,
       seed: 1,
@@ -146,7 +146,7 @@ describe('a run as text', () => {
 
   test('is rejected if it names an unknown mutant', async () => {
     const run = await decodeRun(await encodeRun({ ...createRun(), broken: 'no-such-rule' }));
-    const options = { ...run, breaker: mutantRegistry, isForReplay: true };
+    const options = { ...run, mutantRegistry: mutantRegistry, isForReplay: true };
     await expect(VirtualCluster.start(options)).rejects.toThrow('There is no broken rule "no-such-rule"');
   });
 
@@ -175,10 +175,10 @@ describe('a run as text', () => {
   });
 
   test('can end at a past moment that the user is viewing', async () => {
-    const first = await VirtualCluster.start({ nodes: 3, seed: 5, breaker: mutantRegistry });
+    const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry: mutantRegistry });
     await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
-    while (first.view().atMs > atMs / 2) first.time.steer('turnBack');
+    while (first.view().atMs > atMs / 2) first.time.control('turnBack');
     const { cluster } = await replay(await decodeRun(await first.time.share()));
     expect(cluster.view().atMs).toBe(first.view().atMs);
     expect(cluster.time.commands().map(({ text }) => text)).toEqual(['crash n1']);
@@ -208,7 +208,7 @@ describe('a run as text', () => {
       {
         kind: 'message',
         act: 'hold',
-        which: { links: [{ from: 1, to: 0 }], kinds: ['votes'], which: 'next' },
+        which: { links: [{ from: 1, to: 0 }], kinds: ['votes'], selection: 'next' },
       },
       { kind: 'disk', node: 1, disk: 'full' },
       { kind: 'clock', node: 3, clock: 'slow' },

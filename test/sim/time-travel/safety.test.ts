@@ -30,7 +30,7 @@ function parseFrame(text: string): Frame {
       faults: [],
     };
   });
-  return { atMs: 0, servers, links: [], pending: [], received: [], sent: [], occurrences: [] };
+  return { atMs: 0, servers, links: [], pending: [], received: [], sent: [], events: [] };
 }
 
 describe('findViolation()', () => {
@@ -129,10 +129,10 @@ describe('a rule that is switched off', () => {
         await play(executor, `${script}; run until violated ${property}`);
         const violation = defined(executor.time.violation(), 'violation');
         const trace = executor.time.trace();
-        const { received, occurrences } = at(trace, violation.frameIndex);
+        const { received, events } = at(trace, violation.frameIndex);
         expect(violation.property).toBe(property);
         if (cause === undefined)
-          expect(violation.requests).toContain(occurrences.find((each) => each.kind === 'response')?.id);
+          expect(violation.requests).toContain(events.find((each) => each.kind === 'response')?.id);
         else
           expect(received).toContainEqual(expect.objectContaining({ name: cause, to: violation.servers[0] }));
         expect(findViolation(trace)).toEqual(cause === undefined ? undefined : violation);

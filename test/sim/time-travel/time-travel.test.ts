@@ -40,7 +40,7 @@ class User {
 
   say(command: string): Promise<ActionResult> {
     const parsed = parseCommand(command);
-    if (parsed.kind === 'error') throw new Error(parsed.why);
+    if (parsed.kind === 'error') throw new Error(parsed.message);
     return this.executor.perform(parsed.action);
   }
 
@@ -72,7 +72,7 @@ describe('TimeTravel', () => {
     const { text } = await user.say('share');
     expect(await decodeRun(text)).toMatchObject(setup);
     // Stepping back never shows the previous run.
-    for (let i = 0; i < 9; i++) user.cluster.time.steer('eventBack');
+    for (let i = 0; i < 9; i++) user.cluster.time.control('eventBack');
     expect(user.cluster.view()).toMatchObject({ atMs: 0, nodes: { length: 4 } });
   });
 
@@ -82,7 +82,7 @@ describe('TimeTravel', () => {
     // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
     const { text } = await user.say('share');
-    expect((await decodeRun(text)).acts.map(({ act }) => act.kind)).toContain('request');
+    expect((await decodeRun(text)).acts.map(({ action }) => action.kind)).toContain('request');
     await user.sayAll('crash n1', 'undo');
     expect(await written).toMatchObject({ code: 'unknown' });
     await user.say('run until color = red within 3s');
@@ -126,8 +126,8 @@ describe('TimeTravel', () => {
     const { atMs } = cluster.view();
     await user.sayAll('run until leader', 'run 300ms');
     const second = cluster.view().leader;
-    cluster.time.steer('eventBack');
-    for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.steer('turnBack');
+    cluster.time.control('eventBack');
+    for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.control('turnBack');
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: true } });
     const other = 6 - first - second;
     await user.say(`isolate n${other}`);
@@ -136,7 +136,7 @@ describe('TimeTravel', () => {
     await user.say('run 1s');
     do {
       expect(cluster.view().leader).toBe(0);
-      cluster.time.steer('turnBack');
+      cluster.time.control('turnBack');
     } while (cluster.view().atMs > atMs);
     expect(cluster.view().atMs).toBe(atMs);
   });
@@ -148,7 +148,7 @@ describe('TimeTravel', () => {
     const visitedTimes: number[] = [];
     const electionEvent = user.events.filter(({ text }) => text.includes('⇒ leader')).at(-1);
     for (let steps = 0; steps < 20 && cluster.view().atMs !== electionEvent?.atMs; steps++) {
-      cluster.time.steer('eventBack');
+      cluster.time.control('eventBack');
       visitedTimes.push(cluster.view().atMs);
     }
     expect(visitedTimes.at(-1)).toBe(electionEvent?.atMs);
@@ -185,8 +185,8 @@ describe('TimeTravel', () => {
     expect(cluster.node(1).client).toBe(address);
     socket.write('{"Set":{"key":"color","value":"blue"}}\n');
     const dataEvent = once(socket, 'data');
-    for (let i = 0; i < 5; i++) cluster.time.steer('faster');
-    cluster.time.steer('run');
+    for (let i = 0; i < 5; i++) cluster.time.control('faster');
+    cluster.time.control('run');
     const [response]: unknown[] = await dataEvent;
     expect(String(response)).toContain('"ok"');
     socket.destroy();
@@ -211,6 +211,6 @@ describe('TimeTravel', () => {
     await user.say('run 2s');
     await secondAdd;
     expect(cluster.nodes).toHaveLength(4);
-    expect(executor.history.verdict.contradiction).toBeUndefined();
+    expect(executor.history.status.violation).toBeUndefined();
   });
 });

@@ -124,7 +124,7 @@ describe('a trace', () => {
       await play(executor, 'crash n1; run 1s; undo');
       expect(time.trace()).toEqual(before);
 
-      for (let i = 0; i < 3; i++) time.steer('turnBack');
+      for (let i = 0; i < 3; i++) time.control('turnBack');
       const { atMs } = executor.cluster.view();
       expect(atMs).toBeLessThan(at(before, before.length - 1).atMs);
       await executor.perform({ kind: 'crash', node: 3 });
@@ -135,7 +135,7 @@ describe('a trace', () => {
       const run = await decodeRun(await time.share());
       const copy = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
       try {
-        await copy.play(run);
+        await copy.playSharedRun(run);
       } finally {
         await copy.stop();
       }

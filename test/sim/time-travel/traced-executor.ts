@@ -17,7 +17,7 @@ export async function withExecutor<T>(
     nodes: 3,
     seed: 1,
     isTraced: true,
-    breaker: mutantRegistry,
+    mutantRegistry: mutantRegistry,
     ...setup,
   });
   const executor = new Executor(cluster);
@@ -33,7 +33,7 @@ export async function withExecutor<T>(
 export async function play(executor: Executor, script: string): Promise<void> {
   for (const line of script.split(';')) {
     const parsed = parseCommand(line);
-    if (parsed.kind === 'error') throw new Error(parsed.why);
+    if (parsed.kind === 'error') throw new Error(parsed.message);
     await waitForNextLine(parsed.action, executor.perform(parsed.action));
   }
 }

@@ -57,7 +57,7 @@ class Student {
   }
 
   async step(action: 'event' | 'turn'): Promise<void> {
-    this.cluster.time.steer(action);
+    this.cluster.time.control(action);
     while (this.cluster.view().time?.isRunning === true) await waitForImmediate();
     await waitForImmediate();
   }
@@ -207,9 +207,9 @@ describe('VirtualCluster', () => {
     const { cluster } = await Student.sitDown();
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0, time: { isRunning: false } });
-    cluster.time.steer('run');
+    cluster.time.control('run');
     await until('somebody leads', () => cluster.view().leader !== 0);
-    cluster.time.steer('stop');
+    cluster.time.control('stop');
     const { atMs } = cluster.view();
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(cluster.view().atMs).toBe(atMs);

@@ -22,22 +22,22 @@ function startRun(): VirtualRun {
   const run = new VirtualRun({
     settings: {
       nodes: NODES,
-      founders: NODES,
+      initialMembers: NODES,
       seed: 1,
       cluster: 'test',
       engine: 'memory',
-      run: 1,
+      runNumber: 1,
       eager: [],
       broken: undefined,
     },
     host: createHost(),
     observer: {
-      started: () => undefined,
-      observed: () => undefined,
-      wentDown: () => undefined,
-      submitted: () => undefined,
-      replied: () => undefined,
-      lost: () => undefined,
+      onNodeStarted: () => undefined,
+      onTurnFinished: () => undefined,
+      onNodeDown: () => undefined,
+      onRequestSubmitted: () => undefined,
+      onReply: () => undefined,
+      onRequestLost: () => undefined,
     },
     onResponse: () => undefined,
     logAction: () => undefined,
@@ -62,10 +62,10 @@ function play(run: VirtualRun, from = 0): readonly Position[] {
   const { scheduler } = run;
   const positions: Position[] = [run.position];
   for (let i = from; i < 20; i++) {
-    scheduler.alarm(33.3, () => write(run, i + 1));
+    scheduler.setAlarm(33.3, () => write(run, i + 1));
     scheduler.run((i + 1) * 60 + 0.123);
     if (i === 8) run.perform({ kind: 'crash', node: scheduler.leader });
-    if (i === 10) run.perform({ kind: 'isolate', node: scheduler.up[0]?.id ?? 0 });
+    if (i === 10) run.perform({ kind: 'isolate', node: scheduler.runningNodes[0]?.id ?? 0 });
     if (i === 14) run.perform({ kind: 'heal' });
     positions.push(run.position);
   }
@@ -113,7 +113,7 @@ describe('VirtualRun', () => {
       syncBuiltinESMExports();
     });
     await run.replay(createHost(), run.position);
-    expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.steps / 20);
+    expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.stepCount / 20);
   });
 
   test('replay() rejects a position beyond the recording, and reports where a run has diverged', async () => {

@@ -10,14 +10,14 @@ import { sendLine, until } from '../../cluster/support.ts';
 async function startCluster(): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 3, clientPorts: true });
   onTestFinished(() => cluster.stop());
-  for (let i = 0; i < 3; i++) cluster.time.steer('faster');
+  for (let i = 0; i < 3; i++) cluster.time.control('faster');
   return cluster;
 }
 
 describe('the servers of a VirtualCluster', () => {
   test("serve requests at every node while time runs, and report each other's addresses", async () => {
     const cluster = await startCluster();
-    cluster.time.steer('run');
+    cluster.time.control('run');
     const client = await connect(cluster.nodes.map((node) => node.client));
     onTestFinished(() => client.close());
     await client.set('color', 'red');
@@ -34,7 +34,7 @@ describe('the servers of a VirtualCluster', () => {
 
   test('reject an oversized request, and the run can still be shared', async () => {
     const cluster = await startCluster();
-    cluster.time.steer('run');
+    cluster.time.control('run');
     const large = 'x'.repeat(LIMITS.requestBytesMax);
     const server = at(cluster.nodes, 0).client;
     expect(await sendLine(server, { Cas: { key: 'k', expected: large, value: large } })).toMatchObject({
@@ -46,7 +46,7 @@ describe('the servers of a VirtualCluster', () => {
 
   test('keep working after a client has added a member that is not running', async () => {
     const cluster = await startCluster();
-    cluster.time.steer('run');
+    cluster.time.control('run');
     const server = at(cluster.nodes, 0).client;
     const addition = { AddNode: { server: { node_id: 4, addr: '127.0.0.1:8004' } } };
     expect(await sendLine(server, addition)).toMatchObject({ status: 'ok' });
@@ -56,17 +56,17 @@ describe('the servers of a VirtualCluster', () => {
 
   test('fail at once with `paused` while time is stopped, and clients do not retry', async () => {
     const cluster = await startCluster();
-    cluster.time.steer('run');
+    cluster.time.control('run');
     await until('somebody leads', () => cluster.view().leader !== 0);
     const client = await connect(cluster.nodes.map((node) => node.client));
     onTestFinished(() => client.close());
     await client.set('color', 'red');
-    cluster.time.steer('stop');
+    cluster.time.control('stop');
     const beforeMs = performance.now();
     await expect(client.set('color', 'blue')).rejects.toMatchObject({ code: 'paused' });
     await expect(client.getText('color')).rejects.toThrow(/press Space/);
     expect(performance.now() - beforeMs).toBeLessThan(2000);
-    cluster.time.steer('run');
+    cluster.time.control('run');
     expect(await client.getText('color')).toBe('red');
   });
 });

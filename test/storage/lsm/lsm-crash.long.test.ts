@@ -4,7 +4,12 @@ import { describe, expect, test } from 'vitest';
 
 import { StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { type CrashFileSystem, type Errno, type Intercept, PowerCut } from '../../../src/sim/engine/disk.ts';
+import {
+  type CrashFileSystem,
+  type Errno,
+  type CallInterceptor,
+  PowerCut,
+} from '../../../src/sim/engine/disk.ts';
 import type { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {
@@ -73,7 +78,8 @@ function createBaseDisk(): CrashFileSystem {
   const fs = newDisk();
   fs.makeDirectory(DIRECTORY);
   fs.syncDirectory('data');
-  for (const [name, text] of BASE_FILES) fs.poke(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
+  for (const [name, text] of BASE_FILES)
+    fs.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return fs;
 }
 
@@ -82,7 +88,8 @@ function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   copy.makeDirectory(DIRECTORY);
   copy.syncDirectory('data');
-  for (const [name, text] of captureImage(fs)) copy.poke(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
+  for (const [name, text] of captureImage(fs))
+    copy.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return copy;
 }
 
@@ -151,7 +158,7 @@ function recover(fs: CrashFileSystem): Contents {
   expect(JSON.stringify(readContents(reopenedStore))).toBe(JSON.stringify(contents));
   reopenedStore.close();
   expect(captureImage(fs)).toEqual(image);
-  expect(fs.openFiles).toBe(0);
+  expect(fs.openFileCount).toBe(0);
   return contents;
 }
 
@@ -167,7 +174,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     run(store);
     const contents = readContents(store);
     store.close();
-    return { contents, calls: fs.calls };
+    return { contents, calls: fs.callCount };
   })();
 
   /** The state at the start of a flush, when all versions are put and none of them is durable. */
@@ -199,7 +206,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     expect(Math.min(seen.old, seen.new)).toBeGreaterThan(5);
   });
 
-  const errors: readonly (readonly [string, (n: number) => Intercept])[] = (
+  const errors: readonly (readonly [string, (n: number) => CallInterceptor])[] = (
     ['EIO', 'ENOSPC', 'EMFILE'] as const
   ).flatMap((errno: Errno) => [
     [`${errno} once`, (n: number) => nthCall(n, { kind: 'error', errno })] as const,
@@ -238,7 +245,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       }
       if (random.chance(0.5)) {
         store?.close();
-        expect(fs.openFiles, `call ${n}`).toBe(0);
+        expect(fs.openFileCount, `call ${n}`).toBe(0);
       }
       const contents = recoverCached(
         random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),

@@ -66,7 +66,7 @@ describe('LsmStore', () => {
       reopenedStore.close();
       expect(captureImage(fs)).toEqual(image);
     }
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('opening removes orphans and temporary files, and rejects foreign files', () => {
@@ -81,10 +81,10 @@ describe('LsmStore', () => {
       'incoming-x.part',
       '.DS_Store',
     ])
-      fs.poke(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
+      fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
     openStore(fs).close();
     expect(captureImage(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
-    fs.poke(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));
+    fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));
     expect(() => openStore(fs)).toThrow(
       new StorageError('Cannot open tree "data/lsm": "notes.txt" does not belong there; move it away'),
     );
@@ -114,7 +114,7 @@ describe('LsmStore', () => {
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
     // The truncated manifest is valid, and describes a tree that was never saved.
-    fs.poke(path, fs.peek(path).slice(0, baseBytes));
+    fs.overwriteFile(path, fs.peekFile(path).slice(0, baseBytes));
     openWithOrphans(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
     action(fs);
@@ -158,15 +158,15 @@ describe('LsmStore', () => {
     save(store, { index: 7, term: 2 }, ['{"a":1}', 'é']);
     store.close();
     const name = fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
-    const bytes = fs.peek(`${DIRECTORY}/${name}`);
+    const bytes = fs.peekFile(`${DIRECTORY}/${name}`);
     for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
       const flipped = bytes.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      fs.poke(`${DIRECTORY}/${name}`, flipped);
+      fs.overwriteFile(`${DIRECTORY}/${name}`, flipped);
       expect(() => openStore(fs), `bit ${bit}`).toThrow(CorruptionError);
     }
     for (let length = 0; length < bytes.length; length++) {
-      fs.poke(`${DIRECTORY}/${name}`, bytes.slice(0, length));
+      fs.overwriteFile(`${DIRECTORY}/${name}`, bytes.slice(0, length));
       expect(() => openStore(fs), `length ${length}`).toThrow(CorruptionError);
     }
   });
@@ -176,13 +176,13 @@ describe('LsmStore', () => {
     const store = openStore(fs);
     save(store, { index: 7, term: 2 }, ['first']);
     const state = (): string => fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
-    const first = fs.peek(`${DIRECTORY}/${state()}`);
+    const first = fs.peekFile(`${DIRECTORY}/${state()}`);
     store.close();
     const other = newDisk();
     const second = openStore(other);
     save(second, { index: 7, term: 2 }, ['other']);
     second.close();
-    other.poke(`${DIRECTORY}/${state()}`, first);
+    other.overwriteFile(`${DIRECTORY}/${state()}`, first);
     expect(() => openStore(other)).toThrow('its size or checksum is not the expected one');
   });
 });
@@ -365,12 +365,12 @@ describe('compaction', () => {
       { rounds: 2 },
     );
     const victim = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
-    const bytes = fs.peek(`${DIRECTORY}/${victim}`);
+    const bytes = fs.peekFile(`${DIRECTORY}/${victim}`);
     bytes[40] = (bytes[40] ?? 0) ^ 4;
     writeRandomVersions(writer, new Random('more'), { count: 60 });
     save(store, { index: index + 1, term: 1 });
     store.close();
-    fs.poke(`${DIRECTORY}/${victim}`, bytes);
+    fs.overwriteFile(`${DIRECTORY}/${victim}`, bytes);
     const reopenedStore = openStore(fs, { ...TINY, level0Tables: 3 });
     const before = fs.list(DIRECTORY);
     const broken = new RegExp(

@@ -86,7 +86,9 @@ export function openWithOrphans(
 
 export function captureImage(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
-    fs.list(DIRECTORY).map((name) => [name, Buffer.from(fs.peek(`${DIRECTORY}/${name}`)).toString('latin1')]),
+    fs
+      .list(DIRECTORY)
+      .map((name) => [name, Buffer.from(fs.peekFile(`${DIRECTORY}/${name}`)).toString('latin1')]),
   );
 }
 

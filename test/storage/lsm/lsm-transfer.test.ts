@@ -66,10 +66,10 @@ describe('sending and receiving', () => {
     expect([source.totalBytes, source.crc32]).toEqual([right.totalBytes, right.crc32]);
     expect(reads.count).toBe(0);
     const victim = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
-    const bytes = fs.peek(`${DIRECTORY}/${victim}`);
+    const bytes = fs.peekFile(`${DIRECTORY}/${victim}`);
     const damaged = bytes.slice();
     damaged[bytes.length - 1] = (damaged[bytes.length - 1] ?? 0) ^ 1;
-    fs.poke(`${DIRECTORY}/${victim}`, damaged);
+    fs.overwriteFile(`${DIRECTORY}/${victim}`, damaged);
     let error: unknown;
     let sent = 0;
     try {
@@ -114,9 +114,9 @@ describe('sending and receiving', () => {
     readParts(source);
     const victim = fs.list(DIRECTORY).find((name) => name.endsWith('.sst')) ?? expect.fail();
     const path = `${DIRECTORY}/${victim}`;
-    const bytes = fs.peek(path).slice();
+    const bytes = fs.peekFile(path).slice();
     bytes[100] = (bytes[100] ?? 0) ^ 1;
-    fs.poke(path, bytes);
+    fs.overwriteFile(path, bytes);
     expect(() => readParts(source)).toThrow(
       `Cannot send "${path}": the bytes from 0 on have changed since they were verified`,
     );
@@ -175,9 +175,9 @@ describe('sending and receiving', () => {
     const arrived = fs.list(DIRECTORY).filter((name) => !before.has(name) && name.endsWith('.sst'));
     expect(arrived.length).toBe(countTablesPerLevel(from).reduce((sum, count) => sum + count, 0));
     const victim = `${DIRECTORY}/${arrived[1] ?? ''}`;
-    const bytes = fs.peek(victim);
+    const bytes = fs.peekFile(victim);
     bytes[5] = (bytes[5] ?? 0) ^ 1;
-    fs.poke(victim, bytes);
+    fs.overwriteFile(victim, bytes);
     expect(verifyIncoming(incoming)).toBe('damaged');
     incoming.discard();
     expect(new Set(fs.list(DIRECTORY))).toEqual(before);
@@ -272,7 +272,7 @@ describe('sending and receiving', () => {
         for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
         source.close();
         expect(verifyIncoming(incoming)).toBe('whole');
-        fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
+        fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
         let isInstalled = true;
         try {
           store.install(incoming);

@@ -69,12 +69,12 @@ function writeManifest(count: number, editBytesMax?: number): CrashFileSystem {
 
 function createDisk(files: ReadonlyMap<string, Uint8Array>): CrashFileSystem {
   const fs = newDirectory();
-  for (const [name, bytes] of files) fs.poke(`${DIRECTORY}/${name}`, bytes);
+  for (const [name, bytes] of files) fs.overwriteFile(`${DIRECTORY}/${name}`, bytes);
   return fs;
 }
 
 function readFiles(fs: CrashFileSystem): ReadonlyMap<string, Uint8Array> {
-  return new Map(fs.list(DIRECTORY).map((name) => [name, fs.peek(`${DIRECTORY}/${name}`)]));
+  return new Map(fs.list(DIRECTORY).map((name) => [name, fs.peekFile(`${DIRECTORY}/${name}`)]));
 }
 
 function readState(fs: CrashFileSystem): TreeState {
@@ -308,7 +308,7 @@ describe('Manifest, power cuts and failures', () => {
         for (let n = 1, calls = Infinity; n <= calls; n++) {
           for (let seed = 0; seed < 4; seed++) {
             const fs = newDirectory();
-            const start = fs.calls;
+            const start = fs.callCount;
             const nth = nthCall(start + n, fault);
             fs.intercept = (call) => {
               if (fault.kind === 'shortWrite' && call.kind !== 'write') return undefined;
@@ -316,7 +316,7 @@ describe('Manifest, power cuts and failures', () => {
               return nth(call);
             };
             const done = appendUntilFault(fs, editBytesMax);
-            if (done === 6) calls = Math.min(calls, fs.calls - start);
+            if (done === 6) calls = Math.min(calls, fs.callCount - start);
             fs.intercept = undefined;
             const random = new Random(`${n}/${seed}`);
             const isRestart = seed === 2 && fault.kind !== 'powerCut';
@@ -346,7 +346,7 @@ describe('Manifest, power cuts and failures', () => {
         const fs = newDirectory();
         const manifest = open(fs);
         manifest.append(edit(1));
-        fs.intercept = nthCall(fs.calls + n, fault);
+        fs.intercept = nthCall(fs.callCount + n, fault);
         let isFailed = false;
         try {
           manifest.append(edit(2));

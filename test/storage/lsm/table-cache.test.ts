@@ -39,7 +39,7 @@ function writeTestTables(count: number): {
 }
 
 function createCache(fs: CrashFileSystem, openTablesMax: number, blocks = new BlockCache(0)): TableCache {
-  fs.poke('reserve', new Uint8Array(0));
+  fs.overwriteFile('reserve', new Uint8Array(0));
   const openReserve = (): File => fs.open('reserve', 'read');
   return new TableCache({ fs, directory: 'tables', blocks, openTablesMax, openReserve });
 }
@@ -85,7 +85,7 @@ describe('the block cache', () => {
     const cache = new BlockCache(6000);
     const open = metas.map((meta) => openTable(fs, meta, cache));
     const random = new Random(1);
-    const { calls } = fs;
+    const { callCount } = fs;
     for (let i = 0; i < 500; i++) {
       const which = randomBelow(random, 4);
       const expectedVersion = at(createVersions(50, String(which)), randomBelow(random, 50));
@@ -93,7 +93,7 @@ describe('the block cache', () => {
       expect(found === undefined ? [] : plain([found])).toEqual(plain([expectedVersion]));
       expect(cache.bytes).toBeLessThanOrEqual(6000);
     }
-    expect(fs.calls - calls).toBeGreaterThan(100);
+    expect(fs.callCount - callCount).toBeGreaterThan(100);
   });
 
   test('serves repeated reads from memory', () => {
@@ -101,10 +101,10 @@ describe('the block cache', () => {
     const cache = new BlockCache(2 ** 20);
     const table = openTable(fs, at(metas, 0), cache);
     table.get('000007', 99);
-    const { calls } = fs;
+    const { callCount } = fs;
     table.get('000007', 99);
     table.get('000008', 99);
-    expect(fs.calls).toBe(calls);
+    expect(fs.callCount).toBe(callCount);
   });
 
   test('keeps blocks that are in use rather than those of a long scan', () => {
@@ -113,9 +113,9 @@ describe('the block cache', () => {
     table.get('k00500', 9999);
     table.get('k00500', 9999);
     for (const version of table.scan()) expect(version.revision).toBeGreaterThan(0);
-    const { calls } = fs;
+    const { callCount } = fs;
     table.get('k00500', 9999);
-    expect(fs.calls).toBe(calls);
+    expect(fs.callCount).toBe(callCount);
   });
 
   test('frees the blocks of a closed table', () => {
@@ -162,7 +162,7 @@ describe('the table cache', () => {
         expect(plain([run.next().value ?? put('', 1)])).toEqual(
           plain([at(createVersions(50, String(which)), i)]),
         );
-        expect(fs.openFiles, 'and the reserve').toBeLessThanOrEqual(3);
+        expect(fs.openFileCount, 'and the reserve').toBeLessThanOrEqual(3);
       });
     }
     cache.close();
@@ -172,19 +172,19 @@ describe('the table cache', () => {
     const { fs, metas } = writeTestTables(3);
     const cache = createCache(fs, 9);
     const held = addTables(cache, metas);
-    const filesMax = fs.openFiles;
+    const filesMax = fs.openFileCount;
     fs.intercept = ({ kind }) =>
-      kind === 'open' && fs.openFiles >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
+      kind === 'open' && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
     for (const [i, table] of [...held, ...held].entries()) {
       const key = `${i % 3}00007`;
       expect(table.get(key, 99)?.key).toBe(key);
-      expect(fs.openFiles).toBe(filesMax);
+      expect(fs.openFileCount).toBe(filesMax);
     }
     // The cache keeps a descriptor in reserve even when no table is left.
     for (const { number } of metas) cache.remove(number);
-    expect(fs.openFiles).toBe(filesMax);
+    expect(fs.openFileCount).toBe(filesMax);
     cache.close();
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('removes a table with its file and its blocks', () => {
@@ -195,7 +195,7 @@ describe('the table cache', () => {
     expect([...(table?.scan() ?? [])]).toHaveLength(50);
     cache.remove(1);
     expect([cache.has(1), cache.has(2), fs.list('tables')]).toEqual([false, true, ['000002.sst']]);
-    expect([blocks.bytes, fs.openFiles]).toEqual([0, 1]);
+    expect([blocks.bytes, fs.openFileCount]).toEqual([0, 1]);
     expect(() => table?.get('000007', 99)).toThrow('The table is closed');
   });
 
@@ -204,7 +204,7 @@ describe('the table cache', () => {
     const cache = createCache(fs, 9);
     for (const table of addTables(cache, metas)) table.get('000007', 99);
     cache.close();
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
     expect(fs.list('tables')).toEqual(['000001.sst', '000002.sst']);
   });
 });

@@ -54,7 +54,7 @@ function createExample(seed: number): Example {
     version.version === 0 ? version : { ...version, value: 'v'.repeat(randomBelow(random, 90)) },
   );
   const meta = writeVersions(fs, versions, { blockBytes: 700 });
-  return { versions, meta, bytes: fs.peek(PATH) };
+  return { versions, meta, bytes: fs.peekFile(PATH) };
 }
 
 function createTable(bytes: Uint8Array, meta: TableMeta): Table {
@@ -167,7 +167,7 @@ describe('a damaged table', () => {
     const versions = Array.from({ length: 4 }, (_, i) => put('same', 9 - i, `${i}`.repeat(300)));
     const fs = newDirectory();
     const meta = writeVersions(fs, versions, { blockBytes: 300 });
-    const bytes = fs.peek(PATH).slice();
+    const bytes = fs.peekFile(PATH).slice();
     const blockBytes = bytes.indexOf('1'.charCodeAt(0)) - bytes.indexOf('0'.charCodeAt(0));
     bytes.copyWithin(blockBytes, 0, blockBytes);
     expect(() => createTable(bytes, meta).get('same', 8)).toThrow(
@@ -179,7 +179,7 @@ describe('a damaged table', () => {
     const [fs, other] = [newDirectory(), newDirectory()];
     const meta = writeVersions(fs, [put('a', 1, 'mine')]);
     writeVersions(other, [put('a', 2, 'your')]);
-    const bytes = other.peek(PATH);
+    const bytes = other.peekFile(PATH);
     expect(bytes.length).toBe(meta.bytes);
     expect(() => createTable(bytes, meta).get('a', 9)).toThrow(/revisionMin is 2, expected 1$/);
   });

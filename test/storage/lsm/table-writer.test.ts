@@ -81,9 +81,9 @@ describe('a table writer', () => {
   test('does not overwrite an existing table', () => {
     const fs = newDirectory();
     writeVersions(fs, [put('a', 1)]);
-    const before = fs.peek('tables/000001.sst');
+    const before = fs.peekFile('tables/000001.sst');
     expect(() => writeVersions(fs, [put('b', 2)])).toThrow(StorageError);
-    expect(fs.peek('tables/000001.sst')).toEqual(before);
+    expect(fs.peekFile('tables/000001.sst')).toEqual(before);
   });
 
   test('estimates the size of the table', () => {

@@ -78,6 +78,6 @@ describe('a table', () => {
       versions: 5,
       obsolete: 3,
     });
-    expect(meta.bytes).toBe(fs.peek('tables/000042.sst').length);
+    expect(meta.bytes).toBe(fs.peekFile('tables/000042.sst').length);
   });
 });

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { StorageError, getErrorCode } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
-import type { CrashFileSystem, Intercept } from '../../../src/sim/engine/disk.ts';
+import type { CrashFileSystem, CallInterceptor } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { newDisk, openWal, put, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
@@ -21,7 +21,7 @@ function cutPowerAtEveryCall(
     for (let seed = 0; seed < 12; seed++) {
       const fs = setUp();
       let step = 'start';
-      fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
+      fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
         scenario(fs, (reached) => (step = reached));
         isDone = true;
@@ -159,7 +159,7 @@ describe('Wal, power cut at every call', () => {
   test('a segment that was torn at creation and removed does not reappear after new records', () => {
     for (let seed = 0; seed < 100; seed++) {
       const before = createFiveSegments();
-      before.poke('wal/000006.wal', new Uint8Array(3));
+      before.overwriteFile('wal/000006.wal', new Uint8Array(3));
       const { wal } = openWal(before);
       put(wal, '6'.repeat(1000));
       const after = before.crash(new Random(`torn creation/${seed}`));
@@ -264,8 +264,8 @@ class Torture {
     }
   }
 
-  #nextFault(): Intercept {
-    const faultCall = this.#fs.calls + this.#random.int(1, 80);
+  #nextFault(): CallInterceptor {
+    const faultCall = this.#fs.callCount + this.#random.int(1, 80);
     if (this.#random.chance(0.7)) return nthCall(faultCall, { kind: 'powerCut' });
     if (this.#random.chance(0.4)) {
       // A full disk may accept part of a record, and may even fail to truncate the file.
@@ -283,10 +283,10 @@ class Torture {
   }
 
   /** The power or a sync may also fail while the log is being opened. */
-  #nextFaultOfOpening(): Intercept | undefined {
+  #nextFaultOfOpening(): CallInterceptor | undefined {
     if (this.#random.chance(0.7)) return undefined;
     if (this.#random.chance(0.7))
-      return nthCall(this.#fs.calls + this.#random.int(1, 12), { kind: 'powerCut' });
+      return nthCall(this.#fs.callCount + this.#random.int(1, 12), { kind: 'powerCut' });
     return (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
   }
 

@@ -35,9 +35,9 @@ function createThreeSegments(): {
 }
 
 function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
-  const bytes = fs.peek(path);
+  const bytes = fs.peekFile(path);
   bytes[offset] = (bytes[offset] ?? 0) ^ 4;
-  fs.poke(path, bytes);
+  fs.overwriteFile(path, bytes);
 }
 
 /** Summarizes the records before and after the damage, or returns undefined if the log cannot be salvaged. */
@@ -90,7 +90,7 @@ describe('findDamage()', () => {
   test('notices records that are missing at the end of a segment', () => {
     const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('c2') ?? 0;
-    fs.poke('wal/000002.wal', fs.peek('wal/000002.wal').slice(0, offset));
+    fs.overwriteFile('wal/000002.wal', fs.peekFile('wal/000002.wal').slice(0, offset));
     expect(summarizeDamage(fs)).toEqual([
       { segment: 2, offset },
       ['a1', 'b1', 'c1', 'a2', 'b2'],
@@ -103,11 +103,12 @@ describe('findDamage()', () => {
       const { fs, offsets } = createThreeSegments();
       flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
       if (damageKind === 'lastRecord') flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
-      const bytes = fs.peek('wal/000003.wal');
-      if (damageKind === 'trailingBytes') fs.poke('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
+      const bytes = fs.peekFile('wal/000003.wal');
+      if (damageKind === 'trailingBytes')
+        fs.overwriteFile('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
       if (damageKind === 'headerOnly') {
         flipBit(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + 15);
-        fs.poke('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
+        fs.overwriteFile('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
       }
       expect(() => openWal(fs), damageKind).toThrow(CorruptionError);
       expect(summarizeDamage(fs), damageKind).toBeUndefined();
@@ -126,7 +127,7 @@ describe('findDamage()', () => {
     const { fs: intactDisk, offsets } = createThreeSegments();
     const all = recoverTexts(intactDisk);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
-      const size = intactDisk.peek(`wal/${name}`).length;
+      const size = intactDisk.peekFile(`wal/${name}`).length;
       const end = name === '000003.wal' ? (offsets.get('c3') ?? 0) : size;
       for (let offset = 0; offset < end; offset++) {
         const fs = crashWorstCase(createThreeSegments().fs);
@@ -151,20 +152,21 @@ describe('quarantineDamage()', () => {
   test('keeps at most eight removed segments for inspection', () => {
     const { fs } = createThreeSegments();
     fs.makeDirectory('damaged');
-    for (let number = 1; number <= 9; number++) fs.poke(`damaged/00000${number}.wal`, new Uint8Array(1));
-    const originalBytes = fs.peek('wal/000002.wal');
+    for (let number = 1; number <= 9; number++)
+      fs.overwriteFile(`damaged/00000${number}.wal`, new Uint8Array(1));
+    const originalBytes = fs.peekFile('wal/000002.wal');
     quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 40 }));
     expect(fs.list('wal')).toEqual(['000001.wal', '000002.wal']);
-    expect(fs.peek('wal/000002.wal')).toEqual(originalBytes.slice(0, 40));
+    expect(fs.peekFile('wal/000002.wal')).toEqual(originalBytes.slice(0, 40));
     expect(fs.list('damaged')).toHaveLength(8);
-    expect(fs.peek('damaged/000002.wal')).toEqual(originalBytes);
+    expect(fs.peekFile('damaged/000002.wal')).toEqual(originalBytes);
   });
 
   test('works when there is no space for the copy', () => {
     const { fs } = createThreeSegments();
     fs.capacityBytes = fs.usedBytes;
     quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 41 }));
-    expect(fs.peek('wal/000002.wal')).toHaveLength(41);
+    expect(fs.peekFile('wal/000002.wal')).toHaveLength(41);
   });
 
   test('can be completed by a second call after a power cut at any point', () => {
@@ -172,7 +174,7 @@ describe('quarantineDamage()', () => {
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {
         const { fs } = createThreeSegments();
-        fs.intercept = nthCall(fs.calls + n, { kind: 'powerCut' });
+        fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
         try {
           quarantineDamage(fs, createQuarantineOptions({ ...place, offset }));
           expect(n).toBeGreaterThan(5);

@@ -27,7 +27,7 @@ describe('a log that is extended in advance', () => {
     const sizes = new Set<number>();
     for (let i = 0; i < 100; i++) {
       wal.append(1, 0, [new Uint8Array(50_000).fill(7)]);
-      const { length } = fs.peek(FIRST);
+      const { length } = fs.peekFile(FIRST);
       expect(length).toBeGreaterThanOrEqual(wal.bytes);
       expect(length - wal.bytes).toBeLessThanOrEqual(2 ** 20);
       sizes.add(length);
@@ -36,21 +36,21 @@ describe('a log that is extended in advance', () => {
     expect(fs.usedBytes).toBe(wal.bytes);
     const { bytes } = wal;
     wal.roll();
-    expect(crashWorstCase(fs).peek(FIRST)).toHaveLength(bytes);
+    expect(crashWorstCase(fs).peekFile(FIRST)).toHaveLength(bytes);
   });
 
   test('detects that the file was replaced by an older copy of any size, even before the first write', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     put(wal, 'a');
-    const copy = new Uint8Array(fs.peek(FIRST));
+    const copy = new Uint8Array(fs.peekFile(FIRST));
     put(wal, 'b');
     wal.close();
     const reopenedWal = openWal(fs).wal;
     expect(reopenedWal.isInPlace).toBe(true);
     fs.rename(FIRST, 'wal/aside');
     expect(() => reopenedWal.isInPlace).toThrow(/ENOENT/);
-    fs.poke(FIRST, concatBytes([copy, new Uint8Array(1000)]));
+    fs.overwriteFile(FIRST, concatBytes([copy, new Uint8Array(1000)]));
     expect(reopenedWal.isInPlace).toBe(false);
   });
 
@@ -61,7 +61,7 @@ describe('a log that is extended in advance', () => {
     for (const text of ['a', 'b', 'c']) {
       put(wal, text);
       wal.sync();
-      expect(fs.peek(FIRST)).toHaveLength(wal.bytes);
+      expect(fs.peekFile(FIRST)).toHaveLength(wal.bytes);
     }
     wal.close();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b', 'c']);
@@ -78,32 +78,32 @@ describe('a log that is extended in advance', () => {
         expect(cut).toEqual(
           tail === garbage ? { segment: 1, offset: intactBytes.length, bytes: tail.length } : undefined,
         );
-        expect([wal.bytes, crashWorstCase(fs).peek(FIRST)]).toEqual([intactBytes.length, intactBytes]);
+        expect([wal.bytes, crashWorstCase(fs).peekFile(FIRST)]).toEqual([intactBytes.length, intactBytes]);
       }
     }
   });
 
   test('in a finished segment, zeros in place of the last records are corruption, but zeros after them are unused space', () => {
     const fs = createThreeSegments();
-    const intactBytes = fs.peek('wal/000002.wal');
+    const intactBytes = fs.peekFile('wal/000002.wal');
     const secondRecord = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a2'.length;
     for (const start of [SEGMENT_HEADER_BYTES, secondRecord]) {
-      fs.poke('wal/000002.wal', intactBytes.slice().fill(0, start));
+      fs.overwriteFile('wal/000002.wal', intactBytes.slice().fill(0, start));
       expect(() => openWal(fs)).toThrow(
         `"wal/000002.wal": damaged at offset ${start}: its size is ${start} bytes, expected ${intactBytes.length}`,
       );
     }
-    fs.poke('wal/000002.wal', concatBytes([intactBytes, new Uint8Array(100)]));
+    fs.overwriteFile('wal/000002.wal', concatBytes([intactBytes, new Uint8Array(100)]));
     expect(recoverTexts(fs)).toHaveLength(6);
   });
 
   test('findDamage() continues past the trailing zeros of a segment, and does not take them for the newest record', () => {
     const fs = createThreeSegments();
     for (const name of ['000002.wal', '000003.wal'])
-      fs.poke(`wal/${name}`, concatBytes([fs.peek(`wal/${name}`), new Uint8Array(100)]));
-    const damaged = fs.peek(FIRST);
+      fs.overwriteFile(`wal/${name}`, concatBytes([fs.peekFile(`wal/${name}`), new Uint8Array(100)]));
+    const damaged = fs.peekFile(FIRST);
     damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
-    fs.poke(FIRST, damaged);
+    fs.overwriteFile(FIRST, damaged);
     const { place, before, newest } = defined(findDamage(fs, 'wal'), 'damage');
     expect([place.segment, decodeTexts(before), decodeTexts(newest)]).toEqual([
       1,

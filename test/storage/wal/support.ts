@@ -42,7 +42,7 @@ export function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 /** Creates a disk with a durable segment file for each given name and its bytes. */
 export function createDiskWithSegments(segments: Readonly<Record<string, Uint8Array>>): CrashFileSystem {
   const fs = newDisk();
-  for (const [name, bytes] of Object.entries(segments)) fs.poke(`wal/${name}`, bytes);
+  for (const [name, bytes] of Object.entries(segments)) fs.overwriteFile(`wal/${name}`, bytes);
   return fs;
 }
 
@@ -55,7 +55,7 @@ export function buildSegment(groups: readonly (readonly string[])[]): Uint8Array
     wal.sync();
   }
   wal.close();
-  return fs.peek('wal/000001.wal');
+  return fs.peekFile('wal/000001.wal');
 }
 
 /** Creates three segments with two records each: a1 b1, a2 b2, a3 b3. */

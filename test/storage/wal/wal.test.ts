@@ -72,7 +72,7 @@ describe('Wal', () => {
     expect(decodeTexts(records.slice(0, 2))).toEqual(['onetwo', '']);
     expect(records[2]?.payload.length).toBe(3_000_000);
     expect(records[2]?.payload.every((byte) => byte === 9)).toBe(true);
-    expect(wal.bytes).toBe(fs.peek(FIRST).length);
+    expect(wal.bytes).toBe(fs.peekFile(FIRST).length);
   });
 
   test('sync() makes records durable with one sync call, or none when there is nothing new', () => {
@@ -101,7 +101,7 @@ describe('Wal', () => {
       wal.close();
     }
     expect(recoverTexts(fs)).toEqual(['a', 'b', 'c']);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('shouldRoll, roll() and removeBefore() move the log forward', () => {
@@ -127,7 +127,7 @@ describe('Wal', () => {
     wal.removeBefore(1);
     expect(wal.bytes).toBe(before);
     wal.removeBefore(3);
-    expect([wal.firstSegment, wal.bytes]).toEqual([3, fs.peek('wal/000003.wal').length]);
+    expect([wal.firstSegment, wal.bytes]).toEqual([3, fs.peekFile('wal/000003.wal').length]);
     wal.close();
     const after = crashWorstCase(fs);
     expect(after.list('wal')).toEqual(['000003.wal']);
@@ -142,7 +142,7 @@ describe('Wal', () => {
     wal.close();
     // This simulates a log that has run for years, and whose first million segments are gone.
     fs.remove(FIRST);
-    fs.poke('wal/999999.wal', encodeSegmentHeader(999_999, 0));
+    fs.overwriteFile('wal/999999.wal', encodeSegmentHeader(999_999, 0));
     ({ wal } = openWal(fs));
     put(wal, 'a');
     wal.roll();
@@ -211,7 +211,7 @@ describe('Wal.open() and torn tails', () => {
         `^Cannot open segment "wal/000001.wal": damaged at offset ${hole}: checksum is .*; the record at offset ${witness} shows that it was durable$`,
       ),
     );
-    expect(fs.peek(FIRST)).toEqual(bytesWithHole);
+    expect(fs.peekFile(FIRST)).toEqual(bytesWithHole);
   });
 
   test('records inside a payload are not taken for log records, even when the outer record is torn', () => {
@@ -224,7 +224,7 @@ describe('Wal.open() and torn tails', () => {
     wal.append(1, 0, [inner.subarray(SEGMENT_HEADER_BYTES), inner]);
     wal.sync();
     wal.close();
-    const bytes = fs.peek(FIRST);
+    const bytes = fs.peekFile(FIRST);
     const damaged = bytes.slice();
     damaged[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 1] = 0; // This damages the length of the outer record.
     expect(decodeTexts(openWal(createDiskWithSegments({ '000001.wal': damaged })).records)).toEqual(['a']);
@@ -232,14 +232,14 @@ describe('Wal.open() and torn tails', () => {
 
   test('a segment that was torn during its creation is removed, and appends go to the previous segment', () => {
     const fs = createThreeSegments();
-    const header = encodeSegmentHeader(4, fs.peek('wal/000003.wal').length);
+    const header = encodeSegmentHeader(4, fs.peekFile('wal/000003.wal').length);
     for (let length = 0; length < header.length; length++) {
       for (const tail of [
         header.slice(0, length),
         concatBytes([header.slice(0, length), new Uint8Array(24 - length)]),
       ]) {
         const disk = createThreeSegments();
-        disk.poke('wal/000004.wal', tail);
+        disk.overwriteFile('wal/000004.wal', tail);
         const { wal, cut } = openWal(disk);
         expect(wal.segment).toBe(3);
         expect(cut).toEqual({ segment: 4, offset: 0, bytes: tail.length });
@@ -255,10 +255,10 @@ describe('Wal.open() and torn tails', () => {
   test('opening twice changes nothing', () => {
     const fs = createDiskWithSegments({ '000001.wal': buildSegment([['a'], ['b']]).slice(0, -1) });
     expect(recoverTexts(fs)).toEqual(['a']);
-    const image = fs.peek(FIRST);
+    const image = fs.peekFile(FIRST);
     expect(recoverTexts(fs)).toEqual(['a']);
-    expect(fs.peek(FIRST)).toEqual(image);
-    expect(fs.hasPending).toBe(false);
+    expect(fs.peekFile(FIRST)).toEqual(image);
+    expect(fs.hasPendingChanges).toBe(false);
   });
 });
 
@@ -288,24 +288,24 @@ describe('Wal.open() and damage', () => {
     const fs = createThreeSegments();
     const names = ['000001.wal', '000002.wal'];
     for (const name of names) {
-      const intactBytes = fs.peek(`wal/${name}`);
+      const intactBytes = fs.peekFile(`wal/${name}`);
       for (let bit = 0; bit < intactBytes.length * 8; bit++) {
-        fs.poke(`wal/${name}`, flipBit(intactBytes, bit));
+        fs.overwriteFile(`wal/${name}`, flipBit(intactBytes, bit));
         expect(() => openWal(fs), `${name} bit ${bit}`).toThrow(CorruptionError);
       }
-      fs.poke(`wal/${name}`, intactBytes);
+      fs.overwriteFile(`wal/${name}`, intactBytes);
     }
     expect(recoverTexts(fs)).toHaveLength(6);
   });
 
   test('a segment that is not the last, cut at any length or made longer, is corruption', () => {
     const fs = createThreeSegments();
-    const intactBytes = fs.peek('wal/000002.wal');
+    const intactBytes = fs.peekFile('wal/000002.wal');
     for (let length = 0; length < intactBytes.length; length++) {
-      fs.poke('wal/000002.wal', intactBytes.slice(0, length));
+      fs.overwriteFile('wal/000002.wal', intactBytes.slice(0, length));
       expect(() => openWal(fs), `length ${length}`).toThrow(CorruptionError);
     }
-    fs.poke('wal/000002.wal', concatBytes([intactBytes, Uint8Array.of(0, 1)]));
+    fs.overwriteFile('wal/000002.wal', concatBytes([intactBytes, Uint8Array.of(0, 1)]));
     expect(() => openWal(fs)).toThrow(/"wal\/000002.wal": damaged at offset/);
   });
 
@@ -318,15 +318,15 @@ describe('Wal.open() and damage', () => {
 
   test('a segment under the name of another is corruption', () => {
     const fs = createThreeSegments();
-    fs.poke('wal/000004.wal', fs.peek('wal/000003.wal'));
+    fs.overwriteFile('wal/000004.wal', fs.peekFile('wal/000003.wal'));
     expect(() => openWal(fs)).toThrow(/"wal\/000004.wal": damaged at offset 0: its header names segment 3/);
   });
 
   test('a record copied from another segment is invalid', () => {
     const fs = createThreeSegments();
-    const bytes = fs.peek('wal/000003.wal');
-    bytes.set(fs.peek('wal/000002.wal').subarray(SEGMENT_HEADER_BYTES), SEGMENT_HEADER_BYTES);
-    fs.poke('wal/000003.wal', bytes);
+    const bytes = fs.peekFile('wal/000003.wal');
+    bytes.set(fs.peekFile('wal/000002.wal').subarray(SEGMENT_HEADER_BYTES), SEGMENT_HEADER_BYTES);
+    fs.overwriteFile('wal/000003.wal', bytes);
     const { records, cut } = openWal(fs);
     expect(decodeTexts(records)).toEqual(['a1', 'b1', 'a2', 'b2']);
     expect(cut).toEqual({
@@ -363,7 +363,7 @@ describe('Wal.open() and damage', () => {
       const bytes = Uint8Array.from({ length: 24 + seed }, (_, i) => Math.imul(i + seed, 0x9e3779b9) >>> 24);
       const fs = createDiskWithSegments({ '000001.wal': bytes });
       expect(() => openWal(fs)).toThrow(CorruptionError);
-      expect(fs.peek(FIRST)).toEqual(bytes);
+      expect(fs.peekFile(FIRST)).toEqual(bytes);
     }
   });
 });
@@ -378,11 +378,11 @@ describe('Wal and a failing disk', () => {
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     expect(() => wal.sync()).toThrow('Cannot sync "wal/000001.wal": EIO: i/o error');
     fs.intercept = undefined;
-    const calls = fs.calls;
+    const calls = fs.callCount;
     expectFailedLog(wal);
     wal.close();
-    expect(fs.calls).toBe(calls);
-    expect(fs.openFiles).toBe(0);
+    expect(fs.callCount).toBe(calls);
+    expect(fs.openFileCount).toBe(0);
   });
 
   test('after a failed sync, reopening makes the recovered records durable although the system dropped the pages', () => {
@@ -411,7 +411,7 @@ describe('Wal and a failing disk', () => {
     fs.capacityBytes = bytes + 10;
     for (let tries = 0; tries < 3; tries++) {
       expect(() => put(wal, 'does not fit')).toThrow(/Cannot write "wal\/000001.wal": ENOSPC/);
-      expect([fs.peek(FIRST).length, wal.bytes, wal.hasFailed]).toEqual([bytes, bytes, false]);
+      expect([fs.peekFile(FIRST).length, wal.bytes, wal.hasFailed]).toEqual([bytes, bytes, false]);
     }
     expect(() => put(wal, 'does not fit')).toThrow(expect.objectContaining({ isResourceExhausted: true }));
     wal.sync();
@@ -474,7 +474,7 @@ describe('Wal and a failing disk', () => {
       wal.roll();
       put(wal, 'c');
       wal.close();
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
       expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b', 'c']);
     }
   });
@@ -527,7 +527,7 @@ describe('Wal and a failing disk', () => {
       fs.intercept = undefined;
       expect(() => put(wal, 'b')).toThrow(/not trusted/);
       wal.close();
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
       const second = openWal(fs);
       put(second.wal, 'b');
       second.wal.close();
@@ -542,7 +542,7 @@ describe('Wal and a failing disk', () => {
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'EIO' } : undefined);
     expect(() => wal.close()).toThrow(/EIO/);
     wal.close();
-    expect(fs.openFiles).toBe(0);
+    expect(fs.openFileCount).toBe(0);
     expect(() => put(wal, 'b')).toThrow(/closed/);
   });
 
@@ -550,7 +550,7 @@ describe('Wal and a failing disk', () => {
     const intactBytes = buildSegment([['a'], ['b']]).slice(0, -1);
     for (let n = 1; ; n++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes });
-      fs.intercept = nthCall(fs.calls + n, { kind: 'error', errno: 'EIO' });
+      fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
       let opened = false;
       try {
         openWal(fs).wal.close();
@@ -559,7 +559,7 @@ describe('Wal and a failing disk', () => {
         expect(error).toBeInstanceOf(StorageError);
       }
       fs.intercept = undefined;
-      expect(fs.openFiles).toBe(0);
+      expect(fs.openFileCount).toBe(0);
       expect(recoverTexts(fs)).toEqual(['a']);
       if (opened) break;
       expect(n).toBeLessThan(20);

@@ -10,7 +10,7 @@ import type { Message, RaftStatus, Write } from '../../../raft/messages.ts';
 import { isQuorum } from '../config-checker.ts';
 import { ElectionChecker } from '../elections.ts';
 import { checkMonotonic } from '../invariants.ts';
-import { type ModelSnapshot, hashAfter, decodeProposalId } from './model-log.ts';
+import { type ModelSnapshot, hashWithEntry, decodeProposalId } from './model-log.ts';
 import type { Replica } from './replica.ts';
 import { fail } from '../violation.ts';
 
@@ -29,12 +29,12 @@ interface ObservedNode {
   bootId: number;
   status: RaftStatus | undefined;
   /** For a leader, its term and the end of its log. */
-  led: LogPrefix | undefined;
-  /** For a leader, the match index of each peer. */
+  leaderLog: LogPrefix | undefined;
+  /** For a leader, the match index of each peer, with the index at which that peer joined the cluster. */
   readonly matches: Map<NodeId, { readonly match: LogIndex; readonly since: LogIndex }>;
   durableTerm: Term;
   /** The log that the node last acknowledged. Its disk must keep that log while it follows the same leader. */
-  acked: LogPrefix | undefined;
+  ackedLog: LogPrefix | undefined;
 }
 
 interface CommittedEntry {
@@ -42,9 +42,9 @@ interface CommittedEntry {
   readonly hash: number;
   readonly term: Term;
   /** The id of the client's proposal, or 0 if the entry is not a command. */
-  readonly proposal: number;
+  readonly proposalId: number;
   /** The term in which the entry was committed. It never decreases along the log. */
-  readonly inTerm: Term;
+  readonly commitTerm: Term;
 }
 
 export class CoreChecker {
@@ -54,45 +54,45 @@ export class CoreChecker {
   /** The hash of the log up to each position that any log ever had. */
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
-  readonly #committed: CommittedEntry[] = [{ hash: 0, term: 0, proposal: 0, inTerm: 0 }];
+  readonly #committedEntries: CommittedEntry[] = [{ hash: 0, term: 0, proposalId: 0, commitTerm: 0 }];
   /** The configuration of the leader that committed last. A majority of this configuration has all committed entries. */
   #config: Config;
 
   constructor(nodes: readonly Replica[]) {
     this.#nodes = nodes;
-    this.#config = at(nodes, 0).config;
+    this.#config = at(nodes, 0).appliedConfig;
     this.#observedNodes = nodes.map(() => ({
       bootId: 0,
       status: undefined,
-      led: undefined,
+      leaderLog: undefined,
       matches: new Map(),
       durableTerm: 0,
-      acked: undefined,
+      ackedLog: undefined,
     }));
   }
 
   get committedIndex(): LogIndex {
-    return this.#committed.length - 1;
+    return this.#committedEntries.length - 1;
   }
 
-  /** The end of the committed log. */
-  get end(): { readonly index: LogIndex; readonly hash: number } {
-    return { index: this.committedIndex, hash: at(this.#committed, this.committedIndex).hash };
+  /** The index and hash of the last committed entry. */
+  get committedEnd(): { readonly index: LogIndex; readonly hash: number } {
+    return { index: this.committedIndex, hash: at(this.#committedEntries, this.committedIndex).hash };
   }
 
   /** Records that a node has a new disk. The votes and acknowledgements of the old disk no longer bind it. */
-  wiped(node: Replica): void {
-    Object.assign(this.#getObserved(node), { durableTerm: 0, acked: undefined });
+  recordWipe(node: Replica): void {
+    Object.assign(this.#getObserved(node), { durableTerm: 0, ackedLog: undefined });
   }
 
   /** Returns the proposal committed at `index`, 0 if the entry is not a proposal, or undefined if `index` is not committed. */
-  proposalAt(index: LogIndex): number | undefined {
-    return this.#committed[index]?.proposal;
+  getProposalId(index: LogIndex): number | undefined {
+    return this.#committedEntries[index]?.proposalId;
   }
 
   /** Whether the log up to `index`, with this hash, is committed. */
   isCommitted(index: LogIndex, hash: number | undefined): boolean {
-    return hash !== undefined && this.#committed[index]?.hash === hash;
+    return hash !== undefined && this.#committedEntries[index]?.hash === hash;
   }
 
   /** Returns the hash of the log up to a position, or undefined if no log ever had that position. */
@@ -116,34 +116,41 @@ export class CoreChecker {
    * entries committed in earlier terms (Leader Completeness). A node may win late, when later terms have begun.
    */
   checkWinner(node: Replica, term: Term): void {
-    const { hard } = node.disk;
+    const { hardState } = node.disk;
     // Record the node's vote for itself, which appears in no message if it has no peers.
-    if (hard.term === term && hard.vote === node.id) this.#checkVote(node, term, node.id);
-    this.#elections.checkWinner(node, term, [node.memory.config]);
-    const { memory } = node;
-    let last = this.committedIndex;
-    while (at(this.#committed, last).inTerm >= term) last -= 1;
-    if (memory.baseIndex < last && memory.hashAt(last) !== at(this.#committed, last).hash)
-      fail('leader completeness', `n${node.id} leads term ${term} without the committed entry ${last}`);
+    if (hardState.term === term && hardState.vote === node.id) this.#checkVote(node, term, node.id);
+    this.#elections.checkWinner(node, term, [node.memoryLog.config]);
+    const { memoryLog } = node;
+    let requiredIndex = this.committedIndex;
+    while (at(this.#committedEntries, requiredIndex).commitTerm >= term) requiredIndex -= 1;
+    if (
+      memoryLog.baseIndex < requiredIndex &&
+      memoryLog.hashAt(requiredIndex) !== at(this.#committedEntries, requiredIndex).hash
+    )
+      fail(
+        'leader completeness',
+        `n${node.id} leads term ${term} without the committed entry ${requiredIndex}`,
+      );
   }
 
   /** Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log Matching). */
   checkWrite(node: Replica, write: Write): void {
     for (const { index, term, kind } of write.append?.entries ?? []) {
-      const hash = defined(node.memory.hashAt(index), 'hash of a new entry');
+      const hash = defined(node.memoryLog.hashAt(index), 'hash of a new entry');
       const position = encodePosition(index, term);
-      const known = this.#hashes.get(position);
-      if (known === undefined) this.#hashes.set(position, hash);
-      else if (known !== hash)
+      const knownHash = this.#hashes.get(position);
+      if (knownHash === undefined) this.#hashes.set(position, hash);
+      else if (knownHash !== hash)
         fail('log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
-      if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkChange(node, index);
+      if (kind === 'config' && node.role === 'leader' && node.term === term)
+        this.#checkConfigChange(node, index);
     }
-    const { memory } = node;
-    const first = memory.entries[0];
-    if (first !== undefined && first.term < memory.baseTerm)
+    const { memoryLog } = node;
+    const first = memoryLog.entries[0];
+    if (first !== undefined && first.term < memoryLog.baseTerm)
       fail(
         'log matching',
-        `entry ${first.index}@${first.term} of n${node.id} follows a snapshot of term ${memory.baseTerm}`,
+        `entry ${first.index}@${first.term} of n${node.id} follows a snapshot of term ${memoryLog.baseTerm}`,
       );
   }
 
@@ -151,27 +158,31 @@ export class CoreChecker {
    * Checks a leader that has committed its log up to `index`. Newly committed entries must be on a majority of disks, and no node
    * that lacks them may be able to win an election. Entries that were committed before must be unchanged.
    *
-   * @param onNew called for each newly committed proposal
+   * @param onNewProposal called for each newly committed proposal
    */
-  committed(node: Replica, index: LogIndex, onNew: (proposal: number, index: LogIndex) => void): void {
-    const before = this.committedIndex;
-    for (let i = before + 1; i <= index; i++) {
-      const entry = defined(node.memory.entryAt(i), 'a committed entry');
-      const hash = defined(node.memory.hashAt(i), 'hash of a committed entry');
-      const proposal = entry.kind === 'command' ? decodeProposalId(entry) : 0;
-      const inTerm = Math.max(node.term, at(this.#committed, i - 1).inTerm);
-      this.#committed.push({ hash, term: entry.term, proposal, inTerm });
-      if (proposal !== 0) onNew(proposal, i);
+  checkCommit(
+    node: Replica,
+    index: LogIndex,
+    onNewProposal: (proposal: number, index: LogIndex) => void,
+  ): void {
+    const previousCommit = this.committedIndex;
+    for (let i = previousCommit + 1; i <= index; i++) {
+      const entry = defined(node.memoryLog.entryAt(i), 'a committed entry');
+      const hash = defined(node.memoryLog.hashAt(i), 'hash of a committed entry');
+      const proposalId = entry.kind === 'command' ? decodeProposalId(entry) : 0;
+      const commitTerm = Math.max(node.term, at(this.#committedEntries, i - 1).commitTerm);
+      this.#committedEntries.push({ hash, term: entry.term, proposalId, commitTerm });
+      if (proposalId !== 0) onNewProposal(proposalId, i);
     }
     this.#compareCommitted(node, index);
-    if (this.committedIndex === before) return;
+    if (this.committedIndex === previousCommit) return;
     this.#config = node.effectiveConfig;
     this.#checkDurable();
     this.#checkElectable();
   }
 
   /** Checks that the entries that a core wants applied are committed, and the same on all nodes. */
-  checkToApply(node: Replica, entries: readonly Entry[]): void {
+  checkEntriesToApply(node: Replica, entries: readonly Entry[]): void {
     for (const { index } of entries) this.#compareCommitted(node, index);
   }
 
@@ -179,50 +190,50 @@ export class CoreChecker {
    * Applies an entry to a node's state machine. Checks that the entry is the next in order, and the same as on all other nodes
    * (State Machine Safety).
    */
-  applied(node: Replica, entry: Entry): void {
-    if (entry.index !== node.applied + 1)
-      fail('state machine safety', `n${node.id} applies ${entry.index} after ${node.applied}`);
-    node.applied = entry.index;
-    node.stateHash = hashAfter(node.stateHash, entry);
-    if (entry.kind === 'config') node.config = defined(decodeConfig(entry.payload), 'a configuration');
+  applyEntry(node: Replica, entry: Entry): void {
+    if (entry.index !== node.appliedIndex + 1)
+      fail('state machine safety', `n${node.id} applies ${entry.index} after ${node.appliedIndex}`);
+    node.appliedIndex = entry.index;
+    node.stateHash = hashWithEntry(node.stateHash, entry);
+    if (entry.kind === 'config') node.appliedConfig = defined(decodeConfig(entry.payload), 'a configuration');
     this.#checkState(node);
   }
 
   /** Replaces the state machine of a node with a snapshot, and checks that the state does not move backwards. */
-  installed(node: Replica, snapshot: ModelSnapshot): void {
+  installSnapshot(node: Replica, snapshot: ModelSnapshot): void {
     const { index } = snapshot.position;
-    if (index < node.applied)
-      fail('monotonic state', `a snapshot puts n${node.id} back from ${node.applied} to ${index}`);
-    node.applied = index;
+    if (index < node.appliedIndex)
+      fail('monotonic state', `a snapshot puts n${node.id} back from ${node.appliedIndex} to ${index}`);
+    node.appliedIndex = index;
     node.stateHash = snapshot.hash;
-    node.config = snapshot.config;
+    node.appliedConfig = snapshot.config;
     this.#checkState(node);
   }
 
   /**
    * Checks a disk after a write has become durable.
    *
-   * @param kept the last index of the log that the write left unchanged
+   * @param lastKeptIndex the last index of the log that the write left unchanged
    */
-  persisted(node: Replica, kept: LogIndex): void {
+  checkPersisted(node: Replica, lastKeptIndex: LogIndex): void {
     const observedNode = this.#getObserved(node);
-    const { hard, log } = node.disk;
-    if (hard.term < log.lastTerm)
+    const { hardState, log } = node.disk;
+    if (hardState.term < log.lastTerm)
       fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
-    if (hard.term < observedNode.durableTerm)
+    if (hardState.term < observedNode.durableTerm)
       fail(
         'monotonic state',
-        `the durable term of n${node.id} went from ${observedNode.durableTerm} to ${hard.term}`,
+        `the durable term of n${node.id} went from ${observedNode.durableTerm} to ${hardState.term}`,
       );
-    observedNode.durableTerm = hard.term;
-    if (kept < this.committedIndex) this.#checkDurable();
+    observedNode.durableTerm = hardState.term;
+    if (lastKeptIndex < this.committedIndex) this.#checkDurable();
     // Acknowledged entries stay while the node follows the same leader (§5.3).
-    const { acked } = observedNode;
-    if (acked?.term !== hard.term || log.baseIndex > acked.index || node.disk.isIncomplete) return;
-    if (log.hashAt(acked.index) !== acked.hash)
+    const { ackedLog } = observedNode;
+    if (ackedLog?.term !== hardState.term || log.baseIndex > ackedLog.index || node.disk.isIncomplete) return;
+    if (log.hashAt(ackedLog.index) !== ackedLog.hash)
       fail(
         'durable before reply',
-        `n${node.id} has acknowledged ${acked.index} in term ${hard.term} and dropped it`,
+        `n${node.id} has acknowledged ${ackedLog.index} in term ${hardState.term} and dropped it`,
       );
   }
 
@@ -236,35 +247,38 @@ export class CoreChecker {
         `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`,
       );
     // The index of a configuration is no longer known once its entry is compacted.
-    const { configIndex } = node.memory;
+    const { configIndex } = node.memoryLog;
     if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasFailed)
       fail(
         'configuration safety',
         `n${node.id} uses the members of entry ${status.configIndex}, but those of ${configIndex} are the newest in its log`,
       );
-    if (last.index !== node.memory.lastIndex && !node.hasFailed)
+    if (last.index !== node.memoryLog.lastIndex && !node.hasFailed)
       fail('index order', `the writes of n${node.id} do not describe its log`);
-    node.commit = commit;
+    node.commitIndex = commit;
     const observedNode = this.#getObserved(node);
     if (observedNode.bootId === node.bootId && observedNode.status !== undefined)
       checkMonotonic(observedNode.status, status);
     observedNode.bootId = node.bootId;
     observedNode.status = status;
     if (status.role === 'leader') this.#checkLeader(node, observedNode, status);
-    else observedNode.led = undefined;
+    else observedNode.leaderLog = undefined;
   }
 
   /**
    * Checks a leader that changes the membership. The previous change and an entry of the leader's own term must be committed (§6;
    * Ongaro, raft-dev, July 2015).
    */
-  #checkChange(node: Replica, index: LogIndex): void {
-    const { memory, term } = node;
+  #checkConfigChange(node: Replica, index: LogIndex): void {
+    const { memoryLog, term } = node;
     const { commit } = node.core.status;
-    const before = memory.configBefore(index);
-    if (before > commit)
-      fail('configuration safety', `n${node.id} has the members of ${before} and of ${index} uncommitted`);
-    if (memory.termAt(commit) !== term)
+    const previousConfigIndex = memoryLog.findConfigIndexBefore(index);
+    if (previousConfigIndex > commit)
+      fail(
+        'configuration safety',
+        `n${node.id} has the members of ${previousConfigIndex} and of ${index} uncommitted`,
+      );
+    if (memoryLog.termAt(commit) !== term)
       fail(
         'configuration safety',
         `n${node.id} changes members at ${index}, and has committed nothing of its term ${term}`,
@@ -272,91 +286,100 @@ export class CoreChecker {
   }
 
   #compareCommitted(node: Replica, index: LogIndex): void {
-    const known = this.#committed[index]?.hash;
+    const committedHash = this.#committedEntries[index]?.hash;
     // A snapshot may have replaced the entry within the turn.
-    if (index < node.memory.baseIndex && known !== undefined) return;
-    if (known !== undefined && known === node.memory.hashAt(index)) return;
-    const why =
-      known === undefined ? 'which no leader has committed' : 'where another log was committed before';
-    fail('committed is immutable', `n${node.id} commits ${index}, ${why}`);
+    if (index < node.memoryLog.baseIndex && committedHash !== undefined) return;
+    if (committedHash !== undefined && committedHash === node.memoryLog.hashAt(index)) return;
+    const reason =
+      committedHash === undefined
+        ? 'which no leader has committed'
+        : 'where another log was committed before';
+    fail('committed is immutable', `n${node.id} commits ${index}, ${reason}`);
   }
 
   #checkVote(node: Replica, term: Term, candidate: NodeId): void {
-    this.#elections.recordVote({ id: node.id, directory: node.disk.since }, term, candidate);
-    const { hard } = node.disk;
-    if (hard.term > term || (hard.term === term && hard.vote === candidate)) return;
+    this.#elections.recordVote({ id: node.id, diskGeneration: node.disk.createdAtIndex }, term, candidate);
+    const { hardState } = node.disk;
+    if (hardState.term > term || (hardState.term === term && hardState.vote === candidate)) return;
     fail(
       'durable before reply',
-      `n${node.id} announces its vote for n${candidate} in term ${term}, but its disk has one for n${hard.vote} in ${hard.term}`,
+      `n${node.id} announces its vote for n${candidate} in term ${term}, but its disk has one for n${hardState.vote} in ${hardState.term}`,
     );
   }
 
   #checkAck(node: Replica, message: Extract<Message, { readonly kind: 'appendReply' }>): void {
-    const { hard, log } = node.disk;
+    const { hardState, log } = node.disk;
     const { match, term } = message;
     const diskHash = log.hashAt(match);
-    const memoryHash = node.memory.hashAt(match);
+    const memoryHash = node.memoryLog.hashAt(match);
     const isCompacted = match < log.baseIndex;
     // In a later term, the node may have truncated what it acknowledged in this one.
     const isDifferentOnDisk = memoryHash !== undefined && memoryHash !== diskHash && node.term === term;
-    if (hard.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk)))
+    if (hardState.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk)))
       fail(
         'durable before reply',
-        `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hard.term}`,
+        `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hardState.term}`,
       );
     const leader = at(this.#nodes, message.to - 1);
     const leaderHash =
-      leader.role === 'leader' && leader.term === term ? leader.memory.hashAt(match) : undefined;
+      leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
     if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash)
       fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
     const observedNode = this.#getObserved(node);
-    if (diskHash === undefined || (observedNode.acked?.term === term && observedNode.acked.index >= match))
+    if (
+      diskHash === undefined ||
+      (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match)
+    )
       return;
-    observedNode.acked = { term, index: match, hash: diskHash };
+    observedNode.ackedLog = { term, index: match, hash: diskHash };
   }
 
   /** Checks that a leader only appends to its log (Leader Append-Only), and that its match indexes are correct. */
   #checkLeader(node: Replica, observedNode: ObservedNode, status: RaftStatus): void {
-    const { memory } = node;
+    const { memoryLog } = node;
     const { term } = status;
-    const { led } = observedNode;
-    if (led?.term !== term) observedNode.matches.clear();
-    else if (memory.baseIndex <= led.index && memory.hashAt(led.index) !== led.hash)
+    const { leaderLog } = observedNode;
+    if (leaderLog?.term !== term) observedNode.matches.clear();
+    else if (memoryLog.baseIndex <= leaderLog.index && memoryLog.hashAt(leaderLog.index) !== leaderLog.hash)
       fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
-    observedNode.led = { term, index: memory.lastIndex, hash: memory.lastHash };
+    observedNode.leaderLog = { term, index: memoryLog.lastIndex, hash: memoryLog.lastHash };
     for (const { id, match } of status.peers) {
       // The match index of a member that was removed and added again restarts at 0.
-      const since = memory.config.since.get(id) ?? 0;
-      const known = observedNode.matches.get(id);
-      const before = known === undefined || known.since !== since ? 0 : known.match;
+      const since = memoryLog.config.since.get(id) ?? 0;
+      const lastObserved = observedNode.matches.get(id);
+      const previousMatch =
+        lastObserved === undefined || lastObserved.since !== since ? 0 : lastObserved.match;
       const { disk } = at(this.#nodes, id - 1);
       // The leader forgets the entries that a damaged follower reports as lost.
-      if (match < before && !disk.isDamaged)
-        fail('monotonic state', `the match index of n${id} at n${node.id} went from ${before} to ${match}`);
-      if (match === known?.match && since === known.since) continue;
+      if (match < previousMatch && !disk.isDamaged)
+        fail(
+          'monotonic state',
+          `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`,
+        );
+      if (match === lastObserved?.match && since === lastObserved.since) continue;
       observedNode.matches.set(id, { match, since });
-      if (disk.hard.term > term || match <= disk.log.baseIndex || since < disk.since) continue;
-      const leaderHash = memory.hashAt(match);
+      if (disk.hardState.term > term || match <= disk.log.baseIndex || since < disk.createdAtIndex) continue;
+      const leaderHash = memoryLog.hashAt(match);
       if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash)
         fail('committed is durable', `n${node.id} believes that n${id} holds its entry ${match}`);
     }
   }
 
   #checkState(node: Replica): void {
-    const known = this.#committed[node.applied]?.hash;
-    if (known === undefined)
-      fail('state machine safety', `n${node.id} applies ${node.applied}, which is not committed`);
-    if (known !== node.stateHash)
+    const committedHash = this.#committedEntries[node.appliedIndex]?.hash;
+    if (committedHash === undefined)
+      fail('state machine safety', `n${node.id} applies ${node.appliedIndex}, which is not committed`);
+    if (committedHash !== node.stateHash)
       fail(
         'state machine safety',
-        `n${node.id} has a state at ${node.applied} that differs from the committed one`,
+        `n${node.id} has a state at ${node.appliedIndex} that differs from the committed one`,
       );
   }
 
   /** Checks that the last committed entry, and therefore every earlier one, is on the disks of a majority. */
   #checkDurable(): void {
     const index = this.committedIndex;
-    const { hash } = at(this.#committed, index);
+    const { hash } = at(this.#committedEntries, index);
     const hasEntry = (id: NodeId): boolean => {
       const { log, isIncomplete } = at(this.#nodes, id - 1).disk;
       return log.baseIndex > index || log.hashAt(index) === hash || isIncomplete;
@@ -372,7 +395,7 @@ export class CoreChecker {
   /** Checks that, with the current disks, no node without the last committed entry could win an election (§5.4.1, §5.4.2). */
   #checkElectable(): void {
     const index = this.committedIndex;
-    const { hash } = at(this.#committed, index);
+    const { hash } = at(this.#committedEntries, index);
     for (const candidate of this.#nodes) {
       const { log, isIncomplete } = candidate.disk;
       if (log.baseIndex > index || log.hashAt(index) === hash || isIncomplete) continue;
@@ -387,7 +410,7 @@ export class CoreChecker {
       if (isQuorum(log.config, wouldVote))
         fail(
           'leader completeness',
-          `entry ${index}@${at(this.#committed, index).term} is committed, and n${candidate.id} could win without it`,
+          `entry ${index}@${at(this.#committedEntries, index).term} is committed, and n${candidate.id} could win without it`,
         );
     }
   }

@@ -14,45 +14,47 @@ const REQUESTS_MAX = 800;
 export class Clients implements Watcher {
   readonly #cluster: CoreCluster;
   readonly #newLeaderRandom: Random;
-  #isOpen = true;
+  #isSending = true;
 
   constructor(cluster: CoreCluster) {
     this.#cluster = cluster;
-    const { name, clients, newLeaderRequestChance } = cluster.plan;
+    const { name, clientCount, newLeaderRequestChance } = cluster.plan;
     this.#newLeaderRandom = new Random(`${name}/eager`);
-    for (let i = 1; i <= clients; i++) this.#requestLater(new Random(`${name}/client${i}`));
+    for (let i = 1; i <= clientCount; i++) this.#requestLater(new Random(`${name}/client${i}`));
     if (newLeaderRequestChance > 0) cluster.watchers.add(this);
   }
 
   /** Stops sending requests. */
-  close(): void {
-    this.#isOpen = false;
+  stop(): void {
+    this.#isSending = false;
     this.#cluster.watchers.delete(this);
   }
 
   /** Sometimes sends a request to a new leader right after its election. */
-  event(node: Replica, event: Event): boolean {
+  onEvent(node: Replica, event: Event): boolean {
     if (event.kind !== 'role' || event.to !== 'leader') return false;
     const random = this.#newLeaderRandom;
     if (!random.chance(this.#cluster.plan.newLeaderRequestChance)) return false;
     const kind = random.chance(0.6) ? 'read' : 'propose';
-    this.#cluster.time.after(random.ratio() * random.ratio() * 5, () => this.#request(node, kind, 1, random));
+    this.#cluster.time.schedule(random.ratio() * random.ratio() * 5, () =>
+      this.#sendRequests(node, kind, 1, random),
+    );
     return false;
   }
 
   #requestLater(random: Random): void {
     const { time, plan } = this.#cluster;
-    time.after(plan.thinkMs * 2 * random.ratio(), () => {
-      if (!this.#isOpen) return;
+    time.schedule(plan.thinkMs * 2 * random.ratio(), () => {
+      if (!this.#isSending) return;
       const kind = random.chance(plan.readShare) ? 'read' : 'propose';
-      this.#request(this.#chooseNode(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);
+      this.#sendRequests(this.#chooseNode(random), kind, random.chance(0.8) ? 1 : random.int(2, 5), random);
       this.#requestLater(random);
     });
   }
 
-  #request(node: Replica, kind: 'read' | 'propose', count: number, random: Random): void {
+  #sendRequests(node: Replica, kind: 'read' | 'propose', count: number, random: Random): void {
     const cluster = this.#cluster;
-    if (!this.#isOpen || cluster.requests.length >= REQUESTS_MAX) return;
+    if (!this.#isSending || cluster.requests.length >= REQUESTS_MAX) return;
     cluster.request(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
   }
 

@@ -22,7 +22,7 @@ import { ModelDisk } from './disk.ts';
 import { RealLog } from './real-log.ts';
 import { compareLogs, adoptLog } from './recovery-check.ts';
 import { Timeline } from './timeline.ts';
-import { Transfers } from './transfers.ts';
+import { SnapshotTransfers } from './transfers.ts';
 import { formatMessageLine, formatOutcome } from './trace.ts';
 import { PathCoverage } from '../report.ts';
 import { checkLease } from '../leadership.ts';
@@ -36,53 +36,53 @@ export class CoreCluster {
   readonly checker: CoreChecker;
   readonly paths: PathCoverage = new PathCoverage();
   readonly requests: RequestTracker = new RequestTracker();
-  readonly transfers: Transfers;
+  readonly transfers: SnapshotTransfers;
   readonly watchers: Set<Watcher> = new Set();
   readonly trace: ((line: string) => void) | undefined;
   /** The maximum time by which a timer fires late. */
   timerLateMs = 0;
   /** The probability that the report of a finished sync is delayed until the next sync. */
-  reportLateness = 0;
+  lateReportChance = 0;
   readonly #implementation: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
   readonly #stability: StabilityChecker;
   readonly #random: Random;
 
   /**
-   * @param code the Raft rules and safety hooks, one of which may be broken
+   * @param implementation the Raft rules and safety hooks, one of which may be broken
    * @param hooks the hooks of a script that delivers all messages itself
    */
   constructor(
     plan: CorePlan,
-    code: ReturnType<MutantRegistry>,
+    implementation: ReturnType<MutantRegistry>,
     trace?: (line: string) => void,
     hooks?: ScriptHooks,
   ) {
     this.#hooks = hooks;
     this.plan = plan;
     this.trace = trace;
-    this.#implementation = code;
+    this.#implementation = implementation;
     this.#random = new Random(`${plan.name}/world`);
     this.time = new Timeline(this.#random.fork('order'));
-    const voters = Array.from({ length: plan.voters }, (_, i) => i + 1);
+    const voters = Array.from({ length: plan.voterCount }, (_, i) => i + 1);
     const initialConfig = bootstrapConfig(voters);
     const emptyConfig = bootstrapConfig([]);
     this.nodes = Array.from(
-      { length: plan.nodes },
-      (_, i) => new Replica(i + 1, i < plan.voters ? initialConfig : emptyConfig),
+      { length: plan.nodeCount },
+      (_, i) => new Replica(i + 1, i < plan.voterCount ? initialConfig : emptyConfig),
     );
     this.checker = new CoreChecker(this.nodes);
     this.network = new CoreNetwork(plan, this.nodes, this.time, (message) => {
       const [from, to] = [this.node(message.from), this.node(message.to)];
       if (!shouldReject(from, to) && !shouldReject(to, from)) this.#deliver(to, { kind: 'message', message });
     });
-    this.transfers = new Transfers(plan, this.network, this.time, (node, input, delayMs) =>
+    this.transfers = new SnapshotTransfers(plan, this.network, this.time, (node, input, delayMs) =>
       this.enqueueInput(node, input, delayMs),
     );
-    this.#stability = new StabilityChecker(plan.nodes);
+    this.#stability = new StabilityChecker(plan.nodeCount);
     for (const node of this.nodes) {
-      node.sync = plan.sync;
-      node.disk.real = this.#createLog(node);
+      node.syncSpeed = plan.sync;
+      node.disk.realLog = this.#createLog(node);
       hooks?.prepare(node);
       this.start(node);
     }
@@ -92,7 +92,7 @@ export class CoreCluster {
     return at(this.nodes, id - 1);
   }
 
-  get running(): readonly Replica[] {
+  get runningNodes(): readonly Replica[] {
     return this.nodes.filter((node) => node.raft !== undefined);
   }
 
@@ -121,10 +121,10 @@ export class CoreCluster {
     const { position, hash, config } = disk.snapshot;
     disk.log.compact(position.index);
     node.bootId += 1;
-    node.memory = disk.log.copy();
-    node.effectiveConfig = node.memory.config;
-    node.term = disk.hard.term;
-    node.commit = position.index;
+    node.memoryLog = disk.log.copy();
+    node.effectiveConfig = node.memoryLog.config;
+    node.term = disk.hardState.term;
+    node.commitIndex = position.index;
     node.hasFailed = false;
     const nowMs = node.clock.read(this.time.nowMs);
     this.traceLine(() => `n${node.id} starts in term ${node.term}, its log ends at ${disk.log.lastIndex}`);
@@ -133,25 +133,25 @@ export class CoreCluster {
       id: node.id,
       voters: config.voters,
       nowMs,
-      hardState: disk.hard,
-      lostLog: disk.lost,
+      hardState: disk.hardState,
+      lostLog: disk.lostLog,
       base: position,
       baseConfig: config,
-      entries: disk.real?.recovered.entries ?? disk.log.entries,
+      entries: disk.realLog?.recoveredState.entries ?? disk.log.entries,
       random,
       ids: random,
       config: { ...this.plan.raft, timeoutOffset: at(this.plan.timeoutOffsets, node.id - 1) },
       rules: this.#implementation.rules,
     });
-    node.applied = position.index;
+    node.appliedIndex = position.index;
     node.stateHash = hash;
-    node.config = config;
-    this.#stability.started(node, nowMs);
-    // With a broken rule, a core may count more than its snapshot as applied: then the state machine applies those entries.
+    node.appliedConfig = config;
+    this.#stability.recordStart(node, nowMs);
+    // A mutant may start with an applied index beyond its snapshot. The state machine must then apply those entries, too.
     const { applied } = node.raft.status;
-    const replayed = disk.log.entries.filter((entry) => entry.index <= applied);
-    for (const entry of replayed) this.checker.applied(node, entry);
-    if (replayed.length > 0) this.#hooks?.applied(node, replayed);
+    const replayedEntries = disk.log.entries.filter((entry) => entry.index <= applied);
+    for (const entry of replayedEntries) this.checker.applyEntry(node, entry);
+    if (replayedEntries.length > 0) this.#hooks?.onApplied(node, replayedEntries);
     this.#finishTurn(node, true);
   }
 
@@ -159,19 +159,20 @@ export class CoreCluster {
   crash(node: Replica, survivingWrites: number): void {
     const { disk } = node;
     if (node.raft === undefined) return;
-    const { real } = disk;
-    if (real === undefined)
-      for (let left = Math.min(survivingWrites, disk.pendingCount); left > 0; left--) this.#writeOldest(node);
+    const { realLog } = disk;
+    if (realLog === undefined)
+      for (let remaining = Math.min(survivingWrites, disk.pendingCount); remaining > 0; remaining--)
+        this.#writeOldest(node);
     else {
-      real.cutPower(disk.listPendingUpTo(Infinity));
-      this.checker.persisted(node, adoptLog(node, real, this.checker));
+      realLog.cutPower(disk.listPendingUpTo(Infinity));
+      this.checker.checkPersisted(node, adoptLog(node, realLog, this.checker));
     }
     this.traceLine(() => `n${node.id} crashes, ${disk.pendingCount} writes are lost`);
     disk.dropPending();
-    node.die();
+    node.crash();
     // Clients learn that their connections broke.
-    for (const id of node.pendingRequests) this.requests.end(id, 'unknown');
-    node.pendingRequests.clear();
+    for (const id of node.pendingRequestIds) this.requests.end(id, 'unknown');
+    node.pendingRequestIds.clear();
   }
 
   /**
@@ -180,16 +181,16 @@ export class CoreCluster {
    */
   wipe(node: Replica): boolean {
     const { leader, checker } = this;
-    if (leader === undefined || leader.commit < checker.committedIndex) return false;
-    const { memory, commit, term } = leader;
-    const isConfigCommitted = memory.configIndex <= commit && memory.termAt(commit) === term;
-    if (!isConfigCommitted || listMembers(memory.config).includes(node.id)) return false;
+    if (leader === undefined || leader.commitIndex < checker.committedIndex) return false;
+    const { memoryLog, commitIndex, term } = leader;
+    const isConfigCommitted = memoryLog.configIndex <= commitIndex && memoryLog.termAt(commitIndex) === term;
+    if (!isConfigCommitted || listMembers(memoryLog.config).includes(node.id)) return false;
     this.crash(node, 0);
     this.traceLine(() => `n${node.id} gets an empty disk`);
-    node.disk = new ModelDisk(bootstrapConfig([]), checker.end);
-    node.disk.real = this.#createLog(node);
-    checker.wiped(node);
-    this.network.forget();
+    node.disk = new ModelDisk(bootstrapConfig([]), checker.committedEnd);
+    node.disk.realLog = this.#createLog(node);
+    checker.recordWipe(node);
+    this.network.clearRecent();
     // A real node handles messages before requests, and accepts no message from a newly added member before their handshake.
     for (const other of this.nodes)
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
@@ -202,16 +203,16 @@ export class CoreCluster {
     if (node.raft !== undefined) node.isPaused = true;
   }
 
-  /** Ends a pause. With `timersFirst`, the node handles its timer before its input, as a naive host would. */
-  resume(node: Replica, timersFirst: boolean): void {
+  /** Ends a pause. With `runsTimersFirst`, the node handles its timer before its input, as a naive host would. */
+  resume(node: Replica, runsTimersFirst: boolean): void {
     if (node.raft === undefined || !node.isPaused) return;
     node.isPaused = false;
     const nowMs = node.clock.read(this.time.nowMs);
     this.#stability.resetDeadlines(node, nowMs);
-    if (timersFirst) node.core.step(nowMs, { kind: 'tick' });
+    if (runsTimersFirst) node.core.step(nowMs, { kind: 'tick' });
     this.#processInbox(node);
     if (node.raft === undefined) return;
-    if (!timersFirst) node.core.step(nowMs, { kind: 'tick' });
+    if (!runsTimersFirst) node.core.step(nowMs, { kind: 'tick' });
     // This is needed even without input, because the timer may have produced output.
     this.#finishTurn(node, false);
   }
@@ -219,7 +220,7 @@ export class CoreCluster {
   /** Sends `count` requests of a client in one input. A node that is down refuses the connection. */
   request(node: Replica, kind: 'propose' | 'read', count: number, payloadBytes: number): void {
     if (node.raft === undefined) return;
-    const ids = Array.from({ length: count }, () => this.begin(kind, node));
+    const ids = Array.from({ length: count }, () => this.registerRequest(kind, node));
     this.traceLine(() => `a client sends n${node.id}: ${kind} ${ids.join(' ')}`);
     if (kind === 'read') {
       const mode = this.plan.raft.leaseReads === true && count === 1 ? 'lease' : 'index';
@@ -233,20 +234,20 @@ export class CoreCluster {
   }
 
   /** Sends an operator's request for a membership change to `node`. */
-  change(node: Replica, changes: readonly MemberChange[]): void {
+  changeMembers(node: Replica, changes: readonly MemberChange[]): void {
     if (node.raft === undefined) return;
-    this.#deliver(node, { kind: 'changeMembers', id: this.begin('change', node), changes });
+    this.#deliver(node, { kind: 'changeMembers', id: this.registerRequest('change', node), changes });
   }
 
   /** Asks `node` to transfer its leadership to `to`, or to any voter if `to` is 0. */
-  transfer(node: Replica, to: NodeId): void {
+  transferLeadership(node: Replica, to: NodeId): void {
     if (node.raft === undefined) return;
-    this.#deliver(node, { kind: 'transfer', id: this.begin('transfer', node), to });
+    this.#deliver(node, { kind: 'transfer', id: this.registerRequest('transfer', node), to });
   }
 
   /** Takes a snapshot of the applied state, and compacts the log, except for the last `trailingEntries` entries before it. */
   compact(node: Replica, trailingEntries: number): void {
-    if (!node.isPaused) this.compactAt(node, node.applied, trailingEntries);
+    if (!node.isPaused) this.compactAt(node, node.appliedIndex, trailingEntries);
   }
 
   /** Like {@link compact}, but takes the snapshot at `index`. */
@@ -255,15 +256,16 @@ export class CoreCluster {
     const term = disk.log.termAt(index);
     // While the disk is full, a newer snapshot may be waiting for space.
     if (node.raft === undefined || node.hasFailed || node.isDiskFull) return;
-    if (index <= disk.snapshot.position.index || term === undefined || index < node.memory.baseIndex) return;
+    if (index <= disk.snapshot.position.index || term === undefined || index < node.memoryLog.baseIndex)
+      return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
-    const config = index === node.applied ? node.config : node.core.log.configAt(index);
-    const from = Math.max(0, index - trailingEntries);
-    disk.keepSnapshot({ position: { index, term }, hash, config }, from);
-    disk.real?.compact({ index, term }, from);
-    node.memory.compact(from);
+    const config = index === node.appliedIndex ? node.appliedConfig : node.core.log.configAt(index);
+    const compactIndex = Math.max(0, index - trailingEntries);
+    disk.saveSnapshot({ position: { index, term }, hash, config }, compactIndex);
+    disk.realLog?.compact({ index, term }, compactIndex);
+    node.memoryLog.compact(compactIndex);
     this.traceLine(() => `n${node.id} takes a snapshot at ${index}`);
-    node.core.step(node.clock.read(this.time.nowMs), { kind: 'compact', index: from });
+    node.core.step(node.clock.read(this.time.nowMs), { kind: 'compact', index: compactIndex });
   }
 
   /** Gives inputs to a core in one turn. */
@@ -274,40 +276,40 @@ export class CoreCluster {
 
   /** Makes the oldest `count` writes of a disk durable. */
   persist(node: Replica, count: number): void {
-    const { oldest, pendingCount } = node.disk;
-    const done = Math.min(count, pendingCount);
-    if (oldest === undefined || done === 0) return;
-    for (let left = done; left > 0; left--) this.#writeOldest(node);
-    this.runTurn(node, [{ kind: 'persisted', seq: oldest.seq + done - 1 }]);
+    const { oldestPending, pendingCount } = node.disk;
+    const persistedCount = Math.min(count, pendingCount);
+    if (oldestPending === undefined || persistedCount === 0) return;
+    for (let remaining = persistedCount; remaining > 0; remaining--) this.#writeOldest(node);
+    this.runTurn(node, [{ kind: 'persisted', seq: oldestPending.seq + persistedCount - 1 }]);
   }
 
   /** Lets the timer of a node fire again. */
-  thaw(node: Replica): void {
+  unfreezeTimer(node: Replica): void {
     node.isFrozen = false;
     this.#scheduleTimer(node);
   }
 
   /** Begins a sync of all pending writes of a node, if its disk works and is idle. */
-  sync(node: Replica): void {
-    const { disk, sync } = node;
-    const isIdle = !node.isSyncing && !node.isStuck && !node.hasFailed;
+  startSync(node: Replica): void {
+    const { disk, syncSpeed } = node;
+    const isIdle = !node.isSyncing && !node.isDiskStalled && !node.hasFailed;
     if (node.raft === undefined || !isIdle || disk.pendingCount === 0) return;
     node.isSyncing = true;
-    const delayMs = sync.minMs + sync.spanMs * this.#random.ratio();
+    const delayMs = syncSpeed.minMs + syncSpeed.spanMs * this.#random.ratio();
     const { submittedSeq } = disk;
     this.#scheduleUnlessCrashed(node, delayMs, () => this.#finishSync(node, submittedSeq));
   }
 
   /** Lets the syncs of a disk complete again. */
-  unstick(node: Replica): void {
-    node.isStuck = false;
-    this.sync(node);
+  unblockDisk(node: Replica): void {
+    node.isDiskStalled = false;
+    this.startSync(node);
   }
 
   /** Registers a request and returns its id. */
-  begin(kind: TrackedRequest['kind'], node: Replica): number {
+  registerRequest(kind: TrackedRequest['kind'], node: Replica): number {
     const { id } = this.requests.begin(kind, node.id, this.checker.committedIndex);
-    node.pendingRequests.add(id);
+    node.pendingRequestIds.add(id);
     return id;
   }
 
@@ -322,7 +324,7 @@ export class CoreCluster {
   /** Calls `callback` after a delay, unless the node crashes first. Returns the time at which the call is due. */
   #scheduleUnlessCrashed(node: Replica, delayMs: number, callback: () => void): number {
     const { bootId } = node;
-    return this.time.after(delayMs, () => {
+    return this.time.schedule(delayMs, () => {
       if (node.raft !== undefined && node.bootId === bootId) callback();
     });
   }
@@ -331,10 +333,10 @@ export class CoreCluster {
     if (node.raft === undefined) return;
     if (node.isPaused || this.plan.turnMs > 0) {
       node.inbox.push(input);
-      if (node.isTurnDue || node.isPaused) return;
-      node.isTurnDue = true;
+      if (node.isTurnScheduled || node.isPaused) return;
+      node.isTurnScheduled = true;
       this.#scheduleUnlessCrashed(node, this.plan.turnMs * this.#random.ratio(), () => {
-        node.isTurnDue = false;
+        node.isTurnScheduled = false;
         if (!node.isPaused) this.#processInbox(node);
       });
       return;
@@ -350,17 +352,17 @@ export class CoreCluster {
     this.runTurn(node, inbox);
   }
 
-  #step(node: Replica, input: Input, isAlone: boolean): void {
+  #step(node: Replica, input: Input, isOnlyInput: boolean): void {
     const nowMs = node.clock.read(this.time.nowMs);
     if (input.kind === 'message') {
       const { message } = input;
       if (this.trace !== undefined) this.traceLine(() => formatMessageLine(message, '→'));
       // This message may change a leader's match index without producing output.
       if (message.kind === 'appendReply') node.mayHaveChanged = true;
-      this.#stability.recordMessage(node, message, nowMs, isAlone, this.plan.raft.electionMs);
+      this.#stability.recordMessage(node, message, nowMs, isOnlyInput, this.plan.raft.electionMs);
     } else if (input.kind === 'persisted') {
       node.persistedSeq = Math.max(node.persistedSeq, input.seq);
-      this.#stability.persisted(node, input.seq);
+      this.#stability.recordPersisted(node, input.seq);
       this.#applyUpTo(node, input.seq);
     }
     node.core.step(nowMs, input);
@@ -370,7 +372,7 @@ export class CoreCluster {
     if (this.time.nowMs < node.tickAtMs) return;
     node.tickAtMs = Infinity;
     if (node.isPaused || node.isFrozen) return;
-    node.lateness = this.#random.ratio();
+    node.timerDelayFraction = this.#random.ratio();
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
     // The conversion between clocks has rounding errors.
@@ -380,26 +382,25 @@ export class CoreCluster {
     if (node.raft !== undefined) this.#stability.checkTick(node, nowMs, this.plan.raft, this.timerLateMs);
   }
 
-  /** Schedules the timer of a node. */
   #scheduleTimer(node: Replica): void {
     const { deadlineMs } = node.core;
     if (deadlineMs === Infinity || node.isPaused) return;
     const delayMs = Math.max(0, node.clock.toTrueTime(deadlineMs) - this.time.nowMs);
-    const lateMs = this.timerLateMs * node.lateness;
+    const lateMs = this.timerLateMs * node.timerDelayFraction;
     if (this.time.nowMs + delayMs + lateMs >= node.tickAtMs) return;
     node.tickAtMs = this.#scheduleUnlessCrashed(node, delayMs + lateMs, () => this.#tick(node));
   }
 
   /** Executes all output of a core, and checks its state if it may have changed. */
-  #finishTurn(node: Replica, isFirst: boolean): void {
+  #finishTurn(node: Replica, isFirstTurn: boolean): void {
     const raft = node.core;
-    let isChanged = isFirst || node.mayHaveChanged;
+    let hasChanged = isFirstTurn || node.mayHaveChanged;
     node.mayHaveChanged = false;
     for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
-      isChanged ||= output.write !== undefined || output.events.length > 0 || output.apply.length > 0;
+      hasChanged ||= output.write !== undefined || output.events.length > 0 || output.apply.length > 0;
       if (!this.#execute(node, output)) return;
     }
-    if (isChanged) this.checker.checkTurn(node, raft.status);
+    if (hasChanged) this.checker.checkTurn(node, raft.status);
     this.#scheduleTimer(node);
   }
 
@@ -412,15 +413,15 @@ export class CoreCluster {
     for (const event of output.events)
       shouldCrash = this.#handleEvent(node, event, installedIndex) || shouldCrash;
     if (output.apply.length > 0) {
-      this.checker.checkToApply(node, output.apply);
-      node.waiting.push({ seq: node.disk.submittedSeq, entries: output.apply, snapshot: undefined });
+      this.checker.checkEntriesToApply(node, output.apply);
+      node.pendingApplies.push({ seq: node.disk.submittedSeq, entries: output.apply, snapshot: undefined });
     }
     for (const message of output.send) {
       this.checker.checkMessage(node, message);
       if (this.#hooks === undefined) this.network.send(message);
       else this.#hooks.send(message);
       for (const watcher of this.watchers)
-        shouldCrash = watcher.sent?.(node, message) === true || shouldCrash;
+        shouldCrash = watcher.onMessageSent?.(node, message) === true || shouldCrash;
     }
     if (shouldCrash) {
       // Usually, the node crashes before the write of the same output is durable.
@@ -431,7 +432,7 @@ export class CoreCluster {
       if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
       else this.#hooks.sendSnapshot(node, to);
     for (const outcome of output.outcomes) this.#handleOutcome(node, outcome);
-    if (write !== undefined) this.#persist(node);
+    if (write !== undefined) this.#persistPending(node);
     if (node.persistedSeq >= node.disk.submittedSeq) this.#applyUpTo(node, node.disk.submittedSeq);
     return true;
   }
@@ -440,12 +441,12 @@ export class CoreCluster {
   #submitWrite(node: Replica, write: Write): void {
     const snapshot = this.transfers.findInstalled(write);
     node.disk.submit(write, snapshot);
-    if (node.isStuck) this.#hooks?.onStuckWrite(node, write);
-    this.#stability.wrote(node, write.seq, node.clock.read(this.time.nowMs));
-    node.memory.write(write, snapshot);
-    if (snapshot !== undefined) node.effectiveConfig = node.memory.config;
+    if (node.isDiskStalled) this.#hooks?.onStuckWrite(node, write);
+    this.#stability.recordWrite(node, write.seq, node.clock.read(this.time.nowMs));
+    node.memoryLog.write(write, snapshot);
+    if (snapshot !== undefined) node.effectiveConfig = node.memoryLog.config;
     node.term = write.hardState?.term ?? node.term;
-    if (snapshot !== undefined) node.waiting.push({ seq: write.seq, entries: [], snapshot });
+    if (snapshot !== undefined) node.pendingApplies.push({ seq: write.seq, entries: [], snapshot });
     this.checker.checkWrite(node, write);
   }
 
@@ -458,26 +459,26 @@ export class CoreCluster {
     const text = describeEvent(event, node.role === 'leader');
     this.traceLine(() => `n${node.id} ${text}`);
     this.paths.add(node.disk.pendingCount > 0 ? `${text}, its disk behind` : text);
-    this.#hooks?.event(node, event, text);
-    this.#stability.event(node, event, node.clock.read(this.time.nowMs));
+    this.#hooks?.onEvent(node, event, text);
+    this.#stability.recordEvent(node, event, node.clock.read(this.time.nowMs));
     if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.reason}`);
     if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged)
       fail('durable before reply', `n${event.node}: ${event.reason}`);
-    if (event.kind === 'config') node.configChanged(event, installedIndex);
+    if (event.kind === 'config') node.handleConfigEvent(event, installedIndex);
     if (event.kind === 'commit')
-      this.checker.committed(node, event.index, (id, index) => this.requests.committed(id, index));
+      this.checker.checkCommit(node, event.index, (id, index) => this.requests.recordCommit(id, index));
     if (event.kind === 'role') {
       node.role = event.to;
       node.term = Math.max(node.term, event.term);
       if (event.to === 'leader') {
         this.checker.checkWinner(node, event.term);
         const election = { winner: node.id, term: event.term };
-        for (const { raft, clock } of this.running)
+        for (const { raft, clock } of this.runningNodes)
           if (raft !== node.raft) checkLease(election, raft?.status, clock.read(this.time.nowMs));
       }
     }
     let shouldCrash = false;
-    for (const watcher of this.watchers) shouldCrash = watcher.event(node, event) || shouldCrash;
+    for (const watcher of this.watchers) shouldCrash = watcher.onEvent(node, event) || shouldCrash;
     return shouldCrash;
   }
 
@@ -485,34 +486,34 @@ export class CoreCluster {
     const text = formatOutcome(outcome);
     this.traceLine(() => `n${node.id} answers: ${text}`);
     this.paths.add(text);
-    node.pendingRequests.delete(outcome.id);
+    node.pendingRequestIds.delete(outcome.id);
     this.#hooks?.onOutcome(node, outcome);
-    this.requests.settle(node.id, outcome, (index) => this.checker.proposalAt(index));
+    this.requests.recordOutcome(node.id, outcome, (index) => this.checker.getProposalId(index));
   }
 
   /** Makes the pending writes durable, either at once or with a later sync. */
-  #persist(node: Replica): void {
-    const isInstant = node.sync.minMs + node.sync.spanMs === 0;
-    if (!isInstant || node.isSyncing || node.isStuck || node.failsNextSync || node.isPaused)
-      return this.sync(node);
+  #persistPending(node: Replica): void {
+    const isInstant = node.syncSpeed.minMs + node.syncSpeed.spanMs === 0;
+    if (!isInstant || node.isSyncing || node.isDiskStalled || node.shouldFailNextSync || node.isPaused)
+      return this.startSync(node);
     for (const report of this.#flush(node, node.disk.submittedSeq)) this.#step(node, report, true);
   }
 
   /** Completes a sync of all writes up to `seq`. */
   #finishSync(node: Replica, seq: number): void {
     node.isSyncing = false;
-    if (node.isStuck) return;
-    if (node.failsNextSync) {
+    if (node.isDiskStalled) return;
+    if (node.shouldFailNextSync) {
       node.hasFailed = true;
-      node.failsNextSync = false;
-      node.disk.real?.failSync(node.disk.listPendingUpTo(seq));
+      node.shouldFailNextSync = false;
+      node.disk.realLog?.failSync(node.disk.listPendingUpTo(seq));
       this.traceLine(() => `the disk of n${node.id} fails`);
       return this.#deliver(node, { kind: 'persistFailed' });
     }
     const reports = this.#flush(node, seq);
-    this.sync(node);
+    this.startSync(node);
     // A delayed report arrives with the next one, or alone after a while.
-    const isLate = this.reportLateness > 0 && this.#random.chance(this.reportLateness);
+    const isLate = this.lateReportChance > 0 && this.#random.chance(this.lateReportChance);
     for (const report of reports)
       if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);
       else if (!node.isSyncing)
@@ -526,7 +527,7 @@ export class CoreCluster {
   #flush(node: Replica, seq: number): readonly Input[] {
     const { disk } = node;
     const wasDiskFull = node.isDiskFull;
-    node.isDiskFull = disk.real?.write(disk.listPendingUpTo(seq)) === false;
+    node.isDiskFull = disk.realLog?.write(disk.listPendingUpTo(seq)) === false;
     if (node.isDiskFull || wasDiskFull)
       this.#stability.resetDeadlines(node, node.clock.read(this.time.nowMs));
     if (node.isDiskFull) {
@@ -536,33 +537,33 @@ export class CoreCluster {
       );
       return [{ kind: 'exhaustion', isExhausted: true }];
     }
-    for (let write = disk.oldest; write !== undefined && write.seq <= seq; write = disk.oldest)
+    for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending)
       this.#writeOldest(node);
-    if (disk.real?.shouldTryRestart === true) compareLogs(node, disk.real.tryRestart());
+    if (disk.realLog?.shouldTryRestart === true) compareLogs(node, disk.realLog.tryRestart());
     const persisted: Input = { kind: 'persisted', seq };
     return wasDiskFull ? [{ kind: 'exhaustion', isExhausted: false }, persisted] : [persisted];
   }
 
   #writeOldest(node: Replica): void {
-    this.checker.persisted(node, node.disk.sync());
+    this.checker.checkPersisted(node, node.disk.syncOldest());
   }
 
   /** Applies the entries and snapshots whose writes are durable now. */
   #applyUpTo(node: Replica, seq: number): void {
-    const { waiting, applied } = node;
-    let done = 0;
-    for (const { seq: needed, entries, snapshot } of waiting) {
-      if (needed > seq) break;
-      done += 1;
-      if (snapshot !== undefined) this.checker.installed(node, snapshot);
-      for (const entry of entries) this.checker.applied(node, entry);
-      if (entries.length > 0) this.#hooks?.applied(node, entries);
+    const { pendingApplies, appliedIndex } = node;
+    let doneCount = 0;
+    for (const { seq: requiredSeq, entries, snapshot } of pendingApplies) {
+      if (requiredSeq > seq) break;
+      doneCount += 1;
+      if (snapshot !== undefined) this.checker.installSnapshot(node, snapshot);
+      for (const entry of entries) this.checker.applyEntry(node, entry);
+      if (entries.length > 0) this.#hooks?.onApplied(node, entries);
     }
-    if (done === 0) return;
-    waiting.splice(0, done);
-    if (node.applied === applied) return;
-    node.core.step(node.clock.read(this.time.nowMs), { kind: 'applied', index: node.applied });
-    if (node.applied - node.disk.snapshot.position.index >= this.plan.snapshotEntries)
-      this.compact(node, this.plan.snapshotKeeps);
+    if (doneCount === 0) return;
+    pendingApplies.splice(0, doneCount);
+    if (node.appliedIndex === appliedIndex) return;
+    node.core.step(node.clock.read(this.time.nowMs), { kind: 'applied', index: node.appliedIndex });
+    if (node.appliedIndex - node.disk.snapshot.position.index >= this.plan.snapshotEntries)
+      this.compact(node, this.plan.trailingEntries);
   }
 }

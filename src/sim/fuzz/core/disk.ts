@@ -18,20 +18,29 @@ interface PendingWrite {
 
 /** The disk of one replica, which survives its crashes. */
 export class ModelDisk {
-  hard: HardState = { term: 0, vote: 0, commit: 0 };
+  hardState: HardState = { term: 0, vote: 0, commit: 0 };
   snapshot: ModelSnapshot;
   log: ModelLog;
   /** The real log, in runs that use one. It then decides what survives a power cut. */
-  real: RealLog | undefined;
+  realLog: RealLog | undefined;
   /** The sequence number of the newest write. */
   submittedSeq = 0;
-  /** The entries that the disk has lost, as reported to the core at its next start. Undefined while the loss is unnoticed. */
-  lost: LostLog | undefined;
-  /** The entries that the disk has lost, whether noticed or not, with the previous end of the log. */
+  /**
+   * The entries that the disk has lost, as reported to the core at its next start. It stays undefined if the node does not notice
+   * the loss.
+   */
+  lostLog: LostLog | undefined;
+  /**
+   * The entries that the disk has lost, whether the node notices or not. `last` and `hash` describe the end of the log before the
+   * loss.
+   */
   #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
-  #pending: PendingWrite[] = [];
-  /** If the node was added as a member before this index, it had a different disk at that time. */
-  readonly since: LogIndex;
+  #pendingWrites: PendingWrite[] = [];
+  /**
+   * The first uncommitted index at the time when this disk replaced a lost one, or 0 for the node's first disk. A membership
+   * entry before this index refers to an earlier disk.
+   */
+  readonly createdAtIndex: LogIndex;
 
   /**
    * @param config the initial configuration of the cluster
@@ -41,62 +50,61 @@ export class ModelDisk {
   constructor(config: Config, committedEnd?: { readonly index: LogIndex; readonly hash: number }) {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
     this.log = new ModelLog(config);
-    this.since = committedEnd === undefined ? 0 : committedEnd.index + 1;
+    this.createdAtIndex = committedEnd === undefined ? 0 : committedEnd.index + 1;
     if (committedEnd !== undefined)
       this.#damage = { ...committedEnd, last: committedEnd.index, term: Infinity };
   }
 
   get pendingCount(): number {
-    return this.#pending.length;
+    return this.#pendingWrites.length;
   }
 
   /** The writes that are not durable, oldest first. */
-  get pending(): readonly PendingWrite[] {
-    return this.#pending;
+  get pendingWrites(): readonly PendingWrite[] {
+    return this.#pendingWrites;
   }
 
   /** Returns the pending writes up to `seq`. */
   listPendingUpTo(seq: number): readonly Write[] {
-    return this.#pending.filter(({ write }) => write.seq <= seq).map(({ write }) => write);
+    return this.#pendingWrites.filter(({ write }) => write.seq <= seq).map(({ write }) => write);
   }
 
-  /** The oldest write that is not durable. */
-  get oldest(): Write | undefined {
-    return this.#pending[0]?.write;
+  get oldestPending(): Write | undefined {
+    return this.#pendingWrites[0]?.write;
   }
 
   submit(write: Write, snapshot: ModelSnapshot | undefined): void {
     assert(write.seq === this.submittedSeq + 1, 'Writes are numbered without gaps');
     this.submittedSeq = write.seq;
-    this.#pending.push({ write, snapshot });
+    this.#pendingWrites.push({ write, snapshot });
   }
 
   /** Makes the oldest write durable. Returns the last index of the log that the write left unchanged. */
-  sync(): LogIndex {
-    const { write, snapshot } = defined(this.#pending.shift(), 'a write');
+  syncOldest(): LogIndex {
+    const { write, snapshot } = defined(this.#pendingWrites.shift(), 'a write');
     const lastUnchangedIndex = this.log.write(write, snapshot);
     if (snapshot !== undefined) this.snapshot = snapshot;
-    this.hard = write.hardState ?? this.hard;
-    this.lost = write.lostLog ?? this.lost;
+    this.hardState = write.hardState ?? this.hardState;
+    this.lostLog = write.lostLog ?? this.lostLog;
     return lastUnchangedIndex;
   }
 
   /** Discards the pending writes, as a power cut does. */
   dropPending(): void {
-    this.#pending = [];
+    this.#pendingWrites = [];
     this.submittedSeq = 0;
   }
 
   /**
-   * Drops the log after the index `after`. With `blind`, the node does not know where its log ended. With `unnoticed`, it does
-   * not notice the loss at all.
+   * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows where its log ended. In mode `blind`, it knows
+   * only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
    */
-  damage(after: LogIndex, how: 'noticed' | 'blind' | 'unnoticed'): void {
+  damage(lastKeptIndex: LogIndex, mode: 'noticed' | 'blind' | 'unnoticed'): void {
     const { index, hash } = this.log.last;
-    const lost = { index: how === 'blind' ? Infinity : index, term: this.hard.term };
+    const lost = { index: mode === 'blind' ? Infinity : index, term: this.hardState.term };
     this.#damage = { ...lost, last: index, hash };
-    if (how !== 'unnoticed') this.lost = lost;
-    this.log.cut(after);
+    if (mode !== 'unnoticed') this.lostLog = lost;
+    this.log.truncateAfter(lastKeptIndex);
   }
 
   get isDamaged(): boolean {
@@ -110,9 +118,9 @@ export class ModelDisk {
     return this.log.baseIndex < last && this.log.hashAt(last) !== hash && this.log.lastTerm <= term;
   }
 
-  /** Stores a snapshot, and compacts the log up to `from`. */
-  keepSnapshot(snapshot: ModelSnapshot, from: LogIndex): void {
+  /** Stores a snapshot, and compacts the log up to `compactIndex`. */
+  saveSnapshot(snapshot: ModelSnapshot, compactIndex: LogIndex): void {
     this.snapshot = snapshot;
-    this.log.compact(from);
+    this.log.compact(compactIndex);
   }
 }

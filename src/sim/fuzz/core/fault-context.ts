@@ -32,8 +32,8 @@ export class FaultContext {
   }
 
   /** Calls `callback` later, unless healing has begun by then. */
-  later(delayMs: number, callback: () => void): void {
-    this.#schedule.later(delayMs, callback);
+  after(delayMs: number, callback: () => void): void {
+    this.#schedule.after(delayMs, callback);
   }
 
   /** Picks a random node, with a preference for the leader. */
@@ -42,44 +42,50 @@ export class FaultContext {
     return leader !== undefined && this.random.chance(0.4) ? leader : this.random.pick(nodes);
   }
 
-  /** Picks each node with probability `p`, and at least one node. */
-  pickNodes(p: number): readonly Replica[] {
-    const chosen = this.cluster.nodes.filter(() => this.random.chance(p));
-    return chosen.length > 0 ? chosen : [this.random.pick(this.cluster.nodes)];
+  /** Picks each node with probability `chance`, and at least one node. */
+  pickNodes(chance: number): readonly Replica[] {
+    const chosenNodes = this.cluster.nodes.filter(() => this.random.chance(chance));
+    return chosenNodes.length > 0 ? chosenNodes : [this.random.pick(this.cluster.nodes)];
   }
 
-  /** Changes links, and undoes the change after `forMs`. Returns that time in whole milliseconds. */
+  /**
+   * Calls `change` with a `delta` of 1 for each link, and with -1 after `durationMs` to undo the change. Returns the rounded
+   * duration.
+   */
   changeLinks(
     links: readonly CoreLink[],
-    forMs: number,
-    change: (link: CoreLink, by: 1 | -1) => void,
+    durationMs: number,
+    change: (link: CoreLink, delta: 1 | -1) => void,
   ): number {
     for (const link of links) change(link, 1);
-    this.later(forMs, () => {
+    this.after(durationMs, () => {
       for (const link of links) change(link, -1);
     });
-    return Math.round(forMs);
+    return Math.round(durationMs);
   }
 
   /** Picks all links, the links of one node in both directions or in one, or a single link. */
-  pickLinks(): { readonly links: readonly CoreLink[]; readonly where: string } {
-    const all = this.cluster.network.links;
+  pickLinks(): { readonly links: readonly CoreLink[]; readonly linksText: string } {
+    const allLinks = this.cluster.network.links;
     const { id } = this.pickVictim();
     switch (this.random.int(0, 4)) {
       case 0:
-        return { links: all, where: 'all links' };
+        return { links: allLinks, linksText: 'all links' };
       case 1:
         return {
-          links: all.filter(({ from, to }) => from === id || to === id),
-          where: `the links of n${id}`,
+          links: allLinks.filter(({ from, to }) => from === id || to === id),
+          linksText: `the links of n${id}`,
         };
       case 2:
-        return { links: all.filter(({ from }) => from === id), where: `the links from n${id}` };
+        return { links: allLinks.filter(({ from }) => from === id), linksText: `the links from n${id}` };
       case 3:
-        return { links: all.filter(({ to }) => to === id), where: `the links to n${id}` };
+        return { links: allLinks.filter(({ to }) => to === id), linksText: `the links to n${id}` };
       default: {
         const { id: to } = this.random.pick(this.cluster.nodes);
-        return { links: all.filter((link) => link.from === id && link.to === to), where: `n${id} to n${to}` };
+        return {
+          links: allLinks.filter((link) => link.from === id && link.to === to),
+          linksText: `n${id} to n${to}`,
+        };
       }
     }
   }

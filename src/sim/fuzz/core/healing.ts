@@ -9,13 +9,13 @@ import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { fail } from '../violation.ts';
 
-/** The time limit for an election, in election timeouts of up to twice `electionMs`. */
-const ELECTIONS_MAX = 10;
-const OPERATIONS = 20;
+/** The time limit for an election, as a number of election rounds. See {@link computeElectionLimitMs}. */
+const ELECTION_ROUNDS_MAX = 10;
+const REQUEST_COUNT = 20;
 /** The latencies of healthy links and disks. */
 const LINK_MIN_MS = 0.2;
 const LINK_SPAN_MS = 1;
-const SYNC = { minMs: 0.2, spanMs: 0.8 };
+const HEALTHY_SYNC_SPEED = { minMs: 0.2, spanMs: 0.8 };
 /** The time limit for replicating an entry that is sent on its own. It covers the append, the sync and the response. */
 const ENTRY_MS = 5;
 
@@ -38,26 +38,26 @@ export function heal(cluster: CoreCluster): void {
 }
 
 function endFaults(cluster: CoreCluster, random: Random): void {
-  cluster.network.hintLowering = 0;
+  cluster.network.lowerHintChance = 0;
   cluster.timerLateMs = 0;
-  cluster.reportLateness = 0;
+  cluster.lateReportChance = 0;
   for (const link of cluster.network.links) link.heal(LINK_MIN_MS, LINK_SPAN_MS);
   for (const node of cluster.nodes) {
     node.clock.setRate(1, cluster.time.nowMs);
-    node.sync = SYNC;
-    node.isStuck = false;
-    node.failsNextSync = false;
-    node.disk.real?.setFreeSpace(Infinity);
+    node.syncSpeed = HEALTHY_SYNC_SPEED;
+    node.isDiskStalled = false;
+    node.shouldFailNextSync = false;
+    node.disk.realLog?.setFreeSpace(Infinity);
     cluster.resume(node, false);
     if (node.hasFailed) cluster.crash(node, random.int(0, node.disk.pendingCount));
-    cluster.sync(node);
+    cluster.startSync(node);
   }
 }
 
 /** Picks the nodes that stay down. The remaining nodes are a majority in every configuration that any node has. */
 function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
-  const configs = nodes.flatMap(({ memory, disk }) => [memory.config, disk.log.config]);
+  const configs = nodes.flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config]);
   // A learner may become a voter by an acknowledgement that it sent just before it crashed.
   const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(
     ({ voters }) => voters.length > 0,
@@ -80,7 +80,7 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
 function computeElectionLimitMs({ plan }: CoreCluster): number {
   const { raft, timeoutOffsets } = plan;
   const extraTimeouts = timeoutOffsets.some((offset) => offset > 0) ? 3 : 2;
-  return ELECTIONS_MAX * (2 + extraTimeouts) * raft.electionMs;
+  return ELECTION_ROUNDS_MAX * (2 + extraTimeouts) * raft.electionMs;
 }
 
 function awaitElection(cluster: CoreCluster, random: Random): void {
@@ -91,18 +91,18 @@ function awaitElection(cluster: CoreCluster, random: Random): void {
     () => {
       if (findAgreedLeader(cluster) !== undefined) return true;
       // Only a request wakes a quiescent node.
-      const quiesced = cluster.running.filter(({ core }) => core.deadlineMs === Infinity);
-      if (quiesced.length > 0) cluster.request(random.pick(quiesced), 'read', 1, 0);
+      const quiescedNodes = cluster.runningNodes.filter(({ core }) => core.deadlineMs === Infinity);
+      if (quiescedNodes.length > 0) cluster.request(random.pick(quiescedNodes), 'read', 1, 0);
       return false;
     },
   );
 }
 
 /** Returns the leader if every running member follows it. */
-function findAgreedLeader({ leader, running }: CoreCluster): Replica | undefined {
+function findAgreedLeader({ leader, runningNodes }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
-  const members = listMembers(leader.memory.config);
-  const hasMemberWithoutLeader = running.some(
+  const members = listMembers(leader.memoryLog.config);
+  const hasMemberWithoutLeader = runningNodes.some(
     ({ id, core }) => members.includes(id) && core.leader !== leader.id,
   );
   return hasMemberWithoutLeader ? undefined : leader;
@@ -110,24 +110,25 @@ function findAgreedLeader({ leader, running }: CoreCluster): Replica | undefined
 
 function checkRequests(cluster: CoreCluster): void {
   const { counts } = cluster.requests;
-  const targetCount = counts.ok + OPERATIONS;
+  const targetCount = counts.ok + REQUEST_COUNT;
   const limitMs =
-    computeElectionLimitMs(cluster) + (cluster.checker.committedIndex + counts.open + OPERATIONS) * ENTRY_MS;
-  const describeFailure = (): string => `${targetCount - counts.ok} of ${OPERATIONS} requests unanswered`;
+    computeElectionLimitMs(cluster) +
+    (cluster.checker.committedIndex + counts.open + REQUEST_COUNT) * ENTRY_MS;
+  const describeFailure = (): string => `${targetCount - counts.ok} of ${REQUEST_COUNT} requests unanswered`;
   runUntil(cluster, limitMs, describeFailure, () => {
-    const missing = targetCount - counts.ok;
+    const remainingCount = targetCount - counts.ok;
     const leader = findAgreedLeader(cluster);
-    if (missing > 0 && leader !== undefined && leader.pendingRequests.size === 0) {
-      cluster.request(leader, 'propose', Math.min(4, missing), 8);
+    if (remainingCount > 0 && leader !== undefined && leader.pendingRequestIds.size === 0) {
+      cluster.request(leader, 'propose', Math.min(4, remainingCount), 8);
       cluster.request(leader, 'read', 1, 0);
     }
-    return missing <= 0;
+    return remainingCount <= 0;
   });
 }
 
 function awaitConvergence(cluster: CoreCluster): void {
-  const entries = cluster.nodes.reduce((most, node) => Math.max(most, node.memory.lastIndex), 0);
-  const limitMs = computeElectionLimitMs(cluster) + entries * ENTRY_MS + cluster.plan.transferMs * 4;
+  const lastIndexMax = cluster.nodes.reduce((max, node) => Math.max(max, node.memoryLog.lastIndex), 0);
+  const limitMs = computeElectionLimitMs(cluster) + lastIndexMax * ENTRY_MS + cluster.plan.transferMs * 4;
   runUntil(
     cluster,
     limitMs,
@@ -135,14 +136,14 @@ function awaitConvergence(cluster: CoreCluster): void {
     () => {
       const leader = findAgreedLeader(cluster);
       if (leader === undefined || cluster.requests.counts.open > 0) return false;
-      const { lastHash, lastIndex, config } = leader.memory;
+      const { lastHash, lastIndex, config } = leader.memoryLog;
       if (config.outgoing.length > 0 || config.promoting.length > 0) return false;
       const members = [...config.voters, ...config.learners].map((id) => cluster.node(id));
       return members.every(
         (node) =>
-          node.memory.lastHash === lastHash &&
-          node.commit === lastIndex &&
-          node.applied === lastIndex &&
+          node.memoryLog.lastHash === lastHash &&
+          node.commitIndex === lastIndex &&
+          node.appliedIndex === lastIndex &&
           node.disk.log.lastHash === lastHash,
       );
     },
@@ -165,7 +166,7 @@ function runUntil(
         `${describeFailure()} for ${Math.round(limitMs)} ms after the repair: ${describeCluster(cluster)}`,
       );
     const untilMs = cluster.time.nowMs + stepMs;
-    while (cluster.time.next(untilMs));
+    while (cluster.time.runNext(untilMs));
   }
 }
 

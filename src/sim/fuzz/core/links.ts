@@ -22,19 +22,20 @@ export class CoreLink {
   readonly from: NodeId;
   readonly to: NodeId;
   /** The number of active cuts. While it is above 0, all messages are lost. */
-  cuts = 0;
+  cutCount = 0;
   /** The number of active holds. While it is above 0, messages are held back. */
-  holds = 0;
-  readonly held: (() => void)[] = [];
+  holdCount = 0;
+  readonly heldSends: (() => void)[] = [];
   /** The probabilities that a message is lost and that it is duplicated. */
   loss = 0;
   duplication = 0;
+  /** The latency of a message is between `minMs` and `minMs + spanMs`. */
   minMs = 0;
   spanMs = 0;
   /** Kinds of messages that are lost, with the number of faults that drop each kind. */
-  readonly muted: Map<MessageKind, number> = new Map();
+  readonly mutedKinds: Map<MessageKind, number> = new Map();
   /** The arrival time of the last message. On an ordered link, no later message arrives before it. */
-  lastMs = 0;
+  lastArrivalMs = 0;
   readonly random: Random;
 
   constructor(from: NodeId, to: NodeId, random: Random) {
@@ -49,38 +50,39 @@ export class CoreLink {
     return this.minMs + this.spanMs * r * r * r;
   }
 
-  cut(by: 1 | -1): void {
-    this.cuts += by;
+  /** Begins a cut if `delta` is 1, and ends one if it is -1. `hold` and `mute` work in the same way. */
+  cut(delta: 1 | -1): void {
+    this.cutCount += delta;
   }
 
-  hold(by: 1 | -1): void {
-    this.holds += by;
-    if (this.holds === 0) this.#release();
+  hold(delta: 1 | -1): void {
+    this.holdCount += delta;
+    if (this.holdCount === 0) this.#releaseHeld();
   }
 
-  mute(kind: MessageKind, by: 1 | -1): void {
-    this.muted.set(kind, (this.muted.get(kind) ?? 0) + by);
+  mute(kind: MessageKind, delta: 1 | -1): void {
+    this.mutedKinds.set(kind, (this.mutedKinds.get(kind) ?? 0) + delta);
   }
 
   isMuted(kind: MessageKind): boolean {
-    return this.muted.size > 0 && (this.muted.get(kind) ?? 0) > 0;
+    return this.mutedKinds.size > 0 && (this.mutedKinds.get(kind) ?? 0) > 0;
   }
 
   /** Ends all faults, and sends held messages. */
   heal(minMs: number, spanMs: number): void {
-    this.cuts = 0;
-    this.holds = 0;
+    this.cutCount = 0;
+    this.holdCount = 0;
     this.loss = 0;
     this.duplication = 0;
     this.minMs = minMs;
     this.spanMs = spanMs;
-    this.muted.clear();
-    this.#release();
+    this.mutedKinds.clear();
+    this.#releaseHeld();
   }
 
   /** Sends held messages, in order. */
-  #release(): void {
-    for (const send of this.held.splice(0)) send();
+  #releaseHeld(): void {
+    for (const send of this.heldSends.splice(0)) send();
   }
 }
 
@@ -88,26 +90,33 @@ export class CoreNetwork {
   /** Every link from one node to another. */
   readonly links: readonly CoreLink[];
   /** The links, indexed by sender and receiver. */
-  readonly #byEnds: readonly CoreLink[];
-  /** The probability that the hint of a rejection is lowered, as if the peer had found a less precise hint. */
-  hintLowering = 0;
+  readonly #linkMatrix: readonly CoreLink[];
+  /**
+   * The probability that the conflict hint of an append rejection is lowered, as if the follower had found a less precise hint.
+   */
+  lowerHintChance = 0;
   readonly #nodes: readonly Replica[];
   readonly #time: Timeline;
   readonly #isOrdered: boolean;
-  readonly #arrive: (message: Message) => void;
+  readonly #onArrival: (message: Message) => void;
   readonly #recentMessages: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
 
-  /** @param arrive delivers a message to its receiver, whether or not the receiver is running */
-  constructor(plan: CorePlan, nodes: readonly Replica[], time: Timeline, arrive: (message: Message) => void) {
-    this.#arrive = arrive;
+  /** @param onArrival delivers a message to its receiver, whether or not the receiver is running */
+  constructor(
+    plan: CorePlan,
+    nodes: readonly Replica[],
+    time: Timeline,
+    onArrival: (message: Message) => void,
+  ) {
+    this.#onArrival = onArrival;
     this.#nodes = nodes;
     this.#time = time;
     this.#isOrdered = plan.isOrdered;
     const ids = nodes.map(({ id }) => id);
-    this.#byEnds = ids.flatMap((from) =>
+    this.#linkMatrix = ids.flatMap((from) =>
       ids.map((to) => new CoreLink(from, to, new Random(`${plan.name}/link${from}-${to}`))),
     );
-    this.links = this.#byEnds.filter(({ from, to }) => from !== to);
+    this.links = this.#linkMatrix.filter(({ from, to }) => from !== to);
     for (const link of this.links) {
       link.minMs = plan.linkMinMs;
       link.spanMs = plan.linkSpanMs;
@@ -115,11 +124,11 @@ export class CoreNetwork {
   }
 
   link(from: NodeId, to: NodeId): CoreLink {
-    return at(this.#byEnds, (from - 1) * this.#nodes.length + to - 1);
+    return at(this.#linkMatrix, (from - 1) * this.#nodes.length + to - 1);
   }
 
   /** Returns the last messages of a kind, delivered or not, oldest first. */
-  recent(kind: MessageKind): readonly Message[] {
+  listRecent(kind: MessageKind): readonly Message[] {
     const recentMessages = this.#recentMessages.get(kind);
     return recentMessages === undefined
       ? []
@@ -139,48 +148,48 @@ export class CoreNetwork {
     delayMs: number,
     connectionId: number = this.#getConnectionId(message),
   ): void {
-    this.#time.after(delayMs, () => {
-      if (connectionId === this.#getConnectionId(message)) this.#arrive(message);
+    this.#time.schedule(delayMs, () => {
+      if (connectionId === this.#getConnectionId(message)) this.#onArrival(message);
     });
   }
 
   /** Returns a number that identifies a connection. The number grows when either end gets a new disk. */
   #getConnectionId({ from, to }: Message): number {
-    return at(this.#nodes, from - 1).disk.since + at(this.#nodes, to - 1).disk.since;
+    return at(this.#nodes, from - 1).disk.createdAtIndex + at(this.#nodes, to - 1).disk.createdAtIndex;
   }
 
-  /** Forgets all messages, so that none is replayed. */
-  forget(): void {
+  /** Discards the recent messages, so that none is replayed. */
+  clearRecent(): void {
     this.#recentMessages.clear();
   }
 
   /** Sends a message over its link, with the link's faults. */
   send(message: Message): void {
     const { from, to, term, kind } = message;
-    this.#time.hash.number(((term * 16 + from) * 16 + to) * 16 + kind.length);
-    this.#remember(message);
+    this.#time.hash.addNumber(((term * 16 + from) * 16 + to) * 16 + kind.length);
+    this.#rememberForReplay(message);
     const link = this.link(from, to);
-    if (link.cuts > 0 || link.isMuted(kind)) return;
-    const sent =
-      kind === 'appendReject' && this.hintLowering > 0 ? this.#withLowerHint(message, link) : message;
+    if (link.cutCount > 0 || link.isMuted(kind)) return;
+    const outgoingMessage =
+      kind === 'appendReject' && this.lowerHintChance > 0 ? this.#withLowerHint(message, link) : message;
     if (link.loss > 0 && link.random.chance(link.loss)) return;
-    if (link.holds > 0) {
+    if (link.holdCount > 0) {
       const connectionId = this.#getConnectionId(message);
-      link.held.push(() => this.deliverAfter(sent, link.pickLatencyMs(), connectionId));
+      link.heldSends.push(() => this.deliverAfter(outgoingMessage, link.pickLatencyMs(), connectionId));
       return;
     }
     const { nowMs } = this.#time;
     const latencyMs = link.pickLatencyMs();
-    const arrivesMs = this.#isOrdered
-      ? Math.max(link.lastMs + MESSAGE_GAP_MS, nowMs + latencyMs)
+    const arrivalMs = this.#isOrdered
+      ? Math.max(link.lastArrivalMs + MESSAGE_GAP_MS, nowMs + latencyMs)
       : nowMs + latencyMs;
-    link.lastMs = Math.max(link.lastMs, arrivesMs);
-    this.deliverAfter(sent, arrivesMs - nowMs);
+    link.lastArrivalMs = Math.max(link.lastArrivalMs, arrivalMs);
+    this.deliverAfter(outgoingMessage, arrivalMs - nowMs);
     if (link.duplication > 0 && link.random.chance(link.duplication))
-      this.deliverAfter(sent, latencyMs * (1 + 10 * link.random.ratio()));
+      this.deliverAfter(outgoingMessage, latencyMs * (1 + 10 * link.random.ratio()));
   }
 
-  #remember(message: Message): void {
+  #rememberForReplay(message: Message): void {
     let recentMessages = this.#recentMessages.get(message.kind);
     if (recentMessages === undefined) {
       recentMessages = { next: 0, ring: [] };
@@ -193,8 +202,8 @@ export class CoreNetwork {
   /** Lowers the hint of a rejection, unless the hint reports how much of a damaged log is left. */
   #withLowerHint(message: Message, { random }: CoreLink): Message {
     if (message.kind !== 'appendReject' || message.lost === true) return message;
-    if (!random.chance(this.hintLowering)) return message;
-    const memory = this.#nodes[message.from - 1]?.memory;
+    if (!random.chance(this.lowerHintChance)) return message;
+    const memory = this.#nodes[message.from - 1]?.memoryLog;
     if (memory === undefined) return message;
     const index = random.int(memory.baseIndex, Math.max(memory.baseIndex, message.hint.index));
     const term = memory.termAt(index);

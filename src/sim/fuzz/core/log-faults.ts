@@ -11,12 +11,12 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
   /** The disk may become full anywhere within a write. */
   'full disk': (fault) => {
     const nodes = fault.pickNodes(0.3);
-    const forMs = fault.pickDurationMs(10);
-    for (const node of nodes) node.disk.real?.setFreeSpace(fault.random.int(0, 300));
-    fault.later(forMs, () => {
-      for (const node of nodes) node.disk.real?.setFreeSpace(Infinity);
+    const durationMs = fault.pickDurationMs(10);
+    for (const node of nodes) node.disk.realLog?.setFreeSpace(fault.random.int(0, 300));
+    fault.after(durationMs, () => {
+      for (const node of nodes) node.disk.realLog?.setFreeSpace(Infinity);
     });
-    return `fill the disks of ${formatNodes(nodes)} for ${Math.round(forMs)} ms`;
+    return `fill the disks of ${formatNodes(nodes)} for ${Math.round(durationMs)} ms`;
   },
   /**
    * In one turn, a node receives entries that replace others on its disk, and a snapshot that ends at one of the new entries. A
@@ -25,18 +25,18 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
   'early snapshot': (fault) => {
     const { cluster } = fault;
     const watcher: Watcher = {
-      sent: (leader, message) => {
+      onMessageSent: (leader, message) => {
         const node = cluster.node(message.to);
         if (message.kind !== 'append' || !isReplacingEntries(message, node)) return false;
         const inputs = buildAppendAndSnapshot(fault, leader, message);
         if (inputs.length === 0) return false;
         cluster.watchers.delete(watcher);
-        fault.later(0, () => {
+        fault.after(0, () => {
           if (node.raft !== undefined && !node.isPaused) cluster.runTurn(node, inputs);
         });
         return false;
       },
-      event: () => false,
+      onEvent: () => false,
     };
     cluster.watchers.add(watcher);
     return 'a snapshot comes with the next entries that replace others';
@@ -60,16 +60,20 @@ function buildAppendAndSnapshot(
   message: Append,
 ): readonly Input[] {
   const { prev, from, term } = message;
-  const { memory, core, commit } = leader;
-  const end = Math.max(commit, prev.index + message.entries.length);
-  const last = Math.min(commit, end - 1);
-  if (last <= prev.index || prev.index < memory.baseIndex) return [];
-  const index = random.int(prev.index + 1, last);
-  const position = { index, term: defined(memory.termAt(index), 'a term in the log') };
+  const { memoryLog, core, commitIndex } = leader;
+  const endIndex = Math.max(commitIndex, prev.index + message.entries.length);
+  const snapshotIndexMax = Math.min(commitIndex, endIndex - 1);
+  if (snapshotIndexMax <= prev.index || prev.index < memoryLog.baseIndex) return [];
+  const index = random.int(prev.index + 1, snapshotIndexMax);
+  const position = { index, term: defined(memoryLog.termAt(index), 'a term in the log') };
   const config = core.log.configAt(index);
-  const entries = memory.entries.slice(prev.index - memory.baseIndex, end - memory.baseIndex);
+  const entries = memoryLog.entries.slice(prev.index - memoryLog.baseIndex, endIndex - memoryLog.baseIndex);
   const append = { ...message, entries, commit: Math.min(message.commit, prev.index) };
-  cluster.transfers.keep({ position, hash: defined(memory.hashAt(index), 'a hash in the log'), config });
+  cluster.transfers.storeReceived({
+    position,
+    hash: defined(memoryLog.hashAt(index), 'a hash in the log'),
+    config,
+  });
   return [
     { kind: 'message', message: append },
     { kind: 'snapshotArrived', snapshot: { from, term, position, config } },

@@ -23,9 +23,9 @@ interface IndexedConfig {
 }
 
 /** Returns the hash of a log after one more entry. */
-export function hashAfter(before: number, entry: Entry): number {
+export function hashWithEntry(previousHash: number, entry: Entry): number {
   return extendHash(
-    before,
+    previousHash,
     entry.term,
     entry.kind === 'command' ? decodeProposalId(entry) : crc32(entry.encoded),
   );
@@ -69,12 +69,12 @@ export class ModelLog {
   }
 
   /** Returns the index of the last configuration before `index`, or 0 if there is none. */
-  configBefore(index: LogIndex): LogIndex {
+  findConfigIndexBefore(index: LogIndex): LogIndex {
     return this.#configs.findLast((each) => each.index < index)?.index ?? 0;
   }
 
   get baseIndex(): LogIndex {
-    return this.#hashes.first;
+    return this.#hashes.firstIndex;
   }
 
   get entries(): readonly Entry[] {
@@ -82,7 +82,7 @@ export class ModelLog {
   }
 
   get lastIndex(): LogIndex {
-    return this.#hashes.last;
+    return this.#hashes.lastIndex;
   }
 
   get lastTerm(): Term {
@@ -90,7 +90,7 @@ export class ModelLog {
   }
 
   get lastHash(): number {
-    return this.#hashes.end;
+    return this.#hashes.lastHash;
   }
 
   /** The last position, with the hash of the log. */
@@ -113,34 +113,33 @@ export class ModelLog {
 
   /** Executes a write, which may install `snapshot`. Returns the last index that the write left unchanged. */
   write(write: Write, snapshot: ModelSnapshot | undefined): LogIndex {
-    let kept = this.lastIndex;
+    let lastKeptIndex = this.lastIndex;
     if (write.snapshot !== undefined) {
-      kept = write.snapshot.position.index;
-      this.startOver(defined(snapshot, 'the snapshot of a write'), write.snapshot.keepLog);
+      lastKeptIndex = write.snapshot.position.index;
+      this.resetToSnapshot(defined(snapshot, 'the snapshot of a write'), write.snapshot.keepLog);
     }
-    if (write.append === undefined) return kept;
+    if (write.append === undefined) return lastKeptIndex;
     const { after } = write.append;
     assert(after >= this.baseIndex && after <= this.lastIndex, 'A write leaves a gap in the log');
-    kept = Math.min(kept, after);
-    this.cut(after);
+    lastKeptIndex = Math.min(lastKeptIndex, after);
+    this.truncateAfter(after);
     for (const entry of write.append.entries) this.push(entry);
-    return kept;
+    return lastKeptIndex;
   }
 
   push(entry: Entry): void {
     assert(entry.index === this.lastIndex + 1, 'A gap in the log');
-    this.#hashes.push(hashAfter(this.lastHash, entry));
+    this.#hashes.push(hashWithEntry(this.lastHash, entry));
     this.#entries.push(entry);
     if (entry.kind !== 'config') return;
     const config = defined(decodeConfig(entry.payload), 'a configuration');
     this.#configs.push({ index: entry.index, config });
   }
 
-  /** Truncates the log after `index`. */
-  cut(index: LogIndex): void {
-    const kept = Math.max(this.baseIndex, index);
-    this.#entries.splice(kept - this.baseIndex);
-    this.#hashes.cutAfter(kept);
+  truncateAfter(index: LogIndex): void {
+    const lastKeptIndex = Math.max(this.baseIndex, index);
+    this.#entries.splice(lastKeptIndex - this.baseIndex);
+    this.#hashes.truncateAfter(lastKeptIndex);
     while (this.#configs.length > 1 && at(this.#configs, this.#configs.length - 1).index > index)
       this.#configs.pop();
   }
@@ -152,7 +151,7 @@ export class ModelLog {
     assert(count <= this.#entries.length, 'Compaction is ahead of the log');
     this.baseTerm = at(this.#entries, count - 1).term;
     this.#entries.splice(0, count);
-    this.#hashes.forgetBelow(index);
+    this.#hashes.compactBefore(index);
     while (this.#configs.length > 1 && at(this.#configs, 1).index <= index) this.#configs.shift();
   }
 
@@ -166,12 +165,12 @@ export class ModelLog {
   }
 
   /** Restarts the log after a snapshot. With `keepLog`, the entries after the snapshot are kept. */
-  startOver({ position, hash, config }: ModelSnapshot, keepLog = false): void {
-    const kept = keepLog ? this.#entries.filter((entry) => entry.index > position.index) : [];
+  resetToSnapshot({ position, hash, config }: ModelSnapshot, keepLog = false): void {
+    const keptEntries = keepLog ? this.#entries.filter((entry) => entry.index > position.index) : [];
     this.baseTerm = position.term;
     this.#entries = [];
     this.#hashes.reset(position.index, hash);
     this.#configs = [{ index: position.index, config }];
-    for (const entry of kept) this.push(entry);
+    for (const entry of keptEntries) this.push(entry);
   }
 }

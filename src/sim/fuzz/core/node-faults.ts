@@ -10,79 +10,91 @@ import type { Watcher } from './observers.ts';
 /** A node that restarts within this time usually finds the term unchanged. */
 const FAST_RESTART_MS = 20;
 
-type Trigger = (node: Replica, what: Message | Event) => boolean;
+type Trigger = (node: Replica, output: Message | Event) => boolean;
 
 /** Messages and events that trigger the crash of a node. */
-const TRIGGERS: readonly { readonly what: string; readonly matches: Trigger }[] = [
+const TRIGGERS: readonly { readonly description: string; readonly matches: Trigger }[] = [
   {
-    what: 'requests a vote',
-    matches: (_, what) => what.kind === 'vote' && 'pre' in what && 'last' in what && !what.pre,
+    description: 'requests a vote',
+    matches: (_, output) => output.kind === 'vote' && 'pre' in output && 'last' in output && !output.pre,
   },
-  { what: 'grants a vote', matches: (_, what) => what.kind === 'voteReply' && what.granted && !what.pre },
-  { what: 'acknowledges', matches: (_, what) => what.kind === 'appendReply' },
-  { what: 'sends entries', matches: (_, what) => what.kind === 'append' && what.entries.length > 0 },
   {
-    what: 'sends a message with a write pending',
-    matches: (node, what) => 'round' in what && node.disk.pendingCount > 0,
+    description: 'grants a vote',
+    matches: (_, output) => output.kind === 'voteReply' && output.granted && !output.pre,
   },
-  { what: 'wins', matches: (_, what) => what.kind === 'role' && what.to === 'leader' },
-  { what: 'stands for election', matches: (_, what) => what.kind === 'role' && what.to === 'candidate' },
-  { what: 'commits', matches: (_, what) => what.kind === 'commit' },
-  { what: 'drops entries', matches: (_, what) => what.kind === 'truncate' },
-  { what: 'installs a snapshot', matches: (node, what) => what.kind === 'snapshot' && what.peer !== node.id },
+  { description: 'acknowledges', matches: (_, output) => output.kind === 'appendReply' },
+  {
+    description: 'sends entries',
+    matches: (_, output) => output.kind === 'append' && output.entries.length > 0,
+  },
+  {
+    description: 'sends a message with a write pending',
+    matches: (node, output) => 'round' in output && node.disk.pendingCount > 0,
+  },
+  { description: 'wins', matches: (_, output) => output.kind === 'role' && output.to === 'leader' },
+  {
+    description: 'stands for election',
+    matches: (_, output) => output.kind === 'role' && output.to === 'candidate',
+  },
+  { description: 'commits', matches: (_, output) => output.kind === 'commit' },
+  { description: 'drops entries', matches: (_, output) => output.kind === 'truncate' },
+  {
+    description: 'installs a snapshot',
+    matches: (node, output) => output.kind === 'snapshot' && output.peer !== node.id,
+  },
 ];
 
 type DiskFaultKind = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
 type ClockFaultKind = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
-type OperatorFaults = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
+type OperatorFaultKind = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
 
 export const NODE_FAULTS: Readonly<
-  Record<'crash' | 'crash all' | 'trap' | DiskFaultKind | ClockFaultKind | OperatorFaults, InjectFault>
+  Record<'crash' | 'crash all' | 'trap' | DiskFaultKind | ClockFaultKind | OperatorFaultKind, InjectFault>
 > = {
   crash: (fault) => {
     const node = fault.pickVictim();
     return `crash n${node.id} for ${Math.round(crash(fault, node))} ms`;
   },
   'crash all': (fault) => {
-    const chosen = fault.random.chance(0.5) ? fault.cluster.nodes : fault.pickNodes(0.6);
-    for (const node of chosen) crash(fault, node);
-    return `crash ${formatNodes(chosen)}`;
+    const nodes = fault.random.chance(0.5) ? fault.cluster.nodes : fault.pickNodes(0.6);
+    for (const node of nodes) crash(fault, node);
+    return `crash ${formatNodes(nodes)}`;
   },
   trap: crashOnTrigger,
   'slow disks': (fault) => {
     const syncSpeed = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
-    for (const node of fault.pickNodes(0.5)) node.sync = syncSpeed;
+    for (const node of fault.pickNodes(0.5)) node.syncSpeed = syncSpeed;
     return `some disks take up to ${Math.round(syncSpeed.minMs + syncSpeed.spanMs)} ms`;
   },
   'late reports': ({ cluster, random }) => {
-    cluster.reportLateness = random.ratio() * 0.8;
-    return `${Math.round(cluster.reportLateness * 100)} % of reports of a sync are kept for the next`;
+    cluster.lateReportChance = random.ratio() * 0.8;
+    return `${Math.round(cluster.lateReportChance * 100)} % of reports of a sync are kept for the next`;
   },
   'slow disk': (fault) => {
     const nodes = fault.pickNodes(0.4);
     const spanMs = fault.pickDurationMs(2);
-    const forMs = fault.pickDurationMs(10);
+    const durationMs = fault.pickDurationMs(10);
     for (const node of nodes) {
-      node.sync = { minMs: spanMs / 4, spanMs };
-      fault.later(forMs, () => {
-        node.sync = fault.cluster.plan.sync;
+      node.syncSpeed = { minMs: spanMs / 4, spanMs };
+      fault.after(durationMs, () => {
+        node.syncSpeed = fault.cluster.plan.sync;
       });
     }
-    return `slow disks of ${formatNodes(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(forMs)} ms`;
+    return `slow disks of ${formatNodes(nodes)}: up to ${Math.round(spanMs)} ms for ${Math.round(durationMs)} ms`;
   },
   'stuck disk': (fault) => {
     const node = fault.pickVictim();
-    const forMs = fault.pickDurationMs(6);
-    node.isStuck = true;
-    fault.later(forMs, () => fault.cluster.unstick(node));
-    return `stop the disk of n${node.id} for ${Math.round(forMs)} ms`;
+    const durationMs = fault.pickDurationMs(6);
+    node.isDiskStalled = true;
+    fault.after(durationMs, () => fault.cluster.unblockDisk(node));
+    return `stop the disk of n${node.id} for ${Math.round(durationMs)} ms`;
   },
   /** The node is restarted later with a working disk. */
   'failing disk': (fault) => {
     const node = fault.pickVictim();
-    node.failsNextSync = node.raft !== undefined;
-    fault.later(fault.pickDurationMs(10), () => {
-      node.failsNextSync = false;
+    node.shouldFailNextSync = node.raft !== undefined;
+    fault.after(fault.pickDurationMs(10), () => {
+      node.shouldFailNextSync = false;
       if (node.hasFailed) crash(fault, node);
     });
     return `fail the next sync of n${node.id}`;
@@ -107,15 +119,15 @@ export const NODE_FAULTS: Readonly<
   pause: (fault) => {
     const { random, cluster } = fault;
     const node = fault.pickVictim();
-    const forMs = fault.pickDurationMs(8);
-    const timersFirst = random.chance(0.5);
+    const durationMs = fault.pickDurationMs(8);
+    const runsTimersFirst = random.chance(0.5);
     const hasRead = random.chance(0.5);
     cluster.pause(node);
-    fault.later(forMs * (1 - random.ratio() ** 4), () => {
+    fault.after(durationMs * (1 - random.ratio() ** 4), () => {
       if (hasRead && node.isPaused) cluster.request(node, 'read', 1, 0);
     });
-    fault.later(forMs, () => cluster.resume(node, timersFirst));
-    return `pause n${node.id} for ${Math.round(forMs)} ms`;
+    fault.after(durationMs, () => cluster.resume(node, runsTimersFirst));
+    return `pause n${node.id} for ${Math.round(durationMs)} ms`;
   },
   clock: (fault) => {
     const node = fault.pickVictim();
@@ -136,7 +148,7 @@ export const NODE_FAULTS: Readonly<
     if (peers.length === 0) return undefined;
     const peer = random.pick(peers);
     for (let i = random.int(1, 5); i > 0; i--)
-      fault.later(fault.pickDurationMs(2), () =>
+      fault.after(fault.pickDurationMs(2), () =>
         cluster.enqueueInput(node, { kind: 'unreachable', peer: peer.id }),
       );
     return `report to n${node.id} that n${peer.id} is unreachable`;
@@ -157,7 +169,7 @@ export const NODE_FAULTS: Readonly<
     const { cluster, random } = fault;
     const node = pickRequestTarget(fault);
     const to = random.chance(0.3) ? 0 : random.pick(cluster.nodes).id;
-    cluster.transfer(node, to);
+    cluster.transferLeadership(node, to);
     return `transfer leadership from n${node.id} to ${to === 0 ? 'any voter' : `n${to}`}`;
   },
 };
@@ -175,7 +187,7 @@ function restartLater(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
   const downMs = random.chance(0.6) ? random.ratio() * 2 * FAST_RESTART_MS : fault.pickDurationMs(8);
   const { bootId } = node;
-  fault.later(downMs, () => {
+  fault.after(downMs, () => {
     if (node.raft === undefined && node.bootId === bootId) cluster.start(node);
   });
   return downMs;
@@ -185,32 +197,32 @@ function restartLater(fault: FaultContext, node: Replica): number {
 function crashOnTrigger(fault: FaultContext): string {
   const { random, cluster } = fault;
   const target = random.chance(0.5) ? undefined : fault.pickVictim();
-  const { what, matches } = random.pick(TRIGGERS);
+  const { description, matches } = random.pick(TRIGGERS);
   let remainingCount = random.pick([1, 1, 2, 5]);
-  const share = random.pick([1, 1, 0.3]);
-  const trigger = (node: Replica, seen: Message | Event): boolean => {
-    if (remainingCount <= 0 || (target !== undefined && node !== target) || !matches(node, seen))
+  const chance = random.pick([1, 1, 0.3]);
+  const trigger = (node: Replica, output: Message | Event): boolean => {
+    if (remainingCount <= 0 || (target !== undefined && node !== target) || !matches(node, output))
       return false;
-    if (!random.chance(share)) return false;
+    if (!random.chance(chance)) return false;
     remainingCount -= 1;
     if (remainingCount === 0) cluster.watchers.delete(watcher);
-    fault.later(0, () => restartLater(fault, node));
+    fault.after(0, () => restartLater(fault, node));
     return true;
   };
-  const watcher: Watcher = { sent: trigger, event: trigger };
+  const watcher: Watcher = { onMessageSent: trigger, onEvent: trigger };
   cluster.watchers.add(watcher);
-  fault.later(fault.pickDurationMs(30), () => cluster.watchers.delete(watcher));
-  return `crash ${target === undefined ? 'the first node that' : `n${target.id} when it`} ${what}`;
+  fault.after(fault.pickDurationMs(30), () => cluster.watchers.delete(watcher));
+  return `crash ${target === undefined ? 'the first node that' : `n${target.id} when it`} ${description}`;
 }
 
 /** Changes members during pending writes and leadership transfers. Removed nodes return with an empty disk. */
 function churnMembers(fault: FaultContext): string | undefined {
   const { cluster, random } = fault;
-  const maybeRequest = (share: number, request: (leader: Replica) => void): void => {
-    if (cluster.leader !== undefined && random.chance(share)) request(cluster.leader);
+  const maybeRequest = (chance: number, request: (leader: Replica) => void): void => {
+    if (cluster.leader !== undefined && random.chance(chance)) request(cluster.leader);
   };
   const write = (leader: Replica): void => cluster.request(leader, 'propose', 1, 4);
-  const transferLeadership = (leader: Replica): void => cluster.transfer(leader, 0);
+  const transferLeadership = (leader: Replica): void => cluster.transferLeadership(leader, 0);
   const wipedNode = random.chance(0.5)
     ? random.toShuffled(cluster.nodes).find((node) => cluster.wipe(node))
     : undefined;
@@ -220,7 +232,7 @@ function churnMembers(fault: FaultContext): string | undefined {
     wipedNode === undefined ? undefined : [{ kind: 'add', node: wipedNode.id, address: '' } as const];
   const text = changeMembers(fault, requestedChanges);
   maybeRequest(0.5, write);
-  fault.later(fault.pickDurationMs(0.2), () => maybeRequest(0.1, transferLeadership));
+  fault.after(fault.pickDurationMs(0.2), () => maybeRequest(0.1, transferLeadership));
   if (wipedNode !== undefined && random.chance(0.5)) isolateAtOldConfig(fault, wipedNode);
   return text;
 }
@@ -231,25 +243,25 @@ function isolateAtOldConfig(fault: FaultContext, node: Replica): void {
   const links = network.links.filter(({ from, to }) => from === node.id || to === node.id);
   let remainingCount = fault.random.int(1, 3);
   const watcher: Watcher = {
-    event: ({ id }, { kind }) => {
+    onEvent: ({ id }, { kind }) => {
       if (id !== node.id || kind !== 'config' || --remainingCount > 0) return false;
       watchers.delete(watcher);
-      fault.changeLinks(links, fault.pickDurationMs(20), (link, by) => link.cut(by));
+      fault.changeLinks(links, fault.pickDurationMs(20), (link, delta) => link.cut(delta));
       return false;
     },
   };
   watchers.add(watcher);
 }
 
-/** Requests the `requestedChanges` membership changes, or random ones by default. */
+/** Requests the given membership changes, or random ones by default. */
 function changeMembers(fault: FaultContext, requestedChanges?: readonly MemberChange[]): string | undefined {
   const { cluster, random } = fault;
   const node = pickRequestTarget(fault);
-  const { config } = node.memory;
+  const { config } = node.memoryLog;
   if (config.voters.length === 0) return undefined;
   const ids = cluster.nodes.map(({ id }) => id);
   const changes = requestedChanges ?? generateChanges(config, ids, random);
-  cluster.change(node, changes);
+  cluster.changeMembers(node, changes);
   return `request at n${node.id}: ${formatChanges(changes)}`;
 }
 

@@ -6,9 +6,9 @@ import type { Replica } from './replica.ts';
 /** Observes messages and events, and can crash a node at any of them. */
 export interface Watcher {
   /** Called when a node has sent a message and its other output is still pending. Return true to crash the node now. */
-  readonly sent?: (node: Replica, message: Message) => boolean;
+  readonly onMessageSent?: (node: Replica, message: Message) => boolean;
   /** Called when a core has reported an event. Return true to crash the node once its messages are sent. */
-  readonly event: (node: Replica, event: Event) => boolean;
+  readonly onEvent: (node: Replica, event: Event) => boolean;
 }
 
 /** The hooks of a script, which delivers all messages itself. */
@@ -17,9 +17,9 @@ export interface ScriptHooks {
   prepare(node: Replica): void;
   send(message: Message): void;
   sendSnapshot(node: Replica, to: NodeId): void;
-  event(node: Replica, event: Event, text: string): void;
+  onEvent(node: Replica, event: Event, text: string): void;
   onOutcome(node: Replica, outcome: RequestOutcome): void;
-  applied(node: Replica, entries: readonly Entry[]): void;
+  onApplied(node: Replica, entries: readonly Entry[]): void;
   /** Called when a write is given to a disk that is stuck. */
   onStuckWrite(node: Replica, write: Write): void;
 }

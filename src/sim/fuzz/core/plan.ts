@@ -1,5 +1,5 @@
 /**
- * Generates the plan of a run from its seed: its size, all settings, the kinds of faults (swarm testing, Groce and others 2012)
+ * Generates the plan of a run from its seed: its size, all settings, the kinds of faults (swarm testing, Groce et al., 2012)
  * and their times. Only the details of a fault are generated later, from a random stream of its own.
  */
 import { at } from '../../../lib/assert.ts';
@@ -22,7 +22,15 @@ const LASTING_FAULTS = [
   'late reports',
 ] as const;
 
-/** Faults that end after a while. A `shape` is a scenario from scenario-list.ts. */
+/**
+ * Faults that end after a while. The names appear in reports, and these need an explanation:
+ *
+ * - `trap` crashes a node right after a certain message or event.
+ * - `mute` drops some kinds of messages, and `double` duplicates messages.
+ * - `hints` lowers the conflict hints of append rejections.
+ * - `shape` runs a scenario from scenario-list.ts.
+ * - `echo` replays old messages to a node that changes its role.
+ */
 const TRANSIENT_FAULTS = [
   'crash',
   'crash all',
@@ -50,7 +58,7 @@ const TRANSIENT_FAULTS = [
   'transfer',
 ] as const;
 
-/** In some runs, the membership changes all the time. Those runs also have a few of these faults. */
+/** In some runs, the membership changes all the time (the `turnover` fault). Those runs also have a few of these faults. */
 const TURNOVER_FAULTS = [
   'crash',
   'trap',
@@ -66,7 +74,7 @@ const TURNOVER_FAULTS = [
  * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few long
  * ones.
  */
-const TURNOVER_UNITS = 40;
+const TURNOVER_TIMEOUTS = 40;
 
 /** The additional faults of runs with real logs. */
 const REAL_LOG_FAULTS = [
@@ -86,7 +94,7 @@ export type CoreFaultKind =
   | 'turnover';
 
 /** The settings of the cores. Those that are left out have their defaults. */
-export type Tuning = NonNullable<RaftOptions['config']> & {
+export type CoreSettings = NonNullable<RaftOptions['config']> & {
   readonly electionMs: number;
   readonly heartbeatMs: number;
   readonly leaseDrift: number;
@@ -97,10 +105,10 @@ export interface CorePlan {
   readonly seed: number;
   /** The name that seeds all random streams of the run. */
   readonly name: string;
-  /** The number of nodes. The first `voters` of them are the initial members, and the others wait to be added. */
-  readonly nodes: number;
-  readonly voters: number;
-  readonly raft: Tuning;
+  /** The number of nodes. The first `voterCount` of them are the initial members, and the others wait to be added. */
+  readonly nodeCount: number;
+  readonly voterCount: number;
+  readonly raft: CoreSettings;
   /** The `RaftConfig.timeoutOffset` of each node. */
   readonly timeoutOffsets: readonly number[];
   /** The largest deviation of a clock's rate from 1. */
@@ -108,7 +116,7 @@ export interface CorePlan {
   /** The number of entries between two snapshots of a node, or Infinity for no snapshots. */
   readonly snapshotEntries: number;
   /** The number of entries before a snapshot's position that stay in the log. */
-  readonly snapshotKeeps: number;
+  readonly trailingEntries: number;
   /** How long inputs may be collected for one turn. With 0, each input has its own turn. */
   readonly turnMs: number;
   /** Whether links preserve the order of messages. */
@@ -120,8 +128,8 @@ export interface CorePlan {
   readonly segmentBytesMax?: number;
   /** The longest duration of a snapshot transfer, and the probability that a transfer fails. */
   readonly transferMs: number;
-  readonly transferFailure: number;
-  readonly clients: number;
+  readonly transferFailureChance: number;
+  readonly clientCount: number;
   /** The mean pause of a client between two requests. */
   readonly thinkMs: number;
   readonly readShare: number;
@@ -138,11 +146,11 @@ export interface CorePlan {
 const FAULT_PHASE_MS = 28_000;
 const FAULTS_MAX = 200;
 /** The minimum interval between two scenarios, in election timeouts. Most scenarios have ended by then. */
-const SCENARIO_UNITS = 2.5;
+const SCENARIO_GAP_TIMEOUTS = 2.5;
 
 /** Generates the plan of a run with the real log, which writes more to the disk. */
-export function planLog(seed: number): CorePlan {
-  const plan = planCore(seed, `log/${seed}`);
+export function generateLogPlan(seed: number): CorePlan {
+  const plan = generateCorePlan(seed, `log/${seed}`);
   const { name, raft, faultPhaseMs } = plan;
   const random = new Random(`${name}/disks`);
   const faults = [...plan.faults];
@@ -159,65 +167,65 @@ export function planLog(seed: number): CorePlan {
 }
 
 /** Generates the plan of a run. `name` seeds all of its random streams. */
-export function planCore(seed: number, name = `core/${seed}`): CorePlan {
+export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan {
   const random = new Random(name);
-  const turnover = new Random(`${name}/turnover`);
-  const hasTurnover = turnover.chance(0.15);
-  const usualVoters = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
+  const turnoverRandom = new Random(`${name}/turnover`);
+  const hasTurnover = turnoverRandom.chance(0.15);
+  const defaultVoterCount = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
   // A single initial member is a majority by itself in the first configuration of every log.
-  const voters = hasTurnover && turnover.chance(0.6) ? 1 : usualVoters;
-  const usualNodes = random.chance(0.6) ? voters : Math.min(8, voters + random.int(1, 3));
-  const nodes = hasTurnover ? Math.min(8, voters + 3) : usualNodes;
+  const voterCount = hasTurnover && turnoverRandom.chance(0.6) ? 1 : defaultVoterCount;
+  const defaultNodeCount = random.chance(0.6) ? voterCount : Math.min(8, voterCount + random.int(1, 3));
+  const nodeCount = hasTurnover ? Math.min(8, voterCount + 3) : defaultNodeCount;
   const isOrdered = random.chance(0.5);
-  const tuning = generateTuning(random, nodes, isOrdered);
+  const settings = generateCoreSettings(random, nodeCount, isOrdered);
   // New members receive the log entry by entry, so that they can be stopped at any entry.
   const raft = hasTurnover
-    ? { ...tuning, appendBytesMax: 1, inflightMessagesMax: turnover.pick([1, 1, 8]) }
-    : tuning;
+    ? { ...settings, appendBytesMax: 1, inflightMessagesMax: turnoverRandom.pick([1, 1, 8]) }
+    : settings;
   const isFast = random.chance(0.4);
   const linkMinMs = isFast ? 0.1 + random.ratio() : random.ratio() * 5;
   const linkSpanMs = isFast ? random.ratio() * 2 : random.ratio() * random.pick([5, 20, raft.electionMs / 2]);
   return {
     seed,
     name,
-    nodes,
-    voters,
+    nodeCount,
+    voterCount,
     raft,
-    timeoutOffsets: generateTimeoutOffsets(random, nodes, 0.85),
+    timeoutOffsets: generateTimeoutOffsets(random, nodeCount, 0.85),
     clockSpread: computeClockSpread(raft.leaseDrift),
     snapshotEntries: random.pick([Infinity, Infinity, 1, 3, 10, 40, 150]),
-    snapshotKeeps: random.pick([0, 0, 2, 20]),
+    trailingEntries: random.pick([0, 0, 2, 20]),
     turnMs: random.chance(0.7) ? 0 : random.ratio() * random.pick([2, 10]),
     isOrdered,
     linkMinMs,
     linkSpanMs,
     sync: generateSyncSpeed(random, raft.electionMs),
     transferMs: random.ratio() * random.pick([10, 100, raft.electionMs * 4]),
-    transferFailure: random.chance(0.5) ? 0 : random.ratio() * 0.5,
-    clients: random.int(1, 5),
+    transferFailureChance: random.chance(0.5) ? 0 : random.ratio() * 0.5,
+    clientCount: random.int(1, 5),
     thinkMs: random.pick([100, 300, 300, 700, 700, 1800]),
     readShare: random.pick([0.1, 0.3, 0.3, 0.6]),
     payloadBytesMax: random.pick([4, 20, 20, 300]),
     newLeaderRequestChance: random.chance(0.5) ? 0 : random.ratio(),
     staleLeaderChance: random.ratio(),
-    faultPhaseMs: hasTurnover ? TURNOVER_UNITS * raft.electionMs : FAULT_PHASE_MS,
+    faultPhaseMs: hasTurnover ? TURNOVER_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
     faults: hasTurnover
-      ? generateTurnover(turnover, raft.electionMs)
-      : generateFaults(random.fork('disturbances'), raft.electionMs, nodes > 1),
+      ? generateTurnover(turnoverRandom, raft.electionMs)
+      : generateFaults(random.fork('disturbances'), raft.electionMs, nodeCount > 1),
   };
 }
 
-function generateTuning(random: Random, nodes: number, isOrdered: boolean): Tuning {
-  // Many nodes with short heartbeats take long and find no more bugs.
-  const shortestMs = 14 * nodes;
-  const electionMs = Math.max(shortestMs, random.int(200, 900) * random.pick([0.5, 1, 1, 1, 2]));
-  const ratio = random.chance(0.1) ? random.pick([2, 2.1, 30]) : 2.5 + random.ratio() * 4;
+function generateCoreSettings(random: Random, nodeCount: number, isOrdered: boolean): CoreSettings {
+  // Runs with many nodes and short heartbeat intervals are slow, and find no more bugs.
+  const electionMsMin = 14 * nodeCount;
+  const electionMs = Math.max(electionMsMin, random.int(200, 900) * random.pick([0.5, 1, 1, 1, 2]));
+  const heartbeatsPerTimeout = random.chance(0.1) ? random.pick([2, 2.1, 30]) : 2.5 + random.ratio() * 4;
   const hasSmallWindow = random.chance(0.6);
   const leaseReads = random.chance(0.4);
   const appendBytesMax = hasSmallWindow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
   return {
     electionMs,
-    heartbeatMs: Math.min(electionMs / 2, Math.max(shortestMs / 2, electionMs / ratio)),
+    heartbeatMs: Math.min(electionMs / 2, Math.max(electionMsMin / 2, electionMs / heartbeatsPerTimeout)),
     appendBytesMax,
     // If messages are reordered, a large window of small appends is sent again and again.
     inflightMessagesMax: hasSmallWindow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
@@ -239,35 +247,35 @@ function generateSyncSpeed(random: Random, electionMs: number): SyncSpeed {
 function generateFaults(
   random: Random,
   electionMs: number,
-  hasMembers: boolean,
+  canChangeMembers: boolean,
 ): readonly PlannedFault<CoreFaultKind>[] {
-  const planned: PlannedFault<CoreFaultKind>[] = [];
+  const faults: PlannedFault<CoreFaultKind>[] = [];
   const isScenariosOnly = random.chance(0.4);
   for (const kind of LASTING_FAULTS) {
     if (random.chance(isScenariosOnly ? 0.15 : 0.35))
-      planned.push({ number: planned.length + 1, atMs: 0, kind });
+      faults.push({ number: faults.length + 1, atMs: 0, kind });
   }
-  if (isScenariosOnly) return [...planned, ...generateScenarios(random, electionMs, planned.length)];
+  if (isScenariosOnly) return [...faults, ...generateScenarios(random, electionMs, faults.length)];
   const weights = TRANSIENT_FAULTS.map((kind) =>
-    random.chance(kind === 'shape' ? 0.25 : 0.5) || (kind === 'members' && !hasMembers)
+    random.chance(kind === 'shape' ? 0.25 : 0.5) || (kind === 'members' && !canChangeMembers)
       ? 0
       : (kind === 'shape' ? 3 : 1) * (0.1 + random.ratio()),
   );
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   const gapMs = electionMs * random.pick([0.7, 1.5, 3, 6]);
-  if (total === 0) return planned;
+  if (total === 0) return faults;
   let atMs = electionMs * (1 + 3 * random.ratio());
-  while (atMs < FAULT_PHASE_MS && planned.length < FAULTS_MAX) {
-    let left = random.ratio() * total;
+  while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
+    let remainingWeight = random.ratio() * total;
     let i = 0;
     for (; i < weights.length - 1; i++) {
-      left -= at(weights, i);
-      if (left < 0) break;
+      remainingWeight -= at(weights, i);
+      if (remainingWeight < 0) break;
     }
-    planned.push({ number: planned.length + 1, atMs, kind: at(TRANSIENT_FAULTS, i) });
+    faults.push({ number: faults.length + 1, atMs, kind: at(TRANSIENT_FAULTS, i) });
     atMs += gapMs * 2 * random.ratio();
   }
-  return planned;
+  return faults;
 }
 
 /** Plans only scenarios, one after another. */
@@ -276,23 +284,23 @@ function generateScenarios(
   electionMs: number,
   plannedCount: number,
 ): readonly PlannedFault<CoreFaultKind>[] {
-  const planned: PlannedFault<CoreFaultKind>[] = [];
+  const faults: PlannedFault<CoreFaultKind>[] = [];
   let atMs = electionMs * (1 + 3 * random.ratio());
-  while (atMs < FAULT_PHASE_MS && planned.length < FAULTS_MAX) {
-    planned.push({ number: plannedCount + planned.length + 1, atMs, kind: 'shape' });
-    atMs += electionMs * SCENARIO_UNITS * (1 + random.ratio());
+  while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
+    faults.push({ number: plannedCount + faults.length + 1, atMs, kind: 'shape' });
+    atMs += electionMs * SCENARIO_GAP_TIMEOUTS * (1 + random.ratio());
   }
-  return planned;
+  return faults;
 }
 
 function generateTurnover(random: Random, electionMs: number): readonly PlannedFault<CoreFaultKind>[] {
-  const planned: PlannedFault<CoreFaultKind>[] = [];
+  const faults: PlannedFault<CoreFaultKind>[] = [];
   const gapMs = electionMs * random.pick([0.3, 1, 2]);
   let atMs = 2 * electionMs;
-  while (atMs < TURNOVER_UNITS * electionMs) {
+  while (atMs < TURNOVER_TIMEOUTS * electionMs) {
     const kind = random.chance(0.4) ? random.pick(TURNOVER_FAULTS) : 'turnover';
-    planned.push({ number: planned.length + 1, atMs, kind });
+    faults.push({ number: faults.length + 1, atMs, kind });
     atMs += gapMs * 3 * random.ratio() ** 2;
   }
-  return planned;
+  return faults;
 }

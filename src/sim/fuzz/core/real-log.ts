@@ -1,6 +1,6 @@
 /**
- * The real log of a replica (node/log-store.ts) on a simulated disk, which may be full, and whose power may be cut within any
- * call. Here a checkpoint consists only of a log position, and is durable at once.
+ * The real log of a replica (node/log-store.ts) on a simulated disk. The disk may be full, and its power may be cut during any
+ * file system call. Checkpoints are simplified: a checkpoint is only a log position, and becomes durable immediately.
  */
 import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
@@ -16,14 +16,14 @@ const DIRECTORY = 'data';
 const CALLS_PER_WRITE = 5;
 const CALLS_TO_OPEN = 12;
 /** The probability that the power fails again while the log is being opened. */
-const SECOND_CUT_CHANCE = 0.2;
-/** The fraction of writes after which a restart is tried on a copy of the disk. */
-const RESTART_SHARE = 0.1;
+const REPEATED_CUT_CHANCE = 0.2;
+/** The probability that a write is followed by a trial restart on a copy of the disk. */
+const TRIAL_RESTART_CHANCE = 0.1;
 
 export interface RealLogOptions {
   readonly segmentBytesMax: number;
   readonly safetyHooks: SafetyHooks;
-  /** A random stream for this log alone. */
+  /** A random number generator that only this log uses. */
   readonly random: Random;
 }
 
@@ -33,24 +33,23 @@ export class RealLog {
   #fs: CrashFileSystem;
   #store: LogStore;
   /** The state that was recovered when the log was last opened. */
-  recovered: RecoveredLog;
+  recoveredState: RecoveredLog;
 
   constructor(options: RealLogOptions) {
     this.#options = options;
     this.#fs = new CrashFileSystem({ sectorBytes: options.random.pick([16, 64, 512]) });
     this.#fs.makeDirectory(`${DIRECTORY}/wal`);
     for (const directory of [DIRECTORY, '']) this.#fs.syncDirectory(directory);
-    ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
+    ({ store: this.#store, recovered: this.recoveredState } = this.#open(this.#fs));
   }
 
-  /** The position of the newest checkpoint. */
-  get position(): LogPosition {
+  get checkpointPosition(): LogPosition {
     return this.#checkpoint.position;
   }
 
-  /** Whether to try a restart now. Trying it after each write would take too long. */
+  /** Randomly decides whether to call `tryRestart()` now. Calling it after every write would take too long. */
   get shouldTryRestart(): boolean {
-    return this.#options.random.chance(RESTART_SHARE);
+    return this.#options.random.chance(TRIAL_RESTART_CHANCE);
   }
 
   /** Sets the free space on the disk. Infinity removes the limit. */
@@ -64,7 +63,7 @@ export class RealLog {
       this.#writeAndSync(writes);
       return true;
     } catch (error) {
-      if (!this.#isExhaustion(error)) throw error;
+      if (!this.#isRecoverableDiskFull(error)) throw error;
       return false;
     }
   }
@@ -81,14 +80,14 @@ export class RealLog {
     this.#fs.intercept = undefined;
   }
 
-  /** Records a durable checkpoint, and compacts the log up to `floor`. Some segments may be removed later. */
-  compact(position: LogPosition, floor: LogIndex): void {
+  /** Records a durable checkpoint, and compacts the log up to `upToIndex`. Some segments may only be removed later. */
+  compact(position: LogPosition, upToIndex: LogIndex): void {
     this.#checkpoint.position = position;
     try {
-      this.#store.compact(floor);
+      this.#store.compact(upToIndex);
       this.#removeSomeSegments();
     } catch (error) {
-      if (!this.#isExhaustion(error)) throw error;
+      if (!this.#isRecoverableDiskFull(error)) throw error;
     }
   }
 
@@ -100,7 +99,7 @@ export class RealLog {
       this.#writeAndSync(writes);
     });
     this.#restart();
-    while (this.#options.random.chance(SECOND_CUT_CHANCE)) {
+    while (this.#options.random.chance(REPEATED_CUT_CHANCE)) {
       this.#runUntilPowerCut(CALLS_TO_OPEN, () => void this.#open(this.#fs));
       this.#restart();
     }
@@ -117,7 +116,7 @@ export class RealLog {
   #writeAndSync(writes: readonly Write[]): void {
     for (const write of writes) {
       const position = write.snapshot?.position;
-      if (position !== undefined && position.index > this.position.index)
+      if (position !== undefined && position.index > this.checkpointPosition.index)
         this.#checkpoint.position = position;
       this.#store.write(write);
     }
@@ -129,18 +128,18 @@ export class RealLog {
       this.#store.removeNextSegment();
   }
 
-  #isExhaustion(error: unknown): boolean {
+  #isRecoverableDiskFull(error: unknown): boolean {
     return error instanceof StorageError && error.isResourceExhausted && !this.#store.hasFailed;
   }
 
   /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if the function makes that many. */
   #runUntilPowerCut(callsMax: number, run: () => void): void {
-    const last = this.#fs.calls + this.#options.random.int(1, callsMax);
-    this.#fs.intercept = ({ number }) => (number === last ? { kind: 'powerCut' } : undefined);
+    const powerCutCall = this.#fs.callCount + this.#options.random.int(1, callsMax);
+    this.#fs.intercept = ({ number }) => (number === powerCutCall ? { kind: 'powerCut' } : undefined);
     try {
       run();
     } catch (error) {
-      if (!(error instanceof PowerCut) && !this.#isExhaustion(error)) throw error;
+      if (!(error instanceof PowerCut) && !this.#isRecoverableDiskFull(error)) throw error;
     }
   }
 
@@ -150,18 +149,18 @@ export class RealLog {
     this.#fs = this.#fs.crash(random, random.pick(['any', 'any', 'worst', 'best']));
     this.#fs.capacityBytes = capacityBytes;
     try {
-      ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
+      ({ store: this.#store, recovered: this.recoveredState } = this.#open(this.#fs));
     } catch (error) {
       if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
       // A node on a full disk can start after space was freed.
       this.setFreeSpace(Infinity);
-      ({ store: this.#store, recovered: this.recovered } = this.#open(this.#fs));
+      ({ store: this.#store, recovered: this.recoveredState } = this.#open(this.#fs));
     }
   }
 
   #open(fs: CrashFileSystem): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { safetyHooks, segmentBytesMax } = this.#options;
-    const opened = LogStore.open({
+    const result = LogStore.open({
       fs: safetyHooks.wrapFileSystem(fs),
       directory: DIRECTORY,
       checkpoints: this.#checkpoint,
@@ -170,7 +169,7 @@ export class RealLog {
       canRestoreFromPeers: () => false,
       segmentBytesMax,
     });
-    assert(opened.recovered.damage === undefined, 'A power cut has damaged the log');
-    return opened;
+    assert(result.recovered.damage === undefined, 'A power cut has damaged the log');
+    return result;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Compares the real log of a replica with the model of its disk. While no write is in progress, both are equal. A power cut may keep any
- * part of the pending writes; then the model adopts the state of the real log.
+ * Compares the real log of a replica with the model of its disk. While no write is in progress, the two must be equal. Any part
+ * of the pending writes may survive a power cut, so after a power cut the model adopts the state of the real log.
  */
 import { equalBytes } from '../../../lib/bytes.ts';
 import type { RecoveredLog } from '../../../node/log-store.ts';
@@ -21,19 +21,25 @@ type RecoveredState = Pick<RecoveredLog, 'hardState' | 'entries'>;
  * @throws InvariantViolation if that state differs from the model
  */
 export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): void {
-  const { log, hard, snapshot } = disk;
+  const { log, hardState, snapshot } = disk;
   const { index } = snapshot.position;
   const entries = log.entries.slice(Math.max(0, index - log.baseIndex));
-  const model = { hardState: { ...hard, commit: Math.max(hard.commit, index) }, entries };
-  const isSame = (entry: Entry, i: number): boolean => {
-    const other = recovered.entries[i];
-    if (other === undefined || entry.index !== other.index || entry.term !== other.term) return false;
-    return equalBytes(entry.encoded, other.encoded);
+  const model = { hardState: { ...hardState, commit: Math.max(hardState.commit, index) }, entries };
+  const matchesRecoveredEntry = (entry: Entry, i: number): boolean => {
+    const recoveredEntry = recovered.entries[i];
+    if (
+      recoveredEntry === undefined ||
+      entry.index !== recoveredEntry.index ||
+      entry.term !== recoveredEntry.term
+    )
+      return false;
+    return equalBytes(entry.encoded, recoveredEntry.encoded);
   };
   const { term, vote, commit } = recovered.hardState;
-  const isEqual =
+  const isHardStateEqual =
     term === model.hardState.term && vote === model.hardState.vote && commit === model.hardState.commit;
-  if (isEqual && entries.length === recovered.entries.length && entries.every(isSame)) return;
+  if (isHardStateEqual && entries.length === recovered.entries.length && entries.every(matchesRecoveredEntry))
+    return;
   fail(
     'durability',
     `the disk of n${id} has ${formatState(model)}, and a restart finds ${formatState(recovered)}`,
@@ -44,19 +50,19 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
  * Makes the model adopt the log that remains after a power cut during the pending writes.
  *
  * @returns the last index up to which the log is unchanged
- * @throws InvariantViolation if durable data that no pending write replaces is lost, or if the log has entries that it should not
+ * @throws InvariantViolation if durable data was lost although no pending write replaced it, or if the log has entries that it should not
  * have
  */
-export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): LogIndex {
+export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
   const { id, disk } = node;
-  const { hardState, entries, lost } = real.recovered;
-  const pending = disk.pending;
-  const { index } = real.position;
-  const snapshots = [disk.snapshot, ...pending.flatMap(({ snapshot }) => snapshot ?? [])];
+  const { hardState, entries, lost: lostLog } = realLog.recoveredState;
+  const pendingWrites = disk.pendingWrites;
+  const { index } = realLog.checkpointPosition;
+  const snapshots = [disk.snapshot, ...pendingWrites.flatMap(({ snapshot }) => snapshot ?? [])];
   const snapshot = snapshots.findLast(({ position }) => position.index === index) ?? disk.snapshot;
   const log = new ModelLog(snapshot.config);
-  log.startOver(snapshot);
-  const description = `after a power cut n${id} has ${formatState(real.recovered)}`;
+  log.resetToSnapshot(snapshot);
+  const description = `after a power cut n${id} has ${formatState(realLog.recoveredState)}`;
   for (const entry of entries) {
     log.push(entry);
     if (checker.getHash(entry.index, entry.term) !== log.lastHash)
@@ -70,24 +76,27 @@ export function adoptLog(node: Replica, real: RealLog, checker: CoreChecker): Lo
       'committed is immutable',
       `${description}: its commit index is ${hardState.commit}, but that entry is not committed`,
     );
-  const { term, vote } = disk.hard;
+  const { term, vote } = disk.hardState;
   if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote))
     fail('monotonic state', `${description}: it was in term ${term} and had voted for n${vote}`);
   const lastUnchangedIndex = Math.min(
     disk.log.lastIndex,
-    ...pending.map(({ write }) => findLastUnchanged(write)),
+    ...pendingWrites.map(({ write }) => findLastUnchangedIndex(write)),
   );
   if (lastUnchangedIndex > index && log.hashAt(lastUnchangedIndex) !== disk.log.hashAt(lastUnchangedIndex))
     fail(
       'durability',
       `${description}: entry ${lastUnchangedIndex} was durable, and nothing has replaced it`,
     );
-  Object.assign(disk, { log, hard: hardState, lost, snapshot });
+  Object.assign(disk, { log, hardState, lostLog, snapshot });
   return lastUnchangedIndex;
 }
 
-/** Returns the last index that a write does not change. */
-function findLastUnchanged({ append, snapshot }: Replica['disk']['pending'][number]['write']): LogIndex {
+/** Returns the last log index that a write leaves unchanged. */
+function findLastUnchangedIndex({
+  append,
+  snapshot,
+}: Replica['disk']['pendingWrites'][number]['write']): LogIndex {
   const snapshotIndex = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
   return Math.min(append?.after ?? Infinity, snapshotIndex);
 }

@@ -1,4 +1,7 @@
-/** A replica of a simulated run: a real core while it runs, its disk and clock, and its state as observed in its output. */
+/**
+ * A replica in a simulated run. It consists of a real Raft core (while the replica is up), a disk, a clock, and the state that
+ * the simulation has derived from the core's output.
+ */
 import { defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, listMembers } from '../../../raft/membership.ts';
@@ -8,7 +11,7 @@ import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 
-/** A sync takes `minMs` plus up to `spanMs`. If both are 0, it completes within the turn. */
+/** A sync takes `minMs` plus a random time of up to `spanMs`. If both are 0, it completes within the turn that started it. */
 export interface SyncSpeed {
   minMs: number;
   spanMs: number;
@@ -24,83 +27,84 @@ interface PendingApply {
 
 export class Replica {
   readonly id: NodeId;
-  /** How often the node has started. */
+  /** The number of times that the node has started. */
   bootId = 0;
   raft: Raft | undefined;
   /** A copy of the core's log, rebuilt from its writes. */
-  memory: ModelLog;
+  memoryLog: ModelLog;
   disk: ModelDisk;
   readonly clock: NodeClock = new NodeClock();
 
   /** Role, term and commit index, according to the core's output. */
   role: Role = 'follower';
   term: Term = 0;
-  commit: LogIndex = 0;
-  /** The state machine: the last applied index, and the hash of the log up to there. */
-  applied: LogIndex = 0;
+  commitIndex: LogIndex = 0;
+  /** The state machine is modeled by the last applied index and the hash of the log up to that index. */
+  appliedIndex: LogIndex = 0;
   stateHash = 0;
   /** The newest configuration, according to the core's events. */
   effectiveConfig: Config;
-  /** The configuration in effect at `applied`. */
-  config: Config;
-  /** The snapshots and entries that wait to be applied until the write `seq` is durable. */
-  waiting: PendingApply[] = [];
-  /** The last write that was reported to the core as durable. */
+  /** The configuration in effect at `appliedIndex`. */
+  appliedConfig: Config;
+  /** The snapshots and entries that cannot be applied until the write with their sequence number `seq` is durable. */
+  pendingApplies: PendingApply[] = [];
+  /** The sequence number of the last write that was reported to the core as durable. */
   persistedSeq = 0;
-  readonly pendingRequests: Set<number> = new Set();
+  readonly pendingRequestIds: Set<number> = new Set();
 
   /** Whether the state of the core may have changed without producing output. */
   mayHaveChanged = false;
-  /** Input for the next turn. */
+  /** The inputs for the next turn. In a turn, the core handles a batch of inputs and produces its output. */
   inbox: Input[] = [];
-  isTurnDue = false;
+  isTurnScheduled = false;
   isPaused = false;
   /** Whether the node's timer is stopped. The node still handles input. */
   isFrozen = false;
   /** The time at which the node's timer is due, on the simulation's clock rather than the node's. */
   tickAtMs: number = Infinity;
   /** The delay of the next timer, as a fraction of the maximum delay. */
-  lateness = 0;
+  timerDelayFraction = 0;
   isSyncing = false;
   /** Whether the node's syncs hang. */
-  isStuck = false;
-  failsNextSync = false;
+  isDiskStalled = false;
+  shouldFailNextSync = false;
   hasFailed = false;
   /** Whether the disk is full, so that writes have to wait. */
   isDiskFull = false;
-  sync: SyncSpeed = { minMs: 0, spanMs: 0 };
+  syncSpeed: SyncSpeed = { minMs: 0, spanMs: 0 };
 
   /** @param config the initial configuration of the cluster */
   constructor(id: NodeId, config: Config) {
     this.id = id;
-    this.config = config;
+    this.appliedConfig = config;
     this.effectiveConfig = config;
-    this.memory = new ModelLog(config);
+    this.memoryLog = new ModelLog(config);
     this.disk = new ModelDisk(config);
   }
 
   /**
-   * Handles a `config` event.
+   * Updates `effectiveConfig` from a `config` event of the core.
    *
-   * @param installed the last index of a snapshot that the same output installs. Configurations up to that index are obsolete.
+   * @param snapshotIndex the last index of a snapshot that the same output installs. Configurations up to that index are
+   * obsolete.
    */
-  configChanged({ phase, index, config }: ConfigEvent, installed: LogIndex | undefined): void {
-    if (phase !== 'committed' && (installed === undefined || index > installed))
+  handleConfigEvent({ phase, index, config }: ConfigEvent, snapshotIndex: LogIndex | undefined): void {
+    if (phase !== 'committed' && (snapshotIndex === undefined || index > snapshotIndex))
       this.effectiveConfig = config;
   }
 
-  /** Crashes the replica, which loses its volatile state. */
-  die(): void {
+  /** Discards the replica's volatile state. */
+  crash(): void {
     this.raft = undefined;
     this.role = 'follower';
     this.inbox = [];
-    this.waiting = [];
+    this.pendingApplies = [];
     this.persistedSeq = 0;
-    this.isTurnDue = false;
+    this.isTurnScheduled = false;
     this.isPaused = false;
     this.isFrozen = false;
     this.isSyncing = false;
-    this.failsNextSync = false;
+    this.shouldFailNextSync = false;
     this.isDiskFull = false;
     this.tickAtMs = Infinity;
   }
@@ -115,15 +119,17 @@ export class Replica {
 }
 
 /**
- * Whether the first node rejects the handshake of the second. A member with a new disk is rejected until one of the two has the
- * entry that added it again.
+ * Returns whether the first node rejects the handshake of the second. A member that has rejoined with a new disk is rejected
+ * until one of the two nodes has the log entry that added the member again.
  */
 export function shouldReject(
-  { memory: { config } }: Replica,
-  { id, disk, memory: peerLog }: Replica,
+  { memoryLog: { config } }: Replica,
+  { id, disk, memoryLog: peerLog }: Replica,
 ): boolean {
-  const since = config.since.get(id) ?? 0;
+  const joinIndex = config.since.get(id) ?? 0;
   return (
-    listMembers(config).includes(id) && since < disk.since && (peerLog.config.since.get(id) ?? 0) <= since
+    listMembers(config).includes(id) &&
+    joinIndex < disk.createdAtIndex &&
+    (peerLog.config.since.get(id) ?? 0) <= joinIndex
   );
 }

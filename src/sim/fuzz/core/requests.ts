@@ -7,7 +7,7 @@ import { fail } from '../violation.ts';
 /** The state of a request. `unknown` means that the client cannot know whether the request had an effect. */
 export type RequestState = 'open' | 'ok' | 'failed' | 'unknown';
 
-/** The successful outcome of each kind of request. */
+/** Maps each kind of request to the kind of outcome that it has when it succeeds. */
 const SUCCESS_KINDS: Readonly<Record<TrackedRequest['kind'], string>> = {
   propose: 'committed',
   read: 'readable',
@@ -20,8 +20,8 @@ export interface TrackedRequest {
   readonly id: number;
   readonly kind: 'propose' | 'read' | 'change' | 'transfer';
   readonly node: NodeId;
-  /** The last committed index when the request began. */
-  readonly committedBefore: LogIndex;
+  /** The highest committed index in the cluster when the request began. */
+  readonly commitIndexAtStart: LogIndex;
   state: RequestState;
   /** The core's response, or undefined while there is none. */
   outcome: RequestOutcome | undefined;
@@ -37,12 +37,12 @@ export class RequestTracker {
     return this.#requests.length;
   }
 
-  begin(kind: TrackedRequest['kind'], node: NodeId, committedBefore: LogIndex): TrackedRequest {
+  begin(kind: TrackedRequest['kind'], node: NodeId, commitIndexAtStart: LogIndex): TrackedRequest {
     const request: TrackedRequest = {
       id: this.#requests.length + 1,
       kind,
       node,
-      committedBefore,
+      commitIndexAtStart,
       state: 'open',
       outcome: undefined,
       index: 0,
@@ -68,9 +68,13 @@ export class RequestTracker {
   /**
    * Checks an outcome that a core has reported, and ends its request.
    *
-   * @param proposalAt returns the proposal that is committed at an index
+   * @param getProposalId returns the id of the proposal that is committed at an index
    */
-  settle(node: NodeId, outcome: RequestOutcome, proposalAt: (index: LogIndex) => number | undefined): void {
+  recordOutcome(
+    node: NodeId,
+    outcome: RequestOutcome,
+    getProposalId: (index: LogIndex) => number | undefined,
+  ): void {
     const request = this.get(outcome.id);
     if (request.node !== node)
       fail('correct outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
@@ -88,16 +92,16 @@ export class RequestTracker {
     else if (
       outcome.kind === 'committed' &&
       request.kind === 'propose' &&
-      proposalAt(outcome.index) !== request.id
+      getProposalId(outcome.index) !== request.id
     )
       fail(
         'correct outcome',
-        `request ${request.id} is reported as committed at ${outcome.index}, where ${proposalAt(outcome.index) ?? 'nothing'} is committed`,
+        `request ${request.id} is reported as committed at ${outcome.index}, where ${getProposalId(outcome.index) ?? 'nothing'} is committed`,
       );
   }
 
-  /** Records that a proposal was committed, by whichever leader. */
-  committed(id: number, index: LogIndex): void {
+  /** Records that a proposal was committed. The leader that committed it need not be the one that received it. */
+  recordCommit(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#requests.length, 'An unknown proposal is committed');
     const request = this.get(id);
     if (request.index !== 0)
@@ -108,10 +112,10 @@ export class RequestTracker {
   }
 
   #checkRead(request: TrackedRequest, index: LogIndex): void {
-    if (index >= request.committedBefore) return;
+    if (index >= request.commitIndexAtStart) return;
     fail(
       'linearizable read',
-      `read ${request.id} at n${request.node} sees the log up to ${index}, but ${request.committedBefore} was committed before it began`,
+      `read ${request.id} at n${request.node} sees the log up to ${index}, but ${request.commitIndexAtStart} was committed before it began`,
     );
   }
 }

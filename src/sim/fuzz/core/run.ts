@@ -9,7 +9,7 @@ import { heal } from './healing.ts';
 import { LINK_FAULTS } from './link-faults.ts';
 import { LOG_FAULTS } from './log-faults.ts';
 import { NODE_FAULTS } from './node-faults.ts';
-import { type CorePlan, type CoreFaultKind, planCore, planLog } from './plan.ts';
+import { type CorePlan, type CoreFaultKind, generateCorePlan, generateLogPlan } from './plan.ts';
 import { playScenario } from './scenarios.ts';
 import { type InjectFault, FaultContext } from './fault-context.ts';
 import { CoreCluster } from './core-cluster.ts';
@@ -21,17 +21,19 @@ const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
   shape: playScenario,
 };
 
-/** Runs one seed of the profile `core`; see {@link RunSeed}. It simulates half a minute in some tens of milliseconds. */
+/** Runs one seed of the profile `core`; see {@link RunSeed}. Half a minute of virtual time takes tens of real milliseconds. */
 export const runCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
-  runPlan(planCore(options.seed), options, mutants);
+  runPlan(generateCorePlan(options.seed), options, mutants);
 
 /** Runs one seed of the profile `log`, which is like `core` but uses the real log on simulated disks. */
 export const runLog: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
-  runPlan(planLog(options.seed), options, mutants);
+  runPlan(generateLogPlan(options.seed), options, mutants);
 
-/** Runs one seed of the profile `paper-core`, which is like `core` but holds elections as in the paper. */
+/**
+ * Runs one seed of the profile `paper-core`, which is like `core` but runs elections without the extensions to the Raft paper.
+ */
 export const runPaperCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult => {
-  const plan = planCore(options.seed, `paper-core/${options.seed}`);
+  const plan = generateCorePlan(options.seed, `paper-core/${options.seed}`);
   const result = runPlan({ ...plan, raft: { ...plan.raft, ...WITHOUT_EXTENSIONS } }, options, mutants);
   return { ...result, report: { ...result.report, profile: 'paper-core' } };
 };
@@ -41,24 +43,24 @@ export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegi
   const cluster = new CoreCluster(plan, mutants(options.broken), options.trace);
   const { time, paths, requests } = cluster;
   const faultSchedule = new FaultSchedule(time);
-  faultSchedule.begin(plan.faults, options.omit, ({ number, kind }) => {
+  faultSchedule.scheduleFaults(plan.faults, options.omit, ({ number, kind }) => {
     const random = new Random(`${plan.name}/disturbance${number}`);
-    const text = INJECTORS[kind](new FaultContext(cluster, random, faultSchedule));
-    if (text !== undefined) cluster.traceLine(() => `#${number} ${text}`);
-    return text;
+    const description = INJECTORS[kind](new FaultContext(cluster, random, faultSchedule));
+    if (description !== undefined) cluster.traceLine(() => `#${number} ${description}`);
+    return description;
   });
-  const counters = {
+  const runState = {
     profile: plan.segmentBytesMax === undefined ? 'core' : 'log',
     seed: plan.seed,
     time,
     operations: requests.counts,
-    disturbances: faultSchedule,
+    faultSchedule: faultSchedule,
     paths,
   } as const;
-  return executeRun(counters, () => {
+  return executeRun(runState, () => {
     const clients = new Clients(cluster);
-    while (time.next(plan.faultPhaseMs));
-    clients.close();
+    while (time.runNext(plan.faultPhaseMs));
+    clients.stop();
     faultSchedule.end();
     cluster.watchers.clear();
     heal(cluster);

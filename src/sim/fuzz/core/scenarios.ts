@@ -1,6 +1,6 @@
 /**
- * Plays sequences of events that are known to break incorrect implementations, with random changes. Purely random faults would
- * take long to produce them.
+ * Plays the scenarios of scenario-list.ts with random mutations. Purely random faults would take a long time to produce these
+ * sequences of events.
  */
 import { at, defined } from '../../../lib/assert.ts';
 import type { Random } from '../../../lib/random.ts';
@@ -13,158 +13,168 @@ import type { FaultContext } from './fault-context.ts';
  * The number of attempts to make a node win an election, and their interval in election timeouts. The interval is short, so that
  * no other node campaigns first.
  */
-const ELECT_TRIES = 12;
-const ELECT_INTERVAL = 0.13;
+const ELECTION_ATTEMPTS = 12;
+const ELECTION_ATTEMPT_INTERVAL = 0.13;
 /** A replay chooses from this many of the newest messages. */
-const REPLAYED_MAX = 12;
+const REPLAY_CANDIDATES_MAX = 12;
 
-/** Plays a random scenario, with random changes. */
-export function playScenario(fault: FaultContext): string {
-  const { random, cluster } = fault;
+/** Plays a random scenario with random mutations, and returns a description for the trace. */
+export function playScenario(context: FaultContext): string {
+  const { random, cluster } = context;
   const isForLeases = cluster.plan.raft.leaseReads === true && random.chance(0.5);
-  const suitable = SCENARIOS.filter((one) => (one.isForLeases === true) === isForLeases);
-  const scenario = random.pick(suitable);
+  const candidates = SCENARIOS.filter((each) => (each.isForLeases === true) === isForLeases);
+  const scenario = random.pick(candidates);
   // The voters come first, because the moves refer to them.
-  const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memory;
-  const order = random.toShuffled(cluster.nodes);
-  const voters = order.filter(({ id }) => config.voters.includes(id));
-  // Most scenarios begin by electing the first node. That is usually the current leader, because other nodes would not be
-  // elected.
+  const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memoryLog;
+  const shuffledNodes = random.toShuffled(cluster.nodes);
+  const voters = shuffledNodes.filter(({ id }) => config.voters.includes(id));
+  // Most scenarios begin by electing the first node. The current leader is usually put first, because no other node could win an
+  // election while that leader is alive.
   if (random.chance(0.8)) voters.sort((a, b) => Number(b === cluster.leader) - Number(a === cluster.leader));
-  const others = order.filter(({ id }) => !config.voters.includes(id));
-  const n = Math.max(1, voters.length);
-  const moves = mutateMoves(random, getMoves(scenario, n), n);
-  new ScenarioPlayer(fault, [...voters, ...others]).play(moves, 0);
+  const nonVoters = shuffledNodes.filter(({ id }) => !config.voters.includes(id));
+  const voterCount = Math.max(1, voters.length);
+  const moves = mutateMoves(random, getMoves(scenario, voterCount), voterCount);
+  new ScenarioPlayer(context, [...voters, ...nonVoters]).play(moves, 0);
   return `play ${scenario.name} in ${moves.length} moves`;
 }
 
 /** An effect on a node, to be undone later. */
-interface Undo {
+interface Effect {
   readonly node: Replica;
-  readonly what: 'cut' | 'hold' | 'mute' | 'rest';
+  readonly kind: 'cut' | 'hold' | 'mute' | 'other';
   readonly undo: () => void;
 }
 
 /** Plays one scenario, and undoes its effects at the end. */
 class ScenarioPlayer {
-  readonly #fault: FaultContext;
-  readonly #order: readonly Replica[];
-  readonly #moves: Readonly<Record<string, (node: Replica, move: Move) => void>> = {
+  readonly #context: FaultContext;
+  readonly #nodes: readonly Replica[];
+  readonly #moveHandlers: Readonly<Record<string, (node: Replica, move: Move) => void>> = {
     heal: () => this.#heal(),
-    replay: (_, { what }) => this.#replay(what),
-    propose: (node, { amount }) => this.#request(node, 'propose', amount),
-    read: (node, { amount }) => this.#request(node, 'read', amount),
-    elect: (node) => this.#elect(node, ELECT_TRIES),
-    transfer: (node, { others }) => this.#fault.cluster.transfer(node, this.#node(at(others, 0)).id),
+    replay: (_, { messageKind }) => this.#replay(messageKind),
+    propose: (node, { amount }) => this.#sendRequests(node, 'propose', amount),
+    read: (node, { amount }) => this.#sendRequests(node, 'read', amount),
+    elect: (node) => this.#elect(node, ELECTION_ATTEMPTS),
+    transfer: (node, { otherNodes }) =>
+      this.#context.cluster.transferLeadership(node, this.#resolveNode(at(otherNodes, 0)).id),
     isolate: (node) => this.#cutLinksExcept(node, []),
-    only: (node, { others }) => this.#cutLinksExcept(node, others),
+    only: (node, { otherNodes }) => this.#cutLinksExcept(node, otherNodes),
     join: (node) => this.#heal(node, 'cut'),
-    hold: (node) => this.#changeLinks(node, 'hold', isTo(node), (link, by) => link.hold(by)),
+    hold: (node) => this.#changeLinks(node, 'hold', isTo(node), (link, delta) => link.hold(delta)),
     release: (node) => this.#heal(node, 'hold'),
-    mute: (node, { what }) => this.#changeLinks(node, 'mute', isTo(node), (link, by) => link.mute(what, by)),
-    gag: (node, { what }) => this.#changeLinks(node, 'mute', isFrom(node), (link, by) => link.mute(what, by)),
-    unmute: (node) => this.#heal(node, 'mute'),
-    crash: (node) => this.#fault.cluster.crash(node, this.#fault.random.int(0, node.disk.pendingCount)),
+    dropTo: (node, { messageKind }) =>
+      this.#changeLinks(node, 'mute', isTo(node), (link, delta) => link.mute(messageKind, delta)),
+    dropFrom: (node, { messageKind }) =>
+      this.#changeLinks(node, 'mute', isFrom(node), (link, delta) => link.mute(messageKind, delta)),
+    stopDropping: (node) => this.#heal(node, 'mute'),
+    crash: (node) => this.#context.cluster.crash(node, this.#context.random.int(0, node.disk.pendingCount)),
     start: (node) => {
-      if (node.raft === undefined) this.#fault.cluster.start(node);
+      if (node.raft === undefined) this.#context.cluster.start(node);
     },
     pause: (node) => {
-      const { cluster, random } = this.#fault;
+      const { cluster, random } = this.#context;
       cluster.pause(node);
-      this.#pendingUndos.push({ node, what: 'rest', undo: () => cluster.resume(node, random.chance(0.3)) });
+      this.#activeEffects.push({ node, kind: 'other', undo: () => cluster.resume(node, random.chance(0.3)) });
     },
-    resume: (node) => this.#fault.cluster.resume(node, false),
-    compact: (node) => this.#fault.cluster.compact(node, 0),
-    stick: (node) => {
-      node.isStuck = true;
-      this.#pendingUndos.push({ node, what: 'rest', undo: () => this.#fault.cluster.unstick(node) });
+    resume: (node) => this.#context.cluster.resume(node, false),
+    compact: (node) => this.#context.cluster.compact(node, 0),
+    stallDisk: (node) => {
+      node.isDiskStalled = true;
+      this.#activeEffects.push({ node, kind: 'other', undo: () => this.#context.cluster.unblockDisk(node) });
     },
-    unstick: (node) => this.#fault.cluster.unstick(node),
-    slow: (node) => this.#setClock(node, -1),
-    hurry: (node) => this.#setClock(node, 1),
+    resumeDisk: (node) => this.#context.cluster.unblockDisk(node),
+    slowClock: (node) => this.#setClockDrift(node, -1),
+    fastClock: (node) => this.#setClockDrift(node, 1),
   };
-  #pendingUndos: Undo[] = [];
+  #activeEffects: Effect[] = [];
 
-  constructor(fault: FaultContext, order: readonly Replica[]) {
-    this.#fault = fault;
-    this.#order = order;
+  constructor(context: FaultContext, nodes: readonly Replica[]) {
+    this.#context = context;
+    this.#nodes = nodes;
   }
 
-  /** Plays the moves from `from` on, up to the next wait, and continues after it. */
-  play(moves: readonly Move[], from: number): void {
-    for (let i = from; i < moves.length; i++) {
+  /** Plays the moves from `startIndex` up to the next `wait`, and schedules the remaining moves to be played after it. */
+  play(moves: readonly Move[], startIndex: number): void {
+    for (let i = startIndex; i < moves.length; i++) {
       const move = at(moves, i);
       if (move.verb === 'wait') {
-        const ms = move.amount * this.#fault.unitMs * (0.5 + this.#fault.random.ratio());
-        return this.#fault.later(ms, () => this.play(moves, i + 1));
+        const ms = move.amount * this.#context.unitMs * (0.5 + this.#context.random.ratio());
+        return this.#context.after(ms, () => this.play(moves, i + 1));
       }
-      defined(this.#moves[move.verb], `move ${move.verb}`)(this.#node(move.who ?? 0), move);
+      defined(this.#moveHandlers[move.verb], `move ${move.verb}`)(this.#resolveNode(move.target ?? 0), move);
     }
     this.#heal();
-    for (const node of this.#order) if (node.raft === undefined) this.#fault.cluster.start(node);
+    for (const node of this.#nodes) if (node.raft === undefined) this.#context.cluster.start(node);
   }
 
-  #replay(what: MessageKind): void {
-    const { cluster, random } = this.#fault;
-    const oldMessages = cluster.network.recent(what).slice(-REPLAYED_MAX);
+  #replay(messageKind: MessageKind): void {
+    const { cluster, random } = this.#context;
+    const oldMessages = cluster.network.listRecent(messageKind).slice(-REPLAY_CANDIDATES_MAX);
     for (let i = 0; i < Math.min(6, oldMessages.length); i++)
-      cluster.network.deliverAfter(random.pick(oldMessages), this.#fault.pickDurationMs(0.5));
+      cluster.network.deliverAfter(random.pick(oldMessages), this.#context.pickDurationMs(0.5));
   }
 
-  #request(node: Replica, kind: 'propose' | 'read', count: number): void {
-    const { cluster, random } = this.#fault;
+  #sendRequests(node: Replica, kind: 'propose' | 'read', count: number): void {
+    const { cluster, random } = this.#context;
     cluster.request(node, kind, count, random.int(4, cluster.plan.payloadBytesMax));
   }
 
-  /** Cuts all links of a node, except those to `others`. */
-  #cutLinksExcept(node: Replica, others: readonly NodeRef[]): void {
-    const kept = new Set([node, ...others.map((other) => this.#node(other))].map(({ id }) => id));
+  /** Cuts all links of a node, except those to `peers`. */
+  #cutLinksExcept(node: Replica, peers: readonly NodeRef[]): void {
+    const connectedIds = new Set(
+      [node, ...peers.map((other) => this.#resolveNode(other))].map(({ id }) => id),
+    );
     const isCut = ({ from, to }: CoreLink): boolean =>
-      (from === node.id || to === node.id) && !(kept.has(from) && kept.has(to));
-    this.#changeLinks(node, 'cut', isCut, (link, by) => link.cut(by));
+      (from === node.id || to === node.id) && !(connectedIds.has(from) && connectedIds.has(to));
+    this.#changeLinks(node, 'cut', isCut, (link, delta) => link.cut(delta));
   }
 
-  #setClock(node: Replica, share: 1 | -1): void {
-    const { cluster } = this.#fault;
-    node.clock.setRate(1 + cluster.plan.clockSpread * share, cluster.time.nowMs);
+  #setClockDrift(node: Replica, direction: 1 | -1): void {
+    const { cluster } = this.#context;
+    node.clock.setRate(1 + cluster.plan.clockSpread * direction, cluster.time.nowMs);
   }
 
-  /** Lets a node stand for election, repeatedly until it wins. */
-  #elect(node: Replica, times: number): void {
-    if (times === 0 || node.role === 'leader') return;
+  /** Makes a node campaign repeatedly, until it wins or no attempts are left. */
+  #elect(node: Replica, attemptsLeft: number): void {
+    if (attemptsLeft === 0 || node.role === 'leader') return;
     if (node.raft !== undefined && node.role !== 'candidate')
-      this.#fault.cluster.enqueueInput(node, { kind: 'campaign' });
-    this.#fault.later(this.#fault.unitMs * ELECT_INTERVAL, () => this.#elect(node, times - 1));
+      this.#context.cluster.enqueueInput(node, { kind: 'campaign' });
+    this.#context.after(this.#context.unitMs * ELECTION_ATTEMPT_INTERVAL, () =>
+      this.#elect(node, attemptsLeft - 1),
+    );
   }
 
-  /** Changes the matching links until `#heal` undoes the change for this node. */
+  /**
+   * Changes the selected links until `#heal` undoes the change for this node. `change` is called with 1 to apply the change, and
+   * with -1 to undo it.
+   */
   #changeLinks(
     node: Replica,
-    what: Undo['what'],
+    kind: Effect['kind'],
     isSelected: (link: CoreLink) => boolean,
-    change: (link: CoreLink, by: 1 | -1) => void,
+    change: (link: CoreLink, delta: 1 | -1) => void,
   ): void {
-    const links = this.#fault.cluster.network.links.filter(isSelected);
+    const links = this.#context.cluster.network.links.filter(isSelected);
     for (const link of links) change(link, 1);
     const undo = (): void => {
       for (const link of links) change(link, -1);
     };
-    this.#pendingUndos.push({ node, what, undo });
+    this.#activeEffects.push({ node, kind, undo });
   }
 
-  /** Undoes all effects, or one kind for one node. */
-  #heal(node?: Replica, what?: Undo['what']): void {
-    const isSelected = (effect: Undo): boolean =>
-      node === undefined || (effect.node === node && effect.what === what);
-    const selected = this.#pendingUndos.filter(isSelected);
-    this.#pendingUndos = this.#pendingUndos.filter((effect) => !isSelected(effect));
-    for (const { undo } of selected) undo();
+  /** Undoes the effects of one kind on one node. Without arguments, it undoes all effects. */
+  #heal(node?: Replica, kind?: Effect['kind']): void {
+    const isSelected = (effect: Effect): boolean =>
+      node === undefined || (effect.node === node && effect.kind === kind);
+    const selectedEffects = this.#activeEffects.filter(isSelected);
+    this.#activeEffects = this.#activeEffects.filter((effect) => !isSelected(effect));
+    for (const { undo } of selectedEffects) undo();
   }
 
-  #node(who: NodeRef): Replica {
-    const { leader } = this.#fault.cluster;
-    if (who === 'leader') return leader ?? at(this.#order, 0);
-    return at(this.#order, who % this.#order.length);
+  #resolveNode(nodeRef: NodeRef): Replica {
+    const { leader } = this.#context.cluster;
+    if (nodeRef === 'leader') return leader ?? at(this.#nodes, 0);
+    return at(this.#nodes, nodeRef % this.#nodes.length);
   }
 }
 
@@ -177,19 +187,23 @@ const isFrom =
   (link: CoreLink): boolean =>
     link.from === node.id;
 
-/** Randomly leaves out some moves, and changes the node or the order of others. */
-function mutateMoves(random: Random, moves: readonly Move[], n: number): readonly Move[] {
-  const p = random.pick([0, 0.05, 0.2]);
-  const changed: Move[] = [];
+/** Randomly drops some moves, redirects some to another node, and swaps some with their neighbors. */
+function mutateMoves(random: Random, moves: readonly Move[], voterCount: number): readonly Move[] {
+  const mutationRate = random.pick([0, 0.05, 0.2]);
+  const mutatedMoves: Move[] = [];
   for (const move of moves) {
-    if (random.chance(p)) continue;
-    changed.push(move.who !== undefined && random.chance(p) ? { ...move, who: random.int(0, n - 1) } : move);
+    if (random.chance(mutationRate)) continue;
+    mutatedMoves.push(
+      move.target !== undefined && random.chance(mutationRate)
+        ? { ...move, target: random.int(0, voterCount - 1) }
+        : move,
+    );
   }
-  for (let i = 1; i < changed.length; i++) {
-    if (!random.chance(p / 2)) continue;
-    const before = at(changed, i - 1);
-    changed[i - 1] = at(changed, i);
-    changed[i] = before;
+  for (let i = 1; i < mutatedMoves.length; i++) {
+    if (!random.chance(mutationRate / 2)) continue;
+    const previousMove = at(mutatedMoves, i - 1);
+    mutatedMoves[i - 1] = at(mutatedMoves, i);
+    mutatedMoves[i] = previousMove;
   }
-  return changed;
+  return mutatedMoves;
 }

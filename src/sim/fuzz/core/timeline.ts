@@ -4,12 +4,12 @@ import { EventQueue } from '../../engine/event-queue.ts';
 import { RunHash } from '../../engine/run-hash.ts';
 import { fail } from '../violation.ts';
 
-/** A run with more events than this is assumed never to become idle, which violates the bound on traffic. */
+/** A run with more events than this is assumed to be stuck in an endless loop, and fails the `bounded traffic` invariant. */
 const EVENTS_MAX = 600_000;
 
 export class Timeline {
   nowMs = 0;
-  events = 0;
+  eventCount = 0;
   readonly hash: RunHash = new RunHash();
   readonly #queue: EventQueue<() => void>;
 
@@ -19,7 +19,7 @@ export class Timeline {
   }
 
   /** Schedules an event and returns its time. */
-  after(delayMs: number, run: () => void): number {
+  schedule(delayMs: number, run: () => void): number {
     const atMs = this.nowMs + delayMs;
     this.#queue.push(atMs, run);
     return atMs;
@@ -28,7 +28,7 @@ export class Timeline {
   /**
    * Runs the next event if it is due by `untilMs`, and otherwise advances the time to `untilMs`. Returns whether an event ran.
    */
-  next(untilMs: number): boolean {
+  runNext(untilMs: number): boolean {
     const atMs = this.#queue.nextMs;
     const run = atMs > untilMs ? undefined : this.#queue.pop();
     if (run === undefined) {
@@ -37,10 +37,10 @@ export class Timeline {
     }
     // A script may have advanced the time without events.
     this.nowMs = Math.max(this.nowMs, atMs);
-    this.events += 1;
-    if (this.events > EVENTS_MAX)
+    this.eventCount += 1;
+    if (this.eventCount > EVENTS_MAX)
       fail('bounded traffic', `more than ${EVENTS_MAX} events, and the run is not idle`);
-    this.hash.number(Math.floor(atMs * 1024));
+    this.hash.addNumber(Math.floor(atMs * 1024));
     run();
     return true;
   }

@@ -10,8 +10,8 @@ export function formatMessageLine(message: Message, arrow: string): string {
 export function formatOutcome(outcome: RequestOutcome): string {
   if (outcome.ok && outcome.kind === 'transferred') return `transferred to n${outcome.leader}`;
   if (outcome.ok) {
-    const isLeased = outcome.kind === 'readable' && outcome.validUntilMs !== undefined;
-    return `${outcome.kind} at ${outcome.index}${isLeased ? ' by lease' : ''}`;
+    const isLeaseRead = outcome.kind === 'readable' && outcome.validUntilMs !== undefined;
+    return `${outcome.kind} at ${outcome.index}${isLeaseRead ? ' by lease' : ''}`;
   }
   const { reason } = outcome;
   switch (reason.kind) {
@@ -57,8 +57,8 @@ function formatMessage(message: Message): string {
       return `${message.pre ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
     case 'append': {
       const entries = message.entries.map((entry) => formatPosition(entry));
-      const shown = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
-      return `append prev=${formatPosition(message.prev)} [${shown}] commit=${message.commit}`;
+      const entriesText = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
+      return `append prev=${formatPosition(message.prev)} [${entriesText}] commit=${message.commit}`;
     }
     case 'appendReply':
       return `appendReply match=${message.match}${message.awaited === true ? ' awaited' : ''}`;
@@ -81,7 +81,10 @@ function formatMessage(message: Message): string {
   }
 }
 
-/** Returns the number of a follower's read since the follower started. Ids begin at a random multiple of 2^20. */
+/**
+ * Converts the id of a follower's read request to a small number that counts from the follower's start. At each start, ids begin
+ * at a random multiple of 2^20.
+ */
 function getRequestNumber(id: number): number {
   return id % 2 ** 20;
 }

@@ -8,19 +8,22 @@ import type { CorePlan } from './plan.ts';
 import type { Replica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
-/** Gives a core an input, after a delay or in the next turn, unless the node crashes first. */
+/**
+ * Passes an input to a node's core after a delay, or in the next turn if the delay is 0. The input is lost if the node crashes
+ * first.
+ */
 type EnqueueInput = (node: Replica, input: Input, delayMs: number) => void;
 
-export class Transfers {
-  readonly #plan: Pick<CorePlan, 'transferMs' | 'transferFailure'>;
+export class SnapshotTransfers {
+  readonly #plan: Pick<CorePlan, 'transferMs' | 'transferFailureChance'>;
   readonly #network: CoreNetwork;
   readonly #time: Timeline;
   readonly #enqueueInput: EnqueueInput;
-  /** Received snapshots by index. All snapshots at an index are equal, since the states are committed. */
+  /** The received snapshots, by last index. One per index is enough, because snapshots contain only committed state. */
   readonly #receivedSnapshots: Map<LogIndex, ModelSnapshot> = new Map();
 
   constructor(
-    plan: Pick<CorePlan, 'transferMs' | 'transferFailure'>,
+    plan: Pick<CorePlan, 'transferMs' | 'transferFailureChance'>,
     network: CoreNetwork,
     time: Timeline,
     enqueueInput: EnqueueInput,
@@ -31,8 +34,7 @@ export class Transfers {
     this.#enqueueInput = enqueueInput;
   }
 
-  /** Stores a snapshot that a node has received. */
-  keep(snapshot: ModelSnapshot): void {
+  storeReceived(snapshot: ModelSnapshot): void {
     this.#receivedSnapshots.set(snapshot.position.index, snapshot);
   }
 
@@ -45,17 +47,17 @@ export class Transfers {
 
   /** Sends the newest snapshot of a node, and reports the result to its core. */
   send(node: Replica, peer: Replica): void {
-    const { transferMs, transferFailure } = this.#plan;
+    const { transferMs, transferFailureChance } = this.#plan;
     const link = this.#network.link(node.id, peer.id);
     const { term, bootId } = node;
     const { snapshot } = node.disk;
     const { position, config } = snapshot;
     const { disk } = peer;
     const delayMs = link.pickLatencyMs() + transferMs * link.random.ratio();
-    const isLost = link.cuts > 0 || link.random.chance(Math.max(transferFailure, link.loss));
-    const arrive = (): boolean => {
+    const isLost = link.cutCount > 0 || link.random.chance(Math.max(transferFailureChance, link.loss));
+    const deliver = (): boolean => {
       if (peer.raft === undefined || peer.disk !== disk) return false;
-      this.keep(snapshot);
+      this.storeReceived(snapshot);
       this.#enqueueInput(
         peer,
         { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } },
@@ -63,12 +65,12 @@ export class Transfers {
       );
       return true;
     };
-    this.#time.after(delayMs, () => {
-      const ok = !isLost && arrive();
+    this.#time.schedule(delayMs, () => {
+      const ok = !isLost && deliver();
       if (node.bootId === bootId)
         this.#enqueueInput(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
     });
     if (!isLost && link.random.chance(link.duplication))
-      this.#time.after(delayMs * (1 + 10 * link.random.ratio()), arrive);
+      this.#time.schedule(delayMs * (1 + 10 * link.random.ratio()), deliver);
   }
 }

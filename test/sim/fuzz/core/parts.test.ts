@@ -81,10 +81,10 @@ describe('ModelDisk', () => {
     disk.submit(write(1, 0, entry(1, 1)), undefined);
     disk.submit(write(2, 1, entry(2, 3)), undefined);
     expect(disk.log.lastIndex).toBe(0);
-    expect(disk.sync()).toBe(0);
-    expect([disk.log.lastIndex, disk.hard.term, disk.pendingCount]).toEqual([1, 1, 1]);
+    expect(disk.syncOldest()).toBe(0);
+    expect([disk.log.lastIndex, disk.hardState.term, disk.pendingCount]).toEqual([1, 1, 1]);
     disk.dropPending();
-    expect([disk.log.lastIndex, disk.hard.term, disk.pendingCount]).toEqual([1, 1, 0]);
+    expect([disk.log.lastIndex, disk.hardState.term, disk.pendingCount]).toEqual([1, 1, 0]);
   });
 });
 
@@ -114,16 +114,16 @@ describe('applyPromotions()', () => {
 describe('Replica', () => {
   it('uses the last reported configuration, and ignores those before a snapshot in the same output', () => {
     const node = new Replica(1, initialConfig);
-    node.configChanged(members(7, 'appended', 1, 2), undefined);
+    node.handleConfigEvent(members(7, 'appended', 1, 2), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
-    node.configChanged(members(9, 'committed', 1), undefined);
+    node.handleConfigEvent(members(9, 'committed', 1), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
-    node.configChanged(members(9, 'rolledBack', 3), 9);
+    node.handleConfigEvent(members(9, 'rolledBack', 3), 9);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
-    node.configChanged(members(10, 'appended', 4), 9);
+    node.handleConfigEvent(members(10, 'appended', 4), 9);
     expect(node.effectiveConfig.voters).toEqual([4]);
     // The node rolls back to the initial configuration, which precedes every entry.
-    node.configChanged(members(0, 'rolledBack', 1, 2, 3), undefined);
+    node.handleConfigEvent(members(0, 'rolledBack', 1, 2, 3), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2, 3]);
   });
 });
@@ -132,7 +132,7 @@ describe('RequestTracker', () => {
   it('detects a read that misses entries committed before it began', () => {
     const requests = new RequestTracker();
     const { id } = requests.begin('read', 1, 7);
-    expect(() => requests.settle(1, { id, ok: true, kind: 'readable', index: 6 }, at({}))).toThrow(
+    expect(() => requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, at({}))).toThrow(
       'sees the log up to 6, but 7 was committed before it began',
     );
   });
@@ -140,14 +140,14 @@ describe('RequestTracker', () => {
   it('detects a response that is duplicated, from another node, of the wrong kind, or false', () => {
     const requests = new RequestTracker();
     const [one, two, three, four] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
-    requests.settle(1, committed(one, 5), at({ 5: 1 }));
-    expect(() => requests.settle(1, committed(one, 5), at({ 5: 1 }))).toThrow('answered twice');
-    expect(() => requests.settle(2, committed(two, 6), at({ 6: 2 }))).toThrow('which went to n1');
-    expect(() => requests.settle(1, committed(two, 6), at({ 6: 9 }))).toThrow('where 9 is');
+    requests.recordOutcome(1, committed(one, 5), at({ 5: 1 }));
+    expect(() => requests.recordOutcome(1, committed(one, 5), at({ 5: 1 }))).toThrow('answered twice');
+    expect(() => requests.recordOutcome(2, committed(two, 6), at({ 6: 2 }))).toThrow('which went to n1');
+    expect(() => requests.recordOutcome(1, committed(two, 6), at({ 6: 9 }))).toThrow('where 9 is');
     expect(() =>
-      requests.settle(1, { id: three ?? 0, ok: true, kind: 'readable', index: 1 }, at({})),
+      requests.recordOutcome(1, { id: three ?? 0, ok: true, kind: 'readable', index: 1 }, at({})),
     ).toThrow('was answered readable');
-    requests.settle(1, { id: four ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } }, at({}));
-    expect(() => requests.committed(four ?? 0, 8)).toThrow('was refused and is committed');
+    requests.recordOutcome(1, { id: four ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } }, at({}));
+    expect(() => requests.recordCommit(four ?? 0, 8)).toThrow('was refused and is committed');
   });
 });

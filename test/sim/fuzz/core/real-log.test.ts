@@ -31,44 +31,44 @@ class Follower {
     this.#random = new Random(seed);
     const segmentBytesMax = this.#random.pick([60, 300, 5000]);
     this.real = new RealLog({ segmentBytesMax, safetyHooks, random: this.#random.fork('disk') });
-    this.node.disk.real = this.real;
+    this.node.disk.realLog = this.real;
   }
 
   /** Gives the disk a write with new entries. The entries of a new leader often replace existing ones. */
   write(): void {
-    const { disk, memory } = this.node;
+    const { disk, memoryLog } = this.node;
     const random = this.#random;
     const isNew = random.chance(0.3);
     if (isNew) this.#term += 1;
     const hardState = { term: this.#term, vote: 0, commit: 0 };
     const dropped = isNew ? random.int(0, 4) : 0;
-    const after = Math.max(memory.baseIndex, memory.lastIndex - dropped);
+    const after = Math.max(memoryLog.baseIndex, memoryLog.lastIndex - dropped);
     const entries = Array.from({ length: random.int(0, 4) }, (_, i) => this.#entry(after + 1 + i));
     const seq = disk.submittedSeq + 1;
     const mark = { acceptedTerm: this.#term, index: after + entries.length };
     const write: Write = { seq, mark, hardState, append: { after, entries } };
     disk.submit(write, undefined);
-    memory.write(write, undefined);
+    memoryLog.write(write, undefined);
     this.checker.checkWrite(this.node, write);
   }
 
   sync(): void {
     const { disk } = this.node;
     expect(this.real.write(disk.listPendingUpTo(disk.submittedSeq))).toBe(true);
-    while (disk.pendingCount > 0) disk.sync();
+    while (disk.pendingCount > 0) disk.syncOldest();
   }
 
   /** Saves a checkpoint of a durable entry, and compacts the log before it. */
   compact(): void {
-    const { disk, memory } = this.node;
+    const { disk, memoryLog } = this.node;
     const { snapshot, log } = disk;
     const index = this.#random.int(snapshot.position.index, log.lastIndex);
     const [term, hash] = [log.termAt(index), log.hashAt(index)];
     if (disk.pendingCount > 0 || term === undefined || hash === undefined) return;
     const position = { index, term };
-    this.checker.committed(this.node, index, () => undefined);
-    disk.keepSnapshot({ position, hash, config: initialConfig }, index);
-    memory.compact(index);
+    this.checker.checkCommit(this.node, index, () => undefined);
+    disk.saveSnapshot({ position, hash, config: initialConfig }, index);
+    memoryLog.compact(index);
     this.real.compact(position, index);
   }
 
@@ -78,8 +78,8 @@ class Follower {
     this.real.cutPower(node.disk.listPendingUpTo(Infinity));
     adoptLog(node, this.real, this.checker);
     node.disk.dropPending();
-    node.memory = node.disk.log.copy();
-    this.#term = Math.max(this.#term, node.disk.hard.term) + 1;
+    node.memoryLog = node.disk.log.copy();
+    this.#term = Math.max(this.#term, node.disk.hardState.term) + 1;
   }
 
   #entry(index: number): Entry {
@@ -118,7 +118,7 @@ describe('the model of the log', () => {
 
   it('detects a missing entry, a different entry, and an older vote', () => {
     const follower = new Follower('bad');
-    while (follower.node.memory.lastIndex < 2) follower.write();
+    while (follower.node.memoryLog.lastIndex < 2) follower.write();
     follower.sync();
     const { hardState, entries } = follower.real.tryRestart();
     const other = makeEntry({
@@ -155,7 +155,7 @@ describe('the comparison detects a log', () => {
     const write = { seq: 2, mark, hardState: { term: 2, vote: 0, commit: 4 }, snapshot, append };
     disk.submit(write, { position, hash: 1, config: initialConfig });
     expect(real.write(disk.listPendingUpTo(2))).toBe(true);
-    while (disk.pendingCount > 0) disk.sync();
+    while (disk.pendingCount > 0) disk.syncOldest();
     expect(() => compareLogs(node, real.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
@@ -169,12 +169,12 @@ describe('the comparison detects a log', () => {
       append,
     };
     node.disk.submit(write, undefined);
-    node.memory.write(write, undefined);
+    node.memoryLog.write(write, undefined);
     checker.checkWrite(node, write);
     expect(real.write([write])).toBe(true);
-    node.disk.sync();
+    node.disk.syncOldest();
     real.cutPower([]);
-    real.recovered = { ...real.recovered, hardState: { term: 1, vote: 0, commit: 1 } };
+    real.recoveredState = { ...real.recoveredState, hardState: { term: 1, vote: 0, commit: 1 } };
     expect(() => adoptLog(node, real, checker)).toThrow(
       'its commit index is 1, but that entry is not committed',
     );

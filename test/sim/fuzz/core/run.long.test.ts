@@ -3,7 +3,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
-import { type CorePlan, planCore } from '../../../../src/sim/fuzz/core/plan.ts';
+import { type CorePlan, generateCorePlan } from '../../../../src/sim/fuzz/core/plan.ts';
 import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
 import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
 
@@ -29,7 +29,7 @@ describe('runCore()', () => {
         const { report, failure } = run(seed);
         expect(failure, `seed ${seed}`).toBeUndefined();
         expect(report.isVacuous, `seed ${seed}`).toBe(false);
-        expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(planCore(seed).faultPhaseMs);
+        expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(generateCorePlan(seed).faultPhaseMs);
         if (seed % REPEATED_EVERY === 0) expect(run(seed).report, `seed ${seed}`).toEqual(report);
         hashes.add(report.hash);
         for (const path of report.paths) paths.add(path);
@@ -42,7 +42,7 @@ describe('runCore()', () => {
 
   it('omits exactly the faults that it is told to omit', () => {
     const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, mutantRegistry);
-    const { faults } = planCore(1);
+    const { faults } = generateCorePlan(1);
     const numbers = faults.map(({ number }) => number);
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
     const [first, second, third] = numbers;
@@ -93,7 +93,7 @@ describe('broken rules are found', () => {
 
 /** Creates a plan in which all nodes use leases, clocks run up to 40 % fast or slow, nodes pause, and links break. */
 function withLeases(seed: number, leaseDrift: number): CorePlan {
-  const plan = planCore(seed);
+  const plan = generateCorePlan(seed);
   const sudden = plan.faults.filter(({ atMs }) => atMs > 0).slice(0, 60);
   return {
     ...plan,
