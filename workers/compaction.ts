@@ -2,8 +2,8 @@
 import { FaultyFileSystem } from '../src/cluster/faulty-disk.ts';
 import { SharedHardware } from '../src/cluster/hardware.ts';
 import type { CompactionTask } from '../src/cluster/thread-compactor.ts';
-import { compactNow } from '../src/storage/lsm/compaction.ts';
+import { runCompactionToEnd } from '../src/storage/lsm/compaction.ts';
 import type { CompactionResult } from '../src/storage/lsm/table-format.ts';
 
 export default ({ job, hardware }: CompactionTask): CompactionResult =>
-  compactNow(new FaultyFileSystem(new SharedHardware(hardware)), job);
+  runCompactionToEnd(new FaultyFileSystem(new SharedHardware(hardware)), job);

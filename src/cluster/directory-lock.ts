@@ -21,7 +21,7 @@ import { join } from 'node:path';
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
 import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
-import { LOCK_PREFIX, checkContents } from '../storage/data-directory.ts';
+import { LOCK_PREFIX, checkIsDataDirectory } from '../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX, removeQuietly } from '../storage/files.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import { readMountId } from './disk-kind.ts';
@@ -108,7 +108,7 @@ export class DirectoryLock {
 
   /** Locks the directory of a node, like {@link take}. It also throws if the directory contains unrelated files. */
   static async takeNodeDirectory(directory: string, onRestored?: () => void): Promise<DirectoryLock> {
-    if (fs.exists(directory)) checkContents(fs, directory);
+    if (fs.exists(directory)) checkIsDataDirectory(fs, directory);
     return DirectoryLock.take(directory, onRestored);
   }
 

@@ -47,7 +47,7 @@ export class ThreadCompactor implements Compactor {
       return await (await this.#pool).run({ job, hardware: this.#hardware });
     } catch (error) {
       const message = `Cannot merge tables: ${getErrorMessage(error)}`;
-      return { kind: 'failed', shortage: getExhaustedResource(error), message };
+      return { kind: 'failed', exhaustedResource: getExhaustedResource(error), message };
     }
   }
 }

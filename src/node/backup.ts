@@ -148,9 +148,9 @@ function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, v
   const { compactedRevision, count: keyCount } = machine.store;
   const meta = buildMetaKeyValues(node);
   const capturedLeases = [...machine.leases.values()];
-  const history = yield* checkpoints.engine.history(compactedRevision);
+  const history = yield* checkpoints.engine.collectHistory(compactedRevision);
   try {
-    if (history.keys !== keyCount) throw new OxideError('unavailable', SNAPSHOT_INSTALLED_MESSAGE);
+    if (history.keyCount !== keyCount) throw new OxideError('unavailable', SNAPSHOT_INSTALLED_MESSAGE);
     // The first step only captures the state, and must yield no part, even if the store is empty.
     yield undefined;
     const leases = yield* collectLeases(capturedLeases, machine.leases);

@@ -92,8 +92,8 @@ export function openLog(options: LogOptions): OpenedLog {
       !canRestoreFromPeers(findConfigBeforeDamage(walDamage))
     )
       throw error;
-    writeLossFile(fs, directory, { ...loss, truncateAt: walDamage.place });
-    lossRecord = truncateLog(fs, directory, loss, walDamage.place);
+    writeLossFile(fs, directory, { ...loss, truncateAt: walDamage.truncationPoint });
+    lossRecord = truncateLog(fs, directory, loss, walDamage.truncationPoint);
     return { ...Wal.open(walOptions), loss: lossRecord, damage: getErrorMessage(error) };
   }
 }
@@ -152,8 +152,8 @@ function truncateLog(
 ): LossFile {
   quarantineDamage(fs, {
     directory: `${directory}/wal`,
-    aside: `${directory}/damaged`,
-    place: truncationPoint,
+    quarantineDirectory: `${directory}/damaged`,
+    truncationPoint: truncationPoint,
   });
   const lossRecord = { lost: loss.lost, vote: loss.vote, truncateAt: undefined };
   writeLossFile(fs, directory, lossRecord);
@@ -164,8 +164,11 @@ function truncateLog(
  * Determines the lost part of the log. That part ends with the newest append after the damage. If there is no such append, its
  * end is unknown. It includes any earlier loss that has not been restored yet.
  */
-function computeLoss({ newest }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
-  const records = decodeAll(newest);
+function computeLoss(
+  { recordsAfter }: WalDamage,
+  earlierLoss: LossRecord | undefined,
+): LossRecord | undefined {
+  const records = decodeAll(recordsAfter);
   const lastRecord = records?.at(-1);
   if (records === undefined || lastRecord === undefined) return undefined;
   let end: LogPosition = { index: Infinity, term: 0 };
@@ -188,9 +191,9 @@ function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: 
 }
 
 /** Returns the newest configuration in the log before the damage. */
-function findConfigBeforeDamage({ before }: WalDamage): Config | undefined {
+function findConfigBeforeDamage({ recordsBefore }: WalDamage): Config | undefined {
   const replay: ReplayedLog = createEmptyReplay();
-  for (const record of decodeAll(before) ?? []) if (replayRecord(replay, record) !== undefined) break;
+  for (const record of decodeAll(recordsBefore) ?? []) if (replayRecord(replay, record) !== undefined) break;
   return findNewestConfig(replay);
 }
 

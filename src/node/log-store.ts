@@ -96,7 +96,7 @@ export class LogStore {
   }
 
   static #recover(
-    { wal, records, cut: tornWrite, loss, damage }: OpenedLog,
+    { wal, records, truncation, loss, damage }: OpenedLog,
     options: LogStoreOptions,
   ): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { fs, directory, checkpoints, safetyHooks } = options;
@@ -117,7 +117,13 @@ export class LogStore {
     if (loss !== undefined && lost === undefined) removeLossRecord(fs, directory);
     return {
       store,
-      recovered: { hardState: replay.hardState, entries: replay.entries, tornWrite, lost, damage },
+      recovered: {
+        hardState: replay.hardState,
+        entries: replay.entries,
+        tornWrite: truncation,
+        lost,
+        damage,
+      },
     };
   }
 

@@ -64,7 +64,7 @@ function recover(options: RecoveryOptions): OpenedDirectory {
     const log = LogStore.open({
       ...options,
       checkpoints: checkpoints,
-      mayHaveLostCheckpoint: checkpointStore.mayHaveLostNewer === true,
+      mayHaveLostCheckpoint: checkpointStore.mayHaveLostNewerCheckpoint === true,
       canRestoreFromPeers: (config) => options.canRestoreFromPeers(config ?? checkpoints.config),
     });
     logStore = log.store;

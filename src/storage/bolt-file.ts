@@ -4,13 +4,13 @@
  *
  *   page          number u64, flags u16 (1 branch, 2 leaf, 4 meta, 16 free list), count u16, number of overflow pages u32;
  *                 then `count` elements, followed by their keys and values
- *   leaf element  flags u32 (1: its value is a bucket), offset of the key from here u32, length of the key u32, and of the value u32
+ *   leaf element  flags u32 (1: its value is a bucket), offset of the key from this element u32, length of the key u32, and of the value u32
  *   branch        offset u32, length of the key u32, page u64: the first key below that page
- *   bucket        root page u64, sequence u64: a tree of its own
+ *   bucket        root page u64, sequence u64: each bucket is a separate tree
  *   meta          magic u32, version u32, page size u32, flags u32, root bucket 16, free list u64, number of pages u64, transaction u64,
  *                 FNV-1a of all this u64
  *
- * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through all rows
+ * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through all key-values
  * twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in memory.
  */
 import { assert, at } from '../lib/assert.ts';
@@ -21,7 +21,7 @@ export const PAGE_BYTES = 4096;
 export const PAGE_HEADER_BYTES = 16;
 /** An element has the same size in leaf pages and in branch pages. */
 export const ELEMENT_BYTES = 16;
-export const FLAGS = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const;
+export const PAGE_FLAGS = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const;
 export const MAGIC = 0xed0cdaed;
 export const VERSION = 2;
 /** The size of the fields of a meta page, without their checksum. */
@@ -57,22 +57,25 @@ export interface BoltPart {
 
 /** Generates a bbolt file in short steps, some of which yield no part. The buckets must be sorted by name. */
 export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
-  const plan = new PageWriter();
-  const root = yield* writeBuckets(plan, buckets);
-  const pages = new PageWriter({ root, pageCount: plan.next });
-  const writtenRoot = yield* writeBuckets(pages, buckets);
-  assert(writtenRoot === root && pages.next === plan.next, 'Expected both passes to produce the same pages');
-  yield pages.take();
+  const pageCounter = new PageWriter();
+  const root = yield* writeBuckets(pageCounter, buckets);
+  const pageWriter = new PageWriter({ root, pageCount: pageCounter.nextPageNumber });
+  const writtenRoot = yield* writeBuckets(pageWriter, buckets);
+  assert(
+    writtenRoot === root && pageWriter.nextPageNumber === pageCounter.nextPageNumber,
+    'Expected both passes to produce the same pages',
+  );
+  yield pageWriter.takePart();
 }
 
 /** Writes one tree for each bucket, and a root tree that lists the buckets. Returns the page number of the root. */
 function* writeBuckets(
-  pages: PageWriter,
+  pageWriter: PageWriter,
   buckets: readonly BoltBucket[],
 ): Generator<BoltPart | undefined, number> {
-  const rootTree = new TreeBuilder(pages, 'bucket');
+  const rootTree = new TreeBuilder(pageWriter, 'bucket');
   for (const { name, keyValues } of buckets) {
-    const tree = new TreeBuilder(pages, 'bytes');
+    const tree = new TreeBuilder(pageWriter, 'bytes');
     let count = 0;
     let bytes = 0;
     for (const keyValue of keyValues()) {
@@ -80,7 +83,7 @@ function* writeBuckets(
       count += 1;
       bytes += keyValue.value.length;
       if (count < KEY_VALUES_PER_STEP && bytes < BYTES_PER_STEP) continue;
-      yield pages.take();
+      yield pageWriter.takePart();
       count = 0;
       bytes = 0;
     }
@@ -93,153 +96,161 @@ type PageContentKind = 'bytes' | 'bucket' | 'branch';
 
 /** Builds a B+ tree from sorted key-values. Each level has one open page, which is written when it is full. */
 class TreeBuilder {
-  readonly #pages: PageWriter;
-  readonly #content: PageContentKind;
+  readonly #pageWriter: PageWriter;
+  readonly #contentKind: PageContentKind;
   #keyValues: BoltKeyValue[] = [];
-  #bytes = PAGE_HEADER_BYTES;
+  #pageBytes = PAGE_HEADER_BYTES;
   /** The level above this one. It is undefined while this level has a single page. */
   #parent: TreeBuilder | undefined;
 
-  constructor(pages: PageWriter, content: PageContentKind) {
-    this.#pages = pages;
-    this.#content = content;
+  constructor(pageWriter: PageWriter, contentKind: PageContentKind) {
+    this.#pageWriter = pageWriter;
+    this.#contentKind = contentKind;
   }
 
   add(keyValue: BoltKeyValue): void {
-    const bytes = measureKeyValue(keyValue, this.#content);
+    const bytes = measureKeyValue(keyValue, this.#contentKind);
     // bbolt cannot delete from a branch page with a single child. The last child of a full branch page therefore moves to the
     // next page, so that the next page starts with two children.
-    const restCount = this.#content === 'branch' ? 1 : 0;
-    if (this.#bytes + bytes > PAGE_BYTES && this.#keyValues.length > 2 * restCount) this.#endPage(restCount);
+    const carriedCount = this.#contentKind === 'branch' ? 1 : 0;
+    if (this.#pageBytes + bytes > PAGE_BYTES && this.#keyValues.length > 2 * carriedCount)
+      this.#endPage(carriedCount);
     this.#keyValues.push(keyValue);
-    this.#bytes += bytes;
+    this.#pageBytes += bytes;
   }
 
   /** Writes the open pages, and returns the page number of the root. */
   finish(): number {
-    if (this.#parent === undefined) return this.#write(this.#keyValues, this.#bytes);
+    if (this.#parent === undefined) return this.#writePage(this.#keyValues, this.#pageBytes);
     this.#endPage(0);
     return this.#parent.finish();
   }
 
-  #endPage(restCount: number): void {
-    const rest = this.#keyValues.splice(this.#keyValues.length - restCount);
-    const restBytes = rest.reduce((sum, keyValue) => sum + measureKeyValue(keyValue, this.#content), 0);
-    const page = this.#write(this.#keyValues, this.#bytes - restBytes);
-    this.#parent ??= new TreeBuilder(this.#pages, 'branch');
-    this.#parent.add({ key: at(this.#keyValues, 0).key, value: encodePageNumber(page, 8) });
-    this.#keyValues = rest;
-    this.#bytes = PAGE_HEADER_BYTES + restBytes;
+  #endPage(carriedCount: number): void {
+    const carriedKeyValues = this.#keyValues.splice(this.#keyValues.length - carriedCount);
+    const carriedBytes = carriedKeyValues.reduce(
+      (sum, keyValue) => sum + measureKeyValue(keyValue, this.#contentKind),
+      0,
+    );
+    const pageNumber = this.#writePage(this.#keyValues, this.#pageBytes - carriedBytes);
+    this.#parent ??= new TreeBuilder(this.#pageWriter, 'branch');
+    this.#parent.add({ key: at(this.#keyValues, 0).key, value: encodePageNumber(pageNumber, 8) });
+    this.#keyValues = carriedKeyValues;
+    this.#pageBytes = PAGE_HEADER_BYTES + carriedBytes;
   }
 
-  #write(keyValues: readonly BoltKeyValue[], bytes: number): number {
-    const kind = this.#content === 'branch' ? 'branch' : 'leaf';
-    return this.#pages.add(kind, keyValues.length, bytes, (page) =>
-      writeElements(page, this.#content, keyValues),
+  #writePage(keyValues: readonly BoltKeyValue[], bytes: number): number {
+    const kind = this.#contentKind === 'branch' ? 'branch' : 'leaf';
+    return this.#pageWriter.add(kind, keyValues.length, bytes, (page) =>
+      writeElements(page, this.#contentKind, keyValues),
     );
   }
 }
 
 /** Returns the size of a key-value in a page. In a branch page the value is a page number, which is part of the element. */
-function measureKeyValue({ key, value }: BoltKeyValue, content: PageContentKind): number {
-  return ELEMENT_BYTES + key.length + (content === 'branch' ? 0 : value.length);
+function measureKeyValue({ key, value }: BoltKeyValue, contentKind: PageContentKind): number {
+  return ELEMENT_BYTES + key.length + (contentKind === 'branch' ? 0 : value.length);
 }
 
-interface Plan {
+interface FileLayout {
   readonly root: number;
   readonly pageCount: number;
 }
 
-/** Assigns page numbers. In the second pass, when the plan is known, it also encodes the pages. */
+/** Assigns page numbers. In the second pass, when the layout is known, it also encodes the pages. */
 class PageWriter {
-  next = 0;
-  readonly #plan: Plan | undefined;
+  nextPageNumber = 0;
+  readonly #layout: FileLayout | undefined;
   /** This buffer is reused for each part, because a large file would otherwise create a lot of garbage. */
-  #part: Uint8Array = new Uint8Array(0);
-  #length = 0;
+  #partBuffer: Uint8Array = new Uint8Array(0);
+  #partLength = 0;
 
-  /** @param plan the result of the first pass. Without it, pages are only counted. */
-  constructor(plan?: Plan) {
-    this.#plan = plan;
+  /** @param layout the result of the first pass. Without it, pages are only counted. */
+  constructor(layout?: FileLayout) {
+    this.#layout = layout;
     for (const transaction of [0, 1])
-      this.add('meta', 0, PAGE_BYTES, (bytes) => writeMeta(bytes, transaction, plan));
+      this.add('meta', 0, PAGE_BYTES, (bytes) => writeMeta(bytes, transaction, layout));
     this.add('freeList', 0, PAGE_BYTES, () => undefined);
   }
 
   /** Adds a page, followed by overflow pages if its content needs them. Returns its page number. */
   add(
-    kind: keyof typeof FLAGS,
+    kind: keyof typeof PAGE_FLAGS,
     elementCount: number,
     bytes: number,
     write: (page: Uint8Array) => void,
   ): number {
-    const page = this.next;
+    const pageNumber = this.nextPageNumber;
     const pageSpan = Math.ceil(bytes / PAGE_BYTES);
-    this.next += pageSpan;
-    if (this.#plan === undefined) return page;
+    this.nextPageNumber += pageSpan;
+    if (this.#layout === undefined) return pageNumber;
     const buffer = this.#allocate(pageSpan * PAGE_BYTES);
     const view = createView(buffer);
-    writeUint64(view, 0, page);
-    view.setUint16(8, FLAGS[kind], true);
+    writeUint64(view, 0, pageNumber);
+    view.setUint16(8, PAGE_FLAGS[kind], true);
     view.setUint16(10, elementCount, true);
     view.setUint32(12, pageSpan - 1, true);
     write(buffer);
-    return page;
+    return pageNumber;
   }
 
   /**
    * Returns the pages added since the last call, once they fill a part or the file is complete. The bytes are valid until the
    * next call of {@link add}.
    */
-  take(): BoltPart | undefined {
-    const remaining = (this.#plan?.pageCount ?? 0) - this.next;
-    if (this.#length === 0 || (this.#length < PART_BYTES && remaining > 0)) return undefined;
-    const bytes = this.#part.subarray(0, this.#length);
-    this.#length = 0;
-    return { bytes, remainingBytes: remaining * PAGE_BYTES };
+  takePart(): BoltPart | undefined {
+    const remainingPages = (this.#layout?.pageCount ?? 0) - this.nextPageNumber;
+    if (this.#partLength === 0 || (this.#partLength < PART_BYTES && remainingPages > 0)) return undefined;
+    const bytes = this.#partBuffer.subarray(0, this.#partLength);
+    this.#partLength = 0;
+    return { bytes, remainingBytes: remainingPages * PAGE_BYTES };
   }
 
   #allocate(bytes: number): Uint8Array {
-    const start = this.#length;
-    this.#length += bytes;
-    if (this.#length > this.#part.length) {
-      const larger = new Uint8Array(Math.max(this.#length, 2 * PART_BYTES));
-      larger.set(this.#part.subarray(0, start));
-      this.#part = larger;
+    const start = this.#partLength;
+    this.#partLength += bytes;
+    if (this.#partLength > this.#partBuffer.length) {
+      const largerBuffer = new Uint8Array(Math.max(this.#partLength, 2 * PART_BYTES));
+      largerBuffer.set(this.#partBuffer.subarray(0, start));
+      this.#partBuffer = largerBuffer;
     }
-    return this.#part.subarray(start, this.#length).fill(0);
+    return this.#partBuffer.subarray(start, this.#partLength).fill(0);
   }
 }
 
 /** Writes the elements, keys and values of a page after its header. */
-function writeElements(page: Uint8Array, content: PageContentKind, keyValues: readonly BoltKeyValue[]): void {
+function writeElements(
+  page: Uint8Array,
+  contentKind: PageContentKind,
+  keyValues: readonly BoltKeyValue[],
+): void {
   const view = createView(page);
-  let element = PAGE_HEADER_BYTES;
+  let elementOffset = PAGE_HEADER_BYTES;
   let offset = PAGE_HEADER_BYTES + keyValues.length * ELEMENT_BYTES;
   for (const { key, value } of keyValues) {
-    const keyOffset = offset - element;
+    const keyOffset = offset - elementOffset;
     page.set(key, offset);
     offset += key.length;
-    if (content === 'branch') {
-      view.setUint32(element, keyOffset, true);
-      view.setUint32(element + 4, key.length, true);
-      page.set(value, element + 8);
+    if (contentKind === 'branch') {
+      view.setUint32(elementOffset, keyOffset, true);
+      view.setUint32(elementOffset + 4, key.length, true);
+      page.set(value, elementOffset + 8);
     } else {
-      view.setUint32(element, content === 'bucket' ? 1 : 0, true);
-      view.setUint32(element + 4, keyOffset, true);
-      view.setUint32(element + 8, key.length, true);
-      view.setUint32(element + 12, value.length, true);
+      view.setUint32(elementOffset, contentKind === 'bucket' ? 1 : 0, true);
+      view.setUint32(elementOffset + 4, keyOffset, true);
+      view.setUint32(elementOffset + 8, key.length, true);
+      view.setUint32(elementOffset + 12, value.length, true);
       page.set(value, offset);
       offset += value.length;
     }
-    element += ELEMENT_BYTES;
+    elementOffset += ELEMENT_BYTES;
   }
 }
 
 function writeMeta(
   page: Uint8Array,
   transaction: number,
-  { root, pageCount }: Plan = { root: 0, pageCount: 0 },
+  { root, pageCount }: FileLayout = { root: 0, pageCount: 0 },
 ): void {
   const meta = page.subarray(PAGE_HEADER_BYTES);
   const view = createView(meta);
@@ -250,9 +261,9 @@ function writeMeta(
 }
 
 /** Encodes a page number as the value of a branch element (8 bytes), or as a bucket whose sequence is 0 (16 bytes). */
-function encodePageNumber(page: number, bytes: 8 | 16): Uint8Array {
+function encodePageNumber(pageNumber: number, bytes: 8 | 16): Uint8Array {
   const value = new Uint8Array(bytes);
-  writeUint64(createView(value), 0, page);
+  writeUint64(createView(value), 0, pageNumber);
   return value;
 }
 

@@ -8,7 +8,7 @@ import { fnv64 } from '../lib/fnv64.ts';
 import {
   type BoltKeyValue,
   ELEMENT_BYTES,
-  FLAGS,
+  PAGE_FLAGS,
   PAGE_HEADER_BYTES,
   MAGIC,
   META_BYTES,
@@ -40,7 +40,7 @@ interface Meta {
   readonly transaction: number;
 }
 
-/** A page with its overflow pages, or a page inside a value. */
+/** A page with its overflow pages, or an inline page that is stored inside a bucket's value. */
 interface Page {
   readonly bytes: Uint8Array;
   /** The offset of the page in the file. */
@@ -72,9 +72,9 @@ export class BoltReader {
 
   /** Yields the key-values of a bucket in key order, or nothing if the bucket does not exist. */
   *readBucket(bucket: string): IterableIterator<LocatedKeyValue> {
-    const found = this.#findBucket(bucket);
-    if (found === undefined) return;
-    const { value, offset } = found;
+    const bucketEntry = this.#findBucket(bucket);
+    if (bucketEntry === undefined) return;
+    const { value, offset } = bucketEntry;
     if (value.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a bucket is cut off');
     const root = readUint64(createView(value), 0);
     // A small bucket is stored inline, as a page in the value.
@@ -89,11 +89,11 @@ export class BoltReader {
   }
 
   *#walkInOrder(root: Page): IterableIterator<LocatedKeyValue> {
-    let previous: Uint8Array | undefined;
+    let previousKey: Uint8Array | undefined;
     for (const keyValue of this.#walk(root, 0)) {
-      if (previous !== undefined && Buffer.compare(previous, keyValue.key) >= 0)
+      if (previousKey !== undefined && Buffer.compare(previousKey, keyValue.key) >= 0)
         throw this.#createError(keyValue.offset, 'the rows are out of order');
-      previous = keyValue.key;
+      previousKey = keyValue.key;
       yield keyValue;
     }
   }
@@ -103,8 +103,8 @@ export class BoltReader {
     if (bytes.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a page is cut off');
     const flags = view.getUint16(8, true);
     const count = view.getUint16(10, true);
-    const isBranch = flags === FLAGS.branch;
-    const isValidPage = isBranch ? depth < DEPTH_MAX && count > 0 : flags === FLAGS.leaf;
+    const isBranch = flags === PAGE_FLAGS.branch;
+    const isValidPage = isBranch ? depth < DEPTH_MAX && count > 0 : flags === PAGE_FLAGS.leaf;
     if (!isValidPage || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length)
       throw this.#createError(offset, 'this is not a valid branch or leaf page');
     let end = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
@@ -132,37 +132,37 @@ export class BoltReader {
     }
   }
 
-  #readPage(page: number): Page {
+  #readPage(pageNumber: number): Page {
     const { pageBytes, pageCount } = this.#meta;
-    const offset = page * pageBytes;
+    const offset = pageNumber * pageBytes;
     this.#pagesLeft -= 1;
-    if (page < 2 || page >= pageCount || this.#pagesLeft < 0)
+    if (pageNumber < 2 || pageNumber >= pageCount || this.#pagesLeft < 0)
       throw this.#createError(
         Math.min(offset, this.bytes),
         'a page number is out of range, or the pages form a cycle',
       );
-    const head = this.#read(offset, PAGE_HEADER_BYTES);
-    const pages = 1 + createView(head).getUint32(12, true);
-    this.#pagesLeft -= pages - 1;
-    if (readUint64(createView(head), 0) !== page)
+    const header = this.#read(offset, PAGE_HEADER_BYTES);
+    const pageSpan = 1 + createView(header).getUint32(12, true);
+    this.#pagesLeft -= pageSpan - 1;
+    if (readUint64(createView(header), 0) !== pageNumber)
       throw this.#createError(offset, 'a page has the number of another');
-    if (page + pages > pageCount) throw this.#createError(offset, 'a page is longer than the file');
-    return { bytes: this.#read(offset, pages * pageBytes), offset };
+    if (pageNumber + pageSpan > pageCount) throw this.#createError(offset, 'a page is longer than the file');
+    return { bytes: this.#read(offset, pageSpan * pageBytes), offset };
   }
 
   /** Returns the valid meta page with the newest transaction. The other meta page may have been torn by a crash. */
   #readNewestMeta(): Meta {
-    let newest: Meta | undefined;
+    let newestMeta: Meta | undefined;
     for (let pageBytes = PAGE_BYTES / 4; pageBytes <= PAGE_BYTES_MAX; pageBytes *= 2)
       for (const offset of [0, pageBytes]) {
         const meta = this.#readMeta(offset);
         if (meta?.pageBytes !== pageBytes) continue;
-        if (newest === undefined || meta.transaction > newest.transaction) newest = meta;
+        if (newestMeta === undefined || meta.transaction > newestMeta.transaction) newestMeta = meta;
       }
-    if (newest === undefined) throw this.#createError(0, 'it is not an etcd database');
-    if (newest.pageCount * newest.pageBytes > this.#file.size())
+    if (newestMeta === undefined) throw this.#createError(0, 'it is not an etcd database');
+    if (newestMeta.pageCount * newestMeta.pageBytes > this.#file.size())
       throw this.#createError(this.#file.size(), 'the rest is missing: the file was truncated');
-    return newest;
+    return newestMeta;
   }
 
   #readMeta(offset: number): Meta | undefined {
@@ -186,8 +186,8 @@ export class BoltReader {
     return bytes;
   }
 
-  #createError(offset: number, why: string): CorruptionError {
-    return new CorruptionError(`Cannot read "${this.#path}" at ${offset}: ${why}`);
+  #createError(offset: number, reason: string): CorruptionError {
+    return new CorruptionError(`Cannot read "${this.#path}" at ${offset}: ${reason}`);
   }
 }
 

@@ -19,7 +19,7 @@ export class CheckpointSteps implements CheckpointWriter {
 
   advance(): boolean {
     if (this.#failure !== undefined) throw this.#failure.error;
-    assert(this.#outcome !== 'aborted', 'An aborted checkpoint is not continued');
+    assert(this.#outcome !== 'aborted', 'Cannot continue an aborted checkpoint');
     if (this.#outcome === 'durable') return true;
     try {
       if (this.#steps.next().done !== true) return false;

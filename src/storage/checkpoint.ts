@@ -5,13 +5,13 @@
  *
  * `memory-store.ts` writes checkpoints to human-readable files; `lsm/lsm-store.ts` uses the tables of its tree.
  */
-import { hex32 } from './wal/record.ts';
+import { formatHex32 } from './wal/record.ts';
 import type { SnapshotFields, VerifyResult } from './snapshot-file.ts';
 import type { VersionEngine } from './version-engine.ts';
 
 /** A checkpoint without its versions, which are in the engine. */
 export interface Checkpoint {
-  /** The log position, the members, and any other fields given to {@link CheckpointStore.begin}. Readers must validate them. */
+  /** The log position, the members, and any other fields given to {@link CheckpointStore.beginCheckpoint}. Readers must validate them. */
   readonly meta: SnapshotFields;
   /** The serialized state of the state machine, as lines of text. */
   readonly state: readonly string[];
@@ -28,8 +28,8 @@ export interface CheckpointWriter {
   advance(): boolean;
   /**
    * Aborts the write, and leaves the previous checkpoint and the engine unchanged. Under back-pressure, a put may have completed
-   * this checkpoint already (see `VersionEngine.pressurePercent`). In that case the checkpoint is kept, and is
-   * `CheckpointStore.newest`.
+   * this checkpoint already (see `VersionEngine.pressurePercent`). In that case the checkpoint is kept, and remains the store's
+   * newest one.
    */
   abort(): void;
 }
@@ -42,7 +42,7 @@ export interface SnapshotSource {
    *
    * @returns true once verification is complete. Only then may `crc32` and `read` be used.
    */
-  check(): boolean;
+  verifyNext(): boolean;
   readonly crc32: number;
   /**
    * Returns a new buffer with 1 byte to 64 KiB, starting at `offset`. Throws {@link CorruptionError} if the bytes are damaged.
@@ -68,14 +68,14 @@ export function isSameIdentity(a: SnapshotIdentity, b: SnapshotIdentity): boolea
 export interface IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
   /** The number of contiguous bytes received, counted from the start of the checkpoint. */
-  readonly received: number;
+  readonly receivedBytes: number;
   readonly isComplete: boolean;
-  /** Writes the bytes of a part from offset `received` on. Ignores a part that begins after `received`. */
+  /** Writes those bytes of a part that have not been received yet. Ignores a part that begins after `receivedBytes`. */
   write(offset: number, bytes: Uint8Array): void;
   /**
    * Verifies the next portion of the bytes on disk. All parts must have been received.
    *
-   * @throws CorruptionError if the checksum is valid but a version is not, which another transfer would not repair
+   * @throws CorruptionError if the checksum is correct but a version is invalid, in which case another transfer would not help
    */
   verify(): VerifyResult;
   /** `meta` and `state` are available only after verification has succeeded. */
@@ -89,22 +89,22 @@ export interface IncomingCheckpoint {
 
 export interface CheckpointStore {
   /**
-   * The engine stays the same object until the store is closed. After opening, it holds exactly the versions of {@link newest}.
+   * The engine stays the same object until the store is closed. After opening, it holds exactly the versions of {@link newestCheckpoint}.
    */
   readonly engine: VersionEngine;
-  /** The newest durable checkpoint; undefined when there is none. */
-  readonly newest: Checkpoint | undefined;
+  /** The newest durable checkpoint, or undefined if there is none. */
+  readonly newestCheckpoint: Checkpoint | undefined;
   /** Whether opening the store dropped bytes that failed their checksum. Those bytes may have referred to a newer checkpoint. */
-  readonly mayHaveLostNewer?: boolean;
+  readonly mayHaveLostNewerCheckpoint?: boolean;
   /** Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine. */
-  readonly isDue: boolean;
+  readonly isCheckpointDue: boolean;
   /**
    * Begins a checkpoint of the current state. Later calls of {@link VersionEngine.put} and {@link VersionEngine.compact} do not
    * affect it. Only one checkpoint may be written at a time, and its index must be higher than that of the newest checkpoint.
    *
    * @param state the serialized state of the state machine, as lines without line breaks
    */
-  begin(meta: SnapshotFields, state: readonly string[]): CheckpointWriter;
+  beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter;
   /** Opens the newest checkpoint, which must exist, for sending. Its bytes stay available until the source is closed. */
   openSource(): SnapshotSource;
   /** Begins to receive a checkpoint from a peer, or resumes an earlier attempt. Other incoming checkpoints are deleted. */
@@ -127,9 +127,9 @@ export interface CheckpointStore {
   close(): void;
 }
 
-/** The common prefix of the file names of an incoming snapshot. */
+/** Returns the common prefix of the file names of an incoming snapshot. */
 export function formatIncomingPrefix({ index, term, totalBytes, crc32 }: SnapshotIdentity): string {
-  return `incoming-${String(index).padStart(20, '0')}-${term}-${totalBytes}-${hex32(crc32)}`;
+  return `incoming-${String(index).padStart(20, '0')}-${term}-${totalBytes}-${formatHex32(crc32)}`;
 }
 
 /**
@@ -137,10 +137,10 @@ export function formatIncomingPrefix({ index, term, totalBytes, crc32 }: Snapsho
  * the end of the checkpoint.
  */
 export function sliceNewBytes(
-  { received, identity }: Pick<IncomingCheckpoint, 'received' | 'identity'>,
+  { receivedBytes, identity }: Pick<IncomingCheckpoint, 'receivedBytes' | 'identity'>,
   offset: number,
   bytes: Uint8Array,
 ): Uint8Array {
-  const fits = offset <= received && offset + bytes.length <= identity.totalBytes;
-  return fits ? bytes.subarray(received - offset) : bytes.subarray(0, 0);
+  const isUsable = offset <= receivedBytes && offset + bytes.length <= identity.totalBytes;
+  return isUsable ? bytes.subarray(receivedBytes - offset) : bytes.subarray(0, 0);
 }

@@ -1,4 +1,4 @@
-/** CRC-32 through Node.js's native function, which on large inputs is several times as fast as the one in `lib`. */
+/** Computes CRC-32 with Node.js's native function, which on large inputs is several times as fast as the one in `lib`. */
 import { crc32 as native } from 'node:zlib';
 import { crc32 as portable } from '../lib/crc32.ts';
 

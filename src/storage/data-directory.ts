@@ -41,8 +41,8 @@ export interface DataDirectoryOptions {
   readonly nodeId: number;
   /** If undefined, a directory of either engine is accepted, and a new directory uses `memory`. */
   readonly engine?: EngineKind | undefined;
-  /** This function is called once, and only if the directory is new. */
-  readonly newIncarnation: () => string;
+  /** Creates the id of a new directory. It is called at most once. */
+  readonly createIncarnation: () => string;
 }
 
 /** The name prefix of lock files, which may be in a directory that is otherwise empty. */
@@ -53,39 +53,44 @@ const IDENTITY_VALIDATOR = expectFields({
   cluster: allowMissing(expectText()),
   nodeId: expectNatural(1),
   incarnation: expectText(),
-  // This field is only read in order to reject the directory of a witness.
+  // Earlier versions supported witnesses, which vote but store no data. This field is read only in order to reject their
+  // directories.
   witness: allowMissing(expectBoolean),
   engine: allowMissing(expectEnum('memory', 'lsm')),
 });
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
-/** A new directory may already contain these names, which an interrupted creation and mkfs leave behind. */
+/**
+ * A new directory may already contain these names. An interrupted creation leaves the first behind, and mkfs creates the second.
+ */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
 
 export interface DataDirectory extends NodeIdentity {
   readonly path: string;
   /** Whether this call created the directory. */
-  readonly fresh: boolean;
+  readonly isNew: boolean;
 }
 
 /**
- * Creates or opens a data directory. On return it is durable, with its identity and subdirectories. Never overwrites `node.json`.
+ * Creates or opens a data directory. On return the directory is durable, with its identity and subdirectories. An existing
+ * `node.json` is never overwritten.
  *
- * Throws {@link StorageError} when it belongs to another node or cluster, is of a later format, or has other files and no
- * `node.json`; `CorruptionError` when `node.json` is damaged.
+ * @throws StorageError if the directory belongs to another node or cluster, has a newer format, or has other files but no
+ * `node.json`
+ * @throws CorruptionError if `node.json` is damaged
  */
 export function openDataDirectory(options: DataDirectoryOptions): DataDirectory {
   const { fs, path } = options;
-  if (fs.exists(path)) checkContents(fs, path);
+  if (fs.exists(path)) checkIsDataDirectory(fs, path);
   fs.makeDirectory(path);
-  const found = readIdentity(fs, path);
-  if (found !== undefined) checkIdentity(options, found);
-  const identity = found ?? createIdentity(options);
+  const storedIdentity = readIdentity(fs, path);
+  if (storedIdentity !== undefined) checkIdentity(options, storedIdentity);
+  const identity = storedIdentity ?? createIdentity(options);
   fs.makeDirectory(`${path}/${WAL_NAME}`);
   fs.makeDirectory(`${path}/${SNAPSHOTS_NAME}`);
   // The sync is always needed, because an earlier start may have crashed after creating the subdirectories and before syncing.
   fs.syncDirectory(path);
-  return { ...identity, path, fresh: found === undefined };
+  return { ...identity, path, isNew: storedIdentity === undefined };
 }
 
 /**
@@ -97,18 +102,18 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
   if (!fs.exists(file)) return undefined;
-  const found = readSealedJson(fs, file, IDENTITY_VALIDATOR);
-  if (found.witness === true)
+  const fields = readSealedJson(fs, file, IDENTITY_VALIDATOR);
+  if (fields.witness === true)
     throw new StorageError(
-      `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${found.nodeId} from the cluster with the version that wrote it, and delete the directory`,
+      `Cannot open data directory "${path}": it belongs to a witness, and witnesses are no longer supported; it has no data, so remove node ${fields.nodeId} from the cluster with the version that wrote it, and delete the directory`,
     );
-  const { cluster, nodeId, incarnation, engine = 'memory' } = found;
+  const { cluster, nodeId, incarnation, engine = 'memory' } = fields;
   return { cluster, nodeId, incarnation, engine };
 }
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path, cluster, nodeId, engine = 'memory' } = options;
-  const identity = { cluster, nodeId, incarnation: options.newIncarnation() };
+  const identity = { cluster, nodeId, incarnation: options.createIncarnation() };
   syncAncestors(fs, path);
   writeSealedJson(fs, path, IDENTITY_NAME, {
     ...identity,
@@ -117,27 +122,27 @@ function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   return { ...identity, engine };
 }
 
-function checkIdentity(options: DataDirectoryOptions, found: NodeIdentity): void {
+function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): void {
   const { path, cluster, nodeId, engine } = options;
-  if (found.nodeId !== nodeId) {
+  if (stored.nodeId !== nodeId) {
     throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to node ${found.nodeId}, not node ${nodeId}`,
+      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to node ${stored.nodeId}, not node ${nodeId}`,
     );
   }
-  if (cluster !== undefined && found.cluster !== undefined && found.cluster !== cluster) {
+  if (cluster !== undefined && stored.cluster !== undefined && stored.cluster !== cluster) {
     throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to cluster "${found.cluster}", not "${cluster}"; start the node with the same addresses or cluster name as at its first start; if it never joined the cluster, use an empty directory`,
+      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to cluster "${stored.cluster}", not "${cluster}"; start the node with the same addresses or cluster name as at its first start; if it never joined the cluster, use an empty directory`,
     );
   }
-  if (engine !== undefined && found.engine !== engine) {
+  if (engine !== undefined && stored.engine !== engine) {
     throw new StorageError(
-      `Cannot open data directory "${path}": its data were written by the engine "${found.engine}", not "${engine}"; omit the engine option, or choose another directory`,
+      `Cannot open data directory "${path}": its data were written by the engine "${stored.engine}", not "${engine}"; omit the engine option, or choose another directory`,
     );
   }
 }
 
 /** Rejects a directory that has other files but no `node.json`, since it is not a data directory. */
-export function checkContents(fs: FileSystem, path: string): void {
+export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;
   const foreignName = names.find((name) => !IGNORED_NAMES.has(name) && !name.startsWith(LOCK_PREFIX));

@@ -6,16 +6,16 @@ import type { File, FileSystem } from './fs.ts';
 /** The name suffix of unfinished files, which may be removed at any start. */
 export const TEMPORARY_SUFFIX = '.tmp';
 
-/** Opens a file, calls `use` and closes it. */
+/** Opens a file, passes it to `callback`, and closes it afterwards. */
 export function withFile<T>(
   fs: FileSystem,
   path: string,
   mode: Parameters<FileSystem['open']>[1],
-  use: (file: File) => T,
+  callback: (file: File) => T,
 ): T {
   const file = fs.open(path, mode);
   try {
-    return use(file);
+    return callback(file);
   } finally {
     file.close();
   }
@@ -37,7 +37,7 @@ export function readTextFile(fs: FileSystem, path: string): string {
 }
 
 /** A large file is synced at this interval, so that its final sync is short. */
-const SYNC_EVERY_BYTES = 1024 * 1024;
+const SYNC_INTERVAL_BYTES = 1024 * 1024;
 
 /**
  * Creates or replaces `directory/name` atomically, so that a crash leaves the old file or the complete new one. The file is
@@ -71,7 +71,7 @@ export function* replaceInSteps(
     for (const chunk of chunks) {
       if (chunk.length > 0) file.write(chunk, offset);
       offset += chunk.length;
-      if (offset - syncedOffset >= SYNC_EVERY_BYTES) {
+      if (offset - syncedOffset >= SYNC_INTERVAL_BYTES) {
         file.sync();
         syncedOffset = offset;
       }
@@ -80,7 +80,7 @@ export function* replaceInSteps(
     file.sync();
     isWritten = true;
   } finally {
-    if (!isWritten) discard(fs, file, temporaryPath);
+    if (!isWritten) discardUnfinishedFile(fs, file, temporaryPath);
   }
   file.close();
   fs.rename(temporaryPath, `${directory}/${name}`);
@@ -88,7 +88,7 @@ export function* replaceInSteps(
 }
 
 /** Removes an unfinished file. Errors are ignored, so that they do not hide the error that interrupted the write. */
-function discard(fs: FileSystem, file: File, path: string): void {
+function discardUnfinishedFile(fs: FileSystem, file: File, path: string): void {
   try {
     file.close();
     fs.remove(path);
@@ -137,6 +137,6 @@ export function getParentPath(path: string): string {
 }
 
 /** Formats the reason for rejecting an undamaged file that has a newer format. */
-export function describeNewerFormat(found: number, known: number): string {
-  return `its format is ${found}, this program reads up to ${known}; start a later version of it`;
+export function describeNewerFormat(foundFormat: number, supportedFormat: number): string {
+  return `its format is ${foundFormat}, this program reads up to ${supportedFormat}; start a later version of it`;
 }

@@ -32,9 +32,9 @@ export interface File {
   /**
    * Reads up to `length` bytes at `offset`. The result is shorter only at the end of the file.
    *
-   * @param into a buffer to use for the result, if it is large enough
+   * @param buffer a buffer to use for the result, if it is large enough
    */
-  read(offset: number, length: number, into?: Uint8Array): Uint8Array;
+  read(offset: number, length: number, buffer?: Uint8Array): Uint8Array;
   size(): number;
   truncate(size: number): void;
   /** Makes data and size durable (fdatasync). After a failure the contents of the file are unknown. */
@@ -42,7 +42,7 @@ export interface File {
   close(): void;
 }
 
-/** The caller joins paths with `/`. */
+/** The file system operations that the storage code needs. Callers join paths with `/`. */
 export interface FileSystem {
   /**
    * Opens a file without following symbolic links. With `create`, the file must not exist yet and gets the permissions 0600. With
@@ -71,7 +71,7 @@ export interface FileSystem {
  * of a named pipe from hanging, and has no effect on a regular file. Windows has neither flag.
  */
 const SAFE_OPEN_FLAGS = (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
-const FLAGS = {
+const OPEN_FLAGS = {
   create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | SAFE_OPEN_FLAGS,
   readWrite: constants.O_RDWR | SAFE_OPEN_FLAGS,
   read: constants.O_RDONLY | SAFE_OPEN_FLAGS,
@@ -82,7 +82,7 @@ export class NodeFileSystem implements FileSystem {
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const verb = mode === 'create' ? 'create' : 'open';
     return wrapErrors(verb, path, () => {
-      const descriptor = openSync(path, FLAGS[mode], 0o600);
+      const descriptor = openSync(path, OPEN_FLAGS[mode], 0o600);
       if (!fstatSync(descriptor).isFile()) {
         closeSync(descriptor);
         throw new Error('it is not a regular file');
@@ -96,7 +96,7 @@ export class NodeFileSystem implements FileSystem {
   }
 
   list(directory: string): readonly string[] {
-    // oxlint-disable-next-line no-array-sort -- the array is this call's own
+    // oxlint-disable-next-line no-array-sort -- the array is not shared
     return wrapErrors('list', directory, () => readdirSync(directory).sort());
   }
 
@@ -158,28 +158,34 @@ class NodeFile implements File {
   write(bytes: Uint8Array, offset: number): void {
     wrapErrors('write', this.#path, () => {
       const descriptor = this.#getDescriptor();
-      let doneBytes = 0;
-      while (doneBytes < bytes.length) {
-        const count = writeSync(descriptor, bytes, doneBytes, bytes.length - doneBytes, offset + doneBytes);
-        if (count === 0) throw new Error(`only ${doneBytes} of ${bytes.length} bytes were written`);
-        doneBytes += count;
+      let writtenBytes = 0;
+      while (writtenBytes < bytes.length) {
+        const count = writeSync(
+          descriptor,
+          bytes,
+          writtenBytes,
+          bytes.length - writtenBytes,
+          offset + writtenBytes,
+        );
+        if (count === 0) throw new Error(`only ${writtenBytes} of ${bytes.length} bytes were written`);
+        writtenBytes += count;
       }
     });
   }
 
-  read(offset: number, length: number, into?: Uint8Array): Uint8Array {
+  read(offset: number, length: number, buffer?: Uint8Array): Uint8Array {
     return wrapErrors('read', this.#path, () => {
       const descriptor = this.#getDescriptor();
-      const bytes = into === undefined || into.length < length ? new Uint8Array(length) : into;
-      let doneBytes = 0;
-      while (doneBytes < length) {
+      const bytes = buffer === undefined || buffer.length < length ? new Uint8Array(length) : buffer;
+      let readBytes = 0;
+      while (readBytes < length) {
         const count = retryOnInterrupt(() =>
-          readSync(descriptor, bytes, doneBytes, length - doneBytes, offset + doneBytes),
+          readSync(descriptor, bytes, readBytes, length - readBytes, offset + readBytes),
         );
         if (count === 0) break;
-        doneBytes += count;
+        readBytes += count;
       }
-      return doneBytes === bytes.length ? bytes : bytes.subarray(0, doneBytes);
+      return readBytes === bytes.length ? bytes : bytes.subarray(0, readBytes);
     });
   }
 

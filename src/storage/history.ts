@@ -13,34 +13,35 @@ export function* sortInSteps<T>(
   items: T[],
   compare: (a: T, b: T) => number,
 ): Generator<undefined, readonly T[]> {
-  let from = items;
-  let to = [...items];
+  let source = items;
+  let target = [...items];
   for (let start = 0; start < items.length; start += ITEMS_PER_STEP) {
-    const run = from.slice(start, start + ITEMS_PER_STEP).toSorted(compare);
-    for (const [i, item] of run.entries()) from[start + i] = item;
+    const run = source.slice(start, start + ITEMS_PER_STEP).toSorted(compare);
+    for (const [i, item] of run.entries()) source[start + i] = item;
     yield undefined;
   }
   for (let length = ITEMS_PER_STEP; length < items.length; length *= 2) {
     for (let start = 0; start < items.length; start += 2 * length)
-      yield* mergeRuns(from, to, { start, middle: start + length, end: start + 2 * length }, compare);
-    [from, to] = [to, from];
+      yield* mergeRuns(source, target, { start, middle: start + length, end: start + 2 * length }, compare);
+    [source, target] = [target, source];
   }
-  return from;
+  return source;
 }
 
 /** Merges two adjacent sorted runs. */
 function* mergeRuns<T>(
-  from: readonly T[],
-  to: T[],
+  source: readonly T[],
+  target: T[],
   { start, middle, end }: { readonly start: number; readonly middle: number; readonly end: number },
   compare: (a: T, b: T) => number,
 ): Generator<undefined, void> {
-  let a = start;
-  let b = middle;
-  const last = Math.min(end, from.length);
-  for (let i = start; i < last; i++) {
-    const isFromA = b >= last || (a < middle && compare(at(from, a), at(from, b)) <= 0);
-    to[i] = at(from, isFromA ? a++ : b++);
+  let left = start;
+  let right = middle;
+  const endIndex = Math.min(end, source.length);
+  for (let i = start; i < endIndex; i++) {
+    const isFromLeft =
+      right >= endIndex || (left < middle && compare(at(source, left), at(source, right)) <= 0);
+    target[i] = at(source, isFromLeft ? left++ : right++);
     if ((i + 1) % ITEMS_PER_STEP === 0) yield undefined;
   }
 }
@@ -49,13 +50,16 @@ export function compareRevisions(a: Version, b: Version): number {
   return a.revision - b.revision || a.sub - b.sub;
 }
 
-/** Selects the versions that a compaction to `horizon` keeps, from versions in the order of `compareVersions`. */
+/**
+ * Selects the versions that a compaction to the revision `horizon` keeps. The input must be in the order of `compareVersions`.
+ */
 export class CompactionFilter {
   /** The number of keys seen so far whose newest version is not a tombstone. */
-  keys = 0;
+  keyCount = 0;
   readonly #horizon: number;
-  /** The key of the previous version. `#isKeyDone` says whether the remaining, older versions of that key are dropped. */
-  #key: string | undefined;
+  /** The key of the previous version. */
+  #currentKey: string | undefined;
+  /** Whether the remaining, older versions of the current key are dropped. */
   #isKeyDone = false;
 
   constructor(horizon: number) {
@@ -64,10 +68,10 @@ export class CompactionFilter {
 
   /** Returns whether the compaction keeps this version. It must be called once for each version, in order. */
   shouldKeep(version: Version): boolean {
-    if (version.key !== this.#key) {
-      this.#key = version.key;
+    if (version.key !== this.#currentKey) {
+      this.#currentKey = version.key;
       this.#isKeyDone = false;
-      if (!isTombstone(version)) this.keys += 1;
+      if (!isTombstone(version)) this.keyCount += 1;
     }
     if (this.#isKeyDone) return false;
     this.#isKeyDone = version.revision <= this.#horizon;
@@ -81,11 +85,11 @@ export function* buildHistoryInMemory(
   horizon: number,
 ): Generator<undefined, History> {
   const filter = new CompactionFilter(horizon);
-  const kept: Version[] = [];
+  const keptVersions: Version[] = [];
   for (const piece of pieces) {
-    for (const version of piece) if (filter.shouldKeep(version)) kept.push(version);
+    for (const version of piece) if (filter.shouldKeep(version)) keptVersions.push(version);
     yield undefined;
   }
-  const versions = yield* sortInSteps(kept, compareRevisions);
-  return { keys: filter.keys, versions: () => versions.values(), close: () => undefined };
+  const versions = yield* sortInSteps(keptVersions, compareRevisions);
+  return { keyCount: filter.keyCount, versions: () => versions.values(), close: () => undefined };
 }

@@ -1,5 +1,5 @@
 /**
- * A snapshot that is being received from a peer: each part is written to disk at once. The node implements the protocol.
+ * A snapshot that is being received from a peer. Each part is written to disk at once. The transfer protocol is in `node/`.
  *
  * The file name identifies the contents, so that the transfer can continue after a restart of either side, and with another
  * sender of the same bytes:
@@ -15,7 +15,7 @@ import {
   sliceNewBytes,
 } from './checkpoint.ts';
 import type { File, FileSystem } from './fs.ts';
-import { hex32 } from './wal/record.ts';
+import { formatHex32 } from './wal/record.ts';
 import { type SnapshotFields, SnapshotFile, type VerifyResult } from './snapshot-file.ts';
 import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';
@@ -42,15 +42,15 @@ export function parseIncomingIndex(name: string): number | undefined {
 export class IncomingSnapshot implements IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
   readonly path: string;
-  received: number = 0;
+  receivedBytes: number = 0;
   readonly state: string[] = [];
   readonly #fs: FileSystem;
   readonly #file: File;
   #syncedBytes = 0;
   #snapshot: SnapshotFile | undefined;
   #versions: Iterator<Version> | undefined;
-  /** Whether the file is closed, or was handed over by {@link take}. */
-  #isDone = false;
+  /** Whether the file is closed, or was handed over by {@link takeFile}. */
+  #isReleased = false;
 
   /** Resumes an earlier attempt in the directory, or begins a new one. Only one object may use a file at a time. */
   constructor(fs: FileSystem, directory: string, identity: SnapshotIdentity) {
@@ -63,15 +63,15 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   get isComplete(): boolean {
-    return this.received === this.identity.totalBytes;
+    return this.receivedBytes === this.identity.totalBytes;
   }
 
   write(offset: number, bytes: Uint8Array): void {
     const newBytes = sliceNewBytes(this, offset, bytes);
     if (newBytes.length === 0) return;
-    if (this.received + newBytes.length - this.#syncedBytes > UNSYNCED_BYTES_MAX) this.#sync();
-    this.#file.write(newBytes, this.received);
-    this.received += newBytes.length;
+    if (this.receivedBytes + newBytes.length - this.#syncedBytes > UNSYNCED_BYTES_MAX) this.#sync();
+    this.#file.write(newBytes, this.receivedBytes);
+    this.receivedBytes += newBytes.length;
     if (this.isComplete) this.#sync();
   }
 
@@ -80,15 +80,15 @@ export class IncomingSnapshot implements IncomingCheckpoint {
     assert(this.isComplete, 'Only a complete snapshot can be verified');
     const { index, term, crc32 } = this.identity;
     this.#snapshot ??= new SnapshotFile(this.#file, {
-      action: `Cannot install snapshot "${this.path}"`,
-      expected: { index, term },
+      errorPrefix: `Cannot install snapshot "${this.path}"`,
+      expectedPosition: { index, term },
     });
     const result = this.#snapshot.verify();
-    if (result.kind !== 'whole') return result;
+    if (result.kind !== 'valid') return result;
     if (this.#snapshot.crc32 === crc32) return this.#verifyVersions(this.#snapshot);
     return {
       kind: 'damaged',
-      why: `checksum of all bytes is ${hex32(this.#snapshot.crc32)}, expected ${hex32(crc32)}`,
+      reason: `checksum of all bytes is ${formatHex32(this.#snapshot.crc32)}, expected ${formatHex32(crc32)}`,
     };
   }
 
@@ -97,10 +97,10 @@ export class IncomingSnapshot implements IncomingCheckpoint {
     this.#versions ??= readVersions(file.lines(), file.stateLines, this.state);
     for (let bytes = 0; bytes < VERSION_BYTES_PER_STEP;) {
       const next = this.#versions.next();
-      if (next.done === true) return { kind: 'whole' };
+      if (next.done === true) return { kind: 'valid' };
       bytes += VERSION_OVERHEAD_BYTES + next.value.key.length + next.value.value.length;
     }
-    return { kind: 'more' };
+    return { kind: 'inProgress' };
   }
 
   get meta(): SnapshotFields {
@@ -108,21 +108,21 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   }
 
   /** Hands the verified file over to the caller, who must close it. */
-  take(): SnapshotFile {
-    assert(!this.#isDone && this.verify().kind === 'whole', 'Only a whole snapshot is installed');
-    this.#isDone = true;
+  takeFile(): SnapshotFile {
+    assert(!this.#isReleased && this.verify().kind === 'valid', 'Only a verified snapshot can be installed');
+    this.#isReleased = true;
     return defined(this.#snapshot, 'a verified snapshot');
   }
 
   close(): void {
-    if (this.#isDone) return;
-    this.#isDone = true;
+    if (this.#isReleased) return;
+    this.#isReleased = true;
     this.#file.close();
   }
 
-  /** Stops receiving, and deletes the file, unless {@link take} has handed it over. */
+  /** Stops receiving, and deletes the file, unless {@link takeFile} has handed it over. */
   discard(): void {
-    if (this.#isDone) return;
+    if (this.#isReleased) return;
     this.close();
     try {
       this.#fs.remove(this.path);
@@ -134,16 +134,16 @@ export class IncomingSnapshot implements IncomingCheckpoint {
 
   #sync(): void {
     this.#file.sync();
-    this.#syncedBytes = this.received;
+    this.#syncedBytes = this.receivedBytes;
   }
 
   /** Truncates the file of an earlier attempt to the part that was certainly synced. */
   #truncateToSynced(): void {
     try {
       const size = Math.min(this.#file.size(), this.identity.totalBytes);
-      this.received = Math.max(0, size - UNSYNCED_BYTES_MAX);
-      this.#syncedBytes = this.received;
-      this.#file.truncate(this.received);
+      this.receivedBytes = Math.max(0, size - UNSYNCED_BYTES_MAX);
+      this.#syncedBytes = this.receivedBytes;
+      this.#file.truncate(this.receivedBytes);
     } catch (error) {
       // The constructor throws, so the caller has no object with which to close the file.
       this.#file.close();

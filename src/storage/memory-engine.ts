@@ -1,8 +1,8 @@
 /**
- * The engine in memory: a Map from each key to its newest version, which links to the one before it, and a sorted list of keys for
+ * The in-memory engine. It has a Map from each key to its newest version, which links to its predecessor, and a sorted list of keys for
  * scans. Reading the newest version takes one lookup. It is also the memtable of the tree in `lsm/`.
  *
- * Compaction needs no search: versions that supersede others are queued in the order of revisions. {@link MemoryEngine.work}
+ * Compaction needs no search: versions that supersede others are queued in the order of revisions. {@link MemoryEngine.doBackgroundWork}
  * takes them from the front of the queue and drops their predecessors.
  */
 import { assert } from '../lib/assert.ts';
@@ -40,14 +40,15 @@ export class MemoryEngine implements VersionEngine {
   /** The compaction queue holds tombstones and versions that supersede another, in revision order. */
   #compactionQueue: (LinkedVersion | undefined)[][] = [];
   /**
-   * The position in the first block of the queue. The entries before it are processed, and are cleared so that the block does not
-   * keep a thousand dropped values alive.
+   * The position in the first block of the queue. The entries before it have been processed. They are cleared so that the block
+   * does not keep dropped values alive.
    */
   #queueOffset = 0;
   #versionCount = 0;
   #bytes = 0;
   #lastRevision = 0;
   #lastSub = 0;
+  /** The compaction horizon, which is the highest revision that was passed to {@link compact}. */
   #horizon = 0;
   /** Maps each open iterator to the lowest revision that it reads. */
   readonly #openIterators = new Map<IterableIterator<unknown>, number>();
@@ -57,7 +58,7 @@ export class MemoryEngine implements VersionEngine {
   }
 
   /** The number of versions, including tombstones. */
-  get versions(): number {
+  get versionCount(): number {
     return this.#versionCount;
   }
 
@@ -66,9 +67,9 @@ export class MemoryEngine implements VersionEngine {
   }
 
   get(key: string, revision: number): LinkedVersion | undefined {
-    let found = this.#newestByKey.get(key);
-    while (found !== undefined && found.revision > revision) found = found.previous;
-    return found;
+    let version = this.#newestByKey.get(key);
+    while (version !== undefined && version.revision > revision) version = version.previous;
+    return version;
   }
 
   put(version: Version): void {
@@ -76,24 +77,24 @@ export class MemoryEngine implements VersionEngine {
     assert(Number.isSafeInteger(revision) && revision > 0, 'Revision out of range');
     const isInOrder =
       revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
-    assert(isInOrder, 'Versions come in the order of their revisions');
+    assert(isInOrder, 'Versions must be put in revision order');
     const previous = this.#newestByKey.get(key);
     assert(previous === undefined || previous.revision < revision, 'A revision changes a key at most once');
-    const linked = linkVersion(version, previous);
-    this.#newestByKey.set(key, linked);
+    const linkedVersion = linkVersion(version, previous);
+    this.#newestByKey.set(key, linkedVersion);
     if (previous === undefined) this.#keys.insert(key);
     this.#lastRevision = revision;
     this.#lastSub = sub;
-    this.#updateCounters(linked, 1);
-    if (previous !== undefined || isTombstone(linked)) this.#enqueueForCompaction(linked);
+    this.#updateCounters(linkedVersion, 1);
+    if (previous !== undefined || isTombstone(linkedVersion)) this.#enqueueForCompaction(linkedVersion);
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
     return this.#trackIterator(revision, this.#scan(range, revision, onSkip));
   }
 
-  changes({ start, end }: KeyRange, after: number, upTo: number): IterableIterator<Version> {
-    return this.#trackIterator(after, this.#changes(start, end, after, upTo));
+  changes({ start, end }: KeyRange, afterRevision: number, upToRevision: number): IterableIterator<Version> {
+    return this.#trackIterator(afterRevision, this.#changes(start, end, afterRevision, upToRevision));
   }
 
   compact(revision: number): void {
@@ -103,23 +104,23 @@ export class MemoryEngine implements VersionEngine {
   findCompactionRevision(historyBytesMax: number): number {
     let bytes = 0;
     for (const block of this.#compactionQueue.toReversed())
-      for (const linked of block.toReversed()) {
-        if (linked === undefined) return 0;
-        const { key, value } = linked.previous ?? linked;
+      for (const linkedVersion of block.toReversed()) {
+        if (linkedVersion === undefined) return 0;
+        const { key, value } = linkedVersion.previous ?? linkedVersion;
         bytes += key.length + value.length + VERSION_OVERHEAD_BYTES;
-        if (bytes > historyBytesMax) return linked.revision;
+        if (bytes > historyBytesMax) return linkedVersion.revision;
       }
     return 0;
   }
 
-  work(): boolean {
+  doBackgroundWork(): boolean {
     let horizon = this.#horizon;
     for (const lowestRevision of this.#openIterators.values()) horizon = Math.min(horizon, lowestRevision);
     for (let i = 0; i < DROPS_PER_STEP; i++) {
       const block = this.#compactionQueue[0];
       const next = block?.[this.#queueOffset];
       if (block === undefined || next === undefined || next.revision > horizon) return false;
-      this.#dropBefore(next);
+      this.#dropPredecessors(next);
       block[this.#queueOffset] = undefined;
       this.#queueOffset += 1;
       if (this.#queueOffset === BLOCK_LENGTH) {
@@ -140,7 +141,7 @@ export class MemoryEngine implements VersionEngine {
     return this.#trackIterator(horizon, this.#iterateFrozen(horizon, this.#lastRevision, this.#lastSub));
   }
 
-  history(horizon: number): Generator<undefined, History> {
+  collectHistory(horizon: number): Generator<undefined, History> {
     return buildHistoryInMemory(this.freeze(), horizon);
   }
 
@@ -151,20 +152,24 @@ export class MemoryEngine implements VersionEngine {
    */
   replace(versions: Iterable<Version>): void {
     this.clear();
-    const superseding: LinkedVersion[] = [];
-    let run: Version[] = [];
+    const versionsToQueue: LinkedVersion[] = [];
+    let keyVersions: Version[] = [];
     for (const version of versions) {
-      const newer = run.at(-1);
-      if (newer !== undefined && newer.key !== version.key) {
-        this.#addKeyVersions(run, superseding);
-        run = [];
-      } else assert(newer === undefined || newer.revision > version.revision, 'The newest comes first');
-      run.push(version);
+      const newerVersion = keyVersions.at(-1);
+      if (newerVersion !== undefined && newerVersion.key !== version.key) {
+        this.#addKeyVersions(keyVersions, versionsToQueue);
+        keyVersions = [];
+      } else
+        assert(
+          newerVersion === undefined || newerVersion.revision > version.revision,
+          'Expected the newest version first',
+        );
+      keyVersions.push(version);
     }
-    this.#addKeyVersions(run, superseding);
-    // oxlint-disable-next-line no-array-sort -- the array is this call's own
-    superseding.sort((a, b) => a.revision - b.revision || a.sub - b.sub);
-    for (const linked of superseding) this.#enqueueForCompaction(linked);
+    this.#addKeyVersions(keyVersions, versionsToQueue);
+    // oxlint-disable-next-line no-array-sort -- the array is not shared
+    versionsToQueue.sort((a, b) => a.revision - b.revision || a.sub - b.sub);
+    for (const linkedVersion of versionsToQueue) this.#enqueueForCompaction(linkedVersion);
   }
 
   /** Removes all versions, and ends all iterators. */
@@ -181,41 +186,50 @@ export class MemoryEngine implements VersionEngine {
     this.#horizon = 0;
   }
 
-  /** Adds all versions of one key, given newest first. The versions that {@link put} would queue are pushed to `superseding`. */
-  #addKeyVersions(run: readonly Version[], superseding: LinkedVersion[]): void {
-    let linked: LinkedVersion | undefined;
-    for (const version of run.toReversed()) {
-      const isSuperseding = linked !== undefined || isTombstone(version);
-      linked = linkVersion(version, linked);
-      if (isSuperseding) superseding.push(linked);
-      this.#updateCounters(linked, 1);
-      const { revision, sub } = linked;
+  /**
+   * Adds all versions of one key, given newest first. The versions that {@link put} would queue are pushed to `versionsToQueue`.
+   */
+  #addKeyVersions(keyVersions: readonly Version[], versionsToQueue: LinkedVersion[]): void {
+    let linkedVersion: LinkedVersion | undefined;
+    for (const version of keyVersions.toReversed()) {
+      const shouldQueue = linkedVersion !== undefined || isTombstone(version);
+      linkedVersion = linkVersion(version, linkedVersion);
+      if (shouldQueue) versionsToQueue.push(linkedVersion);
+      this.#updateCounters(linkedVersion, 1);
+      const { revision, sub } = linkedVersion;
       if (revision < this.#lastRevision || (revision === this.#lastRevision && sub < this.#lastSub)) continue;
       this.#lastRevision = revision;
       this.#lastSub = sub;
     }
-    if (linked === undefined) return;
-    assert(!this.#newestByKey.has(linked.key), 'The versions of a key must be adjacent');
-    this.#newestByKey.set(linked.key, linked);
-    this.#keys.insert(linked.key);
+    if (linkedVersion === undefined) return;
+    assert(!this.#newestByKey.has(linkedVersion.key), 'The versions of a key must be adjacent');
+    this.#newestByKey.set(linkedVersion.key, linkedVersion);
+    this.#keys.insert(linkedVersion.key);
   }
 
   *#scan({ start, end }: KeyRange, revision: number, onSkip?: (version: Version) => void): Iterator<Version> {
-    for (const key of this.#keys.from(start)) {
+    for (const key of this.#keys.iterateFrom(start)) {
       if (end !== undefined && key >= end) return;
-      let found = this.#newestByKey.get(key);
-      for (; found !== undefined && found.revision > revision; found = found.previous) onSkip?.(found);
-      if (found === undefined) continue;
-      if (isTombstone(found)) onSkip?.(found);
-      else yield found;
+      let version = this.#newestByKey.get(key);
+      for (; version !== undefined && version.revision > revision; version = version.previous)
+        onSkip?.(version);
+      if (version === undefined) continue;
+      if (isTombstone(version)) onSkip?.(version);
+      else yield version;
     }
   }
 
-  *#changes(start: string, end: string | undefined, after: number, upTo: number): Iterator<Version> {
-    for (const key of this.#keys.from(start)) {
+  *#changes(
+    start: string,
+    end: string | undefined,
+    afterRevision: number,
+    upToRevision: number,
+  ): Iterator<Version> {
+    for (const key of this.#keys.iterateFrom(start)) {
       if (end !== undefined && key >= end) return;
-      let found = this.get(key, upTo);
-      for (; found !== undefined && found.revision > after; found = found.previous) yield found;
+      let version = this.get(key, upToRevision);
+      for (; version !== undefined && version.revision > afterRevision; version = version.previous)
+        yield version;
     }
   }
 
@@ -226,16 +240,20 @@ export class MemoryEngine implements VersionEngine {
     // The loop repeats until no key follows the last one visited, so that the number of pieces does not depend on when the last
     // keys were added.
     for (let start = ''; ;) {
-      for (const key of this.#keys.from(start)) {
+      for (const key of this.#keys.iterateFrom(start)) {
         start = `${key}\0`;
-        let found = this.get(key, lastRevision);
-        for (let isLast = false; !isLast; found = found?.previous) {
+        let version = this.get(key, lastRevision);
+        for (let isLast = false; !isLast; version = version?.previous) {
           // The newest version at or below the horizon is the last one needed.
-          isLast = found === undefined || found.revision <= horizon;
-          const isLater = found?.revision === lastRevision && found.sub > lastSub;
-          if (found !== undefined && !isLater && (found.revision > horizon || !isTombstone(found))) {
-            piece.push(found);
-            bytes += key.length + found.value.length;
+          isLast = version === undefined || version.revision <= horizon;
+          const isAfterFreeze = version?.revision === lastRevision && version.sub > lastSub;
+          if (
+            version !== undefined &&
+            !isAfterFreeze &&
+            (version.revision > horizon || !isTombstone(version))
+          ) {
+            piece.push(version);
+            bytes += key.length + version.value.length;
           }
           visitedCount += 1;
           if (visitedCount < VERSIONS_PER_PIECE && bytes < BYTES_PER_PIECE) continue;
@@ -260,24 +278,24 @@ export class MemoryEngine implements VersionEngine {
     return iterator;
   }
 
-  #enqueueForCompaction(linked: LinkedVersion): void {
+  #enqueueForCompaction(linkedVersion: LinkedVersion): void {
     const block = this.#compactionQueue.at(-1);
-    if (block !== undefined && block.length < BLOCK_LENGTH) block.push(linked);
-    else this.#compactionQueue.push([linked]);
+    if (block !== undefined && block.length < BLOCK_LENGTH) block.push(linkedVersion);
+    else this.#compactionQueue.push([linkedVersion]);
   }
 
   /**
-   * Drops the versions before `linked`. If `linked` is a tombstone and the key's newest version, the key is dropped too. Any other
-   * tombstone is dropped later, when its successor is processed.
+   * Drops the predecessors of a version. If the version is a tombstone and the newest one of its key, the key is dropped too. Any
+   * other tombstone is dropped later, when its successor is processed.
    */
-  #dropBefore(linked: LinkedVersion): void {
-    for (let dropped = linked.previous; dropped !== undefined; dropped = dropped.previous)
+  #dropPredecessors(linkedVersion: LinkedVersion): void {
+    for (let dropped = linkedVersion.previous; dropped !== undefined; dropped = dropped.previous)
       this.#updateCounters(dropped, -1);
-    linked.previous = undefined;
-    if (!isTombstone(linked) || this.#newestByKey.get(linked.key) !== linked) return;
-    this.#updateCounters(linked, -1);
-    this.#newestByKey.delete(linked.key);
-    this.#keys.remove(linked.key);
+    linkedVersion.previous = undefined;
+    if (!isTombstone(linkedVersion) || this.#newestByKey.get(linkedVersion.key) !== linkedVersion) return;
+    this.#updateCounters(linkedVersion, -1);
+    this.#newestByKey.delete(linkedVersion.key);
+    this.#keys.remove(linkedVersion.key);
   }
 
   #updateCounters(version: Version, sign: 1 | -1): void {

@@ -1,5 +1,5 @@
 /**
- * Checkpoints of the engine in memory, as human-readable files (snapshot-file.ts, version-lines.ts). Each contains the
+ * Stores checkpoints of the in-memory engine as human-readable files (snapshot-file.ts, version-lines.ts). Each contains the
  * whole state, and is written in slices from a frozen view of the engine. Opening the store reads the newest into memory.
  */
 import { assert } from '../lib/assert.ts';
@@ -23,32 +23,32 @@ import { readVersions, formatVersion } from './version-lines.ts';
 
 export class MemoryStore implements CheckpointStore {
   readonly engine: MemoryEngine = new MemoryEngine();
-  readonly isDue: boolean = false;
-  newest: Checkpoint | undefined;
+  readonly isCheckpointDue: boolean = false;
+  newestCheckpoint: Checkpoint | undefined;
   readonly #snapshots: SnapshotStore;
   #writer: CheckpointSteps | undefined;
 
   /**
    * Opens the store in an existing directory, and loads the newest checkpoint.
    *
-   * @throws CorruptionError, naming the file, when that is damaged; StorageError when it is of a later format
+   * @throws CorruptionError if the checkpoint's file is damaged, StorageError if it has a newer format
    */
   constructor(options: { readonly fs: FileSystem; readonly directory: string }) {
     this.#snapshots = new SnapshotStore(options);
-    const index = this.#snapshots.indexes().at(-1);
+    const index = this.#snapshots.listIndexes().at(-1);
     const file = index === undefined ? undefined : this.#snapshots.open(index);
     if (file === undefined) return;
     try {
-      while (!file.check());
-      this.newest = this.#load(file);
+      while (!file.verifyNext());
+      this.newestCheckpoint = this.#load(file);
     } finally {
       file.close();
     }
   }
 
-  begin(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
-    assert(this.#writer === undefined, 'One checkpoint is written at a time');
-    assert(meta.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
+  beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
+    assert(this.#writer === undefined, 'Another checkpoint is being written');
+    assert(meta.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
     this.#writer = new CheckpointSteps(this.#write({ meta, state }));
     return this.#writer;
@@ -63,12 +63,12 @@ export class MemoryStore implements CheckpointStore {
       frozenView.return?.();
       this.#writer = undefined;
     }
-    this.newest = checkpoint;
+    this.newestCheckpoint = checkpoint;
   }
 
   openSource(): SnapshotSource {
-    assert(this.newest !== undefined, 'Expected a checkpoint to send');
-    const file = this.#snapshots.open(this.newest.meta.index);
+    assert(this.newestCheckpoint !== undefined, 'Expected a checkpoint to send');
+    const file = this.#snapshots.open(this.newestCheckpoint.meta.index);
     assert(file !== undefined, 'Expected the newest checkpoint on disk');
     return file;
   }
@@ -80,17 +80,20 @@ export class MemoryStore implements CheckpointStore {
   install(incoming: IncomingCheckpoint): Checkpoint {
     assert(this.#writer === undefined, 'Cannot install a checkpoint while writing one');
     assert(incoming instanceof IncomingSnapshot, 'Expected a checkpoint that this store received');
-    assert(incoming.identity.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
+    assert(
+      incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1),
+      'The checkpoint index must increase',
+    );
     const file = this.#snapshots.install(incoming);
     try {
-      this.newest = this.#load(file);
+      this.newestCheckpoint = this.#load(file);
     } catch (error) {
       // The load was interrupted, so the engine has lost its old versions and holds only some of the new ones.
       throw error instanceof StorageError ? new InterruptedError(error.message, { cause: error }) : error;
     } finally {
       file.close();
     }
-    return this.newest;
+    return this.newestCheckpoint;
   }
 
   /** There is nothing to do. Opening the store removes unfinished files, and completing a snapshot removes the older ones. */

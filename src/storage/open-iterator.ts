@@ -1,13 +1,13 @@
 /**
- * An iterator that calls `onEnd` once: when it is read to its end, is ended with `return()`, even before the first `next()`, or
- * fails.
+ * An iterator that calls `onEnd` exactly once, when it is exhausted, throws, or is ended with `return()`. Unlike the `finally`
+ * block of a generator, `onEnd` also runs if `return()` is called before the first `next()`.
  */
 export class OpenIterator<T> implements IterableIterator<T> {
   readonly #items: Iterator<T>;
-  readonly #onEnd: (ended: OpenIterator<T>) => void;
+  readonly #onEnd: (iterator: OpenIterator<T>) => void;
   #isOpen = true;
 
-  constructor(items: Iterator<T>, onEnd: (ended: OpenIterator<T>) => void) {
+  constructor(items: Iterator<T>, onEnd: (iterator: OpenIterator<T>) => void) {
     this.#items = items;
     this.#onEnd = onEnd;
   }

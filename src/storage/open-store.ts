@@ -3,12 +3,12 @@ import { unreachable } from '../lib/assert.ts';
 import type { CheckpointStore } from './checkpoint.ts';
 import type { FileSystem } from './fs.ts';
 import { LsmStore } from './lsm/lsm-store.ts';
-import { type Compactor, LSM_OPTIONS, type LsmOptions } from './lsm/table-format.ts';
+import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './lsm/table-format.ts';
 import { MemoryStore } from './memory-store.ts';
 
 export type StorageChoice =
   | { readonly kind: 'memory' }
-  /** `options` defaults to {@link LSM_OPTIONS}, which suit a server. */
+  /** `options` defaults to {@link DEFAULT_LSM_OPTIONS}, which suit a server. */
   | { readonly kind: 'lsm'; readonly options?: LsmOptions };
 
 export interface OpenStoreOptions {
@@ -16,14 +16,14 @@ export interface OpenStoreOptions {
   /** The node's data directory. */
   readonly directory: string;
   readonly choice: StorageChoice;
-  /** Runs compactions on another thread; without it the tree runs them itself, in slices. */
+  /** Runs compactions on another thread. Without it, the LSM tree runs them on this thread, in slices. */
   readonly compactor?: Compactor | undefined;
 }
 
 /**
- * Opens the store in a data directory, which data-directory.ts has created.
+ * Opens the store in a data directory that `openDataDirectory` has created.
  *
- * @throws CorruptionError for damage, StorageError for a failure of the disk or a later format
+ * @throws CorruptionError if a file is damaged, StorageError if the disk fails or a file has a newer format
  */
 export function openStore({ fs, directory, choice, compactor }: OpenStoreOptions): CheckpointStore {
   switch (choice.kind) {
@@ -33,7 +33,7 @@ export function openStore({ fs, directory, choice, compactor }: OpenStoreOptions
       return new LsmStore({
         fs,
         directory: `${directory}/lsm`,
-        options: choice.options ?? LSM_OPTIONS,
+        options: choice.options ?? DEFAULT_LSM_OPTIONS,
         ...(compactor === undefined ? {} : { compactor }),
       });
     default:

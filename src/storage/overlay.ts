@@ -17,7 +17,7 @@ export class OverlayFileSystem implements FileSystem {
   readonly #files = new Map<string, Content | undefined>();
   readonly #directories = new Set<string>();
 
-  /** @param base is never written to */
+  /** @param base the underlying file system, which is never written to */
   constructor(base: FileSystem) {
     this.#base = base;
   }
@@ -40,7 +40,7 @@ export class OverlayFileSystem implements FileSystem {
     return this.#openContent(path, content, mode);
   }
 
-  /** Memory counts as unlimited. */
+  /** Changes are kept in memory, so the free space is treated as unlimited. */
   freeBytes(): number {
     return Infinity;
   }

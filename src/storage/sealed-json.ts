@@ -1,5 +1,5 @@
 /**
- * Reads and atomically writes small JSON files with a checksum. Such a file has one line, whose last field is the CRC-32 of all
+ * Reads and atomically writes small JSON files that are sealed with a checksum. Such a file has one line, whose last field is the CRC-32 of all
  * bytes before it.
  *
  *   {"format":3,…,"crc32":"1a2b3c4d"}
@@ -10,11 +10,11 @@ import { CorruptionError, StorageError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
 import { describeNewerFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
-import { hex32 } from './wal/record.ts';
+import { formatHex32 } from './wal/record.ts';
 
 export const SEALED_FORMAT = 3;
 const SEAL_PATTERN = /^,"crc32":"([0-9a-f]{8})"\}\n$/;
-const SEAL_CHARACTERS = ',"crc32":"00000000"}\n'.length;
+const SEAL_LENGTH = ',"crc32":"00000000"}\n'.length;
 
 /** Writes `fields` to `directory/name`, atomically and durably. */
 export function writeSealedJson(
@@ -24,7 +24,7 @@ export function writeSealedJson(
   fields: Readonly<Record<string, unknown>>,
 ): void {
   const unclosedJson = JSON.stringify({ format: SEALED_FORMAT, ...fields }).slice(0, -1);
-  const seal = `,"crc32":"${hex32(crc32(encodeUtf8(unclosedJson)))}"}\n`;
+  const seal = `,"crc32":"${formatHex32(crc32(encodeUtf8(unclosedJson)))}"}\n`;
   replaceFile(fs, directory, name, [encodeUtf8(unclosedJson), encodeUtf8(seal)]);
 }
 
@@ -35,21 +35,22 @@ export function writeSealedJson(
  */
 export function readSealedJson<T>(fs: FileSystem, path: string, validate: Validator<T>): T {
   const bytes = readFile(fs, path);
-  const end = bytes.length - SEAL_CHARACTERS;
-  const [, expected] = SEAL_PATTERN.exec(toLatin1(bytes.subarray(Math.max(0, end)))) ?? [];
+  const sealOffset = bytes.length - SEAL_LENGTH;
+  const [, expectedChecksum] = SEAL_PATTERN.exec(toLatin1(bytes.subarray(Math.max(0, sealOffset)))) ?? [];
   // The checksum is verified first, because the fields of a damaged file cannot be trusted.
-  if (expected !== undefined) {
-    const actual = hex32(crc32(bytes.subarray(0, end)));
-    if (actual !== expected) throw createCorruptionError(path, `checksum is ${actual}, expected ${expected}`);
+  if (expectedChecksum !== undefined) {
+    const actual = formatHex32(crc32(bytes.subarray(0, sealOffset)));
+    if (actual !== expectedChecksum)
+      throw createCorruptionError(path, `checksum is ${actual}, expected ${expectedChecksum}`);
   }
   const text = decodeUtf8(bytes);
   if (text === undefined) throw createCorruptionError(path, 'it is not UTF-8 text');
-  const found = tryValidate(expectObject, parseJson(text));
-  if (found === undefined) throw createCorruptionError(path, 'it is not a JSON object');
-  const { format, crc32: _, ...fields } = found;
+  const parsedObject = tryValidate(expectObject, parseJson(text));
+  if (parsedObject === undefined) throw createCorruptionError(path, 'it is not a JSON object');
+  const { format, crc32: _, ...fields } = parsedObject;
   if (typeof format === 'number' && format > SEALED_FORMAT)
     throw new StorageError(`Cannot read "${path}": ${describeNewerFormat(format, SEALED_FORMAT)}`);
-  if (expected === undefined || format !== SEALED_FORMAT)
+  if (expectedChecksum === undefined || format !== SEALED_FORMAT)
     throw createCorruptionError(path, 'it does not end with its checksum');
   try {
     return validate(fields, 'it');

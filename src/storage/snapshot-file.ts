@@ -2,11 +2,11 @@
  * The format of snapshot files. They are verified and read in slices, so that a large one does not block the node. snapshot-store.ts
  * manages the files.
  *
- *   {"format":2,"stateLines":3,"index":1234,"term":7,…}    the header, with further fields of the writer
+ *   {"format":2,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
  *   …                                                      `stateLines` lines of state, then versions (version-lines.ts)
- *   {"end":true,"lines":56,"crc32":"0123abcd"}             number of lines between, CRC-32 of all bytes before this line
+ *   {"end":true,"lines":56,"crc32":"0123abcd"}             the number of lines in between, and the CRC-32 of all earlier bytes
  *
- * Readers preserve unknown header fields. Later formats keep the shape of the first and the last line, so that an older version
+ * Readers preserve unknown header fields. Later formats keep the structure of the first and the last line, so that an older version
  * of this program can report why it cannot read them.
  */
 import { describeNewerFormat } from './files.ts';
@@ -16,7 +16,7 @@ import { crc32 } from './checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../lib/errors.ts';
 import { tryValidate, isNatural, expectObject, parseJson } from '../lib/validate.ts';
 import type { File } from './fs.ts';
-import { hex32 } from './wal/record.ts';
+import { formatHex32 } from './wal/record.ts';
 
 /** The fields that every header has. */
 export interface SnapshotMeta {
@@ -41,11 +41,11 @@ const NEWLINE = 0x0a;
 
 /** The result of verifying a file so far. */
 export type VerifyResult =
-  | { readonly kind: 'more' }
-  | { readonly kind: 'whole' }
-  | { readonly kind: 'damaged'; readonly why: string }
+  | { readonly kind: 'inProgress' }
+  | { readonly kind: 'valid' }
+  | { readonly kind: 'damaged'; readonly reason: string }
   /** The file is undamaged, but has a newer format than this program reads. */
-  | { readonly kind: 'newer'; readonly why: string };
+  | { readonly kind: 'newerFormat'; readonly reason: string };
 
 interface EndLine {
   readonly start: number;
@@ -64,7 +64,7 @@ export function* encodeSnapshot(
   versions: Iterable<readonly string[]> = [],
 ): IterableIterator<Uint8Array> {
   let crc = 0;
-  let count = state.length;
+  let lineCount = state.length;
   let text = `${JSON.stringify({ format: SNAPSHOT_FORMAT, stateLines: state.length, ...meta })}\n`;
   assert(Buffer.byteLength(text) < SNAPSHOT_SLICE_BYTES, 'The snapshot header must fit in one slice');
   const takeChunk = (): Uint8Array => {
@@ -81,22 +81,22 @@ export function* encodeSnapshot(
   }
   for (const lines of versions) {
     for (const line of lines) text += `${line}\n`;
-    count += lines.length;
+    lineCount += lines.length;
     yield takeChunk();
   }
   yield takeChunk();
-  yield Buffer.from(`${JSON.stringify({ end: true, lines: count, crc32: hex32(crc) })}\n`);
+  yield Buffer.from(`${JSON.stringify({ end: true, lines: lineCount, crc32: formatHex32(crc) })}\n`);
 }
 
 /**
- * An open snapshot file. It may be used once {@link verify} returns `whole`. Later reads are compared with the verified
+ * An open snapshot file. It may be used once {@link verify} returns `valid`. Later reads are compared with the verified
  * checksums, so that bytes that have changed since are never returned.
  */
 export class SnapshotFile {
   readonly totalBytes: number;
   readonly #file: File;
   readonly #errorPrefix: string;
-  readonly #expected: Partial<SnapshotMeta>;
+  readonly #expectedPosition: Partial<SnapshotMeta>;
   /** Element k is the checksum of the first k slices. */
   readonly #checksums: number[] = [0];
   #endLine: EndLine | undefined;
@@ -106,23 +106,26 @@ export class SnapshotFile {
   /** Whether the end line matches the bytes before it. If it does, any problem found later was not caused by the disk. */
   #isIntact = false;
   #header: Record<string, unknown> | undefined;
-  #verifyResult: VerifyResult = { kind: 'more' };
+  #verifyResult: VerifyResult = { kind: 'inProgress' };
 
   /**
    * @param file is owned by this object from now on
    * @param options.action the prefix of every error message
    * @param options.expected the log position according to the file's name, or to the peer that sent the file
    */
-  constructor(file: File, options: { readonly action: string; readonly expected: Partial<SnapshotMeta> }) {
+  constructor(
+    file: File,
+    options: { readonly errorPrefix: string; readonly expectedPosition: Partial<SnapshotMeta> },
+  ) {
     this.#file = file;
-    this.#errorPrefix = options.action;
-    this.#expected = options.expected;
+    this.#errorPrefix = options.errorPrefix;
+    this.#expectedPosition = options.expectedPosition;
     this.totalBytes = file.size();
   }
 
-  /** Verifies the next 1 MiB. Any result but `more` is final. */
+  /** Verifies the next 1 MiB. Any result but `inProgress` is final. */
   verify(): VerifyResult {
-    for (let step = 0; step < SLICES_PER_STEP && this.#verifyResult.kind === 'more'; step++)
+    for (let step = 0; step < SLICES_PER_STEP && this.#verifyResult.kind === 'inProgress'; step++)
       this.#verifyResult = this.#verifySlice();
     return this.#verifyResult;
   }
@@ -133,23 +136,25 @@ export class SnapshotFile {
    * @returns whether the file is verified completely
    * @throws DiskDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a newer format
    */
-  check(): boolean {
+  verifyNext(): boolean {
     const result = this.verify();
     if (result.kind === 'damaged')
-      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(`${this.#errorPrefix}: ${result.why}`);
-    if (result.kind === 'newer') throw new StorageError(`${this.#errorPrefix}: ${result.why}`);
-    return result.kind === 'whole';
+      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(
+        `${this.#errorPrefix}: ${result.reason}`,
+      );
+    if (result.kind === 'newerFormat') throw new StorageError(`${this.#errorPrefix}: ${result.reason}`);
+    return result.kind === 'valid';
   }
 
   /** The checksum of the whole file. This getter and the members below it require a verified file. */
   get crc32(): number {
-    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     return at(this.#checksums, this.#checksums.length - 1);
   }
 
   /** The fields of the header. Readers must validate those other than `index` and `term`. */
   get meta(): SnapshotFields {
-    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     const { format: _, stateLines: _lines, ...meta } = defined(this.#header, 'header of a verified snapshot');
     assert(hasPosition(meta), 'Expected an index and a term in the header');
     return meta;
@@ -157,7 +162,7 @@ export class SnapshotFile {
 
   /** The number of state lines. The lines after them are versions. */
   get stateLines(): number {
-    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     const stateLines = this.#header?.['stateLines'];
     assert(isNatural(stateLines), 'Expected stateLines in the header');
     return stateLines;
@@ -169,13 +174,13 @@ export class SnapshotFile {
    * @throws DiskDamageError if the bytes have changed since they were verified
    */
   read(offset: number): Uint8Array {
-    assert(this.#verifyResult.kind === 'whole', 'Expected a verified snapshot');
+    assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a snapshot');
     const slice = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
     const start = slice * SNAPSHOT_SLICE_BYTES;
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
-    const sum = crc32(bytes, 0, bytes.length, at(this.#checksums, slice));
-    if (sum !== at(this.#checksums, slice + 1))
+    const checksum = crc32(bytes, 0, bytes.length, at(this.#checksums, slice));
+    if (checksum !== at(this.#checksums, slice + 1))
       throw new DiskDamageError(
         `${this.#errorPrefix}: the bytes from ${start} on have changed since they were verified`,
       );
@@ -188,17 +193,17 @@ export class SnapshotFile {
    * @throws CorruptionError like {@link read}, and for a line that is not UTF-8
    */
   *lines(): IterableIterator<string> {
-    const { start: endStart } = defined(this.#endLine, 'end line of a verified snapshot');
+    const { start: endLineOffset } = defined(this.#endLine, 'end line of a verified snapshot');
     let parts: Uint8Array[] = [];
-    let number = 1;
-    for (let offset = 0; offset < endStart; offset += SNAPSHOT_SLICE_BYTES) {
-      const bytes = this.read(offset).subarray(0, endStart - offset);
+    let lineNumber = 1;
+    for (let offset = 0; offset < endLineOffset; offset += SNAPSHOT_SLICE_BYTES) {
+      const bytes = this.read(offset).subarray(0, endLineOffset - offset);
       let start = 0;
-      for (let stop = bytes.indexOf(NEWLINE); stop >= 0; stop = bytes.indexOf(NEWLINE, start)) {
-        parts.push(bytes.subarray(start, stop));
-        start = stop + 1;
-        if (number > 1) yield this.#decodeLine(parts, number);
-        number += 1;
+      for (let lineEnd = bytes.indexOf(NEWLINE); lineEnd >= 0; lineEnd = bytes.indexOf(NEWLINE, start)) {
+        parts.push(bytes.subarray(start, lineEnd));
+        start = lineEnd + 1;
+        if (lineNumber > 1) yield this.#decodeLine(parts, lineNumber);
+        lineNumber += 1;
         parts = [];
       }
       if (start < bytes.length) parts.push(bytes.subarray(start));
@@ -209,14 +214,15 @@ export class SnapshotFile {
     this.#file.close();
   }
 
-  #decodeLine(parts: readonly Uint8Array[], number: number): string {
+  #decodeLine(parts: readonly Uint8Array[], lineNumber: number): string {
     const text = decodeUtf8(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
-    if (text === undefined) throw new CorruptionError(`${this.#errorPrefix}: line ${number} is not UTF-8`);
+    if (text === undefined)
+      throw new CorruptionError(`${this.#errorPrefix}: line ${lineNumber} is not UTF-8`);
     return text;
   }
 
   #verifySlice(): VerifyResult {
-    this.#endLine ??= this.#readEnd();
+    this.#endLine ??= this.#readEndLine();
     if (this.#endLine === undefined) return createDamagedResult('its end line is missing or incomplete');
     const verifiedSlices = this.#checksums.length - 1;
     const start = verifiedSlices * SNAPSHOT_SLICE_BYTES;
@@ -229,13 +235,13 @@ export class SnapshotFile {
     const bodyEnd = Math.max(0, Math.min(length, this.#endLine.start - start));
     for (let i = bytes.indexOf(NEWLINE); i >= 0 && i < bodyEnd; i = bytes.indexOf(NEWLINE, i + 1))
       this.#lineCount += 1;
-    const bodySum = crc32(bytes, 0, bodyEnd, at(this.#checksums, verifiedSlices));
-    if (start <= this.#endLine.start) this.#bodyChecksum = bodySum;
-    this.#checksums.push(crc32(bytes, bodyEnd, length, bodySum));
-    return { kind: 'more' };
+    const bodyChecksum = crc32(bytes, 0, bodyEnd, at(this.#checksums, verifiedSlices));
+    if (start <= this.#endLine.start) this.#bodyChecksum = bodyChecksum;
+    this.#checksums.push(crc32(bytes, bodyEnd, length, bodyChecksum));
+    return { kind: 'inProgress' };
   }
 
-  #readEnd(): EndLine | undefined {
+  #readEndLine(): EndLine | undefined {
     const tailStart = Math.max(0, this.totalBytes - END_LINE_BYTES_MAX);
     const tail = this.#file.read(tailStart, this.totalBytes - tailStart);
     if (tail.at(-1) !== NEWLINE) return undefined;
@@ -246,28 +252,29 @@ export class SnapshotFile {
   }
 
   /** Validates the header and the end line. The checksum comes first, because the fields of a damaged file cannot be trusted. */
-  #validate(end: EndLine): VerifyResult {
-    const sum = hex32(this.#bodyChecksum);
-    if (end.fields['crc32'] !== sum)
-      return createDamagedResult(`checksum is ${sum}, expected ${String(end.fields['crc32'])}`);
+  #validate(endLine: EndLine): VerifyResult {
+    const checksum = formatHex32(this.#bodyChecksum);
+    if (endLine.fields['crc32'] !== checksum)
+      return createDamagedResult(`checksum is ${checksum}, expected ${String(endLine.fields['crc32'])}`);
     const { format, stateLines } = this.#header ?? {};
     if (typeof format === 'number' && format > SNAPSHOT_FORMAT) {
-      const why = describeNewerFormat(format, SNAPSHOT_FORMAT);
-      return { kind: 'newer', why };
+      const reason = describeNewerFormat(format, SNAPSHOT_FORMAT);
+      return { kind: 'newerFormat', reason };
     }
     const lineCount = this.#lineCount - 1;
-    if (end.fields['lines'] !== lineCount)
-      return createDamagedResult(`it has ${lineCount} lines, expected ${String(end.fields['lines'])}`);
+    if (endLine.fields['lines'] !== lineCount)
+      return createDamagedResult(`it has ${lineCount} lines, expected ${String(endLine.fields['lines'])}`);
     this.#isIntact = true;
     if (this.#header === undefined || !hasPosition(this.#header))
       return createDamagedResult('its first line names no index and term');
     if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount)
       return createDamagedResult('its first line does not say how many lines are state');
     const { index, term } = this.#header;
-    if (index !== (this.#expected.index ?? index))
+    if (index !== (this.#expectedPosition.index ?? index))
       return createDamagedResult(`its header names snapshot ${index}`);
-    if (term !== (this.#expected.term ?? term)) return createDamagedResult(`its header names term ${term}`);
-    return { kind: 'whole' };
+    if (term !== (this.#expectedPosition.term ?? term))
+      return createDamagedResult(`its header names term ${term}`);
+    return { kind: 'valid' };
   }
 }
 
@@ -280,6 +287,6 @@ function parseObject(bytes: Uint8Array): Readonly<Record<string, unknown>> | und
   return tryValidate(expectObject, parseJson(decodeUtf8(bytes)));
 }
 
-function createDamagedResult(why: string): VerifyResult {
-  return { kind: 'damaged', why };
+function createDamagedResult(reason: string): VerifyResult {
+  return { kind: 'damaged', reason };
 }

@@ -3,8 +3,8 @@
  *
  *   snapshots/snapshot-00000000000000001234.jsonl
  *
- * A file gets this name only when it is complete and durable. If the newest is damaged, that is an error: an older one cannot
- * replace it, because the log after that may be compacted. Incoming snapshots have other names (incoming-snapshot.ts).
+ * A file gets this name only when it is complete and durable. A damaged newest snapshot is an error. An older one cannot
+ * replace it, because the log that follows it may be compacted. Incoming snapshots have other names (incoming-snapshot.ts).
  */
 import { assert } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
@@ -30,7 +30,7 @@ export class SnapshotStore {
   }
 
   /** Lists the indexes of the snapshots on disk in ascending order, without verifying the files. */
-  indexes(): readonly number[] {
+  listIndexes(): readonly number[] {
     const indexes: number[] = [];
     for (const name of this.#fs.list(this.#directory)) {
       if (name.startsWith('.') || name.endsWith(TEMPORARY_SUFFIX)) continue;
@@ -74,7 +74,10 @@ export class SnapshotStore {
     if (!this.#fs.exists(path)) return undefined;
     const file = this.#fs.open(path, 'read');
     try {
-      return new SnapshotFile(file, { action: `Cannot open snapshot "${path}"`, expected: { index } });
+      return new SnapshotFile(file, {
+        errorPrefix: `Cannot open snapshot "${path}"`,
+        expectedPosition: { index },
+      });
     } catch (error) {
       file.close();
       throw error;
@@ -94,20 +97,20 @@ export class SnapshotStore {
    * @returns the verified file, which the caller reads and closes
    */
   install(incoming: IncomingSnapshot): SnapshotFile {
-    assert(incoming.verify().kind === 'whole', 'Only a whole snapshot is installed');
+    assert(incoming.verify().kind === 'valid', 'Only a verified snapshot can be installed');
     // An earlier attempt may have renamed the file already.
     if (this.#fs.exists(incoming.path))
       this.#fs.rename(incoming.path, `${this.#directory}/${formatSnapshotName(incoming.identity.index)}`);
     // A failed sync is permanent, because a second sync might succeed without writing anything.
     syncDirectoryOrFail(this.#fs, this.#directory);
     this.#removeOldSnapshots();
-    return incoming.take();
+    return incoming.takeFile();
   }
 
   /** Deletes all snapshots but the newest. If that fails, they are deleted when the next snapshot is complete. */
   #removeOldSnapshots(): void {
     try {
-      for (const index of this.indexes().slice(0, -1))
+      for (const index of this.listIndexes().slice(0, -1))
         this.#fs.remove(`${this.#directory}/${formatSnapshotName(index)}`);
       this.#removeObsoleteIncoming();
     } catch (error) {
@@ -115,10 +118,10 @@ export class SnapshotStore {
     }
   }
 
-  /** Removes incoming snapshots that are no newer than the newest one here. */
+  /** Removes incoming snapshots that are no newer than the newest local snapshot. */
   #removeObsoleteIncoming(): void {
-    const newest = this.indexes().at(-1) ?? 0;
-    this.#removeIncoming((index) => index <= newest);
+    const newestIndex = this.listIndexes().at(-1) ?? 0;
+    this.#removeIncoming((index) => index <= newestIndex);
   }
 
   #removeIncoming(isObsolete: (index: number, name: string) => boolean): void {

@@ -25,10 +25,10 @@ export class SortedKeys {
       return;
     }
     // Keys often arrive in ascending order. In that case a split leaves the left chunk full instead of halving it.
-    const isLast = chunkIndex === this.#chunks.length - 1;
-    const i = isLast && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
+    const isLastChunk = chunkIndex === this.#chunks.length - 1;
+    const i = isLastChunk && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
     assert(chunk[i] !== key, 'The key is already in the set');
-    const isAppending = isLast && i === chunk.length;
+    const isAppending = isLastChunk && i === chunk.length;
     if (i === chunk.length) chunk.push(key);
     else chunk.splice(i, 0, key);
     if (chunk.length <= CHUNK_KEYS_MAX) return;
@@ -49,7 +49,7 @@ export class SortedKeys {
     }
     const next = this.#chunks[chunkIndex + 1];
     if (next !== undefined && chunk.length + next.length <= JOINED_KEYS_MAX) {
-      for (const moved of next) chunk.push(moved);
+      for (const movedKey of next) chunk.push(movedKey);
       this.#chunks.splice(chunkIndex + 1, 1);
     }
   }
@@ -63,7 +63,7 @@ export class SortedKeys {
    * Yields the keys from `start` on, in order. The set may change during the iteration, and the iterator yields the keys that are
    * present when it reaches them.
    */
-  *from(start: string): IterableIterator<string> {
+  *iterateFrom(start: string): IterableIterator<string> {
     let chunkIndex = this.#findChunk(start);
     let i = lowerBound(this.#chunks[chunkIndex] ?? [], start);
     let changeCount = this.#changeCount;
@@ -81,9 +81,9 @@ export class SortedKeys {
       if (changeCount === this.#changeCount) continue;
       changeCount = this.#changeCount;
       chunkIndex = this.#findChunk(key);
-      const moved = this.#chunks[chunkIndex] ?? [];
-      i = lowerBound(moved, key);
-      if (moved[i] === key) i += 1;
+      const currentChunk = this.#chunks[chunkIndex] ?? [];
+      i = lowerBound(currentChunk, key);
+      if (currentChunk[i] === key) i += 1;
     }
   }
 

@@ -28,7 +28,7 @@ export interface Version {
 /** An immutable view of an engine's history. It holds memory or disk space until it is closed. */
 export interface History {
   /** The number of keys that exist at the last revision of the history. */
-  readonly keys: number;
+  readonly keyCount: number;
   /**
    * Iterates over all versions in revision order. The iterator must be exhausted or ended with `return()` before the next call.
    */
@@ -41,7 +41,7 @@ export function isTombstone(version: Version): boolean {
   return version.version === 0;
 }
 
-/** The order of versions in tables and checkpoints: by key, and for each key the newest first. Negative when `a` comes first. */
+/** Compares versions in the order of tables and checkpoints: by key, and for each key the newest first. */
 export function compareVersions(a: Version, b: Version): number {
   if (a.key !== b.key) return a.key < b.key ? -1 : 1;
   return b.revision - a.revision;
@@ -63,20 +63,23 @@ export type EngineStats =
       /** The size of the memtables that are being flushed. */
       readonly flushingBytes: number;
       readonly levels: readonly LevelStats[];
-      /** Describes the running compaction ("L0 4 + L1 6 → L1"); undefined without one. */
+      /** Describes the running compaction, such as "L0 4 + L1 6 → L1". It is undefined if none is running. */
       readonly compacting: string | undefined;
       readonly compactionsDone: number;
       readonly flushesDone: number;
       readonly pressurePercent: number;
     };
 
-/** The engines: in memory with readable snapshots, or a log-structured merge tree. */
+/** `memory` keeps all data in memory and writes human-readable snapshots. `lsm` is a log-structured merge tree. */
 export type EngineKind = EngineStats['kind'];
 
 /**
- * All reads throw {@link CorruptionError}, naming file and offset, for damaged bytes, and {@link StorageError} for a failure of
- * the disk. An iterator must be read to its end or ended with `return()` (`for…of` does either): until then it keeps versions
- * and files. Writes, flushes and compactions do not affect it. Closing the engine or replacing its content ends it.
+ * All reads throw {@link CorruptionError} with the file and offset if bytes are damaged, and {@link StorageError} if the disk
+ * fails.
+ *
+ * An iterator must be read to its end or ended with `return()` (`for…of` does both), because until then it keeps versions and
+ * files from being removed. Writes, flushes and compactions do not affect an iterator. Closing the engine or replacing its
+ * content ends all iterators.
  */
 export interface VersionEngine {
   /**
@@ -93,21 +96,21 @@ export interface VersionEngine {
    */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version>;
   /**
-   * All versions with `after < revision <= upTo`, including tombstones, in the order of {@link compareVersions}. `after` must
-   * not be below the revision given to {@link compact}.
+   * Yields all versions with `afterRevision < revision <= upToRevision`, including tombstones, in the order of
+   * {@link compareVersions}. `afterRevision` must not be below the revision given to {@link compact}.
    */
-  changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version>;
+  changes(range: KeyRange, afterRevision: number, upToRevision: number): IterableIterator<Version>;
   /**
    * Compacts history. Each key keeps all versions above `revision`, and its newest version at or below `revision` unless that is
-   * a tombstone. The others are removed gradually, in {@link work}. A lower revision than before has no effect.
+   * a tombstone. The others are removed gradually, in {@link doBackgroundWork}. A lower revision than before has no effect.
    */
   compact(revision: number): void;
   /**
    * Collects the versions that a compaction to `horizon` would keep now, in revision order. `horizon` must not be below the
    * revision given to {@link compact}. Each step takes about a millisecond, and the caller must run the first step immediately.
-   * If the engine is closed or replaced before the last step, {@link History.keys} is too low.
+   * If the engine is closed or replaced before the last step, {@link History.keyCount} is too low.
    */
-  history(horizon: number): Generator<undefined, History>;
+  collectHistory(horizon: number): Generator<undefined, History>;
   /**
    * Returns the lowest revision whose compaction leaves at most `historyBytesMax` of history. Only engines that keep the history
    * in memory have this method.
@@ -116,9 +119,9 @@ export interface VersionEngine {
   /**
    * Does a few milliseconds of background work.
    *
-   * @returns whether {@link work} has more to do; false while only another thread works
+   * @returns whether there is more work to do on this thread
    */
-  work(): boolean;
+  doBackgroundWork(): boolean;
   /**
    * How much writes should be throttled, from 0 to 100. At 100, new writes should be rejected. Committed entries must still be
    * put, and {@link put} then blocks for as long as the engine needs.

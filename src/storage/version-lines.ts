@@ -1,12 +1,12 @@
 /**
- * The text form of versions in a checkpoint: one JSON object a line, readable with any tool.
+ * The text encoding of versions in a checkpoint: one JSON object per line, readable with any tool.
  *
  *   {"key":"color","value":"green","revision":9,"sub":0,"created":4,"version":3}
  *   {"key":"color","value":"blue","revision":4,"sub":1,"created":4,"version":1,"lease":"-17"}
  *   {"key":"size","deleted":true,"revision":7,"sub":0}
  *
  * Keys and values that are not UTF-8 are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
- * to 2^53. Each version has exactly one valid form.
+ * to 2^53. Each version has exactly one valid encoding.
  */
 import { CorruptionError } from '../lib/errors.ts';
 import { decodeJsonBytes, encodeJsonBytes } from '../lib/codec/json-bytes.ts';
@@ -14,21 +14,21 @@ import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
 /** Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all of them. */
-const PLAIN_LINE =
+const PLAIN_LINE_PATTERN =
   /^\{"key":"[ !#-[\]-~]*","value":"[ !#-[\]-~]*","revision":[1-9]\d{0,14},"sub":(?:0|[1-9]\d{0,14}),"created":[1-9]\d{0,14},"version":[1-9]\d{0,14}\}$/;
 /** Matches text that JSON does not escape. */
-const PLAIN_TEXT = /^[ !#-[\]-~]*$/;
+const PLAIN_TEXT_PATTERN = /^[ !#-[\]-~]*$/;
 
 /** Formats a version as a line, without a trailing newline. */
 export function formatVersion({ key, value, revision, sub, created, version, lease }: Version): string {
   if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, sub });
   // Plain text takes a fast path, because a checkpoint has a line for every key.
-  const texts =
-    PLAIN_TEXT.test(key) && PLAIN_TEXT.test(value)
+  const textFields =
+    PLAIN_TEXT_PATTERN.test(key) && PLAIN_TEXT_PATTERN.test(value)
       ? `"key":"${key}","value":"${value}"`
       : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
-  const numbers = `"revision":${revision},"sub":${sub},"created":${created},"version":${version}`;
-  return `{${texts},${numbers}${lease === 0n ? '' : `,"lease":"${lease}"`}}`;
+  const numberFields = `"revision":${revision},"sub":${sub},"created":${created},"version":${version}`;
+  return `{${textFields},${numberFields}${lease === 0n ? '' : `,"lease":"${lease}"`}}`;
 }
 
 /**
@@ -41,43 +41,43 @@ export function* readVersions(
   stateLines: number,
   state: string[],
 ): IterableIterator<Version> {
-  let number = 0;
+  let lineNumber = 0;
   let previous: Version | undefined;
   for (const line of lines) {
-    number += 1;
-    if (number <= stateLines) {
+    lineNumber += 1;
+    if (lineNumber <= stateLines) {
       state.push(line);
       continue;
     }
-    const version = parseVersion(line, number);
+    const version = parseVersion(line, lineNumber);
     if (previous !== undefined && compareVersions(previous, version) >= 0)
-      throw createCorruptionError(number, 'it is out of order');
+      throw createCorruptionError(lineNumber, 'it is out of order');
     yield version;
     previous = version;
   }
 }
 
 /**
- * Parses a version. `number` is the line number for error messages, starting at 1.
+ * Parses a version. `lineNumber` starts at 1, and is used in error messages.
  *
  * @throws CorruptionError unless the line is exactly what {@link formatVersion} writes
  */
-export function parseVersion(line: string, number: number): Version {
+export function parseVersion(line: string, lineNumber: number): Version {
   const fields = parseJson(line);
-  if (!isObject(fields)) throw createCorruptionError(number, 'it is not a JSON object');
+  if (!isObject(fields)) throw createCorruptionError(lineNumber, 'it is not a JSON object');
   const key = decodeJsonBytes(fields['key']);
   const { revision, sub, created = 0, version = 0, lease = '0' } = fields;
   const value = version === 0 ? '' : decodeJsonBytes(fields['value']);
   const hasValidTypes =
     isNatural(revision) && isNatural(sub) && isNatural(created) && isNatural(version) && isLease(lease);
   if (key === undefined || value === undefined || !hasValidTypes)
-    throw createCorruptionError(number, 'it is not a version');
+    throw createCorruptionError(lineNumber, 'it is not a version');
   const parsed = { key, revision, sub, created, version, lease: lease === '0' ? 0n : BigInt(lease), value };
   const isConsistent = revision > 0 && created <= revision && created > 0 === version > 0;
   // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text. That
   // takes several times as long as the regular expression, which is therefore tried first.
-  if (!isConsistent || !(PLAIN_LINE.test(line) || formatVersion(parsed) === line))
-    throw createCorruptionError(number, 'it is not a version');
+  if (!isConsistent || !(PLAIN_LINE_PATTERN.test(line) || formatVersion(parsed) === line))
+    throw createCorruptionError(lineNumber, 'it is not a version');
   return parsed;
 }
 
@@ -89,6 +89,6 @@ function isLease(value: unknown): value is string {
   );
 }
 
-function createCorruptionError(number: number, reason: string): CorruptionError {
-  return new CorruptionError(`Cannot restore checkpoint: line ${number}: ${reason}`);
+function createCorruptionError(lineNumber: number, reason: string): CorruptionError {
+  return new CorruptionError(`Cannot restore checkpoint: line ${lineNumber}: ${reason}`);
 }

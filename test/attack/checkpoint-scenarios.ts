@@ -5,7 +5,7 @@ import type { Checkpoint, CheckpointStore, IncomingCheckpoint } from '../../src/
 import type { FileSystem } from '../../src/storage/fs.ts';
 import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
-import { LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { tidyStore } from '../support/tidy-store.ts';
 import { type Scenario, Oracle, Violation } from './oracle.ts';
@@ -16,7 +16,7 @@ const STEPS_MAX = 10_000;
 
 /** With these sizes, a little data fills several tables on several levels. */
 export const TINY: LsmOptions = {
-  ...LSM_OPTIONS,
+  ...DEFAULT_LSM_OPTIONS,
   memtableBytesMax: 2000,
   tableBytesMax: 900,
   blockBytes: 512,
@@ -59,7 +59,7 @@ function createTreeKind(manifestEditBytesMax: number): StoreKind {
       const { stats } = store.engine;
       let tables = 0;
       if (stats.kind === 'lsm') for (const level of stats.levels) tables += level.tables;
-      const states = store.newest === undefined ? 0 : 1;
+      const states = store.newestCheckpoint === undefined ? 0 : 1;
       if (count(names, /^MANIFEST-/) !== 1) return 'not one manifest';
       if (count(names, /\.tmp$/) > 0) return 'a temporary file';
       if (count(names, /^incoming-/) > 2) return 'more than two checkpoints that arrive';
@@ -99,7 +99,7 @@ function runUntilDone(isDone: () => boolean): void {
 function save(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): void {
   oracle.addCandidate(formatContents(store, checkpoint));
   oracle.runWithRetries(() => {
-    const writer = store.begin(checkpoint.meta, checkpoint.state);
+    const writer = store.beginCheckpoint(checkpoint.meta, checkpoint.state);
     try {
       runUntilDone(() => writer.advance());
     } catch (error) {
@@ -111,7 +111,7 @@ function save(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): v
 }
 
 function finishWork(store: CheckpointStore, oracle: Oracle): void {
-  oracle.runWithRetries(() => runUntilDone(() => !store.engine.work()));
+  oracle.runWithRetries(() => runUntilDone(() => !store.engine.doBackgroundWork()));
 }
 
 function checkpointAt(index: number, horizon = 0): Checkpoint {
@@ -137,7 +137,7 @@ function createSender(kind: StoreKind): Sender {
     finishWork(store, oracle);
   }
   const source = store.openSource();
-  runUntilDone(() => source.check());
+  runUntilDone(() => source.verifyNext());
   const parts: (readonly [number, Uint8Array])[] = [];
   // The parts are smaller than those of a real node, so that there are several.
   for (let offset = 0; offset < source.totalBytes;) {
@@ -172,13 +172,13 @@ function install(
   sender: Sender,
   before: () => void = () => {},
 ): void {
-  if ((store.newest?.meta.index ?? 0) >= sender.identity.index) return;
+  if ((store.newestCheckpoint?.meta.index ?? 0) >= sender.identity.index) return;
   before();
   oracle.addCandidate(sender.contents);
   oracle.runWithRetries(() =>
     receive(store, sender, (incoming) => {
-      runUntilDone(() => incoming.verify().kind !== 'more');
-      if (incoming.verify().kind !== 'whole')
+      runUntilDone(() => incoming.verify().kind !== 'inProgress');
+      if (incoming.verify().kind !== 'valid')
         throw new Violation(`what arrived is ${incoming.verify().kind}`);
       store.install(incoming);
     }),
@@ -205,10 +205,10 @@ function runWith(kind: StoreKind, fs: FileSystem, runSteps: (store: CheckpointSt
 function checkReads(store: CheckpointStore): void {
   try {
     formatContents(store);
-    if (store.newest === undefined) return;
+    if (store.newestCheckpoint === undefined) return;
     const source = store.openSource();
     try {
-      runUntilDone(() => source.check());
+      runUntilDone(() => source.verifyNext());
       for (let offset = 0; offset < source.totalBytes;) offset += source.read(offset).length;
     } finally {
       source.close();
@@ -249,8 +249,8 @@ function createScenario(
 /** Puts versions and saves a checkpoint, `rounds` times. If `shouldCompact` is set, the last round also compacts history. */
 function saveRounds(store: CheckpointStore, oracle: Oracle, rounds: number, shouldCompact = false): void {
   for (let round = 1; round <= rounds; round++) {
-    const index = (store.newest?.meta.index ?? 0) + 1;
-    const before = Number(store.newest?.state[0] ?? 0);
+    const index = (store.newestCheckpoint?.meta.index ?? 0) + 1;
+    const before = Number(store.newestCheckpoint?.state[0] ?? 0);
     const horizon = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : before;
     if (horizon > before) store.engine.compact(horizon);
     writeRound(store.engine, index);
@@ -268,7 +268,7 @@ function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
     ),
     createScenario(kind, 'checkpoints', createSetUp(kind, [1]), (store, oracle) => {
       saveRounds(store, oracle, 2);
-      writeRound(store.engine, (store.newest?.meta.index ?? 0) + 1);
+      writeRound(store.engine, (store.newestCheckpoint?.meta.index ?? 0) + 1);
     }),
     createScenario(kind, 'receiving and installing', createSetUp(kind, [1, 2]), (store, oracle) => {
       install(store, oracle, from(), () => writeRound(store.engine, 3));

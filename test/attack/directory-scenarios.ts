@@ -14,7 +14,7 @@ function open(fs: FileSystem, incarnation = 'of a restart'): DataDirectory {
     path: PATH,
     cluster: 'attacked',
     nodeId: 3,
-    newIncarnation: () => incarnation,
+    createIncarnation: () => incarnation,
   });
 }
 
@@ -27,12 +27,12 @@ function checkNames(fs: FileSystem): void {
   if (other !== undefined) throw new Violation(`"${other}" is left over`);
 }
 
-/** Opens the directory, creating it if needed, and checks that `fresh` says whether it was created. Returns the incarnation. */
+/** Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the incarnation. */
 function recoverDirectory(fs: FileSystem): string {
   const known = fs.exists(PATH) ? readIdentity(fs, PATH)?.incarnation : undefined;
   const directory = open(fs);
-  const { incarnation, fresh } = directory;
-  if (fresh !== (known === undefined)) throw new Violation('a restart does not know what is new');
+  const { incarnation, isNew } = directory;
+  if (isNew !== (known === undefined)) throw new Violation('a restart does not know what is new');
   checkNames(fs);
   return incarnation;
 }

@@ -6,7 +6,7 @@ import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import type { FlipTarget } from './flip-attack.ts';
@@ -66,7 +66,7 @@ function createLogTarget(isFinished: boolean): FlipTarget {
 }
 
 function save(store: CheckpointStore, index: number, state: readonly string[]): void {
-  const writer = store.begin({ index, term: 1 }, state);
+  const writer = store.beginCheckpoint({ index, term: 1 }, state);
   while (!writer.advance());
 }
 
@@ -86,7 +86,7 @@ function openMemory(fs: FileSystem): CheckpointStore {
 }
 
 function openTree(fs: FileSystem): CheckpointStore {
-  const options = { ...LSM_OPTIONS, blockBytes: 700 };
+  const options = { ...DEFAULT_LSM_OPTIONS, blockBytes: 700 };
   return new LsmStore({ fs, directory: DIRECTORY, options });
 }
 
@@ -134,7 +134,7 @@ function openDirectory(fs: FileSystem, cluster: string): DataDirectory {
     path: DIRECTORY,
     cluster,
     nodeId: 1,
-    newIncarnation: () => 'incarnation',
+    createIncarnation: () => 'incarnation',
   });
 }
 
@@ -144,7 +144,7 @@ function createIdentityTarget(): FlipTarget {
   openDirectory(fs, cluster);
   const recover = (disk: FileSystem): string => {
     const directory = openDirectory(disk, cluster);
-    return `${directory.cluster} ${directory.incarnation} ${directory.fresh}`;
+    return `${directory.cluster} ${directory.incarnation} ${directory.isNew}`;
   };
   const path = `${DIRECTORY}/node.json`;
   return { name: 'node.json', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };

@@ -22,7 +22,7 @@ export function formatReads(engine: VersionEngine, horizon: number): string {
 /** Formats the contents of a store whose newest checkpoint is `newest`. The checkpoint's first state line holds the horizon. */
 export function formatContents(
   store: CheckpointStore,
-  newest: Checkpoint | undefined = store.newest,
+  newest: Checkpoint | undefined = store.newestCheckpoint,
 ): string {
   const horizon = Number(newest?.state[0] ?? '0');
   return `${JSON.stringify(newest ?? 'nothing')} ${formatReads(store.engine, horizon)}`;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { CheckpointStore, CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import type { EngineKind, EngineStats } from '../../src/storage/version-engine.ts';
 import { LoadKeys } from './load-keys.ts';
@@ -48,7 +48,7 @@ export function boundMiB(engine: EngineKind, dataBytes: number, keys: number): n
     // The live data count twice, because the garbage collector lets the heap grow before it runs.
     return Math.round(PROCESS_MIB + 2 * (data + (keys * MEMORY_OVERHEAD_BYTES) / 2 ** 20));
   }
-  const { memtableBytesMax, cacheBytesMax, openTablesMax, tableBytesMax } = LSM_OPTIONS;
+  const { memtableBytesMax, cacheBytesMax, openTablesMax, tableBytesMax } = DEFAULT_LSM_OPTIONS;
   const tables = Math.min(openTablesMax, Math.ceil((2 * dataBytes) / tableBytesMax));
   // A memtable can grow to twice its size while the previous one is being flushed.
   const memtables = (3 * memtableBytesMax) / 2 ** 20;
@@ -69,13 +69,13 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
     const to = Math.min(keys.count, from + BATCH_KEYS);
     for (let i = from; i < to; i++) putOne(store, keys, i);
     checkpoints.advance(to);
-    store.engine.work();
+    store.engine.doBackgroundWork();
     watch.sample(() => `${to} keys, ${Math.round((to / (performance.now() - startedMs)) * 1000)}/s`);
   }
   checkpoints.finish(keys.count);
   const seconds = (performance.now() - startedMs) / 1000;
   const { user, system } = process.cpuUsage(cpu);
-  while (store.engine.work()) watch.sample(() => 'compacting the rest');
+  while (store.engine.doBackgroundWork()) watch.sample(() => 'compacting the rest');
   const { stats } = store.engine;
   store.close();
   const openMs = measureOpenMs(engine, directory, keys);
@@ -103,20 +103,24 @@ class Checkpoints {
   /** Continues the checkpoint in progress, or begins one at `index` if it is due. */
   advance(index: number): void {
     const store = this.#store;
-    if (store.isDue) this.#writer ??= store.begin({ index, term: 1 }, []);
+    if (store.isCheckpointDue) this.#writer ??= store.beginCheckpoint({ index, term: 1 }, []);
     for (let i = 0; i < SLICES_PER_BATCH && this.#writer !== undefined; i++) {
       if (this.#writer.advance()) this.#writer = undefined;
     }
     // A node also accepts no more writes until the pressure has dropped.
-    while (this.#writer === undefined && store.engine.pressurePercent >= 100 && store.engine.work());
+    while (
+      this.#writer === undefined &&
+      store.engine.pressurePercent >= 100 &&
+      store.engine.doBackgroundWork()
+    );
   }
 
   /** Makes everything durable, up to `index`. */
   finish(index: number): void {
     while (this.#writer?.advance() === false);
     this.#writer = undefined;
-    if (this.#store.newest?.meta.index === index) return;
-    const writer = this.#store.begin({ index, term: 1 }, []);
+    if (this.#store.newestCheckpoint?.meta.index === index) return;
+    const writer = this.#store.beginCheckpoint({ index, term: 1 }, []);
     while (!writer.advance());
   }
 }

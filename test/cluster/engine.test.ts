@@ -12,14 +12,14 @@ import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import {
   type CompactionJob,
   type CompactionResult,
-  LSM_OPTIONS,
+  DEFAULT_LSM_OPTIONS,
   type LsmOptions,
 } from '../../src/storage/lsm/table-format.ts';
 import { LONG } from '../support/long.ts';
 import { awaitConvergence, collectEvents, startCluster, temporaryDirectory, until } from './support.ts';
 
 const TINY: LsmOptions = {
-  ...LSM_OPTIONS,
+  ...DEFAULT_LSM_OPTIONS,
   memtableBytesMax: 8 * 1024,
   tableBytesMax: 4 * 1024,
   blockBytes: 512,
@@ -129,7 +129,7 @@ class Rig {
       const value = `value ${revision}`.padEnd(50, '.');
       this.store.engine.put({ key, revision, sub: 0, created: revision, version: 1, lease: 0n, value });
     }
-    const writer = this.store.begin({ index: this.#revision, term: 1 }, []);
+    const writer = this.store.beginCheckpoint({ index: this.#revision, term: 1 }, []);
     while (!writer.advance());
   }
 
@@ -144,12 +144,12 @@ describe('ThreadCompactor', () => {
     const rig = new Rig();
     for (let round = 0; round < 6; round++) {
       rig.fill(200);
-      while (rig.store.engine.work());
+      while (rig.store.engine.doBackgroundWork());
       await until('the merge is done', () => rig.answers === rig.jobs.length);
-      while (rig.store.engine.work());
+      while (rig.store.engine.doBackgroundWork());
     }
     await until('all merges are done', () => {
-      while (rig.store.engine.work());
+      while (rig.store.engine.doBackgroundWork());
       return rig.answers === rig.jobs.length;
     });
     expect(rig.jobs.length).toBeGreaterThan(0);
@@ -167,7 +167,7 @@ describe('ThreadCompactor', () => {
     const rig = new Rig({ isIdle: true });
     rig.fill(200);
     rig.fill(200);
-    while (rig.store.engine.work());
+    while (rig.store.engine.doBackgroundWork());
     rig.store.close();
     rig.hardware.disk = disk;
     const result = await new Promise((resolve) => rig.compactor.run(at(rig.jobs, 0), resolve));
@@ -178,7 +178,7 @@ describe('ThreadCompactor', () => {
     const rig = new Rig({ isIdle: true });
     rig.fill(100_000);
     rig.fill(100_000);
-    while (rig.store.engine.work());
+    while (rig.store.engine.doBackgroundWork());
     rig.store.close();
     const [job] = rig.jobs;
     expect(rig.jobs).toHaveLength(1);
@@ -206,10 +206,10 @@ describe('ThreadCompactor', () => {
   test('reports a result for a merge that was aborted', async () => {
     const rig = new Rig();
     for (let round = 0; round < 4; round++) rig.fill(500);
-    while (rig.store.engine.work());
+    while (rig.store.engine.doBackgroundWork());
     await rig.compactor.close();
     await until('it has answered', () => rig.answers === 1);
-    expect(() => rig.store.engine.work()).toThrow('Cannot compact: Cannot merge tables: ');
+    expect(() => rig.store.engine.doBackgroundWork()).toThrow('Cannot compact: Cannot merge tables: ');
     rig.store.close();
   });
 });

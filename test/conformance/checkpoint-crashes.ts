@@ -78,7 +78,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
       run: (store) => {
         const incoming = store.receive(identity);
         deliver(incoming, parts, new Random('way'));
-        while (incoming.verify().kind === 'more');
+        while (incoming.verify().kind === 'inProgress');
         store.install(incoming);
       },
     },
@@ -128,7 +128,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
           const { fs, store, old } = prepareStore();
           const incoming = store.receive(identity);
           deliver(incoming, parts, new Random('way'));
-          while (incoming.verify().kind === 'more');
+          while (incoming.verify().kind === 'inProgress');
           let left = n;
           fs.intercept = ({ kind }) => {
             left -= 1;
@@ -150,11 +150,11 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
           if (failure !== undefined) store.install(incoming);
           const installed = readContents(store);
           expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
-          while (store.engine.work());
+          while (store.engine.doBackgroundWork());
           if (isFollowed) {
             save(store, { index: 20, term: 3 }, ['next']);
             const next = open(fs.crash(new Random(n), 'worst'));
-            expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
+            expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
             expect(collectResults(next.engine)).toEqual(installed.answers);
           } else checkRecovery(fs, { old: installed, isDone: true, seed: `room/${n}` });
         }
@@ -166,7 +166,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
       for (let n = 1, isThrough = false; !isThrough; n++) {
         const { fs, store, old } = prepareStore();
         const random = new Random(`open/${n}`);
-        const steps = store.begin({ index: 9, term: 2 }, ['new']);
+        const steps = store.beginCheckpoint({ index: 9, term: 2 }, ['new']);
         for (let i = random.int(0, 3); i > 0; i--) if (steps.advance()) break;
         store.receive({ index: 12, term: 2, totalBytes: 1000, crc32: 1 }).write(0, new Uint8Array(10));
         const first = fs.crash(random);
@@ -211,7 +211,7 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
     if (!isEqual(readContents(store), found)) expect.fail(`${what.seed}: what was found did not stay`);
     save(store, { index: 20, term: 3 }, ['next']);
     const next = open(last.crash(new Random(0), 'worst'));
-    expect(next.newest).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
+    expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
     if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(found.answers);
   }
 }
@@ -249,7 +249,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
   let index = 0;
   let durableState: DurableState = { contents: readContents(store), horizon, revision: 0 };
   let writing:
-    | { readonly steps: ReturnType<CheckpointStore['begin']>; readonly promise: DurableState }
+    | { readonly steps: ReturnType<CheckpointStore['beginCheckpoint']>; readonly promise: DurableState }
     | undefined;
 
   const begin = (): void => {
@@ -260,7 +260,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
       horizon,
       revision: writer.revision,
     };
-    writing = { steps: store.begin(newest.meta, newest.state), promise };
+    writing = { steps: store.beginCheckpoint(newest.meta, newest.state), promise };
   };
   const advance = (slices: number): void => {
     for (let i = 0; i < slices && writing !== undefined; i++) {
@@ -278,7 +278,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     fs = fs.crash(random);
     store = open(fs);
     // The checkpoint may be complete on disk even if the power was cut before its last step.
-    if (writing !== undefined && store.newest?.meta.index === index) durableState = writing.promise;
+    if (writing !== undefined && store.newestCheckpoint?.meta.index === index) durableState = writing.promise;
     writing = undefined;
     compare('restart');
     horizon = durableState.horizon;
@@ -287,7 +287,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
   };
   const move = (): void => {
     advance(Infinity);
-    if (store.newest === undefined) return;
+    if (store.newestCheckpoint === undefined) return;
     const disk = newDisk();
     const other = open(disk);
     writeRandomVersions(new VersionWriter([other.engine]), random, random.int(0, 20));
@@ -295,7 +295,7 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     const incoming = other.receive(getSourceIdentity(store, source));
     deliver(incoming, readParts(source), random);
     source.close();
-    while (incoming.verify().kind === 'more');
+    while (incoming.verify().kind === 'inProgress');
     other.install(incoming);
     [fs, store] = [disk, other];
     compare('move');
@@ -313,10 +313,10 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     } else if (choice === 5) {
       horizon = Math.max(horizon, writer.revision - random.int(0, 100));
       store.engine.compact(horizon);
-    } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.work();
+    } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.doBackgroundWork();
     else if (choice === 7 && writing !== undefined && random.chance(0.3)) {
       // A put that had to wait for the checkpoint may have completed it.
-      if (store.newest?.meta.index === index) durableState = writing.promise;
+      if (store.newestCheckpoint?.meta.index === index) durableState = writing.promise;
       writing.steps.abort();
       writing = undefined;
     } else if (choice === 8 && random.chance(0.5)) restart();

@@ -86,7 +86,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         const { fs, store, writer } = createStoreWithCheckpoint();
         let expected = collectResults(store.engine);
         const random = new Random('meanwhile');
-        const steps = store.begin({ index: 6, term: 1 }, ['six']);
+        const steps = store.beginCheckpoint({ index: 6, term: 1 }, ['six']);
         // Continue the current revision, and then write both existing and new keys.
         writer.put('later', encodeUtf8('x'));
         writeRandomVersions(writer, random, 100);
@@ -106,7 +106,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const kept = 120;
       store.engine.compact(kept);
       const before = collectResults(store.engine, kept);
-      const steps = store.begin({ index: 6, term: 1 }, []);
+      const steps = store.beginCheckpoint({ index: 6, term: 1 }, []);
       store.engine.compact(writer.revision);
       finishWork(store.engine);
       while (!steps.advance()) finishWork(store.engine);
@@ -122,7 +122,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         writer.next();
         writer.put(`key ${String(i).padStart(8, '0')}`, new Uint8Array(100).fill(i));
       }
-      const steps = store.begin({ index: 9, term: 1 }, []);
+      const steps = store.beginCheckpoint({ index: 9, term: 1 }, []);
       let largest = 0;
       let count = 1;
       for (let used = fs.usedBytes; !steps.advance(); used = fs.usedBytes, count++)
@@ -137,14 +137,14 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const first = readContents(store);
       writeRandomVersions(writer, new Random('more'), 100);
       for (const advances of [0, 1, 2]) {
-        const steps = store.begin({ index: 6, term: 1 }, ['never']);
+        const steps = store.beginCheckpoint({ index: 6, term: 1 }, ['never']);
         writeRandomVersions(writer, new Random(advances), 10);
         let isDone = false;
         for (let i = 0; i < advances && !isDone; i++) isDone = steps.advance();
         if (isDone) break;
         steps.abort();
       }
-      if (store.newest?.meta.index === 5) expect(store.newest).toEqual(first.newest);
+      if (store.newestCheckpoint?.meta.index === 5) expect(store.newestCheckpoint).toEqual(first.newest);
       const now = collectResults(store.engine);
       save(store, { index: 7, term: 1 }, ['seven']);
       expect(collectResults(store.engine)).toEqual(now);
@@ -162,7 +162,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         }
         fs.intercept = undefined;
         const source = store.openSource();
-        while (!source.check());
+        while (!source.verifyNext());
         source.close();
       }
     });
@@ -171,9 +171,10 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const { fs, store, writer } = createStoreWithCheckpoint();
       const first = readContents(store);
       writeRandomVersions(writer, new Random('lost'), 50);
-      store.begin({ index: 6, term: 1 }, ['never']).advance();
+      store.beginCheckpoint({ index: 6, term: 1 }, ['never']).advance();
       const reopenedStore = reopenAfterCrash(fs);
-      if (reopenedStore.newest?.meta.index === 5) expect(readContents(reopenedStore)).toEqual(first);
+      if (reopenedStore.newestCheckpoint?.meta.index === 5)
+        expect(readContents(reopenedStore)).toEqual(first);
       // Replaying the log writes the same versions again.
       writeRandomVersions(new VersionWriter([reopenedStore.engine], 200), new Random('lost'), 50);
       expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(first.answers.length);
@@ -204,7 +205,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     test('a source stays readable until it is closed, despite later checkpoints', () => {
       const { store, writer } = createStoreWithCheckpoint();
       const first = readContents(store);
-      const identity = { ...store.newest?.meta };
+      const identity = { ...store.newestCheckpoint?.meta };
       const source = openSource(store);
       const checked = store.openSource();
       for (let index = 6; index < 10; index++) {
@@ -224,7 +225,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       expect(verifyIncoming(incoming)).toBe('whole');
       target.install(incoming);
       expect(readContents(target)).toEqual(first);
-      while (!checked.check());
+      while (!checked.verifyNext());
       expect(checked.crc32).toBe(source.crc32);
       source.close();
       checked.close();
@@ -242,7 +243,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         iterator.next();
         const incoming = transfer(store, target, random);
         expect(incoming.meta).toEqual({ index: 9, term: 2, config: ['x'] });
-        expect(target.install(incoming)).toEqual(store.newest);
+        expect(target.install(incoming)).toEqual(store.newestCheckpoint);
         incoming.discard();
         incoming.close();
         expect(target.engine).toBe(engine);
@@ -291,13 +292,13 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         target = open(fs);
         expect(readContents(target)).toEqual(first);
         const resumed = target.receive(identity);
-        expect(resumed.received, end).toBeGreaterThan(0);
+        expect(resumed.receivedBytes, end).toBeGreaterThan(0);
         resumed.close();
       }
       const incoming = target.receive(identity);
       deliver(incoming, parts, random);
       expect(verifyIncoming(incoming)).toBe('whole');
-      expect(target.install(incoming)).toEqual(store.newest);
+      expect(target.install(incoming)).toEqual(store.newestCheckpoint);
       expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
       source.close();
     });

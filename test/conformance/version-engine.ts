@@ -242,7 +242,7 @@ export function versionEngineConformance(
         write(5);
         if (random.chance(0.1)) engine.compact(writer.revision);
         if (random.chance(0.1)) subject.doBackgroundWork();
-        engine.work();
+        engine.doBackgroundWork();
         for (const [i, iterator] of held.entries()) {
           const next = iterator.next();
           if (next.done === true) continue;
@@ -274,14 +274,14 @@ export function versionEngineConformance(
       write(1500);
       engine.compact(700);
       const expected = readHistory(all, 800);
-      const steps = engine.history(800);
+      const steps = engine.collectHistory(800);
       for (let step = steps.next(); ; step = steps.next()) {
         if (step.done === true) {
           const history = step.value;
           expect(
             Array.from(
               history.versions(),
-              (version) => `of ${history.keys} keys: ${describeVersion(version)}`,
+              (version) => `of ${history.keyCount} keys: ${describeVersion(version)}`,
             ),
           ).toEqual(expected);
           history.versions().return?.();
@@ -291,19 +291,19 @@ export function versionEngineConformance(
         write(1);
         engine.compact(writer.revision - 3);
         subject.doBackgroundWork();
-        engine.work();
+        engine.doBackgroundWork();
       }
     });
 
     test('history() ends early when the engine is closed, and leaks nothing when it is abandoned', () => {
       for (let i = 0; i < 5000; i++) put(`key ${i}`);
-      const ended = engine.history(0);
+      const ended = engine.collectHistory(0);
       ended.next();
-      for (const _ of engine.history(0)) break;
+      for (const _ of engine.collectHistory(0)) break;
       subject.close();
       let step = ended.next();
       while (step.done !== true) step = ended.next();
-      expect(step.value.keys).toBeLessThan(5000);
+      expect(step.value.keyCount).toBeLessThan(5000);
       step.value.close();
       subject = make(new Random('another'));
     });

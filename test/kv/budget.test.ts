@@ -66,9 +66,9 @@ class Replica {
 
   /** Flushes the engine, and lets it remove the compacted versions. */
   flushAndCompact(): void {
-    const flush = this.#lsm?.begin({ index: this.machine.applied, term: 1 }, []);
+    const flush = this.#lsm?.beginCheckpoint({ index: this.machine.applied, term: 1 }, []);
     while (flush?.advance() === false);
-    while (this.#engine.work());
+    while (this.#engine.doBackgroundWork());
   }
 }
 

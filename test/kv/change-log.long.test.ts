@@ -51,7 +51,7 @@ describe('ChangeLog', () => {
         const operation = generateOperation(random, model.revision);
         apply(machine, operation);
         model.apply(operation);
-        if (random.chance(0.3)) engine.work();
+        if (random.chance(0.3)) engine.doBackgroundWork();
         if (random.chance(0.05))
           followers.push({ range: generateRange(random), after: random.int(0, model.revision) });
         // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.

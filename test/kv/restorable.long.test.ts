@@ -69,12 +69,12 @@ class Replica {
     const { machine: before } = this;
     const page = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
     const rows = JSON.stringify(before.query(page), (_, value: unknown) => toText(value));
-    const writer = this.#store.begin({ index: before.applied, term: 1 }, before.formatStateLines());
+    const writer = this.#store.beginCheckpoint({ index: before.applied, term: 1 }, before.formatStateLines());
     while (!writer.advance());
     this.#store.close();
     this.#store = this.#open();
     this.machine = new StateMachine(this.#store.engine);
-    this.machine.restore(before.applied, this.#store.newest?.state ?? []);
+    this.machine.restore(before.applied, this.#store.newestCheckpoint?.state ?? []);
     expect(this.machine.stateHash()).toBe(before.stateHash());
     expect(this.machine.sessionCount).toBe(before.sessionCount);
     expect(JSON.stringify(this.machine.query(page), (_, value: unknown) => toText(value))).toBe(rows);

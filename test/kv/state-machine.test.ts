@@ -64,7 +64,7 @@ describe('StateMachine', () => {
           const operation = generateOperation(random, model.revision);
           expect(apply(machine, operation), `seed ${seed}, operation ${i}`).toEqual(model.apply(operation));
           expect(machine.store.revision).toBe(model.revision);
-          if (random.chance(0.3)) engine.work();
+          if (random.chance(0.3)) engine.doBackgroundWork();
           const query = generateRangeQuery(random, model.revision);
           const isReadable = query.revision <= 0 || query.revision >= model.compactedRevision;
           if (isReadable && query.revision <= model.revision) {

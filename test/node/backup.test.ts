@@ -9,14 +9,20 @@ import { type Operation, type QueryResult, encodeKeyLeaseTtl, createPut } from '
 import type { Backup } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 const TINY: StorageChoice = {
   kind: 'lsm',
-  options: { ...LSM_OPTIONS, memtableBytesMax: 8192, tableBytesMax: 4096, blockBytes: 256, level0Tables: 2 },
+  options: {
+    ...DEFAULT_LSM_OPTIONS,
+    memtableBytesMax: 8192,
+    tableBytesMax: 4096,
+    blockBytes: 256,
+    level0Tables: 2,
+  },
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
 

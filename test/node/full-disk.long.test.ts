@@ -3,7 +3,7 @@ import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Reply, Request } from '../../src/net/protocol.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
@@ -189,7 +189,7 @@ describe('a cluster with a full disk', () => {
   });
 });
 
-const TREE = { ...LSM_OPTIONS, memtableBytesMax: 2048, tableBytesMax: 2048 };
+const TREE = { ...DEFAULT_LSM_OPTIONS, memtableBytesMax: 2048, tableBytesMax: 2048 };
 const BOTH_ENGINES = [[{ kind: 'memory' }], [{ kind: 'lsm', options: TREE }]] as const;
 
 /** Matches the file system calls that install a snapshot. */
@@ -359,7 +359,7 @@ function overwrite(network: NodeNetwork, i: number, key: string): Reply {
 }
 
 describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
-  const options = { ...LSM_OPTIONS, memtableBytesMax: 65_536, tableBytesMax: 16_384 };
+  const options = { ...DEFAULT_LSM_OPTIONS, memtableBytesMax: 65_536, tableBytesMax: 16_384 };
   const small = { seed: 5, storage: { kind, options }, reserveBytes: 10_000, segmentBytesMax: 10_000 };
 
   test('never fills up with old versions', () => {

@@ -45,7 +45,7 @@ class Replica {
 
   constructor(fs: FileSystem, segmentBytesMax: number | undefined) {
     const memory = new MemoryStore({ fs, directory: 'data/snapshots' });
-    const snapshot = memory.newest;
+    const snapshot = memory.newestCheckpoint;
     this.checkpoints = new Checkpoints(memory);
     const { store, recovered } = LogStore.open({
       fs,

@@ -13,7 +13,7 @@ import {
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { SessionTable } from '../../src/kv/sessions.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -21,7 +21,13 @@ import { Solo, newDisk } from './solo.ts';
 
 const TINY: StorageChoice = {
   kind: 'lsm',
-  options: { ...LSM_OPTIONS, memtableBytesMax: 2048, tableBytesMax: 1024, blockBytes: 256, level0Tables: 2 },
+  options: {
+    ...DEFAULT_LSM_OPTIONS,
+    memtableBytesMax: 2048,
+    tableBytesMax: 1024,
+    blockBytes: 256,
+    level0Tables: 2,
+  },
 };
 const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
 

@@ -9,14 +9,14 @@ import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import type { Call } from '../../src/sim/engine/disk.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { Solo, createHello, newDisk, withoutHandshakes, createPutEntries } from './solo.ts';
 
 const ENGINES = [
   ['memory', { kind: 'memory' }],
-  ['lsm', { kind: 'lsm', options: { ...LSM_OPTIONS, memtableBytesMax: 2048, openTablesMax: 2 } }],
+  ['lsm', { kind: 'lsm', options: { ...DEFAULT_LSM_OPTIONS, memtableBytesMax: 2048, openTablesMax: 2 } }],
 ] as const;
 const GET: Request = createGetRequest('k0');
 const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));

@@ -14,8 +14,8 @@ import type { Reply, Request } from '../../src/net/protocol.ts';
 import { RULES } from '../../src/raft/rules.ts';
 import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../src/storage/lsm/file-names.ts';
-import { findManifest } from '../../src/storage/lsm/manifest.ts';
-import { LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { readManifest } from '../../src/storage/lsm/manifest.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { Solo, newDisk, createPutEntries, snapshotPart } from './solo.ts';
@@ -28,7 +28,7 @@ const get = (key: string): Request => createGetRequest(key);
 const TREE = {
   kind: 'lsm',
   options: {
-    ...LSM_OPTIONS,
+    ...DEFAULT_LSM_OPTIONS,
     memtableBytesMax: 2048,
     tableBytesMax: 2048,
     blockBytes: 256,
@@ -281,9 +281,9 @@ describe('invalid input with a valid checksum stops a follower, which keeps its 
 
 /** Truncates an LSM manifest after its first record. The manifest stays valid, but no longer lists the tables. */
 function cutManifest(fs: CrashFileSystem, directory: string): void {
-  const found = findManifest({ fs, directory }) ?? expect.fail('no manifest');
+  const found = readManifest({ fs, directory }) ?? expect.fail('no manifest');
   const path = `${directory}/${formatManifestName(found.number)}`;
-  expect(found.end).toBeGreaterThan(found.baseBytes);
+  expect(found.endOffset).toBeGreaterThan(found.baseBytes);
   fs.overwriteFile(path, fs.peekFile(path).slice(0, found.baseBytes));
 }
 
@@ -339,9 +339,9 @@ describe('a manifest whose last records fail their checksums, like a torn write'
       network.crash(rotten);
       const { fs } = network.host(rotten);
       const directory = `${findDataDirectory(fs)}/lsm`;
-      const { number, baseBytes, end } = findManifest({ fs, directory }) ?? expect.fail('no manifest');
+      const { number, baseBytes, endOffset } = readManifest({ fs, directory }) ?? expect.fail('no manifest');
       const path = `${directory}/${formatManifestName(number)}`;
-      const start = baseBytes + Math.floor((end - baseBytes) * (1 - share));
+      const start = baseBytes + Math.floor((endOffset - baseBytes) * (1 - share));
       fs.overwriteFile(path, fs.peekFile(path).slice().fill(0, start));
       expect(network.start(rotten)).toBe(true);
       network.run(network.nowMs + 3000);

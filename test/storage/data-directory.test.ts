@@ -23,7 +23,7 @@ function open(fs: FileSystem, changes: Partial<DataDirectoryOptions> = {}): Data
     path: PATH,
     cluster: 'demo',
     nodeId: 1,
-    newIncarnation: () => 'first',
+    createIncarnation: () => 'first',
     ...changes,
   });
 }
@@ -43,7 +43,7 @@ describe('DataDirectory', () => {
   test('open() durably creates the directory, its parents and its subdirectories', () => {
     const fs = new CrashFileSystem();
     const directory = open(fs);
-    expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', fresh: true });
+    expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', isNew: true });
     const after = crashWorstCase(fs);
     expect(after.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(after.peekFile(`${PATH}/node.json`)).toString()).toBe(
@@ -67,22 +67,22 @@ describe('DataDirectory', () => {
     fs.makeDirectory('/var/data');
     fs.intercept = (call) =>
       call.kind === 'syncDirectory' && call.path === '/var' ? { kind: 'error', errno: 'EACCES' } : undefined;
-    expect(open(fs).fresh).toBe(true);
+    expect(open(fs).isNew).toBe(true);
   });
 
   test('open() keeps the incarnation when it reopens a directory', () => {
     const fs = new CrashFileSystem();
     open(fs);
-    const reopened = open(fs, { newIncarnation: () => expect.fail('asked for another incarnation') });
-    expect(reopened).toMatchObject({ cluster: 'demo', incarnation: 'first', fresh: false });
+    const reopened = open(fs, { createIncarnation: () => expect.fail('asked for another incarnation') });
+    expect(reopened).toMatchObject({ cluster: 'demo', incarnation: 'first', isNew: false });
   });
 
   test('open() works on the real file system', () => {
     const root = mkdtempSync(`${tmpdir()}/oxide-kv-directory-`);
     const fs = new NodeFileSystem();
     const path = `${root}/a/b`;
-    expect(open(fs, { path }).fresh).toBe(true);
-    expect(open(fs, { path }).fresh).toBe(false);
+    expect(open(fs, { path }).isNew).toBe(true);
+    expect(open(fs, { path }).isNew).toBe(false);
     expect(fs.list(path)).toEqual(['node.json', 'snapshots', 'wal']);
     rmSync(root, { recursive: true });
   });
@@ -180,7 +180,7 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory(`${PATH}/lost+found`);
     fs.overwriteFile(`${PATH}/LOCK.7.local.0a1b2c3d.host`, new Uint8Array(0));
-    expect(open(fs).fresh).toBe(true);
+    expect(open(fs).isNew).toBe(true);
   });
 
   test('open() detects a single flipped bit in node.json, and changes nothing', () => {
@@ -231,9 +231,9 @@ describe('DataDirectory', () => {
           cuts += 1;
         }
         const after = fs.crash(new Random(`${n}/${seed}`));
-        const second = open(after, { newIncarnation: () => 'second' });
+        const second = open(after, { createIncarnation: () => 'second' });
         if (told !== undefined) expect(second.incarnation).toBe(told);
-        expect(open(crashWorstCase(after), { newIncarnation: () => 'third' }).incarnation).toBe(
+        expect(open(crashWorstCase(after), { createIncarnation: () => 'third' }).incarnation).toBe(
           second.incarnation,
         );
       }
@@ -255,7 +255,7 @@ describe('DataDirectory', () => {
       }
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
-      const second = open(fs, { newIncarnation: () => 'second' });
+      const second = open(fs, { createIncarnation: () => 'second' });
       expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(second.incarnation);
       if (isDone) break;
       expect(n).toBeLessThan(60);

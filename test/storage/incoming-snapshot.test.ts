@@ -32,7 +32,7 @@ function open(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
 function verifyAll(incoming: IncomingSnapshot): string {
   for (;;) {
     const result = incoming.verify();
-    if (result.kind !== 'more') return result.kind;
+    if (result.kind !== 'inProgress') return result.kind;
   }
 }
 
@@ -43,16 +43,16 @@ describe('IncomingSnapshot', () => {
     const incoming = open(fs, bytes);
     const take = (start: number, end: number): number => {
       incoming.write(start, bytes.subarray(start, end));
-      return incoming.received;
+      return incoming.receivedBytes;
     };
     expect([take(0, 100), take(101, 200), take(0, 100), take(50, 150), take(150, 300)]).toEqual([
       100, 100, 100, 150, 300,
     ]);
     incoming.write(300, new Uint8Array(bytes.length - 299));
-    expect(incoming.received).toBe(300);
+    expect(incoming.receivedBytes).toBe(300);
     expect(() => incoming.verify()).toThrow('Only a complete snapshot');
     take(300, bytes.length);
-    expect(verifyAll(incoming)).toBe('whole');
+    expect(verifyAll(incoming)).toBe('valid');
     expect(equalBytes(fs.peekFile(incoming.path), bytes)).toBe(true);
   });
 
@@ -83,11 +83,11 @@ describe('IncomingSnapshot', () => {
       if (run === 0) incoming.close();
       else fs = fs.crash(random);
       incoming = open(fs, bytes);
-      if (incoming.received > 0) resumed += 1;
-      const held = fs.peekFile(incoming.path).subarray(0, incoming.received);
-      if (!equalBytes(held, bytes.subarray(0, incoming.received))) expect.fail(`run ${run}`);
+      if (incoming.receivedBytes > 0) resumed += 1;
+      const held = fs.peekFile(incoming.path).subarray(0, incoming.receivedBytes);
+      if (!equalBytes(held, bytes.subarray(0, incoming.receivedBytes))) expect.fail(`run ${run}`);
       for (const slice of slices) incoming.write(...slice);
-      expect(verifyAll(incoming)).toBe('whole');
+      expect(verifyAll(incoming)).toBe('valid');
     }
     expect(resumed).toBeGreaterThan(1);
   });
@@ -124,8 +124,8 @@ describe('IncomingSnapshot', () => {
     const incoming = open(newDisk(), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
-      kind: 'newer',
-      why: 'its format is 3, this program reads up to 2; start a later version of it',
+      kind: 'newerFormat',
+      reason: 'its format is 3, this program reads up to 2; start a later version of it',
     });
   });
 

@@ -40,12 +40,12 @@ function createReloadingSubject(random: Random): EngineSubject {
       put: (version) => engine.put(version),
       scan: (...args) => opened(engine.scan(...args)),
       changes: (...args) => opened(engine.changes(...args)),
-      history: (revision) => engine.history(revision),
+      collectHistory: (revision) => engine.collectHistory(revision),
       compact: (revision) => {
         horizon = Math.max(horizon, revision);
         engine.compact(revision);
       },
-      work: () => engine.work(),
+      doBackgroundWork: () => engine.doBackgroundWork(),
       get stats() {
         return engine.stats;
       },
@@ -144,12 +144,12 @@ describe('MemoryEngine', () => {
     }
     engine.compact(NOW);
     expect(engine.stats).toMatchObject({ versions: 20_000 });
-    const before = engine.versions;
-    expect(engine.work()).toBe(true);
-    expect(before - engine.versions).toBeLessThan(2000);
+    const before = engine.versionCount;
+    expect(engine.doBackgroundWork()).toBe(true);
+    expect(before - engine.versionCount).toBeLessThan(2000);
     expect(finishWork(engine)).toBeGreaterThan(15);
-    expect(engine.versions).toBeLessThan(1100);
-    expect(engine.work()).toBe(false);
+    expect(engine.versionCount).toBeLessThan(1100);
+    expect(engine.doBackgroundWork()).toBe(false);
   });
 
   test('an open iterator blocks work() only until it ends', () => {
@@ -158,10 +158,10 @@ describe('MemoryEngine', () => {
     scan.next();
     engine.compact(900);
     finishWork(engine);
-    expect(engine.versions).toBe(listRetainedWithTombstones(model, 400).length);
+    expect(engine.versionCount).toBe(listRetainedWithTombstones(model, 400).length);
     scan.return?.();
-    expect(engine.work()).toBe(false);
-    expect(engine.versions).toBe(listRetainedWithTombstones(model, 900).length);
+    expect(engine.doBackgroundWork()).toBe(false);
+    expect(engine.versionCount).toBe(listRetainedWithTombstones(model, 900).length);
   });
 
   test('a key is no longer listed once its last version is dropped', () => {
@@ -194,7 +194,7 @@ describe('MemoryEngine', () => {
         writer.next();
         writer.put(String(writer.revision % 150), encodeUtf8('later'));
         engine.compact(writer.revision);
-        engine.work();
+        engine.doBackgroundWork();
       }
       expect(found).toEqual(expected);
     }
@@ -262,7 +262,7 @@ describe('MemoryEngine', () => {
     engine.compact(100);
     finishWork(engine);
     expect(fullMb - usedMb()).toBeGreaterThan(90);
-    expect(engine.versions).toBe(1);
+    expect(engine.versionCount).toBe(1);
   });
 
   test('findCompactionRevision() returns the revision whose compaction keeps the history within the limit', () => {
@@ -277,7 +277,7 @@ describe('MemoryEngine', () => {
     engine.compact(revision);
     finishWork(engine);
     // The current version and the four before it remain.
-    expect([revision, engine.versions]).toEqual([2996, 5]);
+    expect([revision, engine.versionCount]).toEqual([2996, 5]);
     expect(engine.findCompactionRevision(450_000)).toBe(0);
   });
 });

@@ -90,7 +90,7 @@ describe('MemoryStore', () => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
-    const steps = store.begin({ index: 1, term: 1 }, []);
+    const steps = store.beginCheckpoint({ index: 1, term: 1 }, []);
     for (let i = 0; i < 20_000; i++) {
       writer.next();
       writer.put(String(i), encodeUtf8(''));
@@ -106,11 +106,11 @@ describe('MemoryStore', () => {
     const store = open(fs);
     writeRandomVersions(new VersionWriter([store.engine]), new Random('full'), 100);
     fs.intercept = () => ({ kind: 'error', errno: 'ENOSPC' });
-    expect(() => store.begin({ index: 1, term: 1 }, [])).toThrow('ENOSPC');
+    expect(() => store.beginCheckpoint({ index: 1, term: 1 }, [])).toThrow('ENOSPC');
     fs.intercept = undefined;
     store.engine.compact(100);
     finishWork(store.engine);
-    expect(store.engine.versions).toBeLessThan(62);
+    expect(store.engine.versionCount).toBeLessThan(62);
     save(store, { index: 1, term: 1 });
   });
 
@@ -131,13 +131,13 @@ describe('MemoryStore', () => {
     ];
     for (const end of ends) {
       writeRandomVersions(writer, new Random('held'), 100);
-      const steps = store.begin({ index: 1, term: 1 }, []);
+      const steps = store.beginCheckpoint({ index: 1, term: 1 }, []);
       store.engine.compact(writer.revision);
       finishWork(store.engine);
-      const held = store.engine.versions;
+      const held = store.engine.versionCount;
       end(steps);
       finishWork(store.engine);
-      expect(store.engine.versions).toBeLessThan(held);
+      expect(store.engine.versionCount).toBeLessThan(held);
       expect(fs.openFileCount).toBe(0);
     }
   });
@@ -145,12 +145,12 @@ describe('MemoryStore', () => {
   test('begin() rejects an older index, a concurrent checkpoint, and reserved header fields', () => {
     const store = open(newDisk());
     save(store, { index: 5, term: 1 });
-    expect(() => store.begin({ index: 5, term: 2 }, [])).toThrow('only go forward');
-    expect(() => store.begin({ index: 6, term: 2, stateLines: 1 }, [])).toThrow(
+    expect(() => store.beginCheckpoint({ index: 5, term: 2 }, [])).toThrow('only go forward');
+    expect(() => store.beginCheckpoint({ index: 6, term: 2, stateLines: 1 }, [])).toThrow(
       'The store adds these fields itself',
     );
-    const steps = store.begin({ index: 6, term: 2 }, []);
-    expect(() => store.begin({ index: 7, term: 2 }, [])).toThrow('One checkpoint');
+    const steps = store.beginCheckpoint({ index: 6, term: 2 }, []);
+    expect(() => store.beginCheckpoint({ index: 7, term: 2 }, [])).toThrow('One checkpoint');
     steps.abort();
     expect(() => steps.advance()).toThrow('is not continued');
     store.close();
@@ -159,12 +159,12 @@ describe('MemoryStore', () => {
   test('close() aborts the checkpoint in progress, and leaves no file open', () => {
     const fs = newDisk();
     const store = open(fs);
-    const steps = store.begin({ index: 6, term: 2 }, ['x']);
+    const steps = store.beginCheckpoint({ index: 6, term: 2 }, ['x']);
     const scan = store.engine.scan(ALL_KEYS, NOW);
     steps.advance();
     store.close();
     expect(fs.openFileCount).toBe(0);
     expect(scan.next().done).toBe(true);
-    expect(open(fs).newest).toBeUndefined();
+    expect(open(fs).newestCheckpoint).toBeUndefined();
   });
 });

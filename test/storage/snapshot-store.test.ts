@@ -33,11 +33,11 @@ function save(store: SnapshotStore, meta: SnapshotFields, lines: readonly string
 function readNewest(
   store: SnapshotStore,
 ): { readonly meta: SnapshotFields; readonly lines: readonly string[] } | undefined {
-  const index = store.indexes().at(-1);
+  const index = store.listIndexes().at(-1);
   const file = index === undefined ? undefined : store.open(index);
   if (file === undefined) return undefined;
   try {
-    while (!file.check());
+    while (!file.verifyNext());
     return { meta: file.meta, lines: [...file.lines()] };
   } finally {
     file.close();
@@ -55,7 +55,7 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 describe('SnapshotStore', () => {
   test('an empty store has no snapshot', () => {
     const store = openStore(newDisk());
-    expect([readNewest(store), store.indexes(), store.open(1)]).toEqual([undefined, [], undefined]);
+    expect([readNewest(store), store.listIndexes(), store.open(1)]).toEqual([undefined, [], undefined]);
   });
 
   test('open() leaves no file open when it fails', () => {
@@ -107,7 +107,7 @@ describe('SnapshotStore', () => {
     const abortedWriter = new CheckpointSteps(store.save({ index: 2, term: 1 }, lines));
     expect([abortedWriter.advance(), abortedWriter.advance()]).toEqual([false, false]);
     abortedWriter.abort();
-    expect(store.indexes()).toEqual([1]);
+    expect(store.listIndexes()).toEqual([1]);
     expect(fs.openFileCount).toBe(0);
     const writer = new CheckpointSteps(store.save({ index: 3, term: 1 }, lines));
     let steps = 1;
@@ -128,7 +128,7 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     for (const index of [9, 10, 100, 1_000_000]) save(store, { index, term: 1 }, [`at ${index}`]);
-    expect(store.indexes()).toEqual([1_000_000]);
+    expect(store.listIndexes()).toEqual([1_000_000]);
     expect(readNewest(store)?.lines).toEqual(['at 1000000']);
     save(store, { index: 1_000_000, term: 2 }, ['again']);
     expect(readNewest(store)).toEqual({ meta: { index: 1_000_000, term: 2 }, lines: ['again'] });
@@ -290,7 +290,7 @@ describe('SnapshotStore', () => {
     expect(() => store.install(incoming)).toThrow('ENOSPC');
     fs.intercept = undefined;
     store.install(incoming).close();
-    expect(store.indexes()).toEqual([9]);
+    expect(store.listIndexes()).toEqual([9]);
     expect(readNewest(openStore(crashWorstCase(fs)))?.lines).toEqual(['new']);
   });
 
@@ -300,10 +300,10 @@ describe('SnapshotStore', () => {
     save(store, { index: 5, term: 1 }, ['old']);
     fs.intercept = ({ kind }) => (kind === 'remove' ? { kind: 'error', errno: 'EIO' } : undefined);
     save(store, { index: 9, term: 2 }, ['new']);
-    expect(store.indexes()).toEqual([5, 9]);
+    expect(store.listIndexes()).toEqual([5, 9]);
     fs.intercept = undefined;
     save(store, { index: 10, term: 2 }, ['newer']);
-    expect(store.indexes()).toEqual([10]);
+    expect(store.listIndexes()).toEqual([10]);
   });
 
   test('rejects a snapshot with a newer format with a clear error', () => {
@@ -324,7 +324,7 @@ describe('SnapshotStore', () => {
     const store = openStore(fs);
     const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
     for (const name of names) fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('x'));
-    expect(store.indexes()).toEqual([]);
+    expect(store.listIndexes()).toEqual([]);
     save(store, { index: 5, term: 1 }, []);
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.part'))).toEqual(names.slice(1));
     openStore(fs);

@@ -61,7 +61,7 @@ export function copyDisk(fs: CrashFileSystem): CrashFileSystem {
 
 /** `horizon` is the oldest revision to include. */
 export function readContents(store: CheckpointStore, horizon = 0): Contents {
-  return { newest: store.newest, answers: collectResults(store.engine, horizon) };
+  return { newest: store.newestCheckpoint, answers: collectResults(store.engine, horizon) };
 }
 
 /** Writes a whole checkpoint, and returns the number of steps. */
@@ -71,11 +71,11 @@ export function save(
   state: readonly string[] = [],
   meanwhile: () => void = () => {},
 ): number {
-  const writer = store.begin(meta, state);
+  const writer = store.beginCheckpoint(meta, state);
   for (let steps = 1; steps < 100_000; steps++) {
     if (writer.advance()) return steps;
     meanwhile();
-    store.engine.work();
+    store.engine.doBackgroundWork();
   }
   return expect.fail('The checkpoint never ends');
 }
@@ -93,12 +93,13 @@ export function writeRandomVersions(writer: VersionWriter, random: Random, count
 /** Opens the newest checkpoint of a store for sending, and prepares it for reading. */
 export function openSource(store: CheckpointStore): SnapshotSource {
   const source = store.openSource();
-  for (let steps = 0; !source.check(); steps++) if (steps > 100_000) expect.fail('The source is never ready');
+  for (let steps = 0; !source.verifyNext(); steps++)
+    if (steps > 100_000) expect.fail('The source is never ready');
   return source;
 }
 
 export function getSourceIdentity(store: CheckpointStore, source: SnapshotSource): SnapshotIdentity {
-  const { index, term } = store.newest?.meta ?? expect.fail('There is nothing to send');
+  const { index, term } = store.newestCheckpoint?.meta ?? expect.fail('There is nothing to send');
   return { index, term, totalBytes: source.totalBytes, crc32: source.crc32 };
 }
 
@@ -121,16 +122,16 @@ export function deliver(
   random: Random,
   stopAt = Infinity,
 ): void {
-  for (let tries = 0; !incoming.isComplete && incoming.received < stopAt; tries++) {
+  for (let tries = 0; !incoming.isComplete && incoming.receivedBytes < stopAt; tries++) {
     if (tries > parts.length * 100 + 1000) expect.fail('The parts never arrive');
-    const missing = parts.findIndex(([offset, bytes]) => offset + bytes.length > incoming.received);
+    const missing = parts.findIndex(([offset, bytes]) => offset + bytes.length > incoming.receivedBytes);
     const part = parts[missing + (random.chance(0.4) ? 0 : random.int(0, 5))];
     if (part === undefined || random.chance(0.2)) continue;
     const [offset, bytes] = part;
-    const { received } = incoming;
+    const { receivedBytes } = incoming;
     incoming.write(offset, bytes);
-    const end = offset <= received ? offset + bytes.length : received;
-    if (incoming.received < end) expect.fail('A part that goes on behind what is there was not taken');
+    const end = offset <= receivedBytes ? offset + bytes.length : receivedBytes;
+    if (incoming.receivedBytes < end) expect.fail('A part that goes on behind what is there was not taken');
   }
 }
 
@@ -138,7 +139,7 @@ export function deliver(
 export function verifyIncoming(incoming: IncomingCheckpoint): string {
   for (let steps = 0; steps < 100_000; steps++) {
     const verdict = incoming.verify();
-    if (verdict.kind !== 'more') return verdict.kind;
+    if (verdict.kind !== 'inProgress') return verdict.kind;
   }
   return expect.fail('The verdict never comes');
 }
@@ -149,6 +150,6 @@ export function transfer(from: CheckpointStore, to: CheckpointStore, random: Ran
   const incoming = to.receive(getSourceIdentity(from, source));
   deliver(incoming, readParts(source), random);
   source.close();
-  expect(verifyIncoming(incoming)).toBe('whole');
+  expect(verifyIncoming(incoming)).toBe('valid');
   return incoming;
 }

@@ -47,11 +47,11 @@ export class ModelEngine implements VersionEngine {
       .values();
   }
 
-  *history(): Generator<undefined, History> {
+  *collectHistory(): Generator<undefined, History> {
     const versions = this.#versions;
-    const keys = Array.from(this.scan(ALL_KEYS, Infinity)).length;
+    const keyCount = Array.from(this.scan(ALL_KEYS, Infinity)).length;
     yield undefined;
-    return { keys, versions: () => versions.values(), close: () => undefined };
+    return { keyCount, versions: () => versions.values(), close: () => undefined };
   }
 
   /** Immediately drops every version that the compaction allows. */
@@ -63,7 +63,7 @@ export class ModelEngine implements VersionEngine {
     });
   }
 
-  work(): boolean {
+  doBackgroundWork(): boolean {
     return false;
   }
 

@@ -38,6 +38,6 @@ export function deliverSnapshot<I extends IncomingCheckpoint>(
 ): I {
   const incoming = store.receive(computeIdentity(position, bytes));
   for (const [offset, slice] of splitIntoSlices(bytes)) incoming.write(offset, slice);
-  while (incoming.verify().kind === 'more');
+  while (incoming.verify().kind === 'inProgress');
   return incoming;
 }

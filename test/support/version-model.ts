@@ -49,15 +49,15 @@ export class ModelEngine implements VersionEngine {
       .toSorted((a, b) => byKey(a, b) || b.revision - a.revision)
       .values();
   }
-  *history(horizon: number): Generator<undefined, History> {
+  *collectHistory(horizon: number): Generator<undefined, History> {
     const old = new Set(this.scan(ALL_KEYS, horizon));
     const versions = this.all.filter((version) => version.revision > horizon || old.has(version));
-    const keys = Array.from(this.scan(ALL_KEYS, NOW)).length;
+    const keyCount = Array.from(this.scan(ALL_KEYS, NOW)).length;
     yield undefined;
-    return { keys, versions: () => versions.values(), close: () => undefined };
+    return { keyCount, versions: () => versions.values(), close: () => undefined };
   }
   compact(): void {}
-  work(): boolean {
+  doBackgroundWork(): boolean {
     return false;
   }
   get stats(): EngineStats {
@@ -94,20 +94,20 @@ export function collectResults(engine: VersionEngine, horizon = 0): readonly str
 
 /** Reads the whole history, twice. */
 export function readHistory(engine: VersionEngine, horizon: number): readonly string[] {
-  const steps = engine.history(horizon);
+  const steps = engine.collectHistory(horizon);
   for (;;) {
     const { done, value: history } = steps.next();
     if (done !== true) continue;
     const versions = Array.from(history.versions(), describeVersion);
     expect(Array.from(history.versions(), describeVersion)).toEqual(versions);
     history.close();
-    return versions.map((version) => `of ${history.keys} keys: ${version}`);
+    return versions.map((version) => `of ${history.keyCount} keys: ${version}`);
   }
 }
 
-/** Calls {@link VersionEngine.work} until nothing is left to do, and returns the number of slices. */
+/** Calls {@link VersionEngine.doBackgroundWork} until nothing is left to do, and returns the number of slices. */
 export function finishWork(engine: VersionEngine): number {
-  for (let slices = 1; slices < 1_000_000; slices++) if (!engine.work()) return slices;
+  for (let slices = 1; slices < 1_000_000; slices++) if (!engine.doBackgroundWork()) return slices;
   return expect.fail('work() never ends');
 }
 
@@ -253,8 +253,8 @@ export class RandomScenario {
       }
       case 6:
         for (let i = this.#random.int(1, 5); i > 0; i--) {
-          this.#a.engine.work();
-          this.#b.engine.work();
+          this.#a.engine.doBackgroundWork();
+          this.#b.engine.doBackgroundWork();
         }
         return 0;
       default:

@@ -56,11 +56,11 @@ export function* inspectLog(
     }
     const parsedSegment = readSegment(bytes, number, { previous, isLast: i === segmentNumbers.length - 1 });
     previous = { number, bytes: parsedSegment.bytes };
-    for (const { segment, offset, why, isNewerFormat } of parsedSegment.faults) {
+    for (const { segment, offset, reason, isNewerFormat } of parsedSegment.faults) {
       findings.add(
         `wal/${formatSegmentName(segment)}`,
         isNewerFormat ? 'unreadable' : 'damaged',
-        `offset ${offset}: ${why}`,
+        `offset ${offset}: ${reason}`,
       );
     }
     const entries = parsedSegment.records.flatMap(decodeEntries);

@@ -91,18 +91,18 @@ function* verifySnapshot(
   options: { readonly name: string; readonly index: number | undefined; readonly findings: Findings },
 ): Generator<ReadProgress, void> {
   const { name, index, findings } = options;
-  const expected = index === undefined ? {} : { index };
-  const snapshot = new SnapshotFile(file, { action: 'Cannot read it', expected });
+  const expectedPosition = index === undefined ? {} : { index };
+  const snapshot = new SnapshotFile(file, { errorPrefix: 'Cannot read it', expectedPosition });
   let remainingBytes = snapshot.totalBytes;
   for (;;) {
     const result = findings.tryRead(name, () => snapshot.verify());
     const stepBytes = Math.min(remainingBytes, STEP_BYTES);
     remainingBytes -= stepBytes;
     if (stepBytes > 0) yield { file: name, bytes: stepBytes };
-    if (result?.kind === 'more') continue;
-    if (result?.kind === 'damaged') findings.add(name, 'damaged', result.why);
-    if (result?.kind === 'newer') findings.add(name, 'unreadable', result.why);
-    if (result?.kind === 'whole') findings.tryRead(name, () => checkVersions(snapshot));
+    if (result?.kind === 'inProgress') continue;
+    if (result?.kind === 'damaged') findings.add(name, 'damaged', result.reason);
+    if (result?.kind === 'newerFormat') findings.add(name, 'unreadable', result.reason);
+    if (result?.kind === 'valid') findings.tryRead(name, () => checkVersions(snapshot));
     return;
   }
 }

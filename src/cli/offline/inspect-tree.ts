@@ -6,7 +6,7 @@ import type { FileSystem } from '../../storage/fs.ts';
 import { BlockCache } from '../../storage/lsm/block-cache.ts';
 import { isTreeFile, formatManifestName, getStatePath } from '../../storage/lsm/file-names.ts';
 import { type LevelTable, iterateTables, sumTableBytes, computeKeyRange } from '../../storage/lsm/levels.ts';
-import { CURRENT, findManifest } from '../../storage/lsm/manifest.ts';
+import { CURRENT_FILE_NAME, readManifest } from '../../storage/lsm/manifest.ts';
 import { readStateFile } from '../../storage/lsm/state-file.ts';
 import { type TableMeta, getTablePath } from '../../storage/lsm/table-format.ts';
 import { Table } from '../../storage/lsm/table.ts';
@@ -36,9 +36,9 @@ export function* inspectTree(
 ): Generator<ReadProgress, TreeContents | undefined> {
   const { findings } = options;
   const root = `${directory}/lsm`;
-  // An overlay protects the directory, because `findManifest` removes the remains of an interrupted first start.
+  // An overlay protects the directory, because `readManifest` removes the remains of an interrupted first start.
   const overlay = new OverlayFileSystem(fs);
-  const foundManifest = findings.tryRead('lsm', () => findManifest({ fs: overlay, directory: root }));
+  const foundManifest = findings.tryRead('lsm', () => readManifest({ fs: overlay, directory: root }));
   if (foundManifest === undefined) return undefined;
   const { state } = foundManifest;
   for (const { meta } of iterateTables(state.levels)) {
@@ -142,7 +142,7 @@ function listLeftovers(
   tree: { readonly state: TreeState; readonly manifest: string; readonly findings: Findings },
 ): readonly string[] {
   const { state, manifest, findings } = tree;
-  const referencedFiles = new Set([CURRENT, manifest]);
+  const referencedFiles = new Set([CURRENT_FILE_NAME, manifest]);
   for (const { meta } of iterateTables(state.levels))
     referencedFiles.add(getTablePath('', meta.number).slice(1));
   if (state.checkpoint !== undefined) referencedFiles.add(getStatePath('', state.checkpoint.number).slice(1));

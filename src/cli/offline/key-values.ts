@@ -48,14 +48,14 @@ export function openKeyValues(options: {
   const store = openStore({ fs, directory: path, choice: { kind: engine } });
   try {
     const machine = new StateMachine(store.engine);
-    const { newest } = store;
-    if (newest !== undefined) machine.restore(newest.meta.index, newest.state);
+    const { newestCheckpoint } = store;
+    if (newestCheckpoint !== undefined) machine.restore(newestCheckpoint.meta.index, newestCheckpoint.state);
     const log = readEntries(fs, path);
     applyAll(machine, log);
     const { applied: index } = machine;
     const { revision } = machine.store;
     const range = { start: prefix, end: getPrefixEnd(prefix) };
-    const commitIndex = Math.min(index, Math.max(log.commit, newest?.meta.index ?? 0));
+    const commitIndex = Math.min(index, Math.max(log.commit, newestCheckpoint?.meta.index ?? 0));
     const keyValues = store.engine.scan(range, revision);
     const getTtlMs = ({ lease: id }: Version): number | undefined => {
       const lease = machine.leases.get(id);

@@ -110,10 +110,10 @@ export class BackupRestorer {
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
     const snapshot = this.#snapshot;
     assert(snapshot !== undefined, 'Expected verify() to be called before restore()');
-    const { directory: path, nodeId, cluster, engine, newIncarnation } = target;
+    const { directory: path, nodeId, cluster, engine, newIncarnation: createIncarnation } = target;
     const fs = this.#fs;
     assert(!fs.exists(path), 'The directory must not exist');
-    openDataDirectory({ fs, path, cluster, nodeId, engine, newIncarnation });
+    openDataDirectory({ fs, path, cluster, nodeId, engine, createIncarnation });
     const store = openStore({ fs, directory: path, choice: { kind: engine } });
     try {
       yield* this.#populateStore(store, snapshot, target);
@@ -142,10 +142,10 @@ export class BackupRestorer {
       stateCounters.hash.addVersion(version);
       bytesSinceReport += location.bytes;
       if ((keyIndex + 1) % KEYS_PER_STEP > 0) continue;
-      if (store.isDue) {
+      if (store.isCheckpointDue) {
         writeCheckpoint(store, { index, term: CHECKPOINT_TERM, config }, []);
         index += 1;
-        while (store.engine.work());
+        while (store.engine.doBackgroundWork());
       }
       yield { file: target.directory, bytes: bytesSinceReport };
       bytesSinceReport = 0;
@@ -167,7 +167,7 @@ function createMemoryFile(bytes: Uint8Array): ReadableFile & { close(): void } {
 }
 
 function writeCheckpoint(store: CheckpointStore, meta: SnapshotFields, state: readonly string[]): void {
-  const writer = store.begin(meta, state);
+  const writer = store.beginCheckpoint(meta, state);
   while (!writer.advance());
 }
 

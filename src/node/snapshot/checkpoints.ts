@@ -43,19 +43,19 @@ export class Checkpoints {
     this.#store = store;
     this.engine = store.engine;
     this.kind = this.engine.stats.kind;
-    const { newest } = store;
-    this.config = newest === undefined ? undefined : parseSnapshotConfig(newest.meta);
+    const { newestCheckpoint } = store;
+    this.config = newestCheckpoint === undefined ? undefined : parseSnapshotConfig(newestCheckpoint.meta);
   }
 
   /** The position of the newest checkpoint. Index and term are 0 if there is none. */
   get position(): LogPosition {
-    const { index = 0, term = 0 } = this.#store.newest?.meta ?? {};
+    const { index = 0, term = 0 } = this.#store.newestCheckpoint?.meta ?? {};
     return { index, term };
   }
 
   /** Whether the engine's memory is full, so that a checkpoint is needed to free it. */
   get isDue(): boolean {
-    return this.#store.isDue;
+    return this.#store.isCheckpointDue;
   }
 
   /**
@@ -85,13 +85,13 @@ export class Checkpoints {
 
   /** The serialized sessions and leases in the newest checkpoint. It is undefined if there is no checkpoint. */
   get state(): readonly string[] | undefined {
-    return this.#store.newest?.state;
+    return this.#store.newestCheckpoint?.state;
   }
 
   /** Begins a checkpoint of the current state, at `position`. Only one checkpoint may be in progress at a time. */
   begin(position: LogPosition, config: Config, state: readonly string[]): CheckpointWriter {
     const { index, term } = position;
-    return this.#store.begin({ index, term, config: toPlainConfig(config) }, state);
+    return this.#store.beginCheckpoint({ index, term, config: toPlainConfig(config) }, state);
   }
 
   /** Opens the newest checkpoint, which must exist, to send it to a peer. The caller closes it. */

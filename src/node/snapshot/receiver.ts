@@ -79,10 +79,10 @@ export class SnapshotReceiver {
     const file = this.#selectFile(from, part);
     if (file === undefined) return undefined;
     if (bytes.length > 0) {
-      if (offset < file.received) return undefined;
+      if (offset < file.receivedBytes) return undefined;
       if (crc32(bytes) === part.partCrc32) file.write(offset, bytes);
     }
-    return { kind: 'snapshotAck', term, transfer, offset: file.received };
+    return { kind: 'snapshotAck', term, transfer, offset: file.receivedBytes };
   }
 
   /**
@@ -97,11 +97,11 @@ export class SnapshotReceiver {
     if (!view.needsSnapshot(position.index)) this.abort();
     else if (file.isComplete) {
       const { kind } = file.verify();
-      if (kind === 'whole') {
+      if (kind === 'valid') {
         this.incoming = { ...incoming, hasArrived: true };
         return { arrived: incoming };
       }
-      if (kind !== 'more') return this.endTransfer(kind === 'newer' ? 'unreadable' : kind);
+      if (kind !== 'inProgress') return this.endTransfer(kind === 'newerFormat' ? 'unreadable' : kind);
     }
     return undefined;
   }

@@ -195,7 +195,7 @@ export class SnapshotSender {
   } {
     const parts: { readonly to: NodeId; readonly part: SnapshotPart }[] = [];
     const endedTransfers: EndedTransfer[] = [];
-    for (const source of this.#sources.values()) source.isVerified ||= source.reader.check();
+    for (const source of this.#sources.values()) source.isVerified ||= source.reader.verifyNext();
     for (const [peer, outgoing] of this.#transfers) {
       if (!isNeeded(peer, outgoing.term)) {
         this.#transfers.delete(peer);

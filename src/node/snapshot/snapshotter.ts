@@ -152,7 +152,8 @@ export class Snapshotter {
       if (!this.#isBusy) quota.markResumed();
       else if (!isPausing && !this.#isUrgent && env.nowMs() > startMs)
         this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - startMs);
-      hasMoreWork = checkpoints.engine.work() || (this.#isBusy && this.#pauseUntilMs === undefined);
+      hasMoreWork =
+        checkpoints.engine.doBackgroundWork() || (this.#isBusy && this.#pauseUntilMs === undefined);
     });
     if (!hasSucceeded) this.abort();
     if (hasMoreWork) env.wake();

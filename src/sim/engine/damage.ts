@@ -106,5 +106,5 @@ function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly 
 /** Returns the offset up to which the records of the last segment prove that its bytes were durable. */
 function findDurableEnd(bytes: Uint8Array, segmentNumber: number): number {
   if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, segmentNumber)) return 0;
-  return scanSegment(bytes, segmentNumber).proven;
+  return scanSegment(bytes, segmentNumber).durableOffset;
 }

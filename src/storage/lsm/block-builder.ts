@@ -2,7 +2,13 @@
 import { writeLatin1 } from '../../lib/bytes.ts';
 import { assert } from '../../lib/assert.ts';
 import type { Version } from '../version-engine.ts';
-import { FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
+import {
+  ENTRY_FLAGS,
+  RESTART_INTERVAL,
+  type BlockKind,
+  TRAILER_BYTES,
+  computeBlockChecksum,
+} from './block.ts';
 
 /** An upper bound for the size of an entry besides its key and value. */
 const ENTRY_OVERHEAD_BYTES_MAX = 80;
@@ -13,7 +19,7 @@ export class BlockBuilder {
   #bytes: Uint8Array;
   #view: DataView;
   #length = 0;
-  #restarts: number[] = [];
+  #restartOffsets: number[] = [];
   #entriesSinceRestart = 0;
   #previousKey = '';
 
@@ -30,31 +36,31 @@ export class BlockBuilder {
 
   /** The size that the block would have if it were sealed now. */
   get bytes(): number {
-    return this.#length + 4 * this.#restarts.length + 4 + TRAILER_BYTES;
+    return this.#length + 4 * this.#restartOffsets.length + 4 + TRAILER_BYTES;
   }
 
   /** Adds an entry of a data block. */
   add(version: Version): void {
     const { revision, sub, created, lease, value } = version;
     const isTombstone = version.version === 0;
-    const isFirst = version.version === 1 && created === revision;
+    const isFirstPut = version.version === 1 && created === revision;
     let flags = 0;
-    let tail = measureVarint(revision) + 1 + value.length;
-    if (isTombstone) flags |= FLAGS.tombstone;
-    else if (isFirst) flags |= FLAGS.first;
-    else tail += measureVarint(created) + measureVarint(version.version);
+    let tailBytes = measureVarint(revision) + 1 + value.length;
+    if (isTombstone) flags |= ENTRY_FLAGS.tombstone;
+    else if (isFirstPut) flags |= ENTRY_FLAGS.firstPut;
+    else tailBytes += measureVarint(created) + measureVarint(version.version);
     if (sub !== 0) {
-      flags |= FLAGS.sub;
-      tail += measureVarint(sub);
+      flags |= ENTRY_FLAGS.sub;
+      tailBytes += measureVarint(sub);
     }
     if (lease !== 0n) {
-      flags |= FLAGS.lease;
-      tail += 8;
+      flags |= ENTRY_FLAGS.lease;
+      tailBytes += 8;
     }
-    this.#beginEntry(version.key, tail);
+    this.#beginEntry(version.key, tailBytes);
     this.#writeVarint(revision);
     this.#bytes[this.#length++] = flags;
-    if (!isTombstone && !isFirst) {
+    if (!isTombstone && !isFirstPut) {
       this.#writeVarint(created);
       this.#writeVarint(version.version);
     }
@@ -78,47 +84,54 @@ export class BlockBuilder {
   /**
    * Finishes the block, which will be written at `offset` of the file, and resets the builder for the next block.
    *
-   * @returns a view that the next {@link add} overwrites
+   * @returns a view of the builder's buffer, which the next {@link add} overwrites
    */
   seal(kind: BlockKind, offset: number): Uint8Array {
     assert(this.#length > 0, 'Cannot seal an empty block');
-    const total = this.bytes;
-    this.#ensureCapacity(total);
-    for (const restart of this.#restarts) {
-      this.#view.setUint32(this.#length, restart, true);
+    const totalBytes = this.bytes;
+    this.#ensureCapacity(totalBytes);
+    for (const restartOffset of this.#restartOffsets) {
+      this.#view.setUint32(this.#length, restartOffset, true);
       this.#length += 4;
     }
-    this.#view.setUint32(this.#length, this.#restarts.length, true);
+    this.#view.setUint32(this.#length, this.#restartOffsets.length, true);
     this.#bytes[this.#length + 4] = kind;
-    this.#view.setUint32(total - 4, computeBlockChecksum(this.#bytes, 0, total - 4, offset), true);
+    this.#view.setUint32(totalBytes - 4, computeBlockChecksum(this.#bytes, 0, totalBytes - 4, offset), true);
     this.#length = 0;
-    this.#restarts = [];
+    this.#restartOffsets = [];
     this.#entriesSinceRestart = 0;
     this.#previousKey = '';
-    return this.#bytes.subarray(0, total);
+    return this.#bytes.subarray(0, totalBytes);
   }
 
-  /** Writes the part of an entry before its tail. The key is stored without the prefix that it shares with the previous key. */
+  /**
+   * Writes the lengths and the key of an entry, which its tail must follow. The key is stored without the prefix that it shares
+   * with the previous key.
+   */
   #beginEntry(key: string, tailBytes: number): void {
     this.#ensureCapacity(this.#length + key.length + tailBytes + ENTRY_OVERHEAD_BYTES_MAX);
-    let shared = 0;
-    if (this.#restarts.length === 0 || this.#entriesSinceRestart === this.#restartInterval) {
-      this.#restarts.push(this.#length);
+    let sharedLength = 0;
+    if (this.#restartOffsets.length === 0 || this.#entriesSinceRestart === this.#restartInterval) {
+      this.#restartOffsets.push(this.#length);
       this.#entriesSinceRestart = 0;
     } else {
-      const previous = this.#previousKey;
-      const sharedMax = Math.min(previous.length, key.length);
-      while (shared < sharedMax && previous.charCodeAt(shared) === key.charCodeAt(shared)) shared++;
+      const previousKey = this.#previousKey;
+      const sharedMax = Math.min(previousKey.length, key.length);
+      while (
+        sharedLength < sharedMax &&
+        previousKey.charCodeAt(sharedLength) === key.charCodeAt(sharedLength)
+      )
+        sharedLength++;
     }
     this.#entriesSinceRestart++;
     this.#previousKey = key;
-    this.#writeVarint(shared);
-    this.#writeVarint(key.length - shared);
+    this.#writeVarint(sharedLength);
+    this.#writeVarint(key.length - sharedLength);
     this.#writeVarint(tailBytes);
     const bytes = this.#bytes;
     let position = this.#length;
     let combinedBits = 0;
-    for (let i = shared; i < key.length; i++) {
+    for (let i = sharedLength; i < key.length; i++) {
       const code = key.charCodeAt(i);
       combinedBits |= code;
       bytes[position++] = code;
@@ -130,21 +143,21 @@ export class BlockBuilder {
   #writeVarint(value: number): void {
     const bytes = this.#bytes;
     let position = this.#length;
-    let rest = value;
-    while (rest >= 0x80) {
-      bytes[position++] = (rest % 0x80) | 0x80;
-      rest = Math.floor(rest / 0x80);
+    let remainder = value;
+    while (remainder >= 0x80) {
+      bytes[position++] = (remainder % 0x80) | 0x80;
+      remainder = Math.floor(remainder / 0x80);
     }
-    bytes[position++] = rest;
+    bytes[position++] = remainder;
     this.#length = position;
   }
 
   #ensureCapacity(bytes: number): void {
     if (bytes <= this.#bytes.length) return;
-    const larger = new Uint8Array(Math.max(bytes, this.#bytes.length * 2));
-    larger.set(this.#bytes.subarray(0, this.#length));
-    this.#bytes = larger;
-    this.#view = new DataView(larger.buffer);
+    const largerBuffer = new Uint8Array(Math.max(bytes, this.#bytes.length * 2));
+    largerBuffer.set(this.#bytes.subarray(0, this.#length));
+    this.#bytes = largerBuffer;
+    this.#view = new DataView(largerBuffer.buffer);
   }
 }
 

@@ -7,30 +7,30 @@ import { assert, at } from '../../lib/assert.ts';
 import type { Block } from './block.ts';
 
 /** The memory overhead of a cache entry, in addition to its block. */
-const ENTRY_BYTES = 200;
+const ENTRY_OVERHEAD_BYTES = 200;
 
 /**
- * Buffers up to this size are reused for the next block. They are allocated in multiples of `MEMORY_UNIT_BYTES`, so that their
+ * Buffers up to this size are reused for the next block. They are allocated in multiples of `BUFFER_UNIT_BYTES`, so that their
  * sizes often match. Allocating a buffer for every block would cost more than reading the block, since memory outside the heap
  * triggers garbage collections.
  */
 const RECYCLED_BYTES_MAX = 64 * 1024;
-const MEMORY_UNIT_BYTES = 1024;
+const BUFFER_UNIT_BYTES = 1024;
 
 interface CachedBlock {
   readonly block: Block;
-  readonly memory: Uint8Array | undefined;
+  readonly buffer: Uint8Array | undefined;
   readonly bytes: number;
   readonly slots: CacheSlots;
-  readonly ordinal: number;
+  readonly blockNumber: number;
   /** The index of this entry in the clock array. */
   position: number;
-  isUsed: boolean;
+  isRecentlyUsed: boolean;
 }
 
 /** Keeps the cache within its limit, and chooses the blocks to evict. */
 export class BlockCache {
-  bytes: number = 0;
+  usedBytes: number = 0;
   readonly #bytesMax: number;
   readonly #clock: CachedBlock[] = [];
   #hand = 0;
@@ -46,37 +46,37 @@ export class BlockCache {
    * @returns a buffer for the block, to be passed to {@link CacheSlots.set}; undefined if the caller must allocate one
    */
   allocate(bytes: number): Uint8Array | undefined {
-    const capacity = Math.ceil(bytes / MEMORY_UNIT_BYTES) * MEMORY_UNIT_BYTES;
-    if (capacity > RECYCLED_BYTES_MAX || capacity + ENTRY_BYTES > this.#bytesMax) return undefined;
-    let memory: Uint8Array | undefined;
-    while (this.bytes + capacity + ENTRY_BYTES > this.#bytesMax) {
-      const evicted = this.#evict();
-      if (evicted?.length === capacity) memory = evicted;
+    const capacity = Math.ceil(bytes / BUFFER_UNIT_BYTES) * BUFFER_UNIT_BYTES;
+    if (capacity > RECYCLED_BYTES_MAX || capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) return undefined;
+    let buffer: Uint8Array | undefined;
+    while (this.usedBytes + capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) {
+      const evictedBuffer = this.#evict();
+      if (evictedBuffer?.length === capacity) buffer = evictedBuffer;
     }
-    return memory ?? new Uint8Array(capacity);
+    return buffer ?? new Uint8Array(capacity);
   }
 
   /** Adds a block, evicting others if needed. Returns undefined if the block is too large. Only {@link CacheSlots} calls this. */
   insert(
     slots: CacheSlots,
-    ordinal: number,
+    blockNumber: number,
     block: Block,
-    memory: Uint8Array | undefined,
+    buffer: Uint8Array | undefined,
   ): CachedBlock | undefined {
-    const bytes = (memory?.length ?? block.bytes) + ENTRY_BYTES;
+    const bytes = (buffer?.length ?? block.bytes) + ENTRY_OVERHEAD_BYTES;
     if (bytes > this.#bytesMax) return undefined;
-    while (this.bytes + bytes > this.#bytesMax) this.#evict();
+    while (this.usedBytes + bytes > this.#bytesMax) this.#evict();
     const entry: CachedBlock = {
       block,
-      memory,
+      buffer,
       bytes,
       slots,
-      ordinal,
+      blockNumber,
       position: this.#clock.length,
-      isUsed: false,
+      isRecentlyUsed: false,
     };
     this.#clock.push(entry);
-    this.bytes += bytes;
+    this.usedBytes += bytes;
     return entry;
   }
 
@@ -86,7 +86,7 @@ export class BlockCache {
     this.#clock[entry.position] = last;
     last.position = entry.position;
     this.#clock.pop();
-    this.bytes -= entry.bytes;
+    this.usedBytes -= entry.bytes;
   }
 
   /** Evicts one block, and returns its buffer if that can be reused. */
@@ -95,12 +95,12 @@ export class BlockCache {
     for (;;) {
       if (this.#hand >= this.#clock.length) this.#hand = 0;
       const entry = at(this.#clock, this.#hand);
-      if (!entry.isUsed) {
-        entry.slots.forget(entry.ordinal);
+      if (!entry.isRecentlyUsed) {
+        entry.slots.handleEviction(entry.blockNumber);
         this.remove(entry);
-        return entry.memory;
+        return entry.buffer;
       }
-      entry.isUsed = false;
+      entry.isRecentlyUsed = false;
       this.#hand++;
     }
   }
@@ -116,23 +116,22 @@ export class CacheSlots {
   }
 
   /** Returns a cached block, and marks it as recently used. */
-  get(ordinal: number): Block | undefined {
-    const entry = this.#entries[ordinal];
+  get(blockNumber: number): Block | undefined {
+    const entry = this.#entries[blockNumber];
     if (entry === undefined) return undefined;
-    entry.isUsed = true;
+    entry.isRecentlyUsed = true;
     return entry.block;
   }
 
-  /** Caches a block, if it fits. `memory` is the result of {@link BlockCache.allocate}. */
-  set(ordinal: number, block: Block, memory: Uint8Array | undefined): void {
-    assert(this.#entries[ordinal] === undefined, 'The block is already cached');
-    while (this.#entries.length <= ordinal) this.#entries.push(undefined);
-    this.#entries[ordinal] = this.#cache.insert(this, ordinal, block, memory);
+  /** Caches a block, if it fits. `buffer` is the result of {@link BlockCache.allocate}. */
+  set(blockNumber: number, block: Block, buffer: Uint8Array | undefined): void {
+    assert(this.#entries[blockNumber] === undefined, 'The block is already cached');
+    while (this.#entries.length <= blockNumber) this.#entries.push(undefined);
+    this.#entries[blockNumber] = this.#cache.insert(this, blockNumber, block, buffer);
   }
 
-  /** {@link BlockCache} calls this when it evicts the block. */
-  forget(ordinal: number): void {
-    this.#entries[ordinal] = undefined;
+  handleEviction(blockNumber: number): void {
+    this.#entries[blockNumber] = undefined;
   }
 
   clear(): void {

@@ -18,9 +18,10 @@ export const BLOCK_KINDS = { data: 1, filter: 2, index: 3, properties: 4 } as co
 
 export type BlockKind = (typeof BLOCK_KINDS)[keyof typeof BLOCK_KINDS];
 
-export const FLAGS = { tombstone: 1, first: 2, sub: 4, lease: 8 } as const;
+/** The flags of an entry in a data block. `sub` and `lease` say that the entry has that field. */
+export const ENTRY_FLAGS = { tombstone: 1, firstPut: 2, sub: 4, lease: 8 } as const;
 
-const ALL_FLAGS = FLAGS.tombstone | FLAGS.first | FLAGS.sub | FLAGS.lease;
+const ALL_FLAGS = ENTRY_FLAGS.tombstone | ENTRY_FLAGS.firstPut | ENTRY_FLAGS.sub | ENTRY_FLAGS.lease;
 
 /** Computes the checksum of a block. It covers the block's offset in the file, so that a misplaced block is invalid. */
 export function computeBlockChecksum(bytes: Uint8Array, start: number, end: number, offset: number): number {
@@ -38,7 +39,7 @@ export function createCorruptionError(path: string, offset: number, reason: stri
 }
 
 /** Verifies the trailer of a block, and returns the content as a view of `bytes`. Throws {@link CorruptionError}. */
-export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
+export function unwrapBlock(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
   const length = bytes.length;
   if (length < TRAILER_BYTES) throw createDamageError(path, offset, `the block has only ${length} bytes`);
   const expected = readUint32(bytes, length - 4);
@@ -50,11 +51,13 @@ export function openBlock(bytes: Uint8Array, kind: BlockKind, path: string, offs
       `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`,
     );
   }
-  const found = bytes[length - TRAILER_BYTES];
-  if (found !== kind) throw createCorruptionError(path, offset, `block of kind ${found}, expected ${kind}`);
+  const actualKind = bytes[length - TRAILER_BYTES];
+  if (actualKind !== kind)
+    throw createCorruptionError(path, offset, `block of kind ${actualKind}, expected ${kind}`);
   return bytes.subarray(0, length - TRAILER_BYTES);
 }
 
+/** The location of a block in its table file. */
 export interface BlockHandle {
   readonly offset: number;
   readonly bytes: number;
@@ -67,8 +70,8 @@ export interface BlockHandle {
 let scratch = Buffer.alloc(4096);
 
 /**
- * A data or index block. It is valid only until the next block is read, because the cache may reuse its memory. An interval is
- * the sequence of entries from one restart point to the next.
+ * A data or index block. It is valid only until the next block is read, because the cache may reuse its memory. In this class, an
+ * interval is the sequence of entries from one restart point to the next.
  */
 export class Block {
   readonly #bytes: Uint8Array;
@@ -100,13 +103,13 @@ export class Block {
    * @param prefixLength the length of a prefix that `key` shares with all keys of this block
    */
   get(key: string, revision: number, prefixLength: number): Version | undefined {
-    const bound = this.lowerBound(key, revision, prefixLength);
-    if (bound > 0) {
-      const found = this.#find(bound - 1, key, revision);
-      if (found !== undefined) return found;
+    const nextInterval = this.lowerBound(key, revision, prefixLength);
+    if (nextInterval > 0) {
+      const version = this.#findInInterval(nextInterval - 1, key, revision);
+      if (version !== undefined) return version;
     }
-    // All entries of that interval come before the wanted one, which can only be the first of the next interval.
-    return bound < this.restartCount ? this.#readFirstVersion(bound, key) : undefined;
+    // All entries of the searched interval come before (key, revision), so only the first entry of the next interval can match.
+    return nextInterval < this.restartCount ? this.#readFirstVersion(nextInterval, key) : undefined;
   }
 
   /** Returns the number of intervals that begin before (key, revision), using a binary search in [from, to). */
@@ -121,7 +124,7 @@ export class Block {
     let high = to;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#isBefore(middle, key, revision, prefixLength)) low = middle + 1;
+      if (this.#beginsBefore(middle, key, revision, prefixLength)) low = middle + 1;
       else high = middle;
     }
     return low;
@@ -132,62 +135,64 @@ export class Block {
     return Math.max(0, this.lowerBound(start, Number.MAX_SAFE_INTEGER, 0) - 1);
   }
 
-  /** Decodes the versions in the intervals from `first` to `last`, inclusive. */
-  decodeVersions(first = 0, last: number = this.restartCount - 1): readonly Version[] {
-    const end = this.#readIntervalEnd(last);
-    const starts: number[] = [];
-    const lengths: number[] = [];
-    const tails: number[] = [];
-    let entry = this.#readRestartOffset(first);
+  /** Decodes the versions in the intervals from `firstInterval` to `lastInterval`, inclusive. */
+  decodeVersions(firstInterval = 0, lastInterval: number = this.restartCount - 1): readonly Version[] {
+    const end = this.#readIntervalEnd(lastInterval);
+    const keyStarts: number[] = [];
+    const keyLengths: number[] = [];
+    const tailBounds: number[] = [];
+    let entryOffset = this.#readRestartOffset(firstInterval);
     let keyStart = 0;
     let keyLength = 0;
     let scratchLength = 0;
-    while (entry < end) {
-      this.#position = entry;
-      const shared = this.#readVarint();
-      const unshared = this.#readVarint();
-      const tail = this.#readVarint();
-      const suffix = this.#position;
-      const next = suffix + unshared + tail;
-      if (!(next <= end) || shared > keyLength) throw this.#createError(entry, 'an entry is out of bounds');
-      if (unshared > 0 || shared < keyLength || tails.length === 0) {
-        if (scratchLength + shared + unshared > scratch.length)
-          growScratch(scratchLength + shared + unshared);
-        const keys = scratch;
-        for (let i = 0; i < shared; i++) keys[scratchLength + i] = keys[keyStart + i] ?? 0;
-        for (let i = 0; i < unshared; i++) keys[scratchLength + shared + i] = this.#bytes[suffix + i] ?? 0;
+    while (entryOffset < end) {
+      this.#position = entryOffset;
+      const sharedLength = this.#readVarint();
+      const suffixLength = this.#readVarint();
+      const tailLength = this.#readVarint();
+      const suffixOffset = this.#position;
+      const nextOffset = suffixOffset + suffixLength + tailLength;
+      if (!(nextOffset <= end) || sharedLength > keyLength)
+        throw this.#createError(entryOffset, 'an entry is out of bounds');
+      if (suffixLength > 0 || sharedLength < keyLength || tailBounds.length === 0) {
+        if (scratchLength + sharedLength + suffixLength > scratch.length)
+          growScratch(scratchLength + sharedLength + suffixLength);
+        const keyBytes = scratch;
+        for (let i = 0; i < sharedLength; i++) keyBytes[scratchLength + i] = keyBytes[keyStart + i] ?? 0;
+        for (let i = 0; i < suffixLength; i++)
+          keyBytes[scratchLength + sharedLength + i] = this.#bytes[suffixOffset + i] ?? 0;
         keyStart = scratchLength;
-        keyLength = shared + unshared;
+        keyLength = sharedLength + suffixLength;
         scratchLength += keyLength;
       }
-      starts.push(keyStart);
-      lengths.push(keyLength);
-      tails.push(suffix + unshared, next);
-      entry = next;
+      keyStarts.push(keyStart);
+      keyLengths.push(keyLength);
+      tailBounds.push(suffixOffset + suffixLength, nextOffset);
+      entryOffset = nextOffset;
     }
     const text = scratch.toString('latin1', 0, scratchLength);
-    return starts.map((start, i) => {
-      const key = text.slice(start, start + (lengths[i] ?? 0));
-      return this.#decodeVersion(key, tails[2 * i] ?? 0, tails[2 * i + 1] ?? 0);
+    return keyStarts.map((start, i) => {
+      const key = text.slice(start, start + (keyLengths[i] ?? 0));
+      return this.#decodeVersion(key, tailBounds[2 * i] ?? 0, tailBounds[2 * i + 1] ?? 0);
     });
   }
 
   /** Returns the first key of an interval. */
-  readFirstKey(restart: number): string {
-    const length = this.#seekFirstKey(restart);
+  readFirstKey(interval: number): string {
+    const length = this.#seekFirstKey(interval);
     return toLatin1(this.#bytes.subarray(this.#position, this.#position + length));
   }
 
   /** Decodes the handles of an index block, in order. */
-  handles(): readonly BlockHandle[] {
+  decodeHandles(): readonly BlockHandle[] {
     const handles: BlockHandle[] = [];
-    for (let restart = 0; restart < this.restartCount; restart++) {
-      const firstKeyLength = this.#seekFirstKey(restart);
+    for (let interval = 0; interval < this.restartCount; interval++) {
+      const firstKeyLength = this.#seekFirstKey(interval);
       this.#position += firstKeyLength;
       this.#readVarint();
       const offset = this.#readVarint();
       const bytes = this.#readVarint();
-      if (this.#position !== this.#readIntervalEnd(restart))
+      if (this.#position !== this.#readIntervalEnd(interval))
         throw this.#createError(this.#position, 'an entry is out of bounds');
       handles.push({ offset, bytes });
     }
@@ -195,64 +200,66 @@ export class Block {
   }
 
   /** Searches one interval, whose first entry comes before (key, revision). */
-  #find(restart: number, key: string, revision: number): Version | undefined {
+  #findInInterval(interval: number, key: string, revision: number): Version | undefined {
     const bytes = this.#bytes;
-    const end = this.#readIntervalEnd(restart);
-    let entry = this.#readRestartOffset(restart);
+    const end = this.#readIntervalEnd(interval);
+    let entryOffset = this.#readRestartOffset(interval);
     /*
-     * `matched` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An entry that
+     * `matchedLength` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An entry that
      * shares a longer prefix with the previous entry also sorts before `key`, and one that shares a shorter prefix sorts after
-     * it. Only an entry that shares exactly `matched` bytes must be compared.
+     * it. Only an entry that shares exactly `matchedLength` bytes must be compared.
      */
-    let matched = 0;
-    while (entry < end) {
-      this.#position = entry;
-      const shared = this.#readVarint();
-      const unshared = this.#readVarint();
-      const tail = this.#readVarint();
-      const suffix = this.#position;
-      const next = suffix + unshared + tail;
-      if (!(next <= end)) throw this.#createError(entry, 'an entry is out of bounds');
-      if (shared < matched) return undefined;
-      if (shared === matched) {
-        const lengthMax = Math.min(unshared, key.length - matched);
+    let matchedLength = 0;
+    while (entryOffset < end) {
+      this.#position = entryOffset;
+      const sharedLength = this.#readVarint();
+      const suffixLength = this.#readVarint();
+      const tailLength = this.#readVarint();
+      const suffixOffset = this.#position;
+      const nextOffset = suffixOffset + suffixLength + tailLength;
+      if (!(nextOffset <= end)) throw this.#createError(entryOffset, 'an entry is out of bounds');
+      if (sharedLength < matchedLength) return undefined;
+      if (sharedLength === matchedLength) {
+        const lengthMax = Math.min(suffixLength, key.length - matchedLength);
         let i = 0;
-        while (i < lengthMax && bytes[suffix + i] === key.charCodeAt(matched + i)) i++;
-        matched += i;
-        if (i < unshared) {
-          if (matched === key.length || (bytes[suffix + i] ?? 0) > key.charCodeAt(matched)) return undefined;
-        } else if (matched === key.length) {
-          this.#position = suffix + unshared;
-          if (this.#readVarint() <= revision) return this.#decodeVersion(key, suffix + unshared, next);
+        while (i < lengthMax && bytes[suffixOffset + i] === key.charCodeAt(matchedLength + i)) i++;
+        matchedLength += i;
+        if (i < suffixLength) {
+          if (matchedLength === key.length || (bytes[suffixOffset + i] ?? 0) > key.charCodeAt(matchedLength))
+            return undefined;
+        } else if (matchedLength === key.length) {
+          this.#position = suffixOffset + suffixLength;
+          if (this.#readVarint() <= revision)
+            return this.#decodeVersion(key, suffixOffset + suffixLength, nextOffset);
         }
       }
-      entry = next;
+      entryOffset = nextOffset;
     }
     return undefined;
   }
 
   /** Returns the first version of an interval, if it belongs to `key`. */
-  #readFirstVersion(restart: number, key: string): Version | undefined {
-    const length = this.#seekFirstKey(restart);
-    if (length !== key.length || this.#compare(this.#position, length, key, 0) !== 0) return undefined;
-    const tail = this.#position + length;
-    this.#position = this.#readRestartOffset(restart);
+  #readFirstVersion(interval: number, key: string): Version | undefined {
+    const length = this.#seekFirstKey(interval);
+    if (length !== key.length || this.#compareKeyAt(this.#position, length, key, 0) !== 0) return undefined;
+    const tailOffset = this.#position + length;
+    this.#position = this.#readRestartOffset(interval);
     this.#readVarint();
     this.#readVarint();
-    return this.#decodeVersion(key, tail, tail + this.#readVarint());
+    return this.#decodeVersion(key, tailOffset, tailOffset + this.#readVarint());
   }
 
-  #isBefore(restart: number, key: string, revision: number, prefixLength: number): boolean {
-    const length = this.#seekFirstKey(restart);
+  #beginsBefore(interval: number, key: string, revision: number, prefixLength: number): boolean {
+    const length = this.#seekFirstKey(interval);
     const start = this.#position;
-    const order = this.#compare(start, length, key, prefixLength);
+    const order = this.#compareKeyAt(start, length, key, prefixLength);
     if (order !== 0) return order < 0;
     this.#position = start + length;
     return this.#readVarint() > revision;
   }
 
   /** Compares the key at `start` with `key`, from character `prefixLength` on. */
-  #compare(start: number, length: number, key: string, prefixLength: number): number {
+  #compareKeyAt(start: number, length: number, key: string, prefixLength: number): number {
     const bytes = this.#bytes;
     const lengthMax = Math.min(length, key.length);
     for (let i = prefixLength; i < lengthMax; i++) {
@@ -263,14 +270,14 @@ export class Block {
   }
 
   /** Moves `#position` to the first key of an interval, and returns the length of that key. */
-  #seekFirstKey(restart: number): number {
-    const entry = this.#readRestartOffset(restart);
-    this.#position = entry;
-    const shared = this.#readVarint();
+  #seekFirstKey(interval: number): number {
+    const entryOffset = this.#readRestartOffset(interval);
+    this.#position = entryOffset;
+    const sharedLength = this.#readVarint();
     const length = this.#readVarint();
-    const tail = this.#readVarint();
-    if (shared !== 0 || !(this.#position + length + tail <= this.#entriesEnd)) {
-      throw this.#createError(entry, 'an entry is out of bounds');
+    const tailLength = this.#readVarint();
+    if (sharedLength !== 0 || !(this.#position + length + tailLength <= this.#entriesEnd)) {
+      throw this.#createError(entryOffset, 'an entry is out of bounds');
     }
     return length;
   }
@@ -283,16 +290,16 @@ export class Block {
     const flags = bytes[this.#position++] ?? 0;
     let created = 0;
     let version = 0;
-    if ((flags & FLAGS.first) !== 0) {
+    if ((flags & ENTRY_FLAGS.firstPut) !== 0) {
       created = revision;
       version = 1;
-    } else if ((flags & FLAGS.tombstone) === 0) {
+    } else if ((flags & ENTRY_FLAGS.tombstone) === 0) {
       created = this.#readVarint();
       version = this.#readVarint();
     }
-    const sub = (flags & FLAGS.sub) === 0 ? 0 : this.#readVarint();
+    const sub = (flags & ENTRY_FLAGS.sub) === 0 ? 0 : this.#readVarint();
     let lease = 0n;
-    if ((flags & FLAGS.lease) !== 0) {
+    if ((flags & ENTRY_FLAGS.lease) !== 0) {
       lease = readInt64(bytes, this.#position);
       this.#position += 8;
     }
@@ -308,11 +315,11 @@ export class Block {
     return start;
   }
 
-  #readIntervalEnd(restart: number): number {
-    return restart + 1 < this.restartCount ? this.#readRestartOffset(restart + 1) : this.#entriesEnd;
+  #readIntervalEnd(interval: number): number {
+    return interval + 1 < this.restartCount ? this.#readRestartOffset(interval + 1) : this.#entriesEnd;
   }
 
-  /** Reads a varint. After the end of the block it reads zeros; callers check the position. */
+  /** Reads a varint. Past the end of the block it reads zeros, so callers must check the position afterwards. */
   #readVarint(): number {
     const bytes = this.#bytes;
     let byte = bytes[this.#position++] ?? 0;

@@ -1,12 +1,12 @@
 /**
- * Bloom filters (Bloom 1970): each table has one, which excludes most keys that are not in the table. All bits of a key
+ * Bloom filters (Bloom 1970): each table has one, which rules out most keys that are not in the table. All bits of a key
  * are in one line of 64 bytes, so that a lookup touches one line of the processor's cache ("Cache-, Hash- and Space-Efficient
- * Bloom Filters", Putze, Sanders and Singler 2007), for slightly more false positives.
+ * Bloom Filters", Putze, Sanders and Singler 2007). The price is slightly more false positives.
  *
- *   bytes 0..n-2   lines of 64 bytes, in each 512 bits, the lowest of a byte first
+ *   bytes 0..n-2   lines of 64 bytes (512 bits), least significant bit first
  *   byte  n-1      how many bits each key sets, 1..30
  *
- * An empty filter contains all keys. The hash is part of the format, and never changes within a format version.
+ * An empty filter matches every key. The hash is part of the format, and never changes within a format version.
  */
 import { assert, at } from '../../lib/assert.ts';
 
@@ -42,7 +42,7 @@ function hashKey(key: string): void {
 export class BloomBuilder {
   readonly #bitsPerKey: number;
   #hashes = new Uint32Array(1024);
-  #length = 0;
+  #hashCount = 0;
 
   /** @param bitsPerKey 10 for about 1% false positives; 0 for an empty filter */
   constructor(bitsPerKey: number) {
@@ -51,35 +51,37 @@ export class BloomBuilder {
   }
 
   get bytes(): number {
-    return this.#bitsPerKey === 0 ? 0 : Math.ceil((this.#length / 2) * (this.#bitsPerKey / 8)) + LINE_BYTES;
+    return this.#bitsPerKey === 0
+      ? 0
+      : Math.ceil((this.#hashCount / 2) * (this.#bitsPerKey / 8)) + LINE_BYTES;
   }
 
   /** Adds a key. Duplicates only waste space. */
   add(key: string): void {
     if (this.#bitsPerKey === 0) return;
-    if (this.#length === this.#hashes.length) {
-      const larger = new Uint32Array(this.#length * 2);
+    if (this.#hashCount === this.#hashes.length) {
+      const larger = new Uint32Array(this.#hashCount * 2);
       larger.set(this.#hashes);
       this.#hashes = larger;
     }
     hashKey(key);
-    this.#hashes[this.#length] = lineHash;
-    this.#hashes[this.#length + 1] = probeHash;
-    this.#length += 2;
+    this.#hashes[this.#hashCount] = lineHash;
+    this.#hashes[this.#hashCount + 1] = probeHash;
+    this.#hashCount += 2;
   }
 
   finish(): Uint8Array {
     if (this.#bitsPerKey === 0) return new Uint8Array(0);
-    const lines = Math.max(1, Math.ceil(((this.#length / 2) * this.#bitsPerKey) / (LINE_BYTES * 8)));
-    const probes = Math.min(PROBES_MAX, Math.max(1, Math.round(this.#bitsPerKey * PROBES_PER_BIT)));
-    const filter = new Uint8Array(lines * LINE_BYTES + 1);
-    filter[filter.length - 1] = probes;
-    for (let i = 0; i < this.#length; i += 2) {
-      const start = (at(this.#hashes, i) % lines) * LINE_BYTES;
+    const lineCount = Math.max(1, Math.ceil(((this.#hashCount / 2) * this.#bitsPerKey) / (LINE_BYTES * 8)));
+    const probeCount = Math.min(PROBES_MAX, Math.max(1, Math.round(this.#bitsPerKey * PROBES_PER_BIT)));
+    const filter = new Uint8Array(lineCount * LINE_BYTES + 1);
+    filter[filter.length - 1] = probeCount;
+    for (let i = 0; i < this.#hashCount; i += 2) {
+      const start = (at(this.#hashes, i) % lineCount) * LINE_BYTES;
       let bits = at(this.#hashes, i + 1);
-      for (let probe = 0; probe < probes; probe++) {
-        const byte = start + (bits >>> 26);
-        filter[byte] = (filter[byte] ?? 0) | (1 << ((bits >>> 23) & 7));
+      for (let probe = 0; probe < probeCount; probe++) {
+        const byteIndex = start + (bits >>> 26);
+        filter[byteIndex] = (filter[byteIndex] ?? 0) | (1 << ((bits >>> 23) & 7));
         bits = Math.imul(bits, GOLDEN_RATIO_MULTIPLIER);
       }
     }
@@ -87,24 +89,26 @@ export class BloomBuilder {
   }
 }
 
-/** Returns whether the bytes are a well-formed filter. */
-export function isFilter(filter: Uint8Array): boolean {
+export function isValidFilter(filter: Uint8Array): boolean {
   if (filter.length === 0) return true;
-  const probes = filter[filter.length - 1] ?? 0;
+  const probeCount = filter[filter.length - 1] ?? 0;
   return (
-    filter.length > LINE_BYTES && filter.length % LINE_BYTES === 1 && probes >= 1 && probes <= PROBES_MAX
+    filter.length > LINE_BYTES &&
+    filter.length % LINE_BYTES === 1 &&
+    probeCount >= 1 &&
+    probeCount <= PROBES_MAX
   );
 }
 
 /** Returns whether a key may have been added. At ten bits per key, about 1% of absent keys are false positives. */
 export function mayContain(filter: Uint8Array, key: string): boolean {
-  const last = filter.length - 1;
-  if (last <= 0) return true;
+  const lastIndex = filter.length - 1;
+  if (lastIndex <= 0) return true;
   hashKey(key);
-  const start = (lineHash % (last / LINE_BYTES)) * LINE_BYTES;
-  const probes = filter[last] ?? 0;
+  const start = (lineHash % (lastIndex / LINE_BYTES)) * LINE_BYTES;
+  const probeCount = filter[lastIndex] ?? 0;
   let bits = probeHash;
-  for (let probe = 0; probe < probes; probe++) {
+  for (let probe = 0; probe < probeCount; probe++) {
     if (((filter[start + (bits >>> 26)] ?? 0) & (1 << ((bits >>> 23) & 7))) === 0) return false;
     bits = Math.imul(bits, GOLDEN_RATIO_MULTIPLIER);
   }

@@ -5,11 +5,11 @@
  *   0       8     "OXIDECKP"
  *   8       4     format, u32; all integers are little-endian
  *   12      4     length n of the JSON
- *   16      4     CRC-32 of the 16 bytes before and of the JSON
+ *   16      4     CRC-32 of the preceding 16 bytes and of the JSON
  *   20      n     JSON: position, size and checksum of the state file, tables with their levels
  *   20+n          the state file, then the tables in the order of the header
  *
- * The checksum of the whole stream can be computed from the header alone. The receiver gives the files its own numbers.
+ * The checksum of the whole stream can be computed from the header alone. The receiver assigns its own file numbers.
  */
 import { describeNewerFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
@@ -19,9 +19,9 @@ import { type Validator, tryValidate, expectNatural, parseJson, expectFields } f
 import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
-import { hex32 } from '../wal/record.ts';
+import { formatHex32 } from '../wal/record.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
-import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, editLevels } from './levels.ts';
+import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
 /** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
@@ -55,7 +55,7 @@ const HEADER_VALIDATOR: Validator<StreamHeader> = expectFields({
   tables: TABLES_VALIDATOR,
 });
 
-export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' | 'newer' }>;
+export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' | 'newerFormat' }>;
 
 /** Builds and encodes the header for the checkpoint of a tree. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
@@ -83,9 +83,9 @@ export function listStreamFiles(header: StreamHeader): readonly StreamFile[] {
 
 /** Computes the CRC-32 of a whole stream from the checksums of its files, without reading them. */
 export function computeStreamChecksum(headerBytes: Uint8Array, files: readonly StreamFile[]): number {
-  let sum = crc32(headerBytes);
-  for (const file of files) sum = crc32Combine(sum, file.crc32, file.bytes);
-  return sum;
+  let checksum = crc32(headerBytes);
+  for (const file of files) checksum = crc32Combine(checksum, file.crc32, file.bytes);
+  return checksum;
 }
 
 /** Reads the length of the JSON from the fixed part of the header. Returns 0 if the length is out of range. */
@@ -95,7 +95,7 @@ export function readJsonLength(prefix: Uint8Array, totalBytes: number): number {
   return bytes <= Math.min(STREAM_HEADER_BYTES_MAX, totalBytes - PREFIX_BYTES) ? bytes : 0;
 }
 
-/** Decodes a complete header, or says why it does not describe the checkpoint `identity`. */
+/** Decodes a complete header. Returns a rejection if the header is invalid or does not match `identity`. */
 export function decodeHeader(
   bytes: Uint8Array,
   identity: SnapshotIdentity,
@@ -109,12 +109,12 @@ export function decodeHeader(
   const expected = view.getUint32(16, true);
   const actual = computeHeaderChecksum(prefix, json);
   if (actual !== expected)
-    return rejectAsDamaged(`header checksum is ${hex32(actual)}, expected ${hex32(expected)}`);
+    return rejectAsDamaged(`header checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`);
   const format = view.getUint32(8, true);
   if (format > STREAM_FORMAT) {
     return {
-      kind: 'newer',
-      why: describeNewerFormat(format, STREAM_FORMAT),
+      kind: 'newerFormat',
+      reason: describeNewerFormat(format, STREAM_FORMAT),
     };
   }
   const header = tryValidate(HEADER_VALIDATOR, parseJson(decodeUtf8(json)));
@@ -129,21 +129,23 @@ export function decodeHeader(
   for (const file of files) totalBytes += file.bytes;
   if (totalBytes !== identity.totalBytes)
     return rejectAsDamaged(`its files have ${totalBytes} bytes, expected ${identity.totalBytes}`);
-  const sum = computeStreamChecksum(bytes, files);
-  if (sum !== identity.crc32)
-    return rejectAsDamaged(`checksum of all files is ${hex32(sum)}, expected ${hex32(identity.crc32)}`);
+  const checksum = computeStreamChecksum(bytes, files);
+  if (checksum !== identity.crc32)
+    return rejectAsDamaged(
+      `checksum of all files is ${formatHex32(checksum)}, expected ${formatHex32(identity.crc32)}`,
+    );
   return { kind: 'header', header };
 }
 
 /** Arranges the tables of a header in levels, or returns the reason why they are invalid. */
 export function buildLevels(header: StreamHeader): Levels | string {
-  return editLevels(EMPTY_LEVELS, { added: header.tables, removed: [] });
+  return applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
 }
 
 function computeHeaderChecksum(prefix: Uint8Array, json: Uint8Array): number {
   return crc32(json, 0, json.length, crc32(prefix, 0, 16));
 }
 
-function rejectAsDamaged(why: string): HeaderRejection {
-  return { kind: 'damaged', why };
+function rejectAsDamaged(reason: string): HeaderRejection {
+  return { kind: 'damaged', reason };
 }

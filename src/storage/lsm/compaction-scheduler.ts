@@ -23,8 +23,8 @@ import {
 import type { Tree } from './tree.ts';
 
 /** The shortest and the longest back-off after resource exhaustion, counted in calls of {@link CompactionScheduler.work}. */
-const BACKOFF_MIN = 64;
-const BACKOFF_MAX = 4096;
+const BACKOFF_CALLS_MIN = 64;
+const BACKOFF_CALLS_MAX = 4096;
 
 const RESOURCE_NAMES: Readonly<Record<ExhaustedResource, string>> = {
   space: 'space on the disk',
@@ -39,34 +39,36 @@ const FREE_RATIO_MIN = 1 / 8;
 const TABLE_OVERHEAD_BYTES = 1024;
 
 interface RunningCompaction {
-  readonly pick: CompactionPlan;
+  readonly plan: CompactionPlan;
   readonly job: CompactionJob;
   /** The steps of the compaction. They are undefined if another thread runs it. */
-  readonly slices: Generator<undefined, CompactionResult> | undefined;
+  readonly steps: Generator<undefined, CompactionResult> | undefined;
   /** The result from the other thread, once it has arrived. */
   result: CompactionResult | undefined;
 }
 
 export class CompactionScheduler {
-  doneCount: number = 0;
+  completedCount: number = 0;
   readonly #tree: Tree;
   readonly #compactor: Compactor | undefined;
+  /** For each level, the last key that was compacted from it. */
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
-  #running: RunningCompaction | undefined;
-  /** `#waitCallsLeft` counts the calls left before the next attempt, and `#backoffCalls` is the length of the next wait. */
+  #runningCompaction: RunningCompaction | undefined;
+  /** The number of calls that are left before the next attempt. */
   #waitCallsLeft = 0;
-  #backoffCalls = BACKOFF_MIN;
+  /** The length of the next back-off, in calls. */
+  #backoffCalls = BACKOFF_CALLS_MIN;
   #exhaustedResource: ExhaustedResource = 'space';
 
-  /** @param compactor runs the jobs on another thread; without one they run here, in slices */
+  /** @param compactor runs the jobs on another thread. Without one, they run on this thread, in slices. */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
     this.#compactor = compactor;
   }
 
   /** Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle. */
-  get text(): string | undefined {
-    if (this.#running !== undefined) return describeCompaction(this.#running.pick);
+  get statusText(): string | undefined {
+    if (this.#runningCompaction !== undefined) return describeCompaction(this.#runningCompaction.plan);
     return this.#waitCallsLeft > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
   }
 
@@ -77,24 +79,24 @@ export class CompactionScheduler {
    * @throws CorruptionError that names the damaged table; StorageError for a permanent disk failure
    */
   work(): boolean {
-    const running = this.#running;
+    const running = this.#runningCompaction;
     if (running === undefined) return this.#startNext();
-    if (running.slices === undefined) {
+    if (running.steps === undefined) {
       if (running.result === undefined) return false;
-      this.#end(running, running.result);
+      this.#finishCompaction(running, running.result);
       return true;
     }
-    const slice = running.slices.next();
-    if (slice.done === true) this.#end(running, slice.value);
+    const step = running.steps.next();
+    if (step.done === true) this.#finishCompaction(running, step.value);
     return true;
   }
 
   /** Aborts the running compaction. The result of another thread is discarded, now or when it arrives. */
   stop(): void {
-    const running = this.#running;
-    this.#running = undefined;
-    running?.slices?.return({ kind: 'failed', shortage: undefined, message: 'it was aborted' });
-    if (running?.result?.kind === 'done') this.#discard(running.job);
+    const running = this.#runningCompaction;
+    this.#runningCompaction = undefined;
+    running?.steps?.return({ kind: 'failed', exhaustedResource: undefined, message: 'it was aborted' });
+    if (running?.result?.kind === 'done') this.#discardOutputs(running.job);
   }
 
   /** Ends the back-off, because the exhausted resource may be available again. */
@@ -113,62 +115,63 @@ export class CompactionScheduler {
     if (plan === undefined) return false;
     const upperTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
     if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(upperTables).last;
-    return this.#runOrBackOff(() => (plan.isMove ? this.#move(plan) : this.#start(plan)));
+    return this.#runOrBackOff(() => (plan.isMove ? this.#moveTable(plan) : this.#startMerge(plan)));
   }
 
-  #move({ inputs, toLevel }: CompactionPlan): boolean {
+  #moveTable({ inputs, toLevel }: CompactionPlan): boolean {
     const table = at(inputs, 0);
     const { number } = table.meta;
     this.#tree.commit({ added: [{ ...table, level: toLevel }], removed: [number] });
     return true;
   }
 
-  #start(plan: CompactionPlan): boolean {
+  #startMerge(plan: CompactionPlan): boolean {
     const tree = this.#tree;
     const { directory, options } = tree;
-    const count = computeMaxOutputs(plan, options.tableBytesMax);
-    const firstNumber = tree.reserve(count);
+    const outputsMax = computeMaxOutputs(plan, options.tableBytesMax);
+    const firstNumber = tree.reserveFileNumbers(outputsMax);
     const job: CompactionJob = {
       directory,
       inputs: plan.inputs.map(({ meta }) => meta),
       firstNumber,
-      lastNumber: firstNumber + count - 1,
+      lastNumber: firstNumber + outputsMax - 1,
       horizon: tree.state.horizon,
       isDeepest: plan.isDeepest,
       freeBytesMin: readFreeBytes(tree.fs, directory) * FREE_RATIO_MIN,
       options,
     };
     if (this.#compactor === undefined) {
-      this.#running = { pick: plan, job, slices: runCompaction(tree.fs, job), result: undefined };
+      this.#runningCompaction = { plan: plan, job, steps: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
     // The other thread may outlive this node. This empty edit makes the reserved file numbers durable, so that a restart does not
     // reuse them.
     tree.commit({ added: [], removed: [] });
-    const running: RunningCompaction = { pick: plan, job, slices: undefined, result: undefined };
-    this.#running = running;
+    const running: RunningCompaction = { plan: plan, job, steps: undefined, result: undefined };
+    this.#runningCompaction = running;
     this.#compactor.run(job, (result) => {
-      if (this.#running === running) running.result = result;
-      else this.#discard(job);
+      if (this.#runningCompaction === running) running.result = result;
+      else this.#discardOutputs(job);
     });
     return false;
   }
 
-  #end(running: RunningCompaction, result: CompactionResult): void {
-    const { pick, job } = running;
-    this.#running = undefined;
-    if (result.kind !== 'done') this.#discard(job);
+  #finishCompaction(running: RunningCompaction, result: CompactionResult): void {
+    const { plan, job } = running;
+    this.#runningCompaction = undefined;
+    if (result.kind !== 'done') this.#discardOutputs(job);
     switch (result.kind) {
       case 'done':
-        this.#runOrBackOff(() => this.#commitResult(pick, job, result));
+        this.#runOrBackOff(() => this.#commitResult(plan, job, result));
         return;
       case 'damaged':
-        throw new DiskDamageError(`Cannot compact table ${result.table}: ${result.message}`);
+        throw new DiskDamageError(`Cannot compact table ${result.tableNumber}: ${result.message}`);
       case 'corrupt':
-        throw new CorruptionError(`Cannot compact table ${result.table}: ${result.message}`);
+        throw new CorruptionError(`Cannot compact table ${result.tableNumber}: ${result.message}`);
       case 'failed':
-        if (result.shortage === undefined) throw new StorageError(`Cannot compact: ${result.message}`);
-        this.#backOff(result.shortage);
+        if (result.exhaustedResource === undefined)
+          throw new StorageError(`Cannot compact: ${result.message}`);
+        this.#backOff(result.exhaustedResource);
         return;
       default:
         unreachable(result);
@@ -185,20 +188,20 @@ export class CompactionScheduler {
       added: result.outputs.map((meta) => ({ level: plan.toLevel, meta, horizon })),
       removed: job.inputs.map(({ number }) => number),
     });
-    this.doneCount += 1;
-    this.#backoffCalls = BACKOFF_MIN;
+    this.completedCount += 1;
+    this.#backoffCalls = BACKOFF_CALLS_MIN;
     return true;
   }
 
   /** Removes the output files of a job whose result is not used. */
-  #discard(job: CompactionJob): void {
+  #discardOutputs(job: CompactionJob): void {
     for (let number = job.firstNumber; number <= job.lastNumber; number++)
       removeQuietly(this.#tree.fs, getTablePath(job.directory, number));
   }
 
-  #runOrBackOff(run: () => boolean): boolean {
+  #runOrBackOff(operation: () => boolean): boolean {
     try {
-      return run();
+      return operation();
     } catch (error) {
       const resource = error instanceof StorageError ? getExhaustedResource(error) : undefined;
       if (resource === undefined) throw error;
@@ -210,22 +213,22 @@ export class CompactionScheduler {
   #backOff(resource: ExhaustedResource): void {
     this.#exhaustedResource = resource;
     this.#waitCallsLeft = this.#backoffCalls;
-    this.#backoffCalls = Math.min(2 * this.#backoffCalls, BACKOFF_MAX);
+    this.#backoffCalls = Math.min(2 * this.#backoffCalls, BACKOFF_CALLS_MAX);
   }
 }
 
 /** Returns an upper bound for the number of new tables. Each table has at least one version, and all but the last are full. */
 function computeMaxOutputs({ inputs }: CompactionPlan, tableBytesMax: number): number {
-  let versions = 0;
-  for (const { meta } of inputs) versions += meta.versions;
+  let versionCount = 0;
+  for (const { meta } of inputs) versionCount += meta.versions;
   const contentBytes = Math.max(1, tableBytesMax - TABLE_OVERHEAD_BYTES);
-  return Math.min(versions, 2 * Math.ceil(sumTableBytes(inputs) / contentBytes) + 2);
+  return Math.min(versionCount, 2 * Math.ceil(sumTableBytes(inputs) / contentBytes) + 2);
 }
 
 /** Describes a compaction by its levels and their numbers of input tables, such as "L0 4 + L1 6 → L1". */
 function describeCompaction({ fromLevel, toLevel, inputs }: CompactionPlan): string {
-  const count = inputs.filter((table) => table.level === fromLevel).length;
-  const upper = `L${fromLevel} ${count}`;
-  const lower = inputs.length > count ? ` + L${toLevel} ${inputs.length - count}` : '';
-  return `${upper}${lower} → L${toLevel}`;
+  const upperCount = inputs.filter((table) => table.level === fromLevel).length;
+  const upperText = `L${fromLevel} ${upperCount}`;
+  const lowerText = inputs.length > upperCount ? ` + L${toLevel} ${inputs.length - upperCount}` : '';
+  return `${upperText}${lowerText} → L${toLevel}`;
 }

@@ -1,6 +1,6 @@
 /**
  * Runs a compaction: merges tables into new ones. It uses only the job and the disk, so that it can run on any thread. The new
- * tables are orphans until a manifest names them.
+ * tables are orphans until the manifest lists them.
  */
 import { at } from '../../lib/assert.ts';
 import {
@@ -21,12 +21,12 @@ import { Table } from './table.ts';
 export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<undefined, CompactionResult> {
   const { directory, inputs, horizon, isDeepest } = job;
   /** The number of the table whose read threw an error. */
-  let failedTable = at(inputs, 0).number;
+  let failedTableNumber = at(inputs, 0).number;
   function* readTable(table: Table): Run {
     try {
       yield* table.scanUncached();
     } catch (error) {
-      failedTable = table.meta.number;
+      failedTableNumber = table.meta.number;
       throw error;
     }
   }
@@ -34,17 +34,21 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
   const cache = new BlockCache(0);
   const tables = inputs.map((meta) => new Table({ fs, directory, meta, cache }));
   try {
-    const kept = dropCompacted(mergeRuns(tables.map(readTable)), horizon, isDeepest);
-    const outputs = yield* writeTables(fs, kept, { ...job.options, ...job });
+    const keptVersions = dropCompacted(mergeRuns(tables.map(readTable)), horizon, isDeepest);
+    const outputs = yield* writeTables(fs, keptVersions, { ...job.options, ...job });
     if (outputs.length > 0) fs.syncDirectory(directory);
     return { kind: 'done', outputs };
   } catch (error) {
     if (error instanceof DiskDamageError)
-      return { kind: 'damaged', table: failedTable, message: error.message };
+      return { kind: 'damaged', tableNumber: failedTableNumber, message: error.message };
     if (error instanceof CorruptionError)
-      return { kind: 'corrupt', table: failedTable, message: error.message };
+      return { kind: 'corrupt', tableNumber: failedTableNumber, message: error.message };
     if (error instanceof StorageError)
-      return { kind: 'failed', shortage: getExhaustedResource(error), message: getErrorMessage(error) };
+      return {
+        kind: 'failed',
+        exhaustedResource: getExhaustedResource(error),
+        message: getErrorMessage(error),
+      };
     throw error;
   } finally {
     for (const table of tables) table.close();
@@ -52,10 +56,10 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
 }
 
 /** Runs {@link runCompaction} to its end without pausing, as a worker thread does. */
-export function compactNow(fs: FileSystem, job: CompactionJob): CompactionResult {
-  const slices = runCompaction(fs, job);
+export function runCompactionToEnd(fs: FileSystem, job: CompactionJob): CompactionResult {
+  const steps = runCompaction(fs, job);
   for (;;) {
-    const slice = slices.next();
-    if (slice.done === true) return slice.value;
+    const step = steps.next();
+    if (step.done === true) return step.value;
   }
 }

@@ -11,11 +11,11 @@ export function getStatePath(directory: string, number: number): string {
 }
 
 /** Matches tables, state files, manifests, and the headers of incoming checkpoints. */
-const TREE_FILE = /^(?:(?:\d{6}|[1-9]\d{6,})\.(?:sst|state)$|MANIFEST-\d{6,}$|incoming-)/;
+const TREE_FILE_PATTERN = /^(?:(?:\d{6}|[1-9]\d{6,})\.(?:sst|state)$|MANIFEST-\d{6,}$|incoming-)/;
 
-/** Whether a file belongs to a tree, finished or not. */
+/** Whether a file belongs to a tree. Unfinished temporary files count too. */
 export function isTreeFile(name: string): boolean {
-  return TREE_FILE.test(name) || name.endsWith(TEMPORARY_SUFFIX);
+  return TREE_FILE_PATTERN.test(name) || name.endsWith(TEMPORARY_SUFFIX);
 }
 
 function padNumber(number: number): string {

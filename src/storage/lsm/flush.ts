@@ -23,9 +23,9 @@ export interface FlushOptions {
 }
 
 /** Writes a checkpoint in steps for {@link CheckpointSteps}. The generator removes its files if it fails or is ended early. */
-export function* flush(options: FlushOptions): Generator<undefined, void> {
+export function* flushMemtables(options: FlushOptions): Generator<undefined, void> {
   const { tree, memtables, horizon, checkpoint } = options;
-  const tableNumber = tree.reserve(2);
+  const tableNumber = tree.reserveFileNumbers(2);
   yield undefined;
   const { fs, directory } = tree;
   const { blockBytes, bloomBitsPerKey } = tree.options;
@@ -42,13 +42,13 @@ export function* flush(options: FlushOptions): Generator<undefined, void> {
       blockBytes,
       bloomBitsPerKey,
     });
-    const added = metas.map((meta) => ({ level: 0, meta, horizon: 0 }));
+    const addedTables = metas.map((meta) => ({ level: 0, meta, horizon: 0 }));
     yield undefined;
     const stateFile = yield* writeStateFile(fs, directory, stateNumber, checkpoint);
     fs.syncDirectory(directory);
     isCommitting = true;
     tree.commit({
-      added,
+      added: addedTables,
       removed: [],
       checkpoint: stateFile,
       horizon: Math.max(horizon, tree.state.horizon),

@@ -17,8 +17,8 @@ import type { TreeState } from './tree-state.ts';
 
 /** An incoming checkpoint whose header is complete. */
 export interface IncomingFiles {
-  /** The name of the header file. */
-  readonly name: string;
+  /** The name of the header file, without its directory. */
+  readonly headerName: string;
   readonly identity: SnapshotIdentity;
   readonly header: StreamHeader;
   readonly headerBytes: number;
@@ -27,7 +27,7 @@ export interface IncomingFiles {
   readonly nextNumber: number;
 }
 
-const HEADER_NAME = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})-(\d{6,})\.header$/;
+const HEADER_NAME_PATTERN = /^incoming-(\d{20})-(\d+)-(\d+)-([0-9a-f]{8})-(\d{6,})\.header$/;
 
 export function formatHeaderName(identity: SnapshotIdentity, firstNumber: number): string {
   return `${formatIncomingPrefix(identity)}-${String(firstNumber).padStart(6, '0')}.header`;
@@ -38,8 +38,8 @@ export function listIncomingPaths(
   directory: string,
   { header, firstNumber }: IncomingFiles,
 ): readonly string[] {
-  const tables = header.tables.map((_, i) => getTablePath(directory, firstNumber + 1 + i));
-  return [getStatePath(directory, firstNumber), ...tables];
+  const tablePaths = header.tables.map((_, i) => getTablePath(directory, firstNumber + 1 + i));
+  return [getStatePath(directory, firstNumber), ...tablePaths];
 }
 
 /** Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged. */
@@ -66,8 +66,12 @@ export function findIncomingFiles(
   return resumable;
 }
 
-function readIncomingHeader(fs: FileSystem, directory: string, name: string): IncomingFiles | undefined {
-  const parts = HEADER_NAME.exec(name);
+function readIncomingHeader(
+  fs: FileSystem,
+  directory: string,
+  headerName: string,
+): IncomingFiles | undefined {
+  const parts = HEADER_NAME_PATTERN.exec(headerName);
   if (parts === null) return undefined;
   const identity: SnapshotIdentity = {
     index: Number(parts[1]),
@@ -76,12 +80,12 @@ function readIncomingHeader(fs: FileSystem, directory: string, name: string): In
     crc32: Number.parseInt(at(parts, 4), 16),
   };
   const firstNumber = Number(parts[5]);
-  if (formatHeaderName(identity, firstNumber) !== name) return undefined;
-  const bytes = readFile(fs, `${directory}/${name}`);
+  if (formatHeaderName(identity, firstNumber) !== headerName) return undefined;
+  const bytes = readFile(fs, `${directory}/${headerName}`);
   if (bytes.length < PREFIX_BYTES) return undefined;
   const decoded = decodeHeader(bytes, identity);
   if (decoded.kind !== 'header') return undefined;
   const { header } = decoded;
   const nextNumber = firstNumber + 1 + header.tables.length;
-  return { name, identity, header, headerBytes: bytes.length, firstNumber, nextNumber };
+  return { headerName, identity, header, headerBytes: bytes.length, firstNumber, nextNumber };
 }

@@ -35,8 +35,8 @@ const NO_BYTES = new Uint8Array(0);
 
 interface OutputFile {
   readonly file: File;
-  readonly bytesMax: number;
-  bytes: number;
+  readonly totalBytes: number;
+  writtenBytes: number;
 }
 
 /** The parts of a verified checkpoint that a tree needs to install it. */
@@ -50,22 +50,22 @@ export interface VerifiedTables {
 
 export class IncomingTables implements IncomingCheckpoint {
   readonly identity: SnapshotIdentity;
-  received: number = 0;
+  receivedBytes: number = 0;
   readonly #tree: Tree;
   /** The bytes received so far, while the header is incomplete. */
-  #headerSoFar: Uint8Array = NO_BYTES;
+  #partialHeader: Uint8Array = NO_BYTES;
   #files: IncomingFiles | undefined;
   #rejection: HeaderRejection | undefined;
   /** The number of files that are complete and durable. */
   #completeFileCount = 0;
   #currentFile: OutputFile | undefined;
-  #steps: Generator<undefined, VerifyResult> | undefined;
-  #verifyResult: VerifyResult = { kind: 'more' };
+  #verifySteps: Generator<undefined, VerifyResult> | undefined;
+  #verifyResult: VerifyResult = { kind: 'inProgress' };
   #checkpoint: Checkpoint | undefined;
   #isClosed = false;
-  #isTaken = false;
+  #isHandedOver = false;
 
-  /** @param files an earlier attempt to resume, if there is one */
+  /** @param files the files of an earlier attempt that is resumed, if there is one */
   constructor(tree: Tree, identity: SnapshotIdentity, files: IncomingFiles | undefined) {
     this.#tree = tree;
     this.identity = identity;
@@ -73,7 +73,7 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   get isComplete(): boolean {
-    return this.received === this.identity.totalBytes;
+    return this.receivedBytes === this.identity.totalBytes;
   }
 
   write(offset: number, bytes: Uint8Array): void {
@@ -85,14 +85,14 @@ export class IncomingTables implements IncomingCheckpoint {
 
   verify(): VerifyResult {
     assert(this.isComplete, 'Only a complete checkpoint can be verified');
-    if (this.#verifyResult.kind !== 'more') return this.#verifyResult;
-    this.#steps ??= this.#verifyInSteps();
+    if (this.#verifyResult.kind !== 'inProgress') return this.#verifyResult;
+    this.#verifySteps ??= this.#verifyInSteps();
     try {
-      const step = this.#steps.next();
+      const step = this.#verifySteps.next();
       if (step.done === true) this.#verifyResult = step.value;
     } catch (error) {
       if (!(error instanceof DiskDamageError)) throw error;
-      this.#verifyResult = { kind: 'damaged', why: error.message };
+      this.#verifyResult = { kind: 'damaged', reason: error.message };
     }
     return this.#verifyResult;
   }
@@ -108,27 +108,27 @@ export class IncomingTables implements IncomingCheckpoint {
   /**
    * Hands the files over to the tree, and returns what it needs to install them. It may be called again to retry an installation.
    */
-  take(): VerifiedTables {
-    const isReady = this.#isTaken || !this.#isClosed;
-    assert(isReady && this.#verifyResult.kind === 'whole', 'Cannot install an unverified checkpoint');
-    this.#isTaken = true;
-    const files = defined(this.#files, 'the header of a whole checkpoint');
+  takeFiles(): VerifiedTables {
+    const isReady = this.#isHandedOver || !this.#isClosed;
+    assert(isReady && this.#verifyResult.kind === 'valid', 'Cannot install an unverified checkpoint');
+    this.#isHandedOver = true;
+    const files = defined(this.#files, 'the header of a verified checkpoint');
     this.close();
     const metas = listTableMetas(files);
     return {
       tables: files.header.tables.map((table, i) => ({ ...table, meta: at(metas, i) })),
       stateFile: getStateFile(files),
       checkpoint: defined(this.#checkpoint, 'a verified checkpoint'),
-      headerPath: `${this.#tree.directory}/${files.name}`,
+      headerPath: `${this.#tree.directory}/${files.headerName}`,
     };
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#steps?.return(this.#verifyResult);
+    this.#verifySteps?.return(this.#verifyResult);
     this.#currentFile?.file.close();
-    this.#headerSoFar = NO_BYTES;
+    this.#partialHeader = NO_BYTES;
   }
 
   discard(): void {
@@ -147,35 +147,35 @@ export class IncomingTables implements IncomingCheckpoint {
     const firstMissingIndex = paths.findIndex((path) => !fs.exists(path));
     this.#completeFileCount = Math.max(0, (firstMissingIndex === -1 ? paths.length : firstMissingIndex) - 1);
     this.#files = files;
-    this.received = files.headerBytes;
+    this.receivedBytes = files.headerBytes;
     for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFileCount))
-      this.received += bytes;
+      this.receivedBytes += bytes;
   }
 
   /** Adds bytes to an incomplete header, and returns the bytes that follow the header. */
   #writeHeader(bytes: Uint8Array): Uint8Array {
     const { totalBytes } = this.identity;
-    const receivedBytes = concatBytes([this.#headerSoFar, bytes]);
-    const isLengthKnown = receivedBytes.length >= PREFIX_BYTES;
-    const jsonBytes = isLengthKnown ? readJsonLength(receivedBytes.subarray(0, PREFIX_BYTES), totalBytes) : 0;
+    const bufferedBytes = concatBytes([this.#partialHeader, bytes]);
+    const isLengthKnown = bufferedBytes.length >= PREFIX_BYTES;
+    const jsonBytes = isLengthKnown ? readJsonLength(bufferedBytes.subarray(0, PREFIX_BYTES), totalBytes) : 0;
     const headerBytes = PREFIX_BYTES + jsonBytes;
-    if (receivedBytes.length < headerBytes) {
-      this.#headerSoFar = receivedBytes;
-      this.received = receivedBytes.length;
+    if (bufferedBytes.length < headerBytes) {
+      this.#partialHeader = bufferedBytes;
+      this.receivedBytes = bufferedBytes.length;
       return NO_BYTES;
     }
-    this.#headerSoFar = NO_BYTES;
-    const encodedHeader = receivedBytes.subarray(0, headerBytes);
+    this.#partialHeader = NO_BYTES;
+    const encodedHeader = bufferedBytes.subarray(0, headerBytes);
     const decoded = decodeHeader(encodedHeader, this.identity);
     if (decoded.kind !== 'header') {
       // No more bytes are needed. The transfer counts as complete, and its verification will fail.
       this.#rejection = decoded;
-      this.received = totalBytes;
+      this.receivedBytes = totalBytes;
       return NO_BYTES;
     }
     this.#files = this.#saveHeader(decoded.header, encodedHeader);
-    this.received = headerBytes;
-    return receivedBytes.subarray(headerBytes);
+    this.receivedBytes = headerBytes;
+    return bufferedBytes.subarray(headerBytes);
   }
 
   /**
@@ -185,11 +185,11 @@ export class IncomingTables implements IncomingCheckpoint {
   #writeFile(bytes: Uint8Array): Uint8Array {
     const { fs, directory } = this.#tree;
     const currentFile = (this.#currentFile ??= this.#beginFile());
-    const chunk = bytes.subarray(0, currentFile.bytesMax - currentFile.bytes);
-    currentFile.file.write(chunk, currentFile.bytes);
-    currentFile.bytes += chunk.length;
-    this.received += chunk.length;
-    if (currentFile.bytes === currentFile.bytesMax) {
+    const chunk = bytes.subarray(0, currentFile.totalBytes - currentFile.writtenBytes);
+    currentFile.file.write(chunk, currentFile.writtenBytes);
+    currentFile.writtenBytes += chunk.length;
+    this.receivedBytes += chunk.length;
+    if (currentFile.writtenBytes === currentFile.totalBytes) {
       currentFile.file.sync();
       currentFile.file.close();
       this.#currentFile = undefined;
@@ -204,25 +204,25 @@ export class IncomingTables implements IncomingCheckpoint {
     const files = defined(this.#files, 'the header of the incoming checkpoint');
     const path = at(listIncomingPaths(directory, files), this.#completeFileCount);
     removeQuietly(fs, path);
-    const bytesMax = at(listStreamFiles(files.header), this.#completeFileCount).bytes;
-    return { file: fs.open(path, 'create'), bytesMax, bytes: 0 };
+    const totalBytes = at(listStreamFiles(files.header), this.#completeFileCount).bytes;
+    return { file: fs.open(path, 'create'), totalBytes, writtenBytes: 0 };
   }
 
   /** Makes the header durable. The name of the header file determines the names of the other files. */
   #saveHeader(header: StreamHeader, bytes: Uint8Array): IncomingFiles {
     const { fs, directory } = this.#tree;
     const { identity } = this;
-    const count = 1 + header.tables.length;
-    const firstNumber = this.#tree.reserve(count);
-    const name = formatHeaderName(identity, firstNumber);
-    replaceFile(fs, directory, name, [bytes]);
+    const fileCount = 1 + header.tables.length;
+    const firstNumber = this.#tree.reserveFileNumbers(fileCount);
+    const headerName = formatHeaderName(identity, firstNumber);
+    replaceFile(fs, directory, headerName, [bytes]);
     return {
-      name,
+      headerName,
       identity,
       header,
       headerBytes: bytes.length,
       firstNumber,
-      nextNumber: firstNumber + count,
+      nextNumber: firstNumber + fileCount,
     };
   }
 
@@ -230,7 +230,7 @@ export class IncomingTables implements IncomingCheckpoint {
   *#verifyInSteps(): Generator<undefined, VerifyResult> {
     if (this.#rejection !== undefined) return this.#rejection;
     const files = this.#files;
-    if (files === undefined) return { kind: 'damaged', why: 'its header is cut off' };
+    if (files === undefined) return { kind: 'damaged', reason: 'its header is cut off' };
     const { fs, directory } = this.#tree;
     this.#checkpoint = readStateFile(fs, directory, getStateFile(files));
     yield undefined;
@@ -239,7 +239,7 @@ export class IncomingTables implements IncomingCheckpoint {
       yield* table.verifyInSteps();
       yield undefined;
     }
-    return { kind: 'whole' };
+    return { kind: 'valid' };
   }
 }
 
@@ -248,7 +248,7 @@ export function discardIncomingFiles(tree: Tree, files: IncomingFiles): void {
   const { fs, directory } = tree;
   // The header is removed last, since it is needed to find the other files.
   for (const path of listIncomingPaths(directory, files)) removeQuietly(fs, path);
-  removeQuietly(fs, `${directory}/${files.name}`);
+  removeQuietly(fs, `${directory}/${files.headerName}`);
 }
 
 function getStateFile({ identity, header, firstNumber }: IncomingFiles): StateFile {

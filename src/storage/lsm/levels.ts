@@ -26,12 +26,12 @@ export interface LevelsEdit {
 export const EMPTY_LEVELS: Levels = Array.from({ length: LEVELS_MAX }, () => []);
 
 /** Returns the levels after `edit`, or the reason why the edit is invalid. */
-export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
-  const removed = new Set(edit.removed);
-  if (removed.size < edit.removed.length) return 'it removes a table twice';
+export function applyLevelsEdit(levels: Levels, edit: LevelsEdit): Levels | string {
+  const removedNumbers = new Set(edit.removed);
+  if (removedNumbers.size < edit.removed.length) return 'it removes a table twice';
   const presentNumbers = new Set<number>();
   for (const table of iterateTables(levels)) presentNumbers.add(table.meta.number);
-  for (const number of removed) {
+  for (const number of removedNumbers) {
     if (!presentNumbers.delete(number)) return `it removes table ${number}, which is not there`;
   }
   for (const { level, meta } of edit.added) {
@@ -41,13 +41,17 @@ export function editLevels(levels: Levels, edit: LevelsEdit): Levels | string {
   }
   const newLevels: (readonly LevelTable[])[] = [];
   for (const [level, tables] of levels.entries()) {
-    const kept = tables.filter((table) => !removed.has(table.meta.number));
-    const added = edit.added.filter((table) => table.level === level);
-    const changed = added.length === 0 && kept.length === tables.length ? tables : [...kept, ...added];
-    const sorted = changed === tables ? tables : changed.toSorted(level === 0 ? compareByAge : compareByKey);
-    const overlap = sorted === tables ? undefined : describeOverlap(level, sorted);
+    const keptTables = tables.filter((table) => !removedNumbers.has(table.meta.number));
+    const addedTables = edit.added.filter((table) => table.level === level);
+    const newTables =
+      addedTables.length === 0 && keptTables.length === tables.length
+        ? tables
+        : [...keptTables, ...addedTables];
+    const sortedTables =
+      newTables === tables ? tables : newTables.toSorted(level === 0 ? compareByAge : compareByKey);
+    const overlap = sortedTables === tables ? undefined : describeOverlap(level, sortedTables);
     if (overlap !== undefined) return overlap;
-    newLevels.push(sorted);
+    newLevels.push(sortedTables);
   }
   return newLevels;
 }
@@ -57,7 +61,7 @@ export function* iterateTables(levels: Levels): IterableIterator<LevelTable> {
   for (const tables of levels) yield* tables;
 }
 
-/** Finds the only table of a sorted level that may contain `key`. */
+/** Finds the only table of a sorted level (any level but 0) that may contain `key`. */
 export function findTable(tables: readonly LevelTable[], key: string): LevelTable | undefined {
   const table = tables[findLowerBound(tables, key)];
   return table !== undefined && table.meta.first <= key ? table : undefined;
@@ -66,9 +70,9 @@ export function findTable(tables: readonly LevelTable[], key: string): LevelTabl
 /** Returns the tables that overlap `first <= key <= last`, in their original order. It works for any level. */
 export function findOverlapping(
   tables: readonly LevelTable[],
-  keys: { readonly first: string; readonly last: string },
+  keyRange: { readonly first: string; readonly last: string },
 ): readonly LevelTable[] {
-  return tables.filter(({ meta }) => meta.first <= keys.last && meta.last >= keys.first);
+  return tables.filter(({ meta }) => meta.first <= keyRange.last && meta.last >= keyRange.first);
 }
 
 /** Returns the tables of a level that may contain keys of a range. */
@@ -79,11 +83,11 @@ export function findTablesInRange(
 ): readonly LevelTable[] {
   if (level === 0)
     return tables.filter(({ meta }) => meta.last >= start && (end === undefined || meta.first < end));
-  const from = findLowerBound(tables, start);
-  let to = end === undefined ? tables.length : findLowerBound(tables, end);
+  const startIndex = findLowerBound(tables, start);
+  let endIndex = end === undefined ? tables.length : findLowerBound(tables, end);
   // The table that contains `end` may also contain keys before it.
-  if (end !== undefined && to < tables.length && at(tables, to).meta.first < end) to += 1;
-  return tables.slice(from, to);
+  if (end !== undefined && endIndex < tables.length && at(tables, endIndex).meta.first < end) endIndex += 1;
+  return tables.slice(startIndex, endIndex);
 }
 
 /** Returns the index of the first table of a sorted level whose last key is at or after `key`, or `tables.length` if none is. */
@@ -113,8 +117,8 @@ export function computeKeyRange(tables: readonly LevelTable[]): {
 
 /** Whether a deeper level than `level` has a table that overlaps the keys of `tables`. */
 export function hasOverlapBelow(levels: Levels, level: number, tables: readonly LevelTable[]): boolean {
-  const keys = computeKeyRange(tables);
-  return levels.slice(level + 1).some((deeper) => findOverlapping(deeper, keys).length > 0);
+  const keyRange = computeKeyRange(tables);
+  return levels.slice(level + 1).some((deeperTables) => findOverlapping(deeperTables, keyRange).length > 0);
 }
 
 export function sumTableBytes(tables: readonly LevelTable[]): number {

@@ -1,5 +1,5 @@
 /**
- * The engine on disk: a log-structured merge tree (O'Neil et al. 1996; levels as in LevelDB) of versions. New versions go to a
+ * The on-disk engine: a log-structured merge tree (O'Neil et al. 1996; levels as in LevelDB) of versions. New versions go to a
  * memtable; a checkpoint flushes it to a table; compactions merge tables downwards. It has no log of its own: after a crash the
  * contents of the memtable are applied again from the Raft log.
  *
@@ -14,7 +14,7 @@ import { MemoryEngine } from '../memory-engine.ts';
 import { OpenIterator } from '../open-iterator.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../version-engine.ts';
 import { CompactionScheduler } from './compaction-scheduler.ts';
-import { flush } from './flush.ts';
+import { flushMemtables } from './flush.ts';
 import { type LevelTable, iterateTables, sumTableBytes, findTable, findTablesInRange } from './levels.ts';
 import { filterByRevision, concatTables, mergeRuns, filterVisible } from './merge.ts';
 import { computeUrgentThreshold } from './pick.ts';
@@ -32,11 +32,11 @@ const MEMTABLE_FACTOR_MAX = 2;
 
 export class LsmEngine implements VersionEngine {
   readonly #tree: Tree;
-  readonly #compactions: CompactionScheduler;
+  readonly #compactionScheduler: CompactionScheduler;
   #memtable = new MemoryEngine();
-  /** These read-only memtables are being flushed, or wait for the next flush after a failed one. The newest comes first. */
+  /** These read-only memtables are being flushed, or wait for the next flush after a failed one. They are sorted newest first. */
   #frozenMemtables: readonly MemoryEngine[] = [];
-  #flush: CheckpointSteps | undefined;
+  #runningFlush: CheckpointSteps | undefined;
   #flushesDone = 0;
   #horizon: number;
   #lastRevision: number;
@@ -46,21 +46,21 @@ export class LsmEngine implements VersionEngine {
   /** Whether the tree is about to be replaced. */
   #isSuspended = false;
 
-  /** @param tree is used only by this engine, but the caller closes it */
+  /** @param tree the tree that this engine alone uses. The caller must close it. */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
-    this.#compactions = new CompactionScheduler(tree, compactor);
+    this.#compactionScheduler = new CompactionScheduler(tree, compactor);
     this.#horizon = tree.state.horizon;
     this.#lastRevision = findHighestRevision(tree.state);
   }
 
   get pressurePercent(): number {
     const { level0TablesMax, memtableBytesMax } = this.#tree.options;
-    const tables = this.#tree.state.levels[0]?.length ?? 0;
-    const factor = this.#memtable.approximateBytes / memtableBytesMax;
+    const level0Count = this.#tree.state.levels[0]?.length ?? 0;
+    const memtableFactor = this.#memtable.approximateBytes / memtableBytesMax;
     return Math.max(
-      computePressure(tables, computeUrgentThreshold(level0TablesMax) - 1, level0TablesMax),
-      computePressure(factor, MEMTABLE_FACTOR_SLOW, MEMTABLE_FACTOR_MAX),
+      computePressure(level0Count, computeUrgentThreshold(level0TablesMax) - 1, level0TablesMax),
+      computePressure(memtableFactor, MEMTABLE_FACTOR_SLOW, MEMTABLE_FACTOR_MAX),
     );
   }
 
@@ -72,8 +72,8 @@ export class LsmEngine implements VersionEngine {
       memtableBytesMax: options.memtableBytesMax,
       flushingBytes: this.#sumFrozenBytes(),
       levels: state.levels.map((tables) => ({ tables: tables.length, bytes: sumTableBytes(tables) })),
-      compacting: this.#compactions.text,
-      compactionsDone: this.#compactions.doneCount,
+      compacting: this.#compactionScheduler.statusText,
+      compactionsDone: this.#compactionScheduler.completedCount,
       flushesDone: this.#flushesDone,
       pressurePercent: this.pressurePercent,
     };
@@ -81,26 +81,26 @@ export class LsmEngine implements VersionEngine {
 
   /** Whether the memtables should be flushed. */
   get isDue(): boolean {
-    const waitingBytes = this.#flush === undefined ? this.#sumFrozenBytes() : 0;
+    const waitingBytes = this.#runningFlush === undefined ? this.#sumFrozenBytes() : 0;
     return this.#memtable.approximateBytes + waitingBytes >= this.#tree.options.memtableBytesMax;
   }
 
   get(key: string, revision: number): Version | undefined {
     assert(!this.#isClosed, 'The engine is closed');
-    const found = this.#memtable.get(key, revision);
-    if (found !== undefined) return found;
+    const memtableVersion = this.#memtable.get(key, revision);
+    if (memtableVersion !== undefined) return memtableVersion;
     for (const memtable of this.#frozenMemtables) {
       const version = memtable.get(key, revision);
       if (version !== undefined) return version;
     }
     const { levels } = this.#tree.state;
     for (const table of at(levels, 0)) {
-      const version = this.#lookUp(table, key, revision);
+      const version = this.#getFromTable(table, key, revision);
       if (version !== undefined) return version;
     }
     for (let level = 1; level < levels.length; level++) {
       const table = findTable(at(levels, level), key);
-      const version = table === undefined ? undefined : this.#lookUp(table, key, revision);
+      const version = table === undefined ? undefined : this.#getFromTable(table, key, revision);
       if (version !== undefined) return version;
     }
     return undefined;
@@ -111,14 +111,15 @@ export class LsmEngine implements VersionEngine {
     const { revision, sub } = version;
     const isInOrder =
       revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
-    assert(isInOrder, 'Versions come in the order of their revisions');
+    assert(isInOrder, 'Versions must be put in revision order');
     this.#memtable.put(version);
     this.#lastRevision = revision;
     this.#lastSub = sub;
-    if (this.#flush === undefined) return;
+    if (this.#runningFlush === undefined) return;
     const { memtableBytesMax } = this.#tree.options;
     // Committed entries must be applied, but memory is bounded. So this put blocks until the previous memtable is flushed.
-    if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax) this.#flush.finish();
+    if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax)
+      this.#runningFlush.finish();
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
@@ -126,12 +127,15 @@ export class LsmEngine implements VersionEngine {
     return this.#trackRun(filterVisible(mergeRuns(runs), revision, onSkip));
   }
 
-  changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
-    const runs = this.#openRuns(range, ({ meta }) => meta.revisionMax > after && meta.revisionMin <= upTo);
-    return this.#trackRun(filterByRevision(mergeRuns(runs), after, upTo));
+  changes(range: KeyRange, afterRevision: number, upToRevision: number): IterableIterator<Version> {
+    const runs = this.#openRuns(
+      range,
+      ({ meta }) => meta.revisionMax > afterRevision && meta.revisionMin <= upToRevision,
+    );
+    return this.#trackRun(filterByRevision(mergeRuns(runs), afterRevision, upToRevision));
   }
 
-  history(horizon: number): Generator<undefined, History> {
+  collectHistory(horizon: number): Generator<undefined, History> {
     const run = this.#trackRun(mergeRuns(this.#openRuns(ALL_KEYS, () => true)));
     return buildSpooledHistory(this.#tree, run, { horizon, upTo: this.#lastRevision });
   }
@@ -143,9 +147,9 @@ export class LsmEngine implements VersionEngine {
     this.#horizon = Math.max(this.#horizon, revision);
   }
 
-  work(): boolean {
+  doBackgroundWork(): boolean {
     assert(!this.#isClosed && !this.#isSuspended, 'The engine is closed or suspended');
-    return this.#compactions.work();
+    return this.#compactionScheduler.work();
   }
 
   /**
@@ -155,38 +159,38 @@ export class LsmEngine implements VersionEngine {
    */
   beginFlush(checkpoint: Checkpoint, onDurable: () => void): CheckpointSteps {
     assert(!this.#isClosed, 'The engine is closed');
-    assert(this.#flush === undefined && !this.#isSuspended, 'One checkpoint is written at a time');
-    if (this.#memtable.versions > 0) this.#frozenMemtables = [this.#memtable, ...this.#frozenMemtables];
+    assert(this.#runningFlush === undefined && !this.#isSuspended, 'Another checkpoint is being written');
+    if (this.#memtable.versionCount > 0) this.#frozenMemtables = [this.#memtable, ...this.#frozenMemtables];
     this.#memtable = new MemoryEngine();
-    this.#flush = new CheckpointSteps(this.#flushFrozen(checkpoint, onDurable));
-    return this.#flush;
+    this.#runningFlush = new CheckpointSteps(this.#flushFrozen(checkpoint, onDurable));
+    return this.#runningFlush;
   }
 
   *#flushFrozen(checkpoint: Checkpoint, onDurable: () => void): Generator<undefined, void> {
     try {
       // After a failure the frozen memtables stay readable, and become part of the next flush.
       const memtables = this.#frozenMemtables;
-      yield* flush({ tree: this.#tree, memtables, horizon: this.#horizon, checkpoint });
+      yield* flushMemtables({ tree: this.#tree, memtables, horizon: this.#horizon, checkpoint });
     } finally {
-      this.#flush = undefined;
+      this.#runningFlush = undefined;
     }
     this.#frozenMemtables = [];
     this.#flushesDone += 1;
-    this.#compactions.retryNow();
+    this.#compactionScheduler.retryNow();
     onDurable();
   }
 
   /** Stops compactions and writes nothing until {@link restart}, because the tree is about to be replaced. */
   suspend(): void {
-    assert(this.#flush === undefined, 'Cannot install a checkpoint while writing one');
+    assert(this.#runningFlush === undefined, 'Cannot install a checkpoint while writing one');
     this.#isSuspended = true;
-    this.#compactions.stop();
+    this.#compactionScheduler.stop();
   }
 
   /** Drops the memtables and ends all iterators, after the tree has been replaced. */
   restart(): void {
     this.#isSuspended = false;
-    this.#endRuns();
+    this.#endIterators();
     this.#memtable = new MemoryEngine();
     this.#frozenMemtables = [];
     this.#horizon = this.#tree.state.horizon;
@@ -198,27 +202,32 @@ export class LsmEngine implements VersionEngine {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#flush?.abort();
-    this.#compactions.stop();
-    this.#endRuns();
+    this.#runningFlush?.abort();
+    this.#compactionScheduler.stop();
+    this.#endIterators();
   }
 
-  #lookUp(table: LevelTable, key: string, revision: number): Version | undefined {
+  #getFromTable(table: LevelTable, key: string, revision: number): Version | undefined {
     const { meta } = table;
     if (meta.revisionMin > revision || key < meta.first || key > meta.last) return undefined;
     return this.#tree.table(meta).get(key, revision);
   }
 
-  /** Opens a run for each memtable and table that may have wanted versions, newest first. */
-  #openRuns(range: KeyRange, isWanted: (table: LevelTable) => boolean): Run[] {
+  /**
+   * Opens a run for each non-empty memtable, and for the tables in the range that `shouldRead` accepts. The newest run comes
+   * first.
+   */
+  #openRuns(range: KeyRange, shouldRead: (table: LevelTable) => boolean): Run[] {
     // An empty memtable is skipped, because any version that it gets later is too new for this reader.
-    const memtables = [this.#memtable, ...this.#frozenMemtables].filter(({ versions }) => versions > 0);
+    const memtables = [this.#memtable, ...this.#frozenMemtables].filter(
+      ({ versionCount }) => versionCount > 0,
+    );
     const runs = memtables.map((memtable): Run => memtable.changes(range, 0, Number.MAX_SAFE_INTEGER));
     const openRun = (table: LevelTable): Run => this.#tree.table(table.meta).scan(range);
     for (const [level, tables] of this.#tree.state.levels.entries()) {
-      const wantedTables = findTablesInRange(level, tables, range).filter(isWanted);
-      if (level === 0) for (const table of wantedTables) runs.push(openRun(table));
-      else if (wantedTables.length > 0) runs.push(concatTables(wantedTables, openRun));
+      const selectedTables = findTablesInRange(level, tables, range).filter(shouldRead);
+      if (level === 0) for (const table of selectedTables) runs.push(openRun(table));
+      else if (selectedTables.length > 0) runs.push(concatTables(selectedTables, openRun));
     }
     return runs;
   }
@@ -226,15 +235,15 @@ export class LsmEngine implements VersionEngine {
   #trackRun(run: Run): Run {
     assert(!this.#isClosed, 'The engine is closed');
     const epoch = this.#tree.hold();
-    const iterator = new OpenIterator(run, (ended) => {
-      this.#openIterators.delete(ended);
+    const iterator = new OpenIterator(run, (endedIterator) => {
+      this.#openIterators.delete(endedIterator);
       this.#tree.release(epoch);
     });
     this.#openIterators.add(iterator);
     return iterator;
   }
 
-  #endRuns(): void {
+  #endIterators(): void {
     for (const run of this.#openIterators) run.return();
   }
 

@@ -1,5 +1,5 @@
 /**
- * Checkpoints of the engine on disk. Writing a checkpoint flushes the memtable, sending one sends the existing files, and installing one
+ * Stores checkpoints of the on-disk engine. Writing a checkpoint flushes the memtable, sending one sends the existing files, and installing one
  * switches the manifest to the received files. The node's log is the write-ahead log.
  *
  *   lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
@@ -15,10 +15,10 @@ import { type SnapshotIdentity, isSameIdentity } from '../checkpoint.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
 import { findIncomingFiles } from './incoming-files.ts';
 import { IncomingTables, discardIncomingFiles } from './incoming-tables.ts';
-import { EMPTY_LEVELS, editLevels } from './levels.ts';
+import { EMPTY_LEVELS, applyLevelsEdit } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';
 import { readStateFile } from './state-file.ts';
-import { type Compactor, LSM_OPTIONS, type LsmOptions } from './table-format.ts';
+import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-format.ts';
 import { TablesSource } from './tables-source.ts';
 import { Tree } from './tree.ts';
 
@@ -26,9 +26,9 @@ export interface LsmStoreOptions {
   readonly fs: FileSystem;
   /** The directory is created if it does not exist. It must not contain other files. */
   readonly directory: string;
-  /** Defaults to {@link LSM_OPTIONS}. */
+  /** Defaults to {@link DEFAULT_LSM_OPTIONS}. */
   readonly options?: LsmOptions;
-  /** Runs compactions on another thread; without one `work()` runs them in slices. */
+  /** Runs compactions on another thread. Without one, the engine runs them on this thread, in slices. */
   readonly compactor?: Compactor;
   /** A new manifest is started when the edits reach this size. */
   readonly manifestEditBytesMax?: number;
@@ -36,14 +36,14 @@ export interface LsmStoreOptions {
 
 export class LsmStore implements CheckpointStore {
   readonly engine: LsmEngine;
-  newest: Checkpoint | undefined;
+  newestCheckpoint: Checkpoint | undefined;
   readonly #tree: Tree;
   #incoming: IncomingTables | undefined;
 
   /**
    * Opens or creates a store. Tables are opened on demand, so that a large store opens as fast as a small one.
    *
-   * @throws CorruptionError, naming the file, for damage; StorageError for a later format, and for a failure of the disk
+   * @throws CorruptionError if a file is damaged, StorageError if the disk fails or a file has a newer format
    */
   constructor(options: LsmStoreOptions) {
     const { fs, directory, compactor, manifestEditBytesMax } = options;
@@ -54,12 +54,12 @@ export class LsmStore implements CheckpointStore {
     this.#tree = new Tree({
       fs,
       directory,
-      options: options.options ?? LSM_OPTIONS,
+      options: options.options ?? DEFAULT_LSM_OPTIONS,
       ...(manifestEditBytesMax !== undefined && { manifestEditBytesMax }),
     });
     try {
       const { checkpoint } = this.#tree.state;
-      if (checkpoint !== undefined) this.newest = readStateFile(fs, directory, checkpoint);
+      if (checkpoint !== undefined) this.newestCheckpoint = readStateFile(fs, directory, checkpoint);
     } catch (error) {
       this.#tree.close();
       throw error;
@@ -67,52 +67,55 @@ export class LsmStore implements CheckpointStore {
     this.engine = new LsmEngine(this.#tree, compactor);
   }
 
-  get mayHaveLostNewer(): boolean {
+  get mayHaveLostNewerCheckpoint(): boolean {
     return this.#tree.wasTorn;
   }
 
-  get isDue(): boolean {
+  get isCheckpointDue(): boolean {
     return this.engine.isDue;
   }
 
-  begin(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
-    assert(meta.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
+  beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
+    assert(meta.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
     const checkpoint = { meta, state };
     return this.engine.beginFlush(checkpoint, () => {
-      this.newest = checkpoint;
+      this.newestCheckpoint = checkpoint;
     });
   }
 
   openSource(): TablesSource {
-    assert(this.newest !== undefined, 'Expected a checkpoint to send');
+    assert(this.newestCheckpoint !== undefined, 'Expected a checkpoint to send');
     return new TablesSource(this.#tree);
   }
 
   receive(identity: SnapshotIdentity): IncomingCheckpoint {
     const tree = this.#tree;
     this.#incoming?.close();
-    let resumed;
+    let resumedFiles;
     for (const files of findIncomingFiles(tree.fs, tree.directory, tree.state)) {
-      if (isSameIdentity(identity, files.identity)) resumed = files;
+      if (isSameIdentity(identity, files.identity)) resumedFiles = files;
       else discardIncomingFiles(tree, files);
     }
-    this.#incoming = new IncomingTables(tree, identity, resumed);
+    this.#incoming = new IncomingTables(tree, identity, resumedFiles);
     return this.#incoming;
   }
 
   install(incoming: IncomingCheckpoint): Checkpoint {
     assert(incoming instanceof IncomingTables, 'Expected a checkpoint that this store received');
-    assert(incoming.identity.index > (this.newest?.meta.index ?? -1), 'Checkpoints only go forward');
-    const { tables, stateFile, checkpoint, headerPath } = incoming.take();
-    const levels = editLevels(EMPTY_LEVELS, { added: tables, removed: [] });
+    assert(
+      incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1),
+      'The checkpoint index must increase',
+    );
+    const { tables, stateFile, checkpoint, headerPath } = incoming.takeFiles();
+    const levels = applyLevelsEdit(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);
     // The engine is suspended because, if this edit fails, the next successful edit deletes the failed edit's files. A flush or a
     // compaction would thus delete the received files before the installation is retried.
     this.engine.suspend();
     this.#tree.replace({ levels, checkpoint: stateFile, horizon: 0 });
     this.engine.restart();
-    this.newest = checkpoint;
+    this.newestCheckpoint = checkpoint;
     removeQuietly(this.#tree.fs, headerPath);
     return checkpoint;
   }

@@ -6,29 +6,29 @@ import { type Version, compareVersions, isTombstone } from '../version-engine.ts
 import type { LevelTable } from './levels.ts';
 import type { Run } from './table-format.ts';
 
-/** Merges runs. A version in several of them is returned once, from the first that has it. */
+/** Merges runs. A version that is in several runs is yielded once, from the first run that has it. */
 export function mergeRuns(runs: readonly Run[]): Run {
-  const [only, ...others] = runs;
-  return only !== undefined && others.length === 0 ? only : mergeMany(runs);
+  const [firstRun, ...otherRuns] = runs;
+  return firstRun !== undefined && otherRuns.length === 0 ? firstRun : mergeMany(runs);
 }
 
 function* mergeMany(runs: readonly Run[]): Run {
   // The sources are sorted by their current versions. A source rarely moves far, since versions that are adjacent in a run are
   // often adjacent in the result.
   const sources: Source[] = [];
-  let last: Version | undefined;
+  let lastVersion: Version | undefined;
   try {
     for (const [rank, run] of runs.entries()) {
       const { done, value } = run.next();
       if (done !== true) sources.push({ run, rank, head: value });
     }
-    // oxlint-disable-next-line no-array-sort -- the array is this call's own
+    // oxlint-disable-next-line no-array-sort -- the array is not shared
     sources.sort(compareSources);
     for (let first = sources[0]; first !== undefined; first = sources[0]) {
       const { head } = first;
-      if (last?.revision !== head.revision || last.key !== head.key) yield head;
-      last = head;
-      advance(sources, first);
+      if (lastVersion?.revision !== head.revision || lastVersion.key !== head.key) yield head;
+      lastVersion = head;
+      advanceFirstSource(sources, first);
     }
   } finally {
     for (const run of runs) run.return?.();
@@ -40,13 +40,14 @@ export function* concatTables(tables: readonly LevelTable[], open: (table: Level
   for (const table of tables) yield* open(table);
 }
 
-export function* filterByRevision(run: Run, after: number, upTo: number): Run {
-  for (const version of run) if (version.revision > after && version.revision <= upTo) yield version;
+export function* filterByRevision(run: Run, afterRevision: number, upToRevision: number): Run {
+  for (const version of run)
+    if (version.revision > afterRevision && version.revision <= upToRevision) yield version;
 }
 
 /** Yields the newest version at or below `revision` of each key that exists at that revision. */
 export function filterVisible(run: Run, revision: number, onSkip?: (version: Version) => void): Run {
-  return selectNewest(run, revision, { areLaterKept: false, areTombstonesKept: false }, onSkip);
+  return selectNewest(run, revision, { shouldKeepLater: false, shouldKeepTombstones: false }, onSkip);
 }
 
 /**
@@ -54,7 +55,7 @@ export function filterVisible(run: Run, revision: number, onSkip?: (version: Ver
  * it. If `isDeepest` is true, the tree has no older versions, so a tombstone at or below `horizon` is dropped too.
  */
 export function dropCompacted(run: Run, horizon: number, isDeepest: boolean): Run {
-  return selectNewest(run, horizon, { areLaterKept: true, areTombstonesKept: !isDeepest });
+  return selectNewest(run, horizon, { shouldKeepLater: true, shouldKeepTombstones: !isDeepest });
 }
 
 /** A run and its current version. */
@@ -65,8 +66,8 @@ interface Source {
   head: Version;
 }
 
-/** Advances the first source and moves it to its new place, with a galloping search from the front. */
-function advance(sources: Source[], first: Source): void {
+/** Advances the first source and moves it to its new position, which it finds with a galloping search from the front. */
+function advanceFirstSource(sources: Source[], first: Source): void {
   const { done, value } = first.run.next();
   if (done === true) {
     sources.shift();
@@ -93,28 +94,28 @@ function compareSources(a: Source, b: Source): number {
   return compareVersions(a.head, b.head) || a.rank - b.rank;
 }
 
-/** Yields each key's newest version at or below `revision`, as modified by `keep`. */
+/** Yields each key's newest version at or below `revision`. The options decide about later versions and tombstones. */
 function* selectNewest(
   run: Run,
   revision: number,
-  keep: {
+  options: {
     /** Whether versions above the revision are yielded too. */
-    readonly areLaterKept: boolean;
+    readonly shouldKeepLater: boolean;
     /** Whether a key's newest version is yielded even if it is a tombstone. */
-    readonly areTombstonesKept: boolean;
+    readonly shouldKeepTombstones: boolean;
   },
   onSkip?: (version: Version) => void,
 ): Run {
-  const { areLaterKept, areTombstonesKept } = keep;
+  const { shouldKeepLater, shouldKeepTombstones } = options;
   /** The last key whose newest version was found. Its remaining versions are older, and are skipped. */
-  let key: string | undefined;
+  let resolvedKey: string | undefined;
   for (const version of run) {
     if (version.revision > revision) {
-      if (areLaterKept) yield version;
+      if (shouldKeepLater) yield version;
       else onSkip?.(version);
-    } else if (version.key !== key) {
-      key = version.key;
-      if (areTombstonesKept || !isTombstone(version)) yield version;
+    } else if (version.key !== resolvedKey) {
+      resolvedKey = version.key;
+      if (shouldKeepTombstones || !isTombstone(version)) yield version;
       else onSkip?.(version);
     } else onSkip?.(version);
   }

@@ -19,7 +19,7 @@ const OBSOLETE_RATIO_MIN = 1 / 4;
 /** A merge of sorted levels reads at most about this many full tables, since level 0 may have to wait for it. */
 const MERGED_TABLES_MAX = 16;
 
-/** Level 0 is compacted first once it has this fraction of its maximum number of tables. */
+/** Level 0 gets priority once it has this fraction of its maximum number of tables. */
 const URGENT_RATIO = 3 / 4;
 
 export interface PickInput {
@@ -35,7 +35,7 @@ export interface CompactionPlan {
   readonly reason: 'level 0' | 'size' | 'history';
   readonly fromLevel: number;
   readonly toLevel: number;
-  /** Where inputs overlap, the newest comes first. */
+  /** Of two input tables that overlap, the newer one comes first. */
   readonly inputs: readonly LevelTable[];
   /** Whether no deeper level has any of these keys. */
   readonly isDeepest: boolean;
@@ -58,7 +58,7 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   const isUrgent = level0.length >= computeUrgentThreshold(options.level0TablesMax);
   if (isUrgent) return planMergeDown(levels, 0, level0, 'level 0');
   let dueLevel: number | undefined;
-  let scoreMax = 0;
+  let highestScore = 0;
   for (let level = 0; level < LEVELS_MAX - 1; level++) {
     const tables = at(levels, level);
     const score =
@@ -66,9 +66,9 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
         ? tables.length / options.level0Tables
         : sumTableBytes(tables) / computeLevelLimit(level, options);
     const isDue = level === 0 ? score >= 1 : score > 1;
-    if (!isDue || score <= scoreMax) continue;
+    if (!isDue || score <= highestScore) continue;
     dueLevel = level;
-    scoreMax = score;
+    highestScore = score;
   }
   if (dueLevel === 0) return planMergeDown(levels, 0, level0, 'level 0');
   if (dueLevel !== undefined) return planMergeDown(levels, dueLevel, pickNextTables(input, dueLevel), 'size');
@@ -96,13 +96,13 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
   const tables = at(levels, level);
   const nextLevelTables = at(levels, level + 1);
   const cursor = cursors[level];
-  const next = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.first > cursor);
-  const start = Math.max(0, next);
+  const indexAfterCursor = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.first > cursor);
+  const start = Math.max(0, indexAfterCursor);
   let excessBytes = sumTableBytes(tables) - computeLevelLimit(level, options);
   let end = start;
   for (const table of tables.slice(start)) {
     const pickedTables = tables.slice(start, end + 1);
-    // A table without an overlap is moved alone, and not rewritten.
+    // A table that overlaps nothing in the next level is picked alone, so that it can move down without being rewritten.
     const hasNoOverlap = findOverlapping(nextLevelTables, table.meta).length === 0;
     const mergedBytes =
       sumTableBytes(pickedTables) +
@@ -120,26 +120,27 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
  * tombstones. Once no deeper level has them, it is rewritten without the history.
  */
 function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan | undefined {
-  let best: LevelTable | undefined;
-  let ratioMax = 0;
+  let bestTable: LevelTable | undefined;
+  let highestRatio = 0;
   for (const tables of levels) {
     for (const table of tables) {
       const ratio = estimateDroppable(table, horizon) / table.meta.versions;
-      if (ratio <= ratioMax) continue;
-      best = table;
-      ratioMax = ratio;
+      if (ratio <= highestRatio) continue;
+      bestTable = table;
+      highestRatio = ratio;
     }
   }
-  if (best === undefined) return undefined;
-  const { level } = best;
+  if (bestTable === undefined) return undefined;
+  const { level } = bestTable;
   // The tables of level 0 overlap, so they can only move down together.
   if (level === 0) return planMergeDown(levels, 0, at(levels, 0), 'history');
-  if (hasOverlapBelow(levels, level, [best])) return planMergeDown(levels, level, [best], 'history');
+  if (hasOverlapBelow(levels, level, [bestTable]))
+    return planMergeDown(levels, level, [bestTable], 'history');
   return {
     reason: 'history',
     fromLevel: level,
     toLevel: level,
-    inputs: [best],
+    inputs: [bestTable],
     isDeepest: true,
     isMove: false,
   };
@@ -150,11 +151,11 @@ function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan |
  * horizon at which the table was written and the current horizon. Revisions are assumed to be spread evenly.
  */
 function estimateDroppable({ meta, horizon: writtenHorizon }: LevelTable, horizon: number): number {
-  const from = Math.max(writtenHorizon, meta.revisionMin - 1);
-  const to = Math.min(horizon, meta.revisionMax);
-  if (meta.obsolete === 0 || to <= from) return 0;
-  if (to === meta.revisionMax) return meta.obsolete;
-  const share = (to - from) / (meta.revisionMax - meta.revisionMin + 1);
-  const estimate = meta.obsolete * share;
+  const fromRevision = Math.max(writtenHorizon, meta.revisionMin - 1);
+  const toRevision = Math.min(horizon, meta.revisionMax);
+  if (meta.obsolete === 0 || toRevision <= fromRevision) return 0;
+  if (toRevision === meta.revisionMax) return meta.obsolete;
+  const fraction = (toRevision - fromRevision) / (meta.revisionMax - meta.revisionMin + 1);
+  const estimate = meta.obsolete * fraction;
   return estimate >= meta.versions * OBSOLETE_RATIO_MIN ? estimate : 0;
 }

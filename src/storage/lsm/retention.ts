@@ -7,16 +7,16 @@ import { assert } from '../../lib/assert.ts';
 /** A file that the tree no longer uses. */
 export interface UnusedFile {
   /** The epoch in which the file became part of the tree. Readers from earlier epochs do not use it. */
-  readonly since: number;
+  readonly addedEpoch: number;
   readonly remove: () => void;
 }
 
 interface RetiredFile extends UnusedFile {
   /** The epoch in which the file left the tree. Readers from this epoch on do not use it. */
-  readonly until: number;
+  readonly retiredEpoch: number;
 }
 
-export class Retention {
+export class FileRetention {
   epoch: number = 0;
   /** The number of readers in each epoch. */
   readonly #readerCounts = new Map<number, number>();
@@ -30,27 +30,27 @@ export class Retention {
 
   /** Unregisters a reader. The next {@link sweep} deletes the files that only this reader kept. */
   release(epoch: number): void {
-    const count = this.#readerCounts.get(epoch);
-    assert(count !== undefined, 'Cannot release an epoch that is not held');
-    if (count === 1) this.#readerCounts.delete(epoch);
-    else this.#readerCounts.set(epoch, count - 1);
+    const readerCount = this.#readerCounts.get(epoch);
+    assert(readerCount !== undefined, 'Cannot release an epoch that is not held');
+    if (readerCount === 1) this.#readerCounts.delete(epoch);
+    else this.#readerCounts.set(epoch, readerCount - 1);
   }
 
   /** Begins a new epoch, in which these files are no longer part of the tree. */
   retire(files: readonly UnusedFile[]): void {
     this.epoch += 1;
-    for (const file of files) this.#retiredFiles.push({ ...file, until: this.epoch });
+    for (const file of files) this.#retiredFiles.push({ ...file, retiredEpoch: this.epoch });
   }
 
   /** Deletes the files that no reader uses. A reader that began before a file was added does not keep it. */
   sweep(): void {
     if (this.#retiredFiles.length === 0) return;
     const heldEpochs = [...this.#readerCounts.keys()];
-    const isHeld = ({ since, until }: RetiredFile): boolean =>
-      heldEpochs.some((epoch) => epoch >= since && epoch < until);
-    const unused = this.#retiredFiles.filter((file) => !isHeld(file));
-    if (unused.length === 0) return;
+    const isHeld = ({ addedEpoch, retiredEpoch }: RetiredFile): boolean =>
+      heldEpochs.some((epoch) => epoch >= addedEpoch && epoch < retiredEpoch);
+    const removableFiles = this.#retiredFiles.filter((file) => !isHeld(file));
+    if (removableFiles.length === 0) return;
     this.#retiredFiles = this.#retiredFiles.filter((file) => isHeld(file));
-    for (const { remove } of unused) remove();
+    for (const { remove } of removableFiles) remove();
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to temporary
  * tables, and are merged when they are read. In those tables each key is prefixed with its revision and `sub`, so that key order
- * is revision order. No manifest names these tables, so the next start removes them after a crash.
+ * is revision order. The manifest does not list these tables, so the next start removes them after a crash.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
@@ -17,7 +17,7 @@ import type { Tree } from './tree.ts';
 /** The size of a run, as a fraction of the memtable size. The last run stays in memory, so that a small store needs no files. */
 const RUN_SIZE_RATIO = 1 / 4;
 /** The approximate memory that a version takes besides its key and value. */
-const VERSION_BYTES = 256;
+const VERSION_OVERHEAD_BYTES = 256;
 /** Examining this many versions takes about a millisecond. */
 const VERSIONS_PER_STEP = 1024;
 /** Runs are read sequentially, so their blocks can be large, which keeps the index small. */
@@ -31,14 +31,14 @@ const PREFIX_LENGTH = 12;
  * Sorts a history by revision.
  *
  * @param run all versions of the tree; this function closes it
- * @param upTo the last revision to include
+ * @param upToRevision the last revision to include
  */
 export function* buildSpooledHistory(
   tree: Tree,
   run: Run,
-  { horizon, upTo }: { readonly horizon: number; readonly upTo: number },
+  { horizon, upTo: upToRevision }: { readonly horizon: number; readonly upTo: number },
 ): Generator<undefined, History> {
-  const runBytes = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
+  const runBytesMax = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
   const filter = new CompactionFilter(horizon);
   const tables: Table[] = [];
   const close = (): void => {
@@ -49,35 +49,35 @@ export function* buildSpooledHistory(
   };
   let isDone = false;
   try {
-    let kept: Version[] = [];
+    let keptVersions: Version[] = [];
     let bytes = 0;
     let visitedCount = 0;
     for (const version of run) {
       visitedCount += 1;
       if (visitedCount % VERSIONS_PER_STEP === 0) yield undefined;
-      if (version.revision > upTo || !filter.shouldKeep(version)) continue;
-      kept.push(version);
+      if (version.revision > upToRevision || !filter.shouldKeep(version)) continue;
+      keptVersions.push(version);
       bytes += estimateBytes(version);
-      if (bytes < runBytes) continue;
-      tables.push(yield* writeTemporaryTable(tree, yield* sortInSteps(kept, compareRevisions)));
-      kept = [];
+      if (bytes < runBytesMax) continue;
+      tables.push(yield* writeTemporaryTable(tree, yield* sortInSteps(keptVersions, compareRevisions)));
+      keptVersions = [];
       bytes = 0;
     }
-    const last = yield* sortInSteps(kept, compareRevisions);
+    const lastRun = yield* sortInSteps(keptVersions, compareRevisions);
     isDone = true;
     const versions = (): Run =>
       stripRevisionPrefix(
-        mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(last)]),
+        mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(lastRun)]),
       );
-    return { keys: filter.keys, versions, close };
+    return { keyCount: filter.keyCount, versions, close };
   } finally {
     if (!isDone) close();
   }
 }
 
 function* writeTemporaryTable(tree: Tree, versions: readonly Version[]): Generator<undefined, Table> {
-  const { fs, directory, blocks } = tree;
-  const number = tree.reserve(1);
+  const { fs, directory, blockCache } = tree;
+  const number = tree.reserveFileNumbers(1);
   const [meta] = yield* writeTables(fs, addRevisionPrefix(versions), {
     directory,
     firstNumber: number,
@@ -88,11 +88,11 @@ function* writeTemporaryTable(tree: Tree, versions: readonly Version[]): Generat
     freeBytesMin: readFreeBytes(fs, directory) * FREE_RATIO_MIN,
     isTemporary: true,
   });
-  return new Table({ fs, directory, meta: defined(meta, 'table of a run'), cache: blocks });
+  return new Table({ fs, directory, meta: defined(meta, 'table of a run'), cache: blockCache });
 }
 
 function estimateBytes({ key, value }: Version): number {
-  return VERSION_BYTES + key.length + value.length;
+  return VERSION_OVERHEAD_BYTES + key.length + value.length;
 }
 
 function* addRevisionPrefix(versions: Iterable<Version>): Run {
@@ -100,7 +100,8 @@ function* addRevisionPrefix(versions: Iterable<Version>): Run {
 }
 
 /**
- * Reverses {@link addRevisionPrefix}. Damage to these temporary tables does not affect the store, so it fails the reader but not the node.
+ * Reverses {@link addRevisionPrefix}. Damage to these temporary tables does not affect the store, so it is reported as an
+ * `unavailable` error, which does not stop the node.
  */
 function* stripRevisionPrefix(run: Run): Run {
   try {
@@ -112,9 +113,9 @@ function* stripRevisionPrefix(run: Run): Run {
 }
 
 function encodeRevisionPrefix({ revision, sub }: Version): string {
-  const high = Math.floor(revision / 2 ** 32);
+  const revisionHighWord = Math.floor(revision / 2 ** 32);
   let prefix = '';
-  for (const word of [high, revision, sub])
+  for (const word of [revisionHighWord, revision, sub])
     prefix += String.fromCharCode(
       (word >>> 24) & 0xff,
       (word >>> 16) & 0xff,

@@ -11,7 +11,7 @@ import { getStatePath } from './file-names.ts';
 import type { StateFile } from './tree-state.ts';
 
 /**
- * Writes a state file, about 64 KiB per step. The file is an orphan until a manifest names it.
+ * Writes a state file, about 64 KiB per step. The file is an orphan until the manifest lists it.
  *
  * @param number a file number that is not in use
  * @returns the file's description for the manifest. The file is synced, but the caller must still sync the directory.
@@ -24,11 +24,11 @@ export function* writeStateFile(
 ): Generator<undefined, StateFile> {
   const file = fs.open(getStatePath(directory, number), 'create');
   let bytes = 0;
-  let sum = 0;
+  let checksum = 0;
   try {
     for (const chunk of encodeSnapshot(meta, state)) {
       file.write(chunk, bytes);
-      sum = crc32(chunk, 0, chunk.length, sum);
+      checksum = crc32(chunk, 0, chunk.length, checksum);
       bytes += chunk.length;
       yield undefined;
     }
@@ -37,7 +37,7 @@ export function* writeStateFile(
     file.close();
   }
   const { index, term } = meta;
-  return { index, term, number, bytes, crc32: sum };
+  return { index, term, number, bytes, crc32: checksum };
 }
 
 /** Reads and verifies a state file. Throws {@link CorruptionError} unless it is the one that `expected` describes. */
@@ -46,10 +46,10 @@ export function readStateFile(fs: FileSystem, directory: string, expected: State
   const { index, term } = expected;
   return withFile(fs, path, 'read', (file) => {
     const snapshot = new SnapshotFile(file, {
-      action: `Cannot open checkpoint "${path}"`,
-      expected: { index, term },
+      errorPrefix: `Cannot open checkpoint "${path}"`,
+      expectedPosition: { index, term },
     });
-    while (!snapshot.check());
+    while (!snapshot.verifyNext());
     if (snapshot.totalBytes !== expected.bytes || snapshot.crc32 !== expected.crc32)
       throw new CorruptionError(
         `Cannot open checkpoint "${path}": its size or checksum is not the expected one`,

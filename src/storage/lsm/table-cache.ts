@@ -12,11 +12,11 @@ import { Table } from './table.ts';
 export interface TableCacheOptions {
   readonly fs: FileSystem;
   readonly directory: string;
-  readonly blocks: BlockCache;
+  readonly blockCache: BlockCache;
   /** The limit for open files. It must be at least 1. */
   readonly openTablesMax: number;
-  /** Opens some existing file, only to reserve a file descriptor. */
-  readonly openReserve: () => File;
+  /** Opens an arbitrary existing file, only to reserve a file descriptor. */
+  readonly openReserveFile: () => File;
 }
 
 export class TableCache {
@@ -38,12 +38,12 @@ export class TableCache {
 
   /** Adds a table, without opening it. */
   add(meta: TableMeta): void {
-    const { fs, directory, blocks } = this.#options;
+    const { fs, directory, blockCache } = this.#options;
     const table: Table = new Table({
       fs,
       directory,
       meta,
-      cache: blocks,
+      cache: blockCache,
       onOpen: () => {
         this.#evictToLimit();
         this.#openTables.add(table);
@@ -58,7 +58,7 @@ export class TableCache {
   }
 
   get(number: number): Table {
-    return defined(this.#tables.get(number), 'table that is read');
+    return defined(this.#tables.get(number), 'table with this file number');
   }
 
   /** Closes a table that has no readers, and removes its file. Throws {@link StorageError} if that fails. */
@@ -83,7 +83,7 @@ export class TableCache {
   #ensureReserveOpen(): void {
     if (this.#reserveFile !== undefined || this.#openTables.size > 0) return;
     try {
-      this.#reserveFile = this.#options.openReserve();
+      this.#reserveFile = this.#options.openReserveFile();
     } catch (error) {
       // No descriptor is free. The next table to be opened serves as the reserve.
       if (!(error instanceof StorageError)) throw error;
@@ -97,10 +97,10 @@ export class TableCache {
       this.#openTables.delete(table);
       if (table.unload()) return true;
     }
-    const reserve = this.#reserveFile;
+    const reserveFile = this.#reserveFile;
     this.#reserveFile = undefined;
-    reserve?.close();
-    return reserve !== undefined;
+    reserveFile?.close();
+    return reserveFile !== undefined;
   }
 
   /** Closes files until one more may be opened. */

@@ -1,6 +1,6 @@
 /**
  * The shared types of the tree. Tables are immutable sorted files of versions: `table-writer.ts` writes them and describes
- * their format, and `table.ts` reads them.
+ * their format, and `tableNumber.ts` reads them.
  */
 import {
   type Codec,
@@ -14,7 +14,10 @@ import {
 import type { ExhaustedResource } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';
 
-/** The description of a table in the manifest. It has enough information to choose tables without opening them. */
+/**
+ * The description of a table, which has enough information to choose tables without opening them. Its field names are JSON keys
+ * in the manifest.
+ */
 export interface TableMeta {
   /** The number in the file name, as in `000123.sst`. A tree never reuses a number. */
   readonly number: number;
@@ -26,15 +29,16 @@ export interface TableMeta {
   readonly last: string;
   readonly revisionMin: number;
   readonly revisionMax: number;
+  /** The number of versions in the table. */
   readonly versions: number;
   /** The number of versions that a compaction may eventually drop: tombstones, and versions with a newer one in this table. */
   readonly obsolete: number;
 }
 
 /** The description of a table that is stored in the table's own properties block. */
-export type Properties = Omit<TableMeta, 'number' | 'bytes' | 'crc32'> & { readonly blocks: number };
+export type TableProperties = Omit<TableMeta, 'number' | 'bytes' | 'crc32'> & { readonly blocks: number };
 
-const key: Schema<string> = custom(latin1, {
+const KEY_SCHEMA: Schema<string> = custom(latin1, {
   bytesMin: 1,
   write(writer, value) {
     writer.natural(value.length);
@@ -42,7 +46,7 @@ const key: Schema<string> = custom(latin1, {
   },
   read: (reader) => reader.characters(reader.natural(0, Number.MAX_SAFE_INTEGER)),
 });
-export const PROPERTIES: Codec<Properties> = createCodec(
+export const PROPERTIES_CODEC: Codec<TableProperties> = createCodec(
   'properties',
   struct({
     blocks: natural(),
@@ -50,45 +54,45 @@ export const PROPERTIES: Codec<Properties> = createCodec(
     obsolete: natural(),
     revisionMin: natural(),
     revisionMax: natural(),
-    first: key,
-    last: key,
+    first: KEY_SCHEMA,
+    last: KEY_SCHEMA,
   }),
 );
 
 /** Computes the properties of a table from its versions, for writing and for verifying it. */
 export class PropertiesCollector {
-  #first: Version | undefined;
-  #last: Version | undefined;
-  #versions = 0;
-  #obsolete = 0;
+  #firstVersion: Version | undefined;
+  #lastVersion: Version | undefined;
+  #versionCount = 0;
+  #obsoleteCount = 0;
   #revisionMin = Number.MAX_SAFE_INTEGER;
   #revisionMax = 0;
 
-  get last(): Version | undefined {
-    return this.#last;
+  get lastVersion(): Version | undefined {
+    return this.#lastVersion;
   }
 
   /** Adds the next version. Returns false if the version is out of order. */
   add(version: Version): boolean {
-    const last = this.#last;
+    const last = this.#lastVersion;
     if (last !== undefined && compareVersions(last, version) >= 0) return false;
-    if (last?.key === version.key || isTombstone(version)) this.#obsolete++;
-    this.#first ??= version;
-    this.#last = version;
-    this.#versions++;
+    if (last?.key === version.key || isTombstone(version)) this.#obsoleteCount++;
+    this.#firstVersion ??= version;
+    this.#lastVersion = version;
+    this.#versionCount++;
     if (version.revision < this.#revisionMin) this.#revisionMin = version.revision;
     if (version.revision > this.#revisionMax) this.#revisionMax = version.revision;
     return true;
   }
 
-  properties(): Omit<Properties, 'blocks'> {
+  getProperties(): Omit<TableProperties, 'blocks'> {
     return {
-      first: this.#first?.key ?? '',
-      last: this.#last?.key ?? '',
+      first: this.#firstVersion?.key ?? '',
+      last: this.#lastVersion?.key ?? '',
       revisionMin: this.#revisionMin,
       revisionMax: this.#revisionMax,
-      versions: this.#versions,
-      obsolete: this.#obsolete,
+      versions: this.#versionCount,
+      obsolete: this.#obsoleteCount,
     };
   }
 }
@@ -107,8 +111,9 @@ export interface LsmOptions {
   readonly blockBytes: number;
   readonly bloomBitsPerKey: number;
   readonly cacheBytesMax: number;
-  /** With `level0Tables` tables in level 0 a compaction is due. With `level0TablesMax` tables, writes are rejected. */
+  /** A compaction is due when level 0 has this many tables. */
   readonly level0Tables: number;
+  /** Writes are rejected when level 0 has this many tables. */
   readonly level0TablesMax: number;
   /** The size limit of level 1. Each deeper level may hold `levelFactor` times as much as the level above it. */
   readonly level1Bytes: number;
@@ -117,7 +122,7 @@ export interface LsmOptions {
 }
 
 /** These defaults suit a server with a few hundred megabytes of memory to spare. */
-export const LSM_OPTIONS: LsmOptions = {
+export const DEFAULT_LSM_OPTIONS: LsmOptions = {
   memtableBytesMax: 32 * 2 ** 20,
   tableBytesMax: 8 * 2 ** 20,
   blockBytes: 4 * 1024,
@@ -136,7 +141,7 @@ export const LEVELS_MAX = 7;
 /** Describes a merge of tables into a deeper level. It is plain data, so that it can be sent to another thread. */
 export interface CompactionJob {
   readonly directory: string;
-  /** Where inputs overlap, the newest comes first. */
+  /** Of two input tables that overlap, the newer one comes first. */
   readonly inputs: readonly TableMeta[];
   /** The range of file numbers reserved for the output. It is larger than the job can need. */
   readonly firstNumber: number;
@@ -145,20 +150,27 @@ export interface CompactionJob {
   readonly horizon: number;
   /** Whether no deeper level has any of these keys, so that tombstones at or below the horizon may be dropped. */
   readonly isDeepest: boolean;
-  /** The job fails as on a full disk when free space drops below this, to leave room for other writes. */
+  /** When free space drops below this limit, the job fails as if the disk were full, to leave space for other writes. */
   readonly freeBytesMin: number;
   readonly options: LsmOptions;
 }
 
-/** The result of a job. Its files are durable, but orphans until a manifest names them. */
+/** The result of a job. Its files are durable, but are orphans until the manifest lists them. */
 export type CompactionResult =
   | { readonly kind: 'done'; readonly outputs: readonly TableMeta[] }
-  /** An input table is damaged. `message` names the file and the offset. */
-  | { readonly kind: 'damaged' | 'corrupt'; readonly table: number; readonly message: string }
-  /** The disk failed. If `shortage` is set, a resource was exhausted and the job may be retried. */
-  | { readonly kind: 'failed'; readonly shortage: ExhaustedResource | undefined; readonly message: string };
+  /**
+   * An input table has a wrong checksum (`damaged`), or a valid checksum but invalid content (`corrupt`). `message` names the
+   * file and the offset.
+   */
+  | { readonly kind: 'damaged' | 'corrupt'; readonly tableNumber: number; readonly message: string }
+  /** The disk failed. If `exhaustedResource` is set, the job may be retried. */
+  | {
+      readonly kind: 'failed';
+      readonly exhaustedResource: ExhaustedResource | undefined;
+      readonly message: string;
+    };
 
-/** Runs compactions on another thread, one at a time. It calls `done` once, later, on the calling thread. */
+/** Runs compactions on another thread, one at a time. It calls `onDone` once, asynchronously, on the calling thread. */
 export interface Compactor {
-  run(job: CompactionJob, done: (result: CompactionResult) => void): void;
+  run(job: CompactionJob, onDone: (result: CompactionResult) => void): void;
 }

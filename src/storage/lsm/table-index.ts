@@ -1,17 +1,17 @@
 /**
- * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are in an array of
- * numbers, so that the search compares whole keys only when those numbers are equal.
+ * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are packed into a
+ * number, its digest, so that the search compares whole keys only when the digests are equal.
  */
 import type { Block, BlockHandle } from './block.ts';
 
-/** The number of key bytes that are packed into one number. A double cannot hold more exactly. */
+/** The number of key bytes in a digest. A double cannot represent more bytes exactly. */
 const DIGEST_BYTES = 6;
 
 export class TableIndex {
   readonly handles: readonly BlockHandle[];
   readonly #block: Block;
-  readonly #first: string;
-  readonly #last: string;
+  readonly #firstKey: string;
+  readonly #lastKey: string;
   /** The length of the prefix that all keys in the table share. */
   readonly prefixLength: number;
   readonly #digests: Float64Array;
@@ -19,10 +19,10 @@ export class TableIndex {
   /** `range` has the first and the last key of the table. Throws {@link CorruptionError} if a handle or key cannot be read. */
   constructor(block: Block, range: { readonly first: string; readonly last: string }) {
     this.#block = block;
-    this.#first = range.first;
-    this.#last = range.last;
+    this.#firstKey = range.first;
+    this.#lastKey = range.last;
     this.prefixLength = measureCommonPrefix(range.first, range.last);
-    this.handles = block.handles();
+    this.handles = block.decodeHandles();
     this.#digests = new Float64Array(this.handles.length);
     for (let i = 0; i < this.handles.length; i++)
       this.#digests[i] = packKeyBytes(block.readFirstKey(i), this.prefixLength);
@@ -32,8 +32,8 @@ export class TableIndex {
    * Finds the first block whose last key and revision are not before (key, revision). Returns `handles.length` if there is none.
    */
   find(key: string, revision: number): number {
-    if (key < this.#first) return 0;
-    if (key > this.#last) return this.handles.length;
+    if (key < this.#firstKey) return 0;
+    if (key > this.#lastKey) return this.handles.length;
     // `key` lies between the first and the last key, so it has their common prefix too.
     const digests = this.#digests;
     const keyDigest = packKeyBytes(key, this.prefixLength);
@@ -51,10 +51,10 @@ export class TableIndex {
   }
 }
 
-/** Packs the bytes of `key` that follow the first `skip` into a number that sorts like the key. */
-function packKeyBytes(key: string, skip: number): number {
+/** Packs the bytes of `key` that follow its prefix into a number that sorts like the key. */
+function packKeyBytes(key: string, prefixLength: number): number {
   let value = 0;
-  for (let i = skip; i < skip + DIGEST_BYTES; i++)
+  for (let i = prefixLength; i < prefixLength + DIGEST_BYTES; i++)
     value = value * 0x100 + (i < key.length ? key.charCodeAt(i) : 0);
   return value;
 }

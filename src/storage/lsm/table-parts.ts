@@ -3,69 +3,73 @@ import { describeNewerFormat } from '../files.ts';
 import { equalBytes, readUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
-import { hex32 } from '../wal/record.ts';
+import { formatHex32 } from '../wal/record.ts';
 import { type BlockHandle, computeBlockChecksum, createDamageError, createCorruptionError } from './block.ts';
-import type { Properties } from './table-format.ts';
+import type { TableProperties } from './table-format.ts';
 import { FOOTER_BYTES, TABLE_FORMAT, TABLE_MAGIC } from './table-writer.ts';
 
 export interface Footer {
-  readonly filterAt: number;
-  readonly indexAt: number;
-  readonly propertiesAt: number;
-  readonly footerAt: number;
+  readonly filterOffset: number;
+  readonly indexOffset: number;
+  readonly propertiesOffset: number;
+  readonly footerOffset: number;
 }
 
 /** Reads the footer. Throws {@link CorruptionError} for damage, {@link StorageError} for an unknown format. */
 export function readFooter(file: File, path: string, size: number): Footer {
-  const footerAt = size - FOOTER_BYTES;
-  if (footerAt <= 0) throw createDamageError(path, 0, `it has only ${size} bytes`);
-  const bytes = file.read(footerAt, FOOTER_BYTES);
-  if (bytes.length !== FOOTER_BYTES) throw createDamageError(path, footerAt, 'its footer is cut off');
+  const footerOffset = size - FOOTER_BYTES;
+  if (footerOffset <= 0) throw createDamageError(path, 0, `it has only ${size} bytes`);
+  const bytes = file.read(footerOffset, FOOTER_BYTES);
+  if (bytes.length !== FOOTER_BYTES) throw createDamageError(path, footerOffset, 'its footer is cut off');
   if (!equalBytes(bytes.subarray(40), TABLE_MAGIC))
-    throw createDamageError(path, footerAt + 40, 'it does not end with the magic bytes of a table');
+    throw createDamageError(path, footerOffset + 40, 'it does not end with the magic bytes of a table');
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const expected = view.getUint32(36, true);
-  const actual = computeBlockChecksum(bytes, 0, 36, footerAt);
+  const actual = computeBlockChecksum(bytes, 0, 36, footerOffset);
   if (actual !== expected) {
     throw createDamageError(
       path,
-      footerAt,
-      `checksum of the footer is ${hex32(actual)}, expected ${hex32(expected)}`,
+      footerOffset,
+      `checksum of the footer is ${formatHex32(actual)}, expected ${formatHex32(expected)}`,
     );
   }
   const format = view.getUint32(32, true);
   if (format !== TABLE_FORMAT) {
     throw new StorageError(`Cannot open table "${path}": ${describeNewerFormat(format, TABLE_FORMAT)}`);
   }
-  const filterAt = readUint64(view, 0);
-  const indexAt = readUint64(view, 8);
-  const propertiesAt = readUint64(view, 16);
-  const isOrdered = filterAt < indexAt && indexAt < propertiesAt && propertiesAt < footerAt;
+  const filterOffset = readUint64(view, 0);
+  const indexOffset = readUint64(view, 8);
+  const propertiesOffset = readUint64(view, 16);
+  const isOrdered =
+    filterOffset < indexOffset && indexOffset < propertiesOffset && propertiesOffset < footerOffset;
   if (!isOrdered || readUint64(view, 24) !== size)
-    throw createCorruptionError(path, footerAt, 'its parts are out of bounds');
-  return { filterAt, indexAt, propertiesAt, footerAt };
+    throw createCorruptionError(path, footerOffset, 'its parts are out of bounds');
+  return { filterOffset, indexOffset, propertiesOffset, footerOffset };
 }
 
 /** Checks that the data blocks fill the file from its start to the filter. Throws {@link CorruptionError}. */
 export function checkHandles(
   handles: readonly BlockHandle[],
-  end: number,
+  filterOffset: number,
   path: string,
-  indexAt: number,
+  indexOffset: number,
 ): void {
-  let expected = 0;
+  let expectedOffset = 0;
   for (const { offset, bytes } of handles) {
-    if (offset !== expected)
-      throw createCorruptionError(path, indexAt, 'its blocks do not follow each other');
-    expected += bytes;
+    if (offset !== expectedOffset)
+      throw createCorruptionError(path, indexOffset, 'its blocks do not follow each other');
+    expectedOffset += bytes;
   }
-  if (expected !== end) throw createCorruptionError(path, indexAt, 'its blocks do not reach the filter');
+  if (expectedOffset !== filterOffset)
+    throw createCorruptionError(path, indexOffset, 'its blocks do not reach the filter');
 }
 
-/** Throws {@link CorruptionError} for a valid file that is not the one in the manifest. */
-export function compareProperties(
-  expected: Properties,
-  found: Properties,
+/**
+ * Throws {@link CorruptionError} if the properties differ, which means that the file is not the one that the manifest describes.
+ */
+export function checkProperties(
+  expected: TableProperties,
+  actual: TableProperties,
   path: string,
   offset: number,
 ): void {
@@ -78,8 +82,8 @@ export function compareProperties(
     'first',
     'last',
   ] as const) {
-    if (found[name] === expected[name]) continue;
-    const reason = `${name} is ${JSON.stringify(found[name])}, expected ${JSON.stringify(expected[name])}`;
+    if (actual[name] === expected[name]) continue;
+    const reason = `${name} is ${JSON.stringify(actual[name])}, expected ${JSON.stringify(expected[name])}`;
     throw createCorruptionError(path, offset, reason);
   }
 }

@@ -1,31 +1,31 @@
 /**
- * Writes tables: immutable sorted files of versions. The format, version 1; all integers little-endian:
+ * Writes tables: immutable sorted files of versions. This is version 1 of the format. All integers are little-endian:
  *
- *   file        data block 0 … data block n-1, filter block, index block, properties block, footer: without gaps
+ *   file        data block 0 … data block n-1, filter block, index block, properties block, footer (without gaps)
  *   block       content, kind (1 byte: 1 data, 2 filter, 3 index, 4 properties), CRC-32 (4) of content and kind
  *               seeded with the block's offset in the file (mod 2^32) instead of 0, so that its position is checked too
- *   varint      seven bits a byte, the lowest first; the top bit says that more follow
+ *   varint      seven bits per byte, least significant first; the top bit is set if more bytes follow
  *
  * Data and index blocks hold entries, then restart points:
  *
- *   content     entry…, offset in the block of each entry that is a restart point (4 each), number of these (4)
+ *   content     entry…, offset of each restart point in the block (4 each), number of restart points (4)
  *   entry       shared varint, unshared varint, tail length varint, the last `unshared` bytes of the key, tail
  *
- * The key begins with the first `shared` bytes of the key of the entry before. At a restart point, each 16th entry of a data
- * block and each of an index block, `shared` is 0. Each byte of a key is one latin-1 character. Entries are sorted by key, then
+ * The key begins with the first `shared` bytes of the previous key. `shared` is 0 at a restart point, which is every 16th entry of a data
+ * block and every entry of an index block. Each byte of a key is one latin-1 character. Entries are sorted by key, then
  * by descending revision.
  *
  *   data tail   revision varint, flags (1), [created varint, count of puts varint], [sub varint], [lease, 8], value
- *               flags 1: a tombstone, 2: the put that created the key (created = revision, count = 1): both omit those fields
+ *               flags 1: a tombstone, 2: the put that created the key (created = revision, count = 1); both omit created and count
  *               flags 4: there is a sub, else it is 0; 8: there is a lease, else it is 0
- *   index tail  revision varint, offset varint, length varint: of the data block whose last key and revision these are
+ *   index tail  revision varint, offset varint, length varint of a data block; key and revision are those of its last entry
  *   filter      see bloom.ts
  *   properties  varints: data blocks, versions, obsolete versions, lowest revision, highest revision; then first and last key,
- *               each as length varint and bytes: the same as in the manifest, and checked against it
+ *               each as length varint and bytes; all of these are checked against the manifest
  *   footer      offset of the filter block (8), of the index block (8), of the properties block (8), length of the file (8),
  *               format version (4), CRC-32 (4) of the footer so far, seeded with the footer's offset, "OXIDESST" (8)
  *
- * A file is an orphan until a manifest names it. The caller syncs the directory.
+ * A file is an orphan until the manifest lists it. The caller syncs the directory.
  */
 import { assert } from '../../lib/assert.ts';
 import { fromLatin1, writeUint64 } from '../../lib/bytes.ts';
@@ -37,7 +37,13 @@ import { crc32 } from '../checksum.ts';
 import { BlockBuilder } from './block-builder.ts';
 import { BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 import { BloomBuilder } from './bloom.ts';
-import { PROPERTIES, type Run, type TableMeta, PropertiesCollector, getTablePath } from './table-format.ts';
+import {
+  PROPERTIES_CODEC,
+  type Run,
+  type TableMeta,
+  PropertiesCollector,
+  getTablePath,
+} from './table-format.ts';
 
 export const TABLE_FORMAT = 1;
 
@@ -47,24 +53,23 @@ export const FOOTER_BYTES = 48;
 export const TABLE_MAGIC: Uint8Array = fromLatin1('OXIDESST');
 
 /** A generous estimate of the bytes that an entry and its restart point need besides the key and value. */
-const ENTRY_OVERHEAD = 40;
+const ENTRY_OVERHEAD_BYTES = 40;
 
 /** Up to this many bytes are buffered for one write call. */
 const CHUNK_BYTES = 256 * 1024;
 
 /** A table is synced at this interval, so that its final sync is short. */
-const SYNC_EVERY_BYTES = 2 * 1024 * 1024;
+const SYNC_INTERVAL_BYTES = 2 * 1024 * 1024;
 
 /** These limits keep one step to about a millisecond. */
 const VERSIONS_PER_STEP = 512;
 const BYTES_PER_STEP = 256 * 1024;
 
 /**
- * Writes a run to tables, in slices. A table may slightly exceed `tableBytesMax`. If it fails or is aborted, the generator
+ * Writes a run to tables, in short steps. A table may slightly exceed `tableBytesMax`. If the generator fails or is aborted, it
  * removes its files.
  *
- * @param settings the settings, and the range of reserved file numbers
- * @returns the tables. The files are synced; the caller must still sync the directory
+ * @returns the descriptions of the tables. The files are synced, but the caller must still sync the directory.
  */
 export function* writeTables(
   fs: FileSystem,
@@ -73,7 +78,7 @@ export function* writeTables(
     readonly firstNumber: number;
     readonly lastNumber: number;
     readonly tableBytesMax: number;
-    /** The write fails as on a full disk when free space drops below this, to leave space for other writes. */
+    /** When free space drops below this limit, the write fails as if the disk were full, to leave space for other writes. */
     readonly freeBytesMin?: number;
   },
 ): Generator<undefined, readonly TableMeta[]> {
@@ -82,8 +87,8 @@ export function* writeTables(
   const metas: TableMeta[] = [];
   let writer: TableFileWriter | undefined;
   let lastKey: string | undefined;
-  let count = 0;
-  let sliceStart = 0;
+  let versionsInStep = 0;
+  let stepStartBytes = 0;
   let isDone = false;
   try {
     for (const version of run) {
@@ -99,19 +104,19 @@ export function* writeTables(
             `Cannot write to "${directory}": it needs more than the reserved file numbers`,
           );
         writer = new TableFileWriter({ ...options, fs, number });
-        sliceStart = 0;
+        stepStartBytes = 0;
       }
       writer.add(version);
       lastKey = version.key;
-      count += 1;
-      if (count < VERSIONS_PER_STEP && writer.bytes - sliceStart < BYTES_PER_STEP) continue;
+      versionsInStep += 1;
+      if (versionsInStep < VERSIONS_PER_STEP && writer.bytes - stepStartBytes < BYTES_PER_STEP) continue;
       if (freeBytesMin > 0 && readFreeBytes(fs, directory) < freeBytesMin) {
-        const why = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
-        throw new StorageError(why, { cause: { code: 'ENOSPC' } });
+        const message = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
+        throw new StorageError(message, { cause: { code: 'ENOSPC' } });
       }
       yield undefined;
-      count = 0;
-      sliceStart = writer.bytes;
+      versionsInStep = 0;
+      stepStartBytes = writer.bytes;
     }
     if (writer !== undefined) metas.push(writer.finish());
     isDone = true;
@@ -140,8 +145,8 @@ export class TableFileWriter {
   readonly #options: TableWriterOptions;
   readonly #path: string;
   readonly #output: BufferedOutput;
-  readonly #block: BlockBuilder;
-  readonly #index = new BlockBuilder(4096, 1);
+  readonly #dataBlock: BlockBuilder;
+  readonly #indexBlock = new BlockBuilder(4096, 1);
   readonly #bloom: BloomBuilder;
   readonly #collector = new PropertiesCollector();
   #blockCount = 0;
@@ -152,51 +157,54 @@ export class TableFileWriter {
     assert(options.blockBytes >= 64, 'blockBytes must be at least 64');
     this.#options = options;
     this.#path = getTablePath(options.directory, options.number);
-    this.#block = new BlockBuilder(options.blockBytes + 4096);
+    this.#dataBlock = new BlockBuilder(options.blockBytes + 4096);
     this.#bloom = new BloomBuilder(options.bloomBitsPerKey);
     this.#output = new BufferedOutput(options.fs.open(this.#path, 'create'), options.isTemporary !== true);
   }
 
   /** The estimated size of the table so far. */
   get bytes(): number {
-    const block = this.#block.isEmpty ? 0 : this.#block.bytes;
-    return this.#output.length + block + this.#index.bytes + this.#bloom.bytes + FOOTER_BYTES;
+    const blockBytes = this.#dataBlock.isEmpty ? 0 : this.#dataBlock.bytes;
+    return this.#output.length + blockBytes + this.#indexBlock.bytes + this.#bloom.bytes + FOOTER_BYTES;
   }
 
   /** Adds the next version, in the order of a {@link Run}. */
   add(version: Version): void {
     assert(this.#isOpen, 'The table is finished');
     const { key, revision } = version;
-    const { last } = this.#collector;
+    const { lastVersion } = this.#collector;
     const isTombstone = version.version === 0;
     assert(revision >= 1 && version.created <= revision, 'A version is created at or before its revision');
     assert(!isTombstone || (version.value.length === 0 && version.created === 0), 'A tombstone is empty');
-    assert(this.#collector.add(version), 'Versions come in the order of a run');
-    if (last?.key !== key) this.#bloom.add(key);
+    assert(this.#collector.add(version), 'Versions must be added in sorted order');
+    if (lastVersion?.key !== key) this.#bloom.add(key);
     // The block is ended before it would exceed its size, so that the cache can reuse its buffer for other blocks.
-    if (last !== undefined && !this.#block.isEmpty) {
-      const freeBytes = this.#options.blockBytes - this.#block.bytes - ENTRY_OVERHEAD;
-      if (key.length + version.value.length > freeBytes) this.#endBlock(last);
+    if (lastVersion !== undefined && !this.#dataBlock.isEmpty) {
+      const freeBytes = this.#options.blockBytes - this.#dataBlock.bytes - ENTRY_OVERHEAD_BYTES;
+      if (key.length + version.value.length > freeBytes) this.#endBlock(lastVersion);
     }
-    this.#block.add(version);
+    this.#dataBlock.add(version);
   }
 
-  /** Writes the rest and makes the file durable; the caller syncs the directory. There must be at least one version. */
+  /**
+   * Writes the remaining blocks and the footer, and makes the file durable. The caller syncs the directory. There must be at
+   * least one version.
+   */
   finish(): TableMeta {
-    const { last } = this.#collector;
+    const { lastVersion } = this.#collector;
     assert(this.#isOpen, 'The table is finished');
-    assert(last !== undefined, 'A table has at least one version');
-    if (!this.#block.isEmpty) this.#endBlock(last);
+    assert(lastVersion !== undefined, 'A table has at least one version');
+    if (!this.#dataBlock.isEmpty) this.#endBlock(lastVersion);
     const output = this.#output;
-    const filterAt = output.length;
-    output.append(sealBlock(this.#bloom.finish(), BLOCK_KINDS.filter, filterAt));
-    const indexAt = output.length;
-    output.append(this.#index.seal(BLOCK_KINDS.index, indexAt));
-    const propertiesAt = output.length;
-    const properties = this.#collector.properties();
-    const content = PROPERTIES.encode({ blocks: this.#blockCount, ...properties });
-    output.append(sealBlock(content, BLOCK_KINDS.properties, propertiesAt));
-    output.append(encodeFooter(filterAt, indexAt, propertiesAt, output.length));
+    const filterOffset = output.length;
+    output.append(sealBlock(this.#bloom.finish(), BLOCK_KINDS.filter, filterOffset));
+    const indexOffset = output.length;
+    output.append(this.#indexBlock.seal(BLOCK_KINDS.index, indexOffset));
+    const propertiesOffset = output.length;
+    const properties = this.#collector.getProperties();
+    const content = PROPERTIES_CODEC.encode({ blocks: this.#blockCount, ...properties });
+    output.append(sealBlock(content, BLOCK_KINDS.properties, propertiesOffset));
+    output.append(encodeFooter(filterOffset, indexOffset, propertiesOffset, output.length));
     const crc = output.finish();
     this.#isOpen = false;
     return { number: this.#options.number, bytes: output.length, crc32: crc, ...properties };
@@ -209,14 +217,14 @@ export class TableFileWriter {
       this.#output.close();
       this.#options.fs.remove(this.#path);
     } catch {
-      // The error that led here is the one to report, and the next start removes the orphan.
+      // This error must not hide the one that caused the abort. The next start removes the orphan.
     }
   }
 
-  #endBlock(last: Version): void {
+  #endBlock(lastVersion: Version): void {
     const offset = this.#output.length;
-    const bytes = this.#block.seal(BLOCK_KINDS.data, offset);
-    this.#index.addHandle(last.key, last.revision, offset, bytes.length);
+    const bytes = this.#dataBlock.seal(BLOCK_KINDS.data, offset);
+    this.#indexBlock.addHandle(lastVersion.key, lastVersion.revision, offset, bytes.length);
     this.#blockCount++;
     this.#output.append(bytes);
   }
@@ -273,7 +281,7 @@ class BufferedOutput {
     this.#crc32 = crc32(bytes, 0, bytes.length, this.#crc32);
     this.#file.write(bytes, this.#writtenBytes);
     this.#writtenBytes += bytes.length;
-    if (!this.#isDurable || this.#writtenBytes - this.#syncedBytes < SYNC_EVERY_BYTES) return;
+    if (!this.#isDurable || this.#writtenBytes - this.#syncedBytes < SYNC_INTERVAL_BYTES) return;
     this.#file.sync();
     this.#syncedBytes = this.#writtenBytes;
   }
@@ -289,15 +297,20 @@ function sealBlock(content: Uint8Array, kind: BlockKind, offset: number): Uint8A
   return block;
 }
 
-function encodeFooter(filterAt: number, indexAt: number, propertiesAt: number, footerAt: number): Uint8Array {
+function encodeFooter(
+  filterOffset: number,
+  indexOffset: number,
+  propertiesOffset: number,
+  footerOffset: number,
+): Uint8Array {
   const bytes = new Uint8Array(FOOTER_BYTES);
   const view = new DataView(bytes.buffer);
-  writeUint64(view, 0, filterAt);
-  writeUint64(view, 8, indexAt);
-  writeUint64(view, 16, propertiesAt);
-  writeUint64(view, 24, footerAt + FOOTER_BYTES);
+  writeUint64(view, 0, filterOffset);
+  writeUint64(view, 8, indexOffset);
+  writeUint64(view, 16, propertiesOffset);
+  writeUint64(view, 24, footerOffset + FOOTER_BYTES);
   view.setUint32(32, TABLE_FORMAT, true);
-  view.setUint32(36, computeBlockChecksum(bytes, 0, 36, footerAt), true);
+  view.setUint32(36, computeBlockChecksum(bytes, 0, 36, footerOffset), true);
   bytes.set(TABLE_MAGIC, 40);
   return bytes;
 }

@@ -6,7 +6,7 @@ import { assert, at } from '../../lib/assert.ts';
 import { getExhaustedResource } from '../../lib/errors.ts';
 import { ALL_KEYS, type KeyRange } from '../../lib/key-range.ts';
 import type { File, FileSystem } from '../fs.ts';
-import { hex32 } from '../wal/record.ts';
+import { formatHex32 } from '../wal/record.ts';
 import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { type BlockCache, CacheSlots } from './block-cache.ts';
@@ -17,18 +17,17 @@ import {
   type BlockKind,
   createDamageError,
   createCorruptionError,
-  openBlock,
+  unwrapBlock,
 } from './block.ts';
-import { isFilter, mayContain } from './bloom.ts';
+import { isValidFilter, mayContain } from './bloom.ts';
 import type { Run, TableMeta } from './table-format.ts';
-import { PROPERTIES, PropertiesCollector, getTablePath } from './table-format.ts';
-import { checkHandles, compareProperties, readFooter } from './table-parts.ts';
+import { PROPERTIES_CODEC, PropertiesCollector, getTablePath } from './table-format.ts';
+import { checkHandles, checkProperties, readFooter } from './table-parts.ts';
 import { TableIndex } from './table-index.ts';
 
 /** A scan caches only this many blocks, so that a long scan does not evict the blocks of other readers. */
-const CACHED_READS_MAX = 3;
-/** The number of bytes verified in one step. */
-const STEP_BYTES = 1024 * 1024;
+const CACHED_BLOCKS_PER_SCAN = 3;
+const VERIFY_BYTES_PER_STEP = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
 const READ_AHEAD_BYTES = 64 * 1024;
 
@@ -37,7 +36,7 @@ export interface TableOptions {
   readonly directory: string;
   readonly meta: TableMeta;
   readonly cache: BlockCache;
-  /** This function is called before each opening of the file. */
+  /** This function is called each time before the file is opened. */
   readonly onOpen?: () => void;
   /** Closes another file when no descriptor is free. Returns false if there is no file to close. */
   readonly freeDescriptor?: () => boolean;
@@ -51,8 +50,9 @@ interface OpenTable {
 }
 
 /**
- * A table, shared by all its readers and closed by its owner. Its file is opened on demand. All reads throw {@link
- * CorruptionError} with file and offset for damage, and {@link StorageError} for a failure of the disk or a later format.
+ * A table, which all its readers share and its owner closes. Its file is opened on demand. All reads throw
+ * {@link CorruptionError} with the file and offset if bytes are damaged, and {@link StorageError} if the disk fails or the file
+ * has a newer format.
  */
 export class Table {
   readonly meta: TableMeta;
@@ -64,7 +64,7 @@ export class Table {
   readonly #slots: CacheSlots;
   #openTable: OpenTable | undefined;
   #isClosed = false;
-  #isUsed = false;
+  #isRecentlyUsed = false;
 
   constructor(options: TableOptions) {
     this.meta = options.meta;
@@ -76,15 +76,15 @@ export class Table {
     this.#slots = new CacheSlots(options.cache);
   }
 
-  /** Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter answers most misses. */
+  /** Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter rules out most absent keys. */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
     if (revision < meta.revisionMin || key < meta.first || key > meta.last) return undefined;
     const { filter, index } = this.#ensureOpen();
     if (!mayContain(filter, key)) return undefined;
-    const ordinal = index.find(key, revision);
-    if (ordinal === index.handles.length) return undefined;
-    return this.#loadBlock(ordinal).get(key, revision, index.prefixLength);
+    const blockNumber = index.find(key, revision);
+    if (blockNumber === index.handles.length) return undefined;
+    return this.#loadBlock(blockNumber).get(key, revision, index.prefixLength);
   }
 
   /** Iterates over all versions in a key range. */
@@ -98,21 +98,24 @@ export class Table {
   }
 
   *#scanBatches({ start, end }: KeyRange): Iterator<readonly Version[]> {
-    let ordinal = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
+    let blockNumber = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
-    for (let reads = 1; ordinal < this.#ensureOpen().index.handles.length; reads++) {
-      const block = reads > CACHED_READS_MAX ? this.#loadBlockUncached(ordinal) : this.#loadBlock(ordinal);
-      const isFirst = interval === undefined;
+    for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
+      const block =
+        readCount > CACHED_BLOCKS_PER_SCAN
+          ? this.#loadBlockUncached(blockNumber)
+          : this.#loadBlock(blockNumber);
+      const isFirstBatch = interval === undefined;
       interval ??= block.findInterval(start);
       // Most scans are short, so only the first interval is decoded at first.
-      const versions = block.decodeVersions(interval, isFirst ? interval : undefined);
-      const isLast = end !== undefined && at(versions, versions.length - 1).key >= end;
-      yield isFirst || isLast
+      const versions = block.decodeVersions(interval, isFirstBatch ? interval : undefined);
+      const isLastBatch = end !== undefined && at(versions, versions.length - 1).key >= end;
+      yield isFirstBatch || isLastBatch
         ? versions.filter(({ key }) => key >= start && (end === undefined || key < end))
         : versions;
-      if (isLast) return;
-      interval = isFirst && interval + 1 < block.restartCount ? interval + 1 : 0;
-      if (interval === 0) ordinal++;
+      if (isLastBatch) return;
+      interval = isFirstBatch && interval + 1 < block.restartCount ? interval + 1 : 0;
+      if (interval === 0) blockNumber++;
     }
   }
 
@@ -121,21 +124,21 @@ export class Table {
     for (const { block } of this.#readBlocks(file, index)) yield block.decodeVersions();
   }
 
-  #loadBlock(ordinal: number): Block {
-    const cached = this.#slots.get(ordinal);
+  #loadBlock(blockNumber: number): Block {
+    const cached = this.#slots.get(blockNumber);
     if (cached !== undefined) return cached;
     const { file, index } = this.#ensureOpen();
-    const handle = at(index.handles, ordinal);
-    const memory = this.#cache.allocate(handle.bytes);
-    const block = this.#readBlock(file, handle, memory);
-    this.#slots.set(ordinal, block, memory);
+    const handle = at(index.handles, blockNumber);
+    const buffer = this.#cache.allocate(handle.bytes);
+    const block = this.#readBlock(file, handle, buffer);
+    this.#slots.set(blockNumber, block, buffer);
     return block;
   }
 
   /** Works like `#loadBlock`, but does not add the block to the cache. */
-  #loadBlockUncached(ordinal: number): Block {
+  #loadBlockUncached(blockNumber: number): Block {
     const { file, index } = this.#ensureOpen();
-    return this.#slots.get(ordinal) ?? this.#readBlock(file, at(index.handles, ordinal));
+    return this.#slots.get(blockNumber) ?? this.#readBlock(file, at(index.handles, blockNumber));
   }
 
   /** Verifies every byte. */
@@ -156,14 +159,14 @@ export class Table {
   }
 
   *#verifyFile(file: File): Generator<undefined, void> {
-    const { index, filter } = this.#load(file);
+    const { index, filter } = this.#readIndexAndFilter(file);
     const { handles } = index;
     const collector = new PropertiesCollector();
-    const end = getDataEnd(handles);
+    const dataEnd = getDataEnd(handles);
     let checksum = 0;
-    let stepEnd = STEP_BYTES;
-    for (const { raw, block, offset } of this.#readBlocks(file, index)) {
-      checksum = crc32(raw, 0, raw.length, checksum);
+    let stepEnd = VERIFY_BYTES_PER_STEP;
+    for (const { rawBytes, block, offset } of this.#readBlocks(file, index)) {
+      checksum = crc32(rawBytes, 0, rawBytes.length, checksum);
       for (const version of block.decodeVersions()) {
         if (!collector.add(version))
           throw createCorruptionError(this.#path, offset, 'its versions are out of order');
@@ -171,28 +174,28 @@ export class Table {
           throw createCorruptionError(this.#path, offset, 'one of its keys is not in its Bloom filter');
       }
       if (offset < stepEnd) continue;
-      stepEnd = offset + STEP_BYTES;
+      stepEnd = offset + VERIFY_BYTES_PER_STEP;
       yield undefined;
     }
-    const trailingBytes = this.#read(file, end, this.meta.bytes - end);
+    const trailingBytes = this.#read(file, dataEnd, this.meta.bytes - dataEnd);
     checksum = crc32(trailingBytes, 0, trailingBytes.length, checksum);
     if (checksum !== this.meta.crc32) {
-      const reason = `checksum of the file is ${hex32(checksum)}, expected ${hex32(this.meta.crc32)}`;
+      const reason = `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(this.meta.crc32)}`;
       throw createDamageError(this.#path, 0, reason);
     }
     const blocks = handles.length;
-    compareProperties({ blocks, ...this.meta }, { blocks, ...collector.properties() }, this.#path, 0);
+    checkProperties({ blocks, ...this.meta }, { blocks, ...collector.getProperties() }, this.#path, 0);
   }
 
   /** Yields all data blocks. Each block is valid only until the next one is read. */
   *#readBlocks(
     file: File,
     { handles }: TableIndex,
-  ): Generator<{ readonly raw: Uint8Array; readonly block: Block; readonly offset: number }> {
+  ): Generator<{ readonly rawBytes: Uint8Array; readonly block: Block; readonly offset: number }> {
     const readAhead = new ReadAhead(file, getDataEnd(handles));
     for (const { offset, bytes } of handles) {
-      const raw = this.#checkLength(readAhead.read(offset, bytes), offset, bytes);
-      yield { raw, block: this.#decodeBlock(raw, offset), offset };
+      const rawBytes = this.#checkLength(readAhead.read(offset, bytes), offset, bytes);
+      yield { rawBytes, block: this.#decodeBlock(rawBytes, offset), offset };
     }
   }
 
@@ -204,21 +207,21 @@ export class Table {
 
   /** Closes the file and releases all memory except cached blocks, until the next use. Returns whether the file was open. */
   unload(): boolean {
-    const opened = this.#openTable;
+    const openTable = this.#openTable;
     this.#openTable = undefined;
-    opened?.file.close();
-    return opened !== undefined;
+    openTable?.file.close();
+    return openTable !== undefined;
   }
 
   /** Returns whether the table was used since the last call. */
   takeUsedFlag(): boolean {
-    const isUsed = this.#isUsed;
-    this.#isUsed = false;
+    const isUsed = this.#isRecentlyUsed;
+    this.#isRecentlyUsed = false;
     return isUsed;
   }
 
   #ensureOpen(): OpenTable {
-    this.#isUsed = true;
+    this.#isRecentlyUsed = true;
     return this.#openTable ?? this.#openFile();
   }
 
@@ -227,9 +230,9 @@ export class Table {
     this.#onOpen?.();
     const file = this.#openForReading();
     try {
-      const opened = this.#load(file);
-      this.#openTable = opened;
-      return opened;
+      const openTable = this.#readIndexAndFilter(file);
+      this.#openTable = openTable;
+      return openTable;
     } catch (error) {
       file.close();
       throw error;
@@ -246,39 +249,41 @@ export class Table {
     }
   }
 
-  #load(file: File): OpenTable {
+  #readIndexAndFilter(file: File): OpenTable {
     const path = this.#path;
     const size = file.size();
     if (size !== this.meta.bytes)
       throw createDamageError(path, size, `it has ${size} bytes, expected ${this.meta.bytes}`);
     const footer = readFooter(file, path, size);
-    const { filterAt, indexAt, propertiesAt, footerAt } = footer;
-    const raw = this.#read(file, filterAt, footerAt - filterAt);
-    function openPart(kind: BlockKind, start: number, end: number): Uint8Array {
-      return openBlock(raw.subarray(start - filterAt, end - filterAt), kind, path, start);
+    const { filterOffset, indexOffset, propertiesOffset, footerOffset } = footer;
+    const rawBytes = this.#read(file, filterOffset, footerOffset - filterOffset);
+    function unwrapPart(kind: BlockKind, start: number, end: number): Uint8Array {
+      return unwrapBlock(rawBytes.subarray(start - filterOffset, end - filterOffset), kind, path, start);
     }
-    const filter = openPart(BLOCK_KINDS.filter, filterAt, indexAt);
-    if (!isFilter(filter)) throw createCorruptionError(path, filterAt, 'it is not a filter');
-    const properties = PROPERTIES.decodeIfValid(openPart(BLOCK_KINDS.properties, propertiesAt, footerAt));
+    const filter = unwrapPart(BLOCK_KINDS.filter, filterOffset, indexOffset);
+    if (!isValidFilter(filter)) throw createCorruptionError(path, filterOffset, 'it is not a filter');
+    const properties = PROPERTIES_CODEC.decodeIfValid(
+      unwrapPart(BLOCK_KINDS.properties, propertiesOffset, footerOffset),
+    );
     if (properties === undefined)
-      throw createCorruptionError(path, propertiesAt, 'its properties are out of bounds');
-    const block = new Block(openPart(BLOCK_KINDS.index, indexAt, propertiesAt), path, indexAt);
+      throw createCorruptionError(path, propertiesOffset, 'its properties are out of bounds');
+    const block = new Block(unwrapPart(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
     const index = new TableIndex(block, properties);
-    checkHandles(index.handles, filterAt, path, indexAt);
-    compareProperties({ blocks: index.handles.length, ...this.meta }, properties, path, propertiesAt);
+    checkHandles(index.handles, filterOffset, path, indexOffset);
+    checkProperties({ blocks: index.handles.length, ...this.meta }, properties, path, propertiesOffset);
     return { file, index, filter };
   }
 
-  #readBlock(file: File, { offset, bytes }: BlockHandle, memory?: Uint8Array): Block {
-    return this.#decodeBlock(this.#read(file, offset, bytes, memory), offset);
+  #readBlock(file: File, { offset, bytes }: BlockHandle, buffer?: Uint8Array): Block {
+    return this.#decodeBlock(this.#read(file, offset, bytes, buffer), offset);
   }
 
-  #decodeBlock(raw: Uint8Array, offset: number): Block {
-    return new Block(openBlock(raw, BLOCK_KINDS.data, this.#path, offset), this.#path, offset);
+  #decodeBlock(rawBytes: Uint8Array, offset: number): Block {
+    return new Block(unwrapBlock(rawBytes, BLOCK_KINDS.data, this.#path, offset), this.#path, offset);
   }
 
-  #read(file: File, offset: number, length: number, into?: Uint8Array): Uint8Array {
-    return this.#checkLength(file.read(offset, length, into?.subarray(0, length)), offset, length);
+  #read(file: File, offset: number, length: number, buffer?: Uint8Array): Uint8Array {
+    return this.#checkLength(file.read(offset, length, buffer?.subarray(0, length)), offset, length);
   }
 
   #checkLength(bytes: Uint8Array, offset: number, length: number): Uint8Array {
@@ -291,7 +296,7 @@ export class Table {
 class BatchRun implements Run {
   readonly #batches: Iterator<readonly Version[]>;
   #batch: readonly Version[] = [];
-  #next = 0;
+  #nextIndex = 0;
 
   constructor(batches: Iterator<readonly Version[]>) {
     this.#batches = batches;
@@ -303,15 +308,15 @@ class BatchRun implements Run {
 
   next(): IteratorResult<Version> {
     for (;;) {
-      const value = this.#batch[this.#next];
+      const value = this.#batch[this.#nextIndex];
       if (value !== undefined) {
-        this.#next++;
+        this.#nextIndex++;
         return { done: false, value };
       }
       const { done, value: batch } = this.#batches.next();
       if (done === true) return { done: true, value: undefined };
       this.#batch = batch;
-      this.#next = 0;
+      this.#nextIndex = 0;
     }
   }
 
@@ -333,9 +338,9 @@ class ReadAhead {
   readonly #file: File;
   /** The offset at which read-ahead stops. */
   readonly #end: number;
-  #memory: Uint8Array = new Uint8Array(0);
+  #buffer: Uint8Array = new Uint8Array(0);
   /** The bytes that were read last, which start at `#offset` in the file. */
-  #piece: Uint8Array = new Uint8Array(0);
+  #chunk: Uint8Array = new Uint8Array(0);
   #offset = 0;
 
   constructor(file: File, end: number) {
@@ -345,15 +350,15 @@ class ReadAhead {
 
   /** Reads `length` bytes at `offset`, or fewer at the end of the file. The result is valid until the next call. */
   read(offset: number, length: number): Uint8Array {
-    const isBuffered = offset >= this.#offset && offset + length <= this.#offset + this.#piece.length;
+    const isBuffered = offset >= this.#offset && offset + length <= this.#offset + this.#chunk.length;
     if (!isBuffered) this.#fill(offset, length);
-    return this.#piece.subarray(offset - this.#offset, offset - this.#offset + length);
+    return this.#chunk.subarray(offset - this.#offset, offset - this.#offset + length);
   }
 
   #fill(offset: number, length: number): void {
     const readBytes = Math.max(length, Math.min(READ_AHEAD_BYTES, this.#end - offset));
-    if (this.#memory.length < readBytes) this.#memory = new Uint8Array(Math.max(readBytes, READ_AHEAD_BYTES));
-    this.#piece = this.#file.read(offset, readBytes, this.#memory.subarray(0, readBytes));
+    if (this.#buffer.length < readBytes) this.#buffer = new Uint8Array(Math.max(readBytes, READ_AHEAD_BYTES));
+    this.#chunk = this.#file.read(offset, readBytes, this.#buffer.subarray(0, readBytes));
     this.#offset = offset;
   }
 }

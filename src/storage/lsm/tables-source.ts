@@ -7,7 +7,7 @@ import { assert, at, defined } from '../../lib/assert.ts';
 import { DiskDamageError } from '../../lib/errors.ts';
 import type { SnapshotSource } from '../checkpoint.ts';
 import type { File } from '../fs.ts';
-import { hex32 } from '../wal/record.ts';
+import { formatHex32 } from '../wal/record.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../snapshot-file.ts';
 import { crc32 } from '../checksum.ts';
 import {
@@ -28,7 +28,7 @@ const CACHED_FILE_BYTES_MAX = 16 * 2 ** 20;
 
 interface StreamedFile {
   readonly path: string;
-  readonly file: StreamFile;
+  readonly expected: StreamFile;
   /** The offset of the file in the whole stream. */
   readonly start: number;
   /** Element k is the checksum of the first k slices. The list is complete once the file is verified. */
@@ -41,11 +41,11 @@ export class TablesSource implements SnapshotSource {
   readonly #tree: Tree;
   readonly #epoch: number;
   readonly #header: Uint8Array;
-  readonly #parts: readonly StreamedFile[];
-  /** The open file of the part that was read last. */
-  #currentFile: { readonly part: StreamedFile; readonly file: File } | undefined;
+  readonly #streamedFiles: readonly StreamedFile[];
+  /** The file that was read last, which stays open. */
+  #currentFile: { readonly streamedFile: StreamedFile; readonly file: File } | undefined;
   /** The verified bytes of the current file, if it is small enough. */
-  #cachedFile: { readonly part: StreamedFile; readonly bytes: Uint8Array } | undefined;
+  #cachedFile: { readonly streamedFile: StreamedFile; readonly bytes: Uint8Array } | undefined;
   #isClosed = false;
 
   /** @param tree must have a checkpoint */
@@ -59,10 +59,10 @@ export class TablesSource implements SnapshotSource {
       ...numbers.map((number) => getTablePath(directory, number)),
     ];
     let start = bytes.length;
-    this.#parts = files.map((file, i) => {
-      const part: StreamedFile = { path: at(paths, i), file, start, checksums: [0] };
-      start += file.bytes;
-      return part;
+    this.#streamedFiles = files.map((expected, i) => {
+      const streamedFile: StreamedFile = { path: at(paths, i), expected, start, checksums: [0] };
+      start += expected.bytes;
+      return streamedFile;
     });
     this.totalBytes = start;
     this.crc32 = computeStreamChecksum(bytes, files);
@@ -71,8 +71,8 @@ export class TablesSource implements SnapshotSource {
     this.#epoch = tree.hold();
   }
 
-  check(): boolean {
-    // The size and the checksum come from the manifest, and read() verifies the files.
+  verifyNext(): boolean {
+    // There is nothing to verify in advance: the size and the checksum come from the manifest, and `read` verifies the files.
     return true;
   }
 
@@ -81,24 +81,24 @@ export class TablesSource implements SnapshotSource {
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a checkpoint');
     const header = this.#header;
     if (offset < header.length) return header.slice(offset, offset + SNAPSHOT_SLICE_BYTES);
-    const part = defined(
-      this.#parts.findLast(({ start }) => start <= offset),
+    const streamedFile = defined(
+      this.#streamedFiles.findLast(({ start }) => start <= offset),
       'the file of an offset',
     );
-    const file = this.#openFile(part);
-    this.#verifyFile(part, file);
-    const from = offset - part.start;
-    if (this.#cachedFile?.part === part)
-      return this.#cachedFile.bytes.slice(from, from + SNAPSHOT_SLICE_BYTES);
-    const slice = Math.floor(from / SNAPSHOT_SLICE_BYTES);
-    const bytes = readSlice(part, file, slice);
-    const sum = crc32(bytes, 0, bytes.length, at(part.checksums, slice));
-    if (sum !== at(part.checksums, slice + 1))
+    const file = this.#openFile(streamedFile);
+    this.#verifyFile(streamedFile, file);
+    const fileOffset = offset - streamedFile.start;
+    if (this.#cachedFile?.streamedFile === streamedFile)
+      return this.#cachedFile.bytes.slice(fileOffset, fileOffset + SNAPSHOT_SLICE_BYTES);
+    const slice = Math.floor(fileOffset / SNAPSHOT_SLICE_BYTES);
+    const bytes = readSlice(streamedFile, file, slice);
+    const checksum = crc32(bytes, 0, bytes.length, at(streamedFile.checksums, slice));
+    if (checksum !== at(streamedFile.checksums, slice + 1))
       throw createDamageError(
-        part,
+        streamedFile,
         `the bytes from ${slice * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
       );
-    return bytes.subarray(from - slice * SNAPSHOT_SLICE_BYTES);
+    return bytes.subarray(fileOffset - slice * SNAPSHOT_SLICE_BYTES);
   }
 
   close(): void {
@@ -109,48 +109,53 @@ export class TablesSource implements SnapshotSource {
     this.#tree.release(this.#epoch);
   }
 
-  #openFile(part: StreamedFile): File {
-    if (this.#currentFile?.part === part) return this.#currentFile.file;
+  #openFile(streamedFile: StreamedFile): File {
+    if (this.#currentFile?.streamedFile === streamedFile) return this.#currentFile.file;
     this.#currentFile?.file.close();
     this.#currentFile = undefined;
-    const file = this.#tree.fs.open(part.path, 'read');
-    this.#currentFile = { part, file };
+    const file = this.#tree.fs.open(streamedFile.path, 'read');
+    this.#currentFile = { streamedFile, file };
     return file;
   }
 
   /** Verifies a whole file, once. Keeps it in memory if it is small enough. */
-  #verifyFile(part: StreamedFile, file: File): void {
-    const fileBytes = part.file.bytes;
-    const slices = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
-    if (part.checksums.length > slices) return;
+  #verifyFile(streamedFile: StreamedFile, file: File): void {
+    const fileBytes = streamedFile.expected.bytes;
+    const sliceCount = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
+    if (streamedFile.checksums.length > sliceCount) return;
     this.#cachedFile = undefined;
-    const memory = fileBytes <= CACHED_FILE_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
+    const fileBuffer = fileBytes <= CACHED_FILE_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
     const checksums = [0];
-    for (let slice = 0; slice < slices; slice++) {
-      const into = memory?.subarray(slice * SNAPSHOT_SLICE_BYTES);
-      const bytes = readSlice(part, file, slice, into);
-      if (into !== undefined && bytes.buffer !== into.buffer) into.set(bytes);
+    for (let slice = 0; slice < sliceCount; slice++) {
+      const sliceBuffer = fileBuffer?.subarray(slice * SNAPSHOT_SLICE_BYTES);
+      const bytes = readSlice(streamedFile, file, slice, sliceBuffer);
+      if (sliceBuffer !== undefined && bytes.buffer !== sliceBuffer.buffer) sliceBuffer.set(bytes);
       checksums.push(crc32(bytes, 0, bytes.length, at(checksums, slice)));
     }
-    const sum = at(checksums, slices);
-    if (sum !== part.file.crc32)
+    const checksum = at(checksums, sliceCount);
+    if (checksum !== streamedFile.expected.crc32)
       throw createDamageError(
-        part,
-        `checksum of the file is ${hex32(sum)}, expected ${hex32(part.file.crc32)}`,
+        streamedFile,
+        `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(streamedFile.expected.crc32)}`,
       );
-    for (const next of checksums.slice(1)) part.checksums.push(next);
-    if (memory !== undefined) this.#cachedFile = { part, bytes: memory };
+    for (const sliceChecksum of checksums.slice(1)) streamedFile.checksums.push(sliceChecksum);
+    if (fileBuffer !== undefined) this.#cachedFile = { streamedFile, bytes: fileBuffer };
   }
 }
 
-function readSlice(part: StreamedFile, file: File, slice: number, into?: Uint8Array): Uint8Array {
+function readSlice(
+  streamedFile: StreamedFile,
+  file: File,
+  slice: number,
+  sliceBuffer?: Uint8Array,
+): Uint8Array {
   const start = slice * SNAPSHOT_SLICE_BYTES;
-  const length = Math.min(SNAPSHOT_SLICE_BYTES, part.file.bytes - start);
-  const bytes = file.read(start, length, into?.subarray(0, length));
-  if (bytes.length < length) throw createDamageError(part, `it ends at ${start + bytes.length}`);
+  const length = Math.min(SNAPSHOT_SLICE_BYTES, streamedFile.expected.bytes - start);
+  const bytes = file.read(start, length, sliceBuffer?.subarray(0, length));
+  if (bytes.length < length) throw createDamageError(streamedFile, `it ends at ${start + bytes.length}`);
   return bytes;
 }
 
-function createDamageError(part: StreamedFile, why: string): DiskDamageError {
-  return new DiskDamageError(`Cannot send "${part.path}": ${why}`);
+function createDamageError(streamedFile: StreamedFile, reason: string): DiskDamageError {
+  return new DiskDamageError(`Cannot send "${streamedFile.path}": ${reason}`);
 }

@@ -15,7 +15,7 @@ import {
   expectText,
   mapValidator,
 } from '../../lib/validate.ts';
-import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, editLevels } from './levels.ts';
+import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 
 /** The format of manifest and tables that this program writes, and the latest that it reads. */
@@ -54,16 +54,16 @@ export interface TreeEdit {
   readonly nextNumber: number;
 }
 
-const uint32 = expectNatural(0, 0xffff_ffff);
-// oxlint-disable-next-line no-control-regex -- every byte is one of these
-const key = expectText(/^[\0-\xff]*$/);
-const table: Validator<TableMeta> = mapValidator(
+const UINT32_VALIDATOR = expectNatural(0, 0xffff_ffff);
+// oxlint-disable-next-line no-control-regex -- a key may contain any byte
+const KEY_VALIDATOR = expectText(/^[\0-\xff]*$/);
+const TABLE_META_VALIDATOR: Validator<TableMeta> = mapValidator(
   expectFields({
     number: expectNatural(1),
     bytes: expectNatural(1),
-    crc32: uint32,
-    first: key,
-    last: key,
+    crc32: UINT32_VALIDATOR,
+    first: KEY_VALIDATOR,
+    last: KEY_VALIDATOR,
     revisionMin: expectNatural(),
     revisionMax: expectNatural(),
     versions: expectNatural(1),
@@ -75,7 +75,11 @@ const table: Validator<TableMeta> = mapValidator(
   },
 );
 export const TABLES_VALIDATOR: Validator<readonly LevelTable[]> = expectList(
-  expectFields({ level: expectNatural(0, LEVELS_MAX - 1), meta: table, horizon: expectNatural() }),
+  expectFields({
+    level: expectNatural(0, LEVELS_MAX - 1),
+    meta: TABLE_META_VALIDATOR,
+    horizon: expectNatural(),
+  }),
 );
 const EDIT_VALIDATOR: Validator<TreeEdit> = expectFields({
   added: TABLES_VALIDATOR,
@@ -86,7 +90,7 @@ const EDIT_VALIDATOR: Validator<TreeEdit> = expectFields({
       term: expectNatural(),
       number: expectNatural(),
       bytes: expectNatural(),
-      crc32: uint32,
+      crc32: UINT32_VALIDATOR,
     }),
   ),
   horizon: allowMissing(expectNatural()),
@@ -101,8 +105,8 @@ export const EMPTY_STATE: TreeState = {
 };
 
 /** Returns the state after `edit`, or the reason why the edit is invalid. */
-export function editState(state: TreeState, edit: TreeEdit): TreeState | string {
-  const levels = editLevels(state.levels, edit);
+export function applyTreeEdit(state: TreeState, edit: TreeEdit): TreeState | string {
+  const levels = applyLevelsEdit(state.levels, edit);
   if (typeof levels === 'string') return levels;
   const { checkpoint = state.checkpoint, horizon = state.horizon, nextNumber } = edit;
   if (horizon < state.horizon) return `it moves the horizon back to ${horizon}`;
@@ -126,15 +130,15 @@ export function formatEdit(edit: TreeEdit): string {
   return JSON.stringify({ format: LSM_FORMAT, ...edit });
 }
 
-/** Parses the output of {@link formatEdit}. The result is `newer` for a newer format, and `bad` for an invalid edit. */
+/** Parses the output of {@link formatEdit}. */
 export function parseEdit(
   json: string | undefined,
 ):
   | { readonly kind: 'edit'; readonly edit: TreeEdit }
-  | { readonly kind: 'newer'; readonly format: number }
-  | { readonly kind: 'bad' } {
+  | { readonly kind: 'newerFormat'; readonly format: number }
+  | { readonly kind: 'invalid' } {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
-  if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newer', format };
+  if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newerFormat', format };
   const edit = format === LSM_FORMAT ? tryValidate(EDIT_VALIDATOR, fields) : undefined;
-  return edit === undefined ? { kind: 'bad' } : { kind: 'edit', edit };
+  return edit === undefined ? { kind: 'invalid' } : { kind: 'edit', edit };
 }

@@ -10,8 +10,8 @@ import { listIncomingPaths, findIncomingFiles } from './incoming-files.ts';
 import { BlockCache } from './block-cache.ts';
 import { isTreeFile, getStatePath } from './file-names.ts';
 import { iterateTables } from './levels.ts';
-import { CURRENT, type StoredManifest, Manifest } from './manifest.ts';
-import { Retention, type UnusedFile } from './retention.ts';
+import { CURRENT_FILE_NAME, type StoredManifest, Manifest } from './manifest.ts';
+import { FileRetention, type UnusedFile } from './retention.ts';
 import { TableCache } from './table-cache.ts';
 import { type LsmOptions, type TableMeta, getTablePath } from './table-format.ts';
 import type { Table } from './table.ts';
@@ -30,13 +30,13 @@ export class Tree {
   readonly fs: FileSystem;
   readonly directory: string;
   readonly options: LsmOptions;
-  readonly blocks: BlockCache;
+  readonly blockCache: BlockCache;
   readonly #manifest: Manifest;
-  readonly #tables: TableCache;
-  readonly #retention = new Retention();
+  readonly #tableCache: TableCache;
+  readonly #retention = new FileRetention();
   /** Maps each file number to the epoch in which the file became part of the tree. */
   readonly #addedEpochs = new Map<number, number>();
-  #nextNumber: number;
+  #nextFileNumber: number;
   /** Files that the manifest did not name when the tree was opened, and that still exist. */
   #orphans: readonly string[] = [];
   /** The files added by failed edits. Until the next edit succeeds, a manifest on disk may name them. */
@@ -46,25 +46,31 @@ export class Tree {
   /**
    * Opens a tree: reads the manifest, but opens no table. Orphans stay until {@link removeOrphans}.
    *
-   * @throws CorruptionError for a damaged manifest, and for a file that is missing; StorageError for a later format
+   * @throws CorruptionError for a damaged manifest, and for a file that is missing; StorageError for a newer format
    */
   constructor(treeOptions: TreeOptions) {
     const { fs, directory, options, manifestEditBytesMax } = treeOptions;
     this.fs = fs;
     this.directory = directory;
     this.options = options;
-    this.blocks = new BlockCache(options.cacheBytesMax);
+    this.blockCache = new BlockCache(options.cacheBytesMax);
     const { openTablesMax } = options;
     this.#manifest = new Manifest({
       fs,
       directory,
       ...(manifestEditBytesMax !== undefined && { editBytesMax: manifestEditBytesMax }),
-      verify: (found) => verifyFilesExist(fs, directory, found),
+      verify: (stored) => verifyFilesExist(fs, directory, stored),
     });
     try {
-      this.#nextNumber = this.#checkFiles();
-      const openReserve = (): File => fs.open(`${directory}/${this.#manifest.name}`, 'read');
-      this.#tables = new TableCache({ fs, directory, blocks: this.blocks, openTablesMax, openReserve });
+      this.#nextFileNumber = this.#checkFiles();
+      const openReserveFile = (): File => fs.open(`${directory}/${this.#manifest.name}`, 'read');
+      this.#tableCache = new TableCache({
+        fs,
+        directory,
+        blockCache: this.blockCache,
+        openTablesMax,
+        openReserveFile,
+      });
     } catch (error) {
       this.#manifest.close();
       throw error;
@@ -83,7 +89,7 @@ export class Tree {
 
   /** Returns a table of the current state, or of an earlier state that {@link hold} keeps. */
   table({ number }: TableMeta): Table {
-    return this.#tables.get(number);
+    return this.#tableCache.get(number);
   }
 
   /**
@@ -102,15 +108,15 @@ export class Tree {
   }
 
   /**
-   * Reserves `count` numbers for new files.
+   * Reserves `count` consecutive numbers for new files.
    *
-   * @returns the first; the others follow it
-   * @throws StorageError when an orphan cannot be removed
+   * @returns the first reserved number
+   * @throws StorageError if an orphan cannot be removed
    */
-  reserve(count: number): number {
+  reserveFileNumbers(count: number): number {
     this.removeOrphans();
-    const first = this.#nextNumber;
-    this.#nextNumber += count;
+    const first = this.#nextFileNumber;
+    this.#nextFileNumber += count;
     return first;
   }
 
@@ -122,19 +128,19 @@ export class Tree {
    */
   commit(edit: Omit<TreeEdit, 'nextNumber'>): void {
     this.removeOrphans();
-    const before = this.state;
-    this.#writeEdit(edit, () => this.#manifest.append({ ...edit, nextNumber: this.#nextNumber }));
-    this.#reconcileFiles(before);
+    const previousState = this.state;
+    this.#writeEdit(edit, () => this.#manifest.append({ ...edit, nextNumber: this.#nextFileNumber }));
+    this.#reconcileFiles(previousState);
   }
 
   /** Works like {@link commit}, but replaces the whole state. */
   replace(state: Omit<TreeState, 'nextNumber'>): void {
     this.removeOrphans();
-    const before = this.state;
+    const previousState = this.state;
     const { checkpoint } = state;
     const edit = { added: [...iterateTables(state.levels)], ...(checkpoint !== undefined && { checkpoint }) };
-    this.#writeEdit(edit, () => this.#manifest.replace({ ...state, nextNumber: this.#nextNumber }));
-    this.#reconcileFiles(before);
+    this.#writeEdit(edit, () => this.#manifest.replace({ ...state, nextNumber: this.#nextFileNumber }));
+    this.#reconcileFiles(previousState);
   }
 
   /** Keeps all files of the current state from being deleted. Returns the epoch to pass to {@link release}. */
@@ -150,7 +156,7 @@ export class Tree {
 
   close(): void {
     this.#isClosed = true;
-    this.#tables.close();
+    this.#tableCache.close();
     this.#manifest.close();
   }
 
@@ -166,31 +172,31 @@ export class Tree {
   }
 
   /** Brings the files and the table cache in line with the manifest after its state has changed. */
-  #reconcileFiles(before: TreeState): void {
-    const after = this.state;
-    const livePaths = listLivePaths(this.directory, after);
+  #reconcileFiles(previousState: TreeState): void {
+    const newState = this.state;
+    const livePaths = listLivePaths(this.directory, newState);
     for (const path of this.#uncertainFiles) if (!livePaths.has(path)) removeQuietly(this.fs, path);
     this.#uncertainFiles = [];
-    const unused: UnusedFile[] = [];
-    for (const { number } of iterateTableMetas(before)) {
+    const unusedFiles: UnusedFile[] = [];
+    for (const { number } of iterateTableMetas(previousState)) {
       if (livePaths.has(getTablePath(this.directory, number))) continue;
-      unused.push({ since: this.#takeAddedEpoch(number), remove: () => this.#removeTable(number) });
+      unusedFiles.push({ addedEpoch: this.#takeAddedEpoch(number), remove: () => this.#removeTable(number) });
     }
-    const oldStateNumber = before.checkpoint?.number;
-    if (oldStateNumber !== undefined && oldStateNumber !== after.checkpoint?.number) {
+    const oldStateNumber = previousState.checkpoint?.number;
+    if (oldStateNumber !== undefined && oldStateNumber !== newState.checkpoint?.number) {
       const remove = (): void => removeQuietly(this.fs, getStatePath(this.directory, oldStateNumber));
-      unused.push({ since: this.#takeAddedEpoch(oldStateNumber), remove });
+      unusedFiles.push({ addedEpoch: this.#takeAddedEpoch(oldStateNumber), remove });
     }
-    this.#retention.retire(unused);
-    this.#registerFiles(after);
+    this.#retention.retire(unusedFiles);
+    this.#registerFiles(newState);
     this.#retention.sweep();
   }
 
   #registerFiles(state: TreeState): void {
     const { epoch } = this.#retention;
     for (const meta of iterateTableMetas(state)) {
-      if (this.#tables.has(meta.number)) continue;
-      this.#tables.add(meta);
+      if (this.#tableCache.has(meta.number)) continue;
+      this.#tableCache.add(meta);
       this.#addedEpochs.set(meta.number, epoch);
     }
     const { checkpoint } = state;
@@ -200,14 +206,14 @@ export class Tree {
 
   /** Returns and forgets the epoch in which a file became part of the tree. */
   #takeAddedEpoch(number: number): number {
-    const since = defined(this.#addedEpochs.get(number), 'epoch of a file');
+    const addedEpoch = defined(this.#addedEpochs.get(number), 'epoch of a file');
     this.#addedEpochs.delete(number);
-    return since;
+    return addedEpoch;
   }
 
   #removeTable(number: number): void {
     try {
-      this.#tables.remove(number);
+      this.#tableCache.remove(number);
     } catch (error) {
       // The table is closed, and the next start removes its file.
       if (!(error instanceof StorageError)) throw error;
@@ -221,10 +227,14 @@ export class Tree {
     const names = fs.list(directory).filter((name) => !name.startsWith('.'));
     const presentPaths = new Set(names.map((name) => `${directory}/${name}`));
     const incoming = findIncomingFiles(fs, directory, state);
-    const headers = [CURRENT, this.#manifest.name, ...incoming.map(({ name }) => name)];
+    const metadataNames = [
+      CURRENT_FILE_NAME,
+      this.#manifest.name,
+      ...incoming.map(({ headerName }) => headerName),
+    ];
     const referencedPaths = new Set([
       ...livePaths,
-      ...headers.map((name) => `${directory}/${name}`),
+      ...metadataNames.map((name) => `${directory}/${name}`),
       ...incoming.flatMap((files) => listIncomingPaths(directory, files)),
     ]);
     const foreignName = names.find(
@@ -251,8 +261,8 @@ function listLivePaths(directory: string, state: TreeState): ReadonlySet<string>
 }
 
 /**
- * A file is deleted only after the edit that drops it is durable. So if a file is missing, an invalid tail of the manifest is
- * damage and not an interrupted write.
+ * Throws if a file that the manifest names is missing. A file is deleted only after the edit that drops it is durable. So if a
+ * file is missing, an invalid tail of the manifest is damage and not an interrupted write.
  */
 function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: StoredManifest): void {
   const presentPaths = new Set(fs.list(directory).map((name) => `${directory}/${name}`));

@@ -31,15 +31,15 @@ export interface TruncationPoint {
 }
 
 export interface WalDamage {
-  readonly place: TruncationPoint;
-  /** All records before the damage. */
-  readonly before: readonly WalRecord[];
-  /** The last records of the log. There is at least one, and no gap lies between or after them. */
-  readonly newest: readonly WalRecord[];
+  readonly truncationPoint: TruncationPoint;
+  /** All records before the first damaged position. */
+  readonly recordsBefore: readonly WalRecord[];
+  /** The records after the last damaged position, up to the end of the log. There is at least one. */
+  readonly recordsAfter: readonly WalRecord[];
 }
 
 /**
- * Examines a log that recovery has refused, and changes nothing.
+ * Examines a log that recovery has rejected, and changes nothing.
  *
  * @returns undefined when no later record proves the damage, or when the last record may be damaged
  * @throws CorruptionError when a whole segment is missing, StorageError when the log cannot be read
@@ -52,8 +52,10 @@ export function findDamage(fs: FileSystem, directory: string): WalDamage | undef
     const bytes = readFile(fs, `${directory}/${formatSegmentName(number)}`);
     if (!search.addSegment(number, bytes, number === last)) return undefined;
   }
-  const { place, before, newest } = search;
-  return place === undefined || newest.length === 0 ? undefined : { place, before, newest };
+  const { truncationPoint, recordsBefore, recordsAfter } = search;
+  return truncationPoint === undefined || recordsAfter.length === 0
+    ? undefined
+    : { truncationPoint, recordsBefore, recordsAfter };
 }
 
 /**
@@ -63,66 +65,79 @@ export function findDamage(fs: FileSystem, directory: string): WalDamage | undef
  */
 export function quarantineDamage(
   fs: FileSystem,
-  log: { readonly directory: string; readonly aside: string; readonly place: TruncationPoint },
+  log: {
+    readonly directory: string;
+    readonly quarantineDirectory: string;
+    readonly truncationPoint: TruncationPoint;
+  },
 ): void {
-  const { directory, aside, place } = log;
-  fs.makeDirectory(aside);
+  const { directory, quarantineDirectory, truncationPoint } = log;
+  fs.makeDirectory(quarantineDirectory);
   // The new directory is made durable first. Otherwise a power cut could lose it, along with everything moved there.
-  fs.syncDirectory(getParentPath(aside));
-  const name = formatSegmentName(place.segment);
+  fs.syncDirectory(getParentPath(quarantineDirectory));
+  const name = formatSegmentName(truncationPoint.segment);
   const path = `${directory}/${name}`;
-  if (place.offset > 0) copyDamagedSegment(fs, log);
+  if (truncationPoint.offset > 0) copyDamagedSegment(fs, log);
   // The segments are moved newest first, and each move is made durable before the next, so that a crash leaves no gap.
   const laterSegments = listSegmentNumbers(fs, directory).filter((number) =>
-    place.offset > 0 ? number > place.segment : number >= place.segment,
+    truncationPoint.offset > 0 ? number > truncationPoint.segment : number >= truncationPoint.segment,
   );
   for (const number of laterSegments.toReversed()) {
-    fs.rename(`${directory}/${formatSegmentName(number)}`, `${aside}/${formatSegmentName(number)}`);
-    fs.syncDirectory(aside);
+    fs.rename(
+      `${directory}/${formatSegmentName(number)}`,
+      `${quarantineDirectory}/${formatSegmentName(number)}`,
+    );
+    fs.syncDirectory(quarantineDirectory);
     fs.syncDirectory(directory);
   }
-  if (place.offset > 0) rewriteAndTruncate(fs, path, { from: place.offset, to: place.offset });
-  for (const oldest of fs.list(aside).slice(0, -QUARANTINED_FILES_MAX)) fs.remove(`${aside}/${oldest}`);
-  fs.syncDirectory(aside);
+  if (truncationPoint.offset > 0)
+    rewriteAndTruncate(fs, path, { from: truncationPoint.offset, to: truncationPoint.offset });
+  for (const oldest of fs.list(quarantineDirectory).slice(0, -QUARANTINED_FILES_MAX))
+    fs.remove(`${quarantineDirectory}/${oldest}`);
+  fs.syncDirectory(quarantineDirectory);
 }
 
 /** Copies the segment that is about to be truncated, for manual inspection. */
 function copyDamagedSegment(
   fs: FileSystem,
-  log: { readonly directory: string; readonly aside: string; readonly place: TruncationPoint },
+  log: {
+    readonly directory: string;
+    readonly quarantineDirectory: string;
+    readonly truncationPoint: TruncationPoint;
+  },
 ): void {
-  const name = formatSegmentName(log.place.segment);
+  const name = formatSegmentName(log.truncationPoint.segment);
   const bytes = readFile(fs, `${log.directory}/${name}`);
-  if (bytes.length <= log.place.offset) return;
+  if (bytes.length <= log.truncationPoint.offset) return;
   try {
-    replaceFile(fs, log.aside, name, [bytes]);
+    replaceFile(fs, log.quarantineDirectory, name, [bytes]);
   } catch (error) {
     if (!(error instanceof StorageError) || !error.isResourceExhausted) throw error;
   }
 }
 
-/** Reads all segments, and keeps the records before the first gap and after the last one. */
+/** Reads all segments, and keeps the records before the first gap and after the last one. A gap is a damaged or missing part. */
 class DamageSearch {
-  place: TruncationPoint | undefined;
-  readonly before: WalRecord[] = [];
-  newest: WalRecord[] = [];
-  #previous: { readonly number: number; readonly bytes: number } | undefined;
+  truncationPoint: TruncationPoint | undefined;
+  readonly recordsBefore: WalRecord[] = [];
+  recordsAfter: WalRecord[] = [];
+  #previousSegment: { readonly number: number; readonly bytes: number } | undefined;
   readonly #budget = { bytesLeft: SEARCH_BYTES_MAX };
 
   /** Reads the next segment. Returns false if the log cannot be salvaged. */
   addSegment(number: number, bytes: Uint8Array, isLast: boolean): boolean {
     const header = decodeSegmentHeader(bytes, number);
-    const previous = this.#previous;
-    this.#previous = { number, bytes: bytes.length };
+    const previous = this.#previousSegment;
+    this.#previousSegment = { number, bytes: bytes.length };
     if ('reason' in header) {
-      if (!header.damaged) return false;
+      if (!header.isDamaged) return false;
       // A segment whose creation was not completed never had a record.
       if (isLast && bytes.length <= SEGMENT_HEADER_BYTES) return true;
       this.#recordGap({ segment: number, offset: 0 });
     } else if (previous !== undefined && previous.bytes !== header.previousBytes) {
       // The previous segment is not the size that this header records. Damage can remove records from its end, but cannot add
       // any.
-      if (previous.bytes > header.previousBytes && this.place === undefined) return false;
+      if (previous.bytes > header.previousBytes && this.truncationPoint === undefined) return false;
       this.#recordGap({ segment: previous.number, offset: previous.bytes });
     }
     return this.#addRecords(number, bytes, isLast);
@@ -131,21 +146,23 @@ class DamageSearch {
   #addRecords(number: number, bytes: Uint8Array, isLast: boolean): boolean {
     for (let start: number | undefined = SEGMENT_HEADER_BYTES; start !== undefined;) {
       const { records, end } = scanSegment(bytes, number, start);
-      for (const record of records) (this.place === undefined ? this.before : this.newest).push(record);
+      for (const record of records)
+        (this.truncationPoint === undefined ? this.recordsBefore : this.recordsAfter).push(record);
       if (findContentEnd(bytes, end) === end) {
-        this.#previous = { number, bytes: end };
+        this.#previousSegment = { number, bytes: end };
         return true;
       }
-      const verdict = this.place !== undefined || !isLast ? undefined : classifyTail(bytes, number, end);
+      const verdict =
+        this.truncationPoint !== undefined || !isLast ? undefined : classifyTail(bytes, number, end);
       if (verdict === 'torn' || verdict?.isProven === false) return false;
       this.#recordGap({ segment: number, offset: end });
-      start = findRecord(bytes, { segment: number, offset: end + 1, syncedMin: 0 }, this.#budget);
+      start = findRecord(bytes, { segment: number, offset: end + 1, syncedOffsetMin: 0 }, this.#budget);
     }
     return this.#budget.bytesLeft >= 0;
   }
 
-  #recordGap(place: TruncationPoint): void {
-    this.place ??= place;
-    this.newest = [];
+  #recordGap(gapStart: TruncationPoint): void {
+    this.truncationPoint ??= gapStart;
+    this.recordsAfter = [];
   }
 }

@@ -1,16 +1,16 @@
 /**
- * The binary form of log records.
+ * The binary encoding of log records.
  *
  *   offset  size  field
  *   0       4     length of the payload, u32; all integers are little-endian
  *   4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], then of all that follows
  *   8       1     type, 1..255
  *   9       2     shard, u16
- *   11      4     synced: when the record was written, this segment was known durable up to this offset
+ *   11      4     synced offset: when the record was written, this segment was known to be durable up to this offset
  *   15      n     payload
  *
  * The checksum covers the position of the record, which is not stored: a record that was copied, moved, or written by a client into a
- * payload is invalid. `synced` distinguishes a torn tail from corruption: see segment.ts.
+ * payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
  */
 import { assert } from '../../lib/assert.ts';
 import { crc32 } from '../checksum.ts';
@@ -20,8 +20,7 @@ export const RECORD_HEADER_BYTES = 15;
 /** The maximum payload size. It is far above the size of any request, and bounds the length in a damaged record. */
 export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 
-/** The encoder does not keep a buffer that is larger than this. */
-const KEPT_BYTES_MAX = 1 << 20;
+const REUSED_BUFFER_BYTES_MAX = 1 << 20;
 
 /** The position of a record, which its checksum covers. */
 export interface RecordLocation {
@@ -29,11 +28,11 @@ export interface RecordLocation {
   readonly offset: number;
 }
 
-/** A decoded record. `payload` is a view of the argument of {@link decodeRecord}. */
+/** A decoded record. `payload` is a view of the bytes that were passed to {@link decodeRecord}. */
 export interface DecodedRecord {
   readonly type: number;
   readonly shard: number;
-  readonly synced: number;
+  readonly syncedOffset: number;
   readonly payload: Uint8Array;
   /** The size of the header and the payload together. */
   readonly bytes: number;
@@ -49,7 +48,7 @@ export class RecordEncoder {
    * @returns a view that the next call overwrites
    */
   encode(
-    fields: RecordLocation & { readonly type: number; readonly shard: number; readonly synced: number },
+    fields: RecordLocation & { readonly type: number; readonly shard: number; readonly syncedOffset: number },
     parts: readonly Uint8Array[],
   ): Uint8Array {
     assert(
@@ -60,32 +59,32 @@ export class RecordEncoder {
       Number.isInteger(fields.shard) && fields.shard >= 0 && fields.shard <= 0xffff,
       'Shard out of range',
     );
-    assert(fields.synced <= fields.offset, 'A record cannot be durable before it is written');
+    assert(fields.syncedOffset <= fields.offset, 'A record cannot be durable before it is written');
     let length = 0;
     for (const part of parts) length += part.length;
     assert(length <= RECORD_PAYLOAD_BYTES_MAX, 'Record payload over the limit');
 
-    const total = RECORD_HEADER_BYTES + length;
-    const buffer = this.#ensureCapacity(total);
+    const totalBytes = RECORD_HEADER_BYTES + length;
+    const buffer = this.#ensureCapacity(totalBytes);
     const view = new DataView(buffer.buffer);
     view.setUint32(0, length, true);
     buffer[8] = fields.type;
     view.setUint16(9, fields.shard, true);
-    view.setUint32(11, fields.synced, true);
+    view.setUint32(11, fields.syncedOffset, true);
     let position = RECORD_HEADER_BYTES;
     for (const part of parts) {
       buffer.set(part, position);
       position += part.length;
     }
-    view.setUint32(4, computeChecksum(fields, length, buffer, 0, total), true);
-    return buffer.subarray(0, total);
+    view.setUint32(4, computeChecksum(fields, length, buffer, 0, totalBytes), true);
+    return buffer.subarray(0, totalBytes);
   }
 
   #ensureCapacity(bytes: number): Uint8Array {
     if (bytes <= this.#buffer.length) return this.#buffer;
-    const larger = new Uint8Array(Math.max(bytes, this.#buffer.length * 2));
-    if (larger.length <= KEPT_BYTES_MAX) this.#buffer = larger;
-    return larger;
+    const largerBuffer = new Uint8Array(Math.max(bytes, this.#buffer.length * 2));
+    if (largerBuffer.length <= REUSED_BUFFER_BYTES_MAX) this.#buffer = largerBuffer;
+    return largerBuffer;
   }
 }
 
@@ -99,32 +98,32 @@ export function decodeRecord(bytes: Uint8Array, location: RecordLocation): Decod
   if (length > RECORD_PAYLOAD_BYTES_MAX || length > bytesLeft - RECORD_HEADER_BYTES) {
     return `length ${length} is more than the ${bytesLeft - RECORD_HEADER_BYTES} bytes left`;
   }
-  const total = RECORD_HEADER_BYTES + length;
+  const totalBytes = RECORD_HEADER_BYTES + length;
   const expected = view.getUint32(4, true);
-  const actual = computeChecksum(location, length, bytes, offset, offset + total);
-  if (actual !== expected) return `checksum is ${hex32(actual)}, expected ${hex32(expected)}`;
+  const actual = computeChecksum(location, length, bytes, offset, offset + totalBytes);
+  if (actual !== expected) return `checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`;
   const type = view.getUint8(8);
-  const synced = view.getUint32(11, true);
-  if (type === 0 || synced > offset) return 'its fields are out of range';
-  const payload = bytes.subarray(offset + RECORD_HEADER_BYTES, offset + total);
-  return { type, shard: view.getUint16(9, true), synced, payload, bytes: total };
+  const syncedOffset = view.getUint32(11, true);
+  if (type === 0 || syncedOffset > offset) return 'its fields are out of range';
+  const payload = bytes.subarray(offset + RECORD_HEADER_BYTES, offset + totalBytes);
+  return { type, shard: view.getUint16(9, true), syncedOffset, payload, bytes: totalBytes };
 }
 
 /** Reads two header fields without verifying the record, so that a search for records can skip most checksums. */
 export function peekRecord(
   view: DataView,
   offset: number,
-): { readonly length: number; readonly synced: number } {
-  return { length: view.getUint32(offset, true), synced: view.getUint32(offset + 11, true) };
+): { readonly length: number; readonly syncedOffset: number } {
+  return { length: view.getUint32(offset, true), syncedOffset: view.getUint32(offset + 11, true) };
 }
 
 /** Formats a checksum as eight hexadecimal digits. */
-export function hex32(value: number): string {
+export function formatHex32(value: number): string {
   return value.toString(16).padStart(8, '0');
 }
 
-const prefix = new Uint8Array(12);
-const prefixView = new DataView(prefix.buffer);
+const checksumPrefix = new Uint8Array(12);
+const prefixView = new DataView(checksumPrefix.buffer);
 
 function computeChecksum(
   location: RecordLocation,
@@ -136,5 +135,5 @@ function computeChecksum(
   prefixView.setUint32(0, location.segment, true);
   prefixView.setUint32(4, location.offset, true);
   prefixView.setUint32(8, length, true);
-  return crc32(bytes, start + 8, end, crc32(prefix));
+  return crc32(bytes, start + 8, end, crc32(checksumPrefix));
 }

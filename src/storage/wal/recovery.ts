@@ -33,7 +33,7 @@ export interface Recovery {
   /** The segments on disk, oldest first, with consecutive numbers. The list is empty for a new log. */
   readonly segments: readonly SegmentFile[];
   readonly records: readonly WalRecord[];
-  readonly cut: WalTruncation | undefined;
+  readonly truncation: WalTruncation | undefined;
 }
 
 /** Recovers the log in `directory`. The whole log is durable on return. */
@@ -43,25 +43,26 @@ export function recoverLog(fs: FileSystem, directory: string): Recovery {
   const numbers = listSegmentNumbers(fs, directory);
   const segments: SegmentFile[] = [];
   const records: WalRecord[] = [];
-  let cut: WalTruncation | undefined;
+  let truncation: WalTruncation | undefined;
   for (const number of numbers) {
     const path = getSegmentPath(directory, number);
     const bytes = readFile(fs, path);
     const isLast = number === numbers.at(-1);
-    const found = readSegment(bytes, number, { previous: segments.at(-1), isLast });
-    const [fault] = found.faults;
+    const segment = readSegment(bytes, number, { previous: segments.at(-1), isLast });
+    const [fault] = segment.faults;
     if (fault !== undefined) throw createFaultError(directory, fault);
-    if (found.isTorn) cut = { segment: number, offset: found.end, bytes: found.bytes - found.end };
-    if (found.end === 0) {
+    if (segment.isTorn)
+      truncation = { segment: number, offset: segment.end, bytes: segment.bytes - segment.end };
+    if (segment.end === 0) {
       fs.remove(path);
       fs.syncDirectory(directory);
       break;
     }
-    if (isLast) rewriteAndTruncate(fs, path, { from: found.proven, to: found.end });
-    for (const record of found.records) records.push(record);
-    segments.push({ number, bytes: found.end });
+    if (isLast) rewriteAndTruncate(fs, path, { from: segment.durableOffset, to: segment.end });
+    for (const record of segment.records) records.push(record);
+    segments.push({ number, bytes: segment.end });
   }
-  return { segments, records, cut };
+  return { segments, records, truncation };
 }
 
 /**
@@ -115,9 +116,9 @@ function getSegmentPath(directory: string, number: number): string {
   return `${directory}/${formatSegmentName(number)}`;
 }
 
-/** Creates the error for a fault. A segment with a newer format is not reported as damage, since it needs no restoring. */
-function createFaultError(directory: string, { segment, offset, why, isNewerFormat }: LogFault): Error {
-  const what = `Cannot open segment "${getSegmentPath(directory, segment)}"`;
-  if (isNewerFormat) return new StorageError(`${what}: ${why}`);
-  return new DiskDamageError(`${what}: damaged at offset ${offset}: ${why}`);
+/** Creates the error for a fault. A segment with a newer format is not reported as damage, because its contents are intact. */
+function createFaultError(directory: string, { segment, offset, reason, isNewerFormat }: LogFault): Error {
+  const prefix = `Cannot open segment "${getSegmentPath(directory, segment)}"`;
+  if (isNewerFormat) return new StorageError(`${prefix}: ${reason}`);
+  return new DiskDamageError(`${prefix}: damaged at offset ${offset}: ${reason}`);
 }

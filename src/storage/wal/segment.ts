@@ -6,8 +6,8 @@
  *   0       8     magic, "OXIDEWAL"
  *   8       4     format version, u32; all integers are little-endian
  *   12      4     number of this segment
- *   16      4     final size of the segment before, which shows whether records are missing at its end; 0 for segment 1
- *   20      4     CRC-32 of the bytes before
+ *   16      4     final size of the previous segment, which shows whether records are missing at its end; 0 for segment 1
+ *   20      4     CRC-32 of the preceding 20 bytes
  *   24      …     records (record.ts)
  *
  * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
@@ -15,7 +15,7 @@
 import { describeNewerFormat } from '../files.ts';
 import { equalBytes } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, hex32, peekRecord } from './record.ts';
+import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, formatHex32, peekRecord } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
 export const SEGMENT_FORMAT = 1;
@@ -23,8 +23,8 @@ export const SEGMENT_FORMAT = 1;
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
 /**
- * A search for records checksums at most this many bytes. A real tail needs few. Only a payload made of fake records comes near
- * this limit, and it must not delay a start for hours.
+ * A search for records checksums at most this many bytes. Searching an ordinary torn tail takes far fewer. Only a payload made of
+ * fake records comes near this limit, and such a payload must not delay a start for hours.
  */
 export const SEARCH_BYTES_MAX: number = 1 << 30;
 
@@ -64,35 +64,40 @@ export function encodeSegmentHeader(number: number, previousBytes: number): Uint
 }
 
 /**
- * Says why a header is invalid. If `damaged` is true, the bytes are not what was written; otherwise they belong to another format
- * or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
+ * Says why a header is invalid. If `isDamaged` is true, the bytes are not what was written; otherwise they belong to another
+ * format or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
  */
-export interface BadHeader {
+export interface InvalidHeader {
   readonly reason: string;
-  readonly damaged: boolean;
+  readonly isDamaged: boolean;
   readonly isNewerFormat?: boolean;
 }
 
 export function decodeSegmentHeader(
   bytes: Uint8Array,
   number: number,
-): { readonly previousBytes: number } | BadHeader {
+): { readonly previousBytes: number } | InvalidHeader {
   if (bytes.length < SEGMENT_HEADER_BYTES)
-    return { reason: `its header is cut at ${bytes.length} bytes`, damaged: true };
+    return { reason: `its header is cut at ${bytes.length} bytes`, isDamaged: true };
   const view = new DataView(bytes.buffer, bytes.byteOffset, SEGMENT_HEADER_BYTES);
   const actual = crc32(bytes, 0, 20);
   const expected = view.getUint32(20, true);
   if (actual !== expected) {
-    return { reason: `header checksum is ${hex32(actual)}, expected ${hex32(expected)}`, damaged: true };
+    return {
+      reason: `header checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`,
+      isDamaged: true,
+    };
   }
-  if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', damaged: false };
+  if (!equalBytes(bytes.subarray(0, 8), MAGIC))
+    return { reason: 'it is not a log segment', isDamaged: false };
   const format = view.getUint32(8, true);
   if (format > SEGMENT_FORMAT)
-    return { reason: describeNewerFormat(format, SEGMENT_FORMAT), damaged: false, isNewerFormat: true };
+    return { reason: describeNewerFormat(format, SEGMENT_FORMAT), isDamaged: false, isNewerFormat: true };
   if (format < SEGMENT_FORMAT)
-    return { reason: `its format is ${format}, which does not exist`, damaged: false };
-  const found = view.getUint32(12, true);
-  if (found !== number) return { reason: `its header names segment ${found}`, damaged: false };
+    return { reason: `its format is ${format}, which does not exist`, isDamaged: false };
+  const storedNumber = view.getUint32(12, true);
+  if (storedNumber !== number)
+    return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
   return { previousBytes: view.getUint32(16, true) };
 }
 
@@ -102,9 +107,9 @@ export interface SegmentScan {
   /** The offset at which the last valid record ends. */
   readonly end: number;
   /** The records prove that the segment was durable up to this offset. */
-  readonly proven: number;
+  readonly durableOffset: number;
   /** Why the bytes at `end` are not a valid record; undefined at the end of the file. */
-  readonly bad: string | undefined;
+  readonly invalidReason: string | undefined;
 }
 
 /** Reads records, by default from the first one on. */
@@ -115,23 +120,23 @@ export function scanSegment(
 ): SegmentScan {
   const records: WalRecord[] = [];
   let end = start;
-  let proven = 0;
+  let durableOffset = 0;
   while (end < bytes.length) {
     const record = decodeRecord(bytes, { segment: number, offset: end });
-    if (typeof record === 'string') return { records, end, proven, bad: record };
+    if (typeof record === 'string') return { records, end, durableOffset, invalidReason: record };
     const { type, shard, payload } = record;
     records.push({ segment: number, type, shard, payload });
-    proven = Math.max(proven, record.synced);
+    durableOffset = Math.max(durableOffset, record.syncedOffset);
     end += record.bytes;
   }
-  return { records, end, proven, bad: undefined };
+  return { records, end, durableOffset, invalidReason: undefined };
 }
 
 /** A problem in a log, with its position. */
 export interface LogFault {
   readonly segment: number;
   readonly offset: number;
-  readonly why: string;
+  readonly reason: string;
   /** Whether the segment is undamaged, but was written by a newer version of this program. */
   readonly isNewerFormat: boolean;
 }
@@ -147,7 +152,7 @@ export interface ReadSegmentResult {
   readonly records: readonly WalRecord[];
   /** The offset at which the last valid record ends, or 0 if the header is invalid. */
   readonly end: number;
-  readonly proven: number;
+  readonly durableOffset: number;
   /** The size without the trailing zeros. The header of the next segment must record this size. */
   readonly bytes: number;
   /** Whether the bytes from `end` to `bytes` are a torn tail, which never became durable. */
@@ -158,7 +163,7 @@ export interface ReadSegmentResult {
 /**
  * Reads a segment, and distinguishes a torn tail from damage. Only the last segment may have a torn tail.
  *
- * @param context.previous the segment before it, if there is one
+ * @param context.previous the previous segment, if there is one
  */
 export function readSegment(
   bytes: Uint8Array,
@@ -170,73 +175,77 @@ export function readSegment(
 ): ReadSegmentResult {
   const { previous, isLast } = context;
   const faults: LogFault[] = [];
-  const addFault = (segment: number, offset: number, why: string, isNewerFormat = false): void => {
-    faults.push({ segment, offset, why, isNewerFormat });
+  const addFault = (segment: number, offset: number, reason: string, isNewerFormat = false): void => {
+    faults.push({ segment, offset, reason, isNewerFormat });
   };
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
     // A header is durable before the first record is written, so only a segment without records can have a torn header. The
-    // previous segment is never removed before that, so it must still exist.
+    // previous segment is never removed before the new header is durable, so it must still exist.
     const isHeaderOnly = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
-    const isTorn = isLast && header.damaged && isHeaderOnly;
+    const isTorn = isLast && header.isDamaged && isHeaderOnly;
     if (!isTorn) addFault(number, 0, header.reason, header.isNewerFormat);
-    return { records: [], end: 0, proven: 0, bytes: bytes.length, isTorn, faults };
+    return { records: [], end: 0, durableOffset: 0, bytes: bytes.length, isTorn, faults };
   }
   const { previousBytes } = header;
   if (previous !== undefined && previous.bytes !== previousBytes) {
-    const why = `its size is ${previous.bytes} bytes, expected ${previousBytes}`;
-    addFault(previous.number, Math.min(previous.bytes, previousBytes), why);
+    const reason = `its size is ${previous.bytes} bytes, expected ${previousBytes}`;
+    addFault(previous.number, Math.min(previous.bytes, previousBytes), reason);
   }
-  const { records, end, proven, bad } = scanSegment(bytes, number);
+  const { records, end, durableOffset, invalidReason } = scanSegment(bytes, number);
   const contentEnd = findContentEnd(bytes, end);
-  if (contentEnd === end) return { records, end, proven, bytes: end, isTorn: false, faults };
-  const verdict = isLast ? classifyTail(bytes, number, end) : { why: 'more segments follow' };
-  if (verdict === 'torn') return { records, end, proven, bytes: contentEnd, isTorn: true, faults };
-  addFault(number, end, `${bad}; ${verdict.why}`);
-  return { records, end, proven, bytes: bytes.length, isTorn: false, faults };
+  if (contentEnd === end) return { records, end, durableOffset, bytes: end, isTorn: false, faults };
+  const verdict = isLast ? classifyTail(bytes, number, end) : { reason: 'more segments follow' };
+  if (verdict === 'torn') return { records, end, durableOffset, bytes: contentEnd, isTorn: true, faults };
+  addFault(number, end, `${invalidReason}; ${verdict.reason}`);
+  return { records, end, durableOffset, bytes: bytes.length, isTorn: false, faults };
 }
 
 /**
- * Decides whether the invalid bytes at `invalidOffset` of the last segment are a torn tail or damage. A power cut may lose, tear or
- * reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not), so a later valid
- * record is no proof of damage, unless it was written when the bytes at `invalidOffset` were known durable (`synced`).
+ * Decides whether the invalid bytes at `invalidOffset` of the last segment are a torn tail or damage. A power cut may lose, tear
+ * or reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not). So a later valid
+ * record proves damage only if its `syncedOffset` shows that the invalid bytes were already durable when it was written.
  *
- * @returns `torn`, or why it counts as damage. `isProven` is false if the search for a proof took too long
+ * @returns `torn`, or the reason why the bytes count as damage. `isProven` is false if the search for a proof took too long.
  */
 export function classifyTail(
   bytes: Uint8Array,
   number: number,
   invalidOffset: number,
-): 'torn' | { readonly isProven: boolean; readonly why: string } {
+): 'torn' | { readonly isProven: boolean; readonly reason: string } {
   const budget = { bytesLeft: SEARCH_BYTES_MAX };
   const proofOffset = findRecord(
     bytes,
-    { segment: number, offset: invalidOffset + 1, syncedMin: invalidOffset + 1 },
+    { segment: number, offset: invalidOffset + 1, syncedOffsetMin: invalidOffset + 1 },
     budget,
   );
   if (proofOffset !== undefined)
-    return { isProven: true, why: `the record at offset ${proofOffset} shows that it was durable` };
+    return { isProven: true, reason: `the record at offset ${proofOffset} shows that it was durable` };
   if (budget.bytesLeft >= 0) return 'torn';
-  return { isProven: false, why: 'it is unknown whether it was ever durable' };
+  return { isProven: false, reason: 'it is unknown whether it was ever durable' };
 }
 
 /**
  * Searches for a valid record after an invalid one.
  *
- * @param from.syncedMin the lowest `synced` that the record may have
+ * @param from.syncedOffsetMin the lowest `syncedOffset` that the record may have
  * @param budget the bytes that may still be checksummed. It is negative if the search was abandoned.
  * @returns the offset of the record, or undefined if none was found
  */
 export function findRecord(
   bytes: Uint8Array,
-  from: RecordLocation & { readonly syncedMin: number },
+  from: RecordLocation & { readonly syncedOffsetMin: number },
   budget: { bytesLeft: number },
 ): number | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  const { segment, syncedMin } = from;
+  const { segment, syncedOffsetMin } = from;
   for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
-    const { length, synced } = peekRecord(view, offset);
-    if (synced < syncedMin || synced > offset || length > bytes.length - offset - RECORD_HEADER_BYTES)
+    const { length, syncedOffset } = peekRecord(view, offset);
+    if (
+      syncedOffset < syncedOffsetMin ||
+      syncedOffset > offset ||
+      length > bytes.length - offset - RECORD_HEADER_BYTES
+    )
       continue;
     budget.bytesLeft -= length;
     if (budget.bytesLeft < 0) return undefined;

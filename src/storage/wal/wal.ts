@@ -1,6 +1,6 @@
 /**
  * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type, a
- * shard and bytes. recovery.ts reads the log after a restart; segment.ts and record.ts have the format.
+ * shard and bytes. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
  *
  *   wal/000001.wal   header | record | record | …
  *   wal/000002.wal   header | record | … | zeros    ← appended to
@@ -41,7 +41,7 @@ export interface OpenWalResult {
   /** All records of the log, in the order written. Each payload is a view of a buffer that holds its whole segment. */
   readonly records: readonly WalRecord[];
   /** The torn tail that was truncated, if there was one. */
-  readonly cut: WalTruncation | undefined;
+  readonly truncation: WalTruncation | undefined;
 }
 
 /**
@@ -72,9 +72,13 @@ export class Wal {
   #syncedOffset: number;
   #failure: unknown;
   #isClosed = false;
-  /** A failed {@link append} may have left a part of its record, which must be cut off before anything else is written. */
+  /**
+   * Whether a failed {@link append} may have left part of its record, which must be truncated before anything else is written.
+   */
   #isTorn = false;
-  /** A failed {@link roll} may have left the next segment, which must be removed durably before anything is appended. */
+  /**
+   * Whether a failed {@link roll} may have left the next segment's file, which must be removed durably before the next append.
+   */
   #hasLeftoverSegment = false;
 
   /**
@@ -85,24 +89,26 @@ export class Wal {
    */
   static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
-    const { segments, records, cut } = recoverLog(fs, directory);
+    const { segments, records, truncation } = recoverLog(fs, directory);
     const last = segments.at(-1);
     const file =
       last === undefined
         ? createSegment(fs, directory, 1, 0)
         : fs.open(`${directory}/${formatSegmentName(last.number)}`, 'readWrite');
     const current = last ?? { number: 1, bytes: SEGMENT_HEADER_BYTES };
-    const newest = records.at(-1);
-    const hasRecord = newest?.segment === current.number;
-    const lastRecord = hasRecord ? current.bytes - newest.payload.length - RECORD_HEADER_BYTES : 0;
-    const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecord }, file);
-    return { wal, records, cut };
+    const newestRecord = records.at(-1);
+    const hasRecord = newestRecord?.segment === current.number;
+    const lastRecordOffset = hasRecord
+      ? current.bytes - newestRecord.payload.length - RECORD_HEADER_BYTES
+      : 0;
+    const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecordOffset }, file);
+    return { wal, records, truncation };
   }
 
   private constructor(
     options: WalOptions,
     finishedSegments: readonly SegmentFile[],
-    current: SegmentFile & { readonly lastRecord: number },
+    current: SegmentFile & { readonly lastRecordOffset: number },
     file: File,
   ) {
     this.#fs = options.fs;
@@ -112,7 +118,7 @@ export class Wal {
     this.segment = current.number;
     this.#file = file;
     this.#size = current.bytes;
-    this.#lastRecordOffset = current.lastRecord;
+    this.#lastRecordOffset = current.lastRecordOffset;
     this.#fileBytes = current.bytes;
     this.#syncedOffset = current.bytes;
   }
@@ -144,9 +150,9 @@ export class Wal {
    * the same size because files are extended in advance. A {@link StorageError} from here does not mark the log as failed.
    */
   get isInPlace(): boolean {
-    const last = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
+    const readLastHeader = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
     const path = `${this.#directory}/${formatSegmentName(this.segment)}`;
-    return equalBytes(withFile(this.#fs, path, 'read', last), last(this.#file));
+    return equalBytes(withFile(this.#fs, path, 'read', readLastHeader), readLastHeader(this.#file));
   }
 
   /** Whether something was appended since the last sync. */
@@ -164,7 +170,13 @@ export class Wal {
   append(type: number, shard: number, parts: readonly Uint8Array[]): void {
     this.#runGuarded('append to', () => {
       this.#undoInterruptedWrite();
-      const fields = { segment: this.segment, offset: this.#size, type, shard, synced: this.#syncedOffset };
+      const fields = {
+        segment: this.segment,
+        offset: this.#size,
+        type,
+        shard,
+        syncedOffset: this.#syncedOffset,
+      };
       const record = this.#encoder.encode(fields, parts);
       assert(this.#size + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
       this.#isTorn = true;
@@ -197,7 +209,7 @@ export class Wal {
       this.#undoInterruptedWrite();
       this.#finishFile();
       this.#hasLeftoverSegment = true;
-      const next = runRetryable(
+      const nextFile = runRetryable(
         () => createSegment(this.#fs, this.#directory, this.segment + 1, this.#size),
         () => this.#undoInterruptedWrite(),
       );
@@ -205,7 +217,7 @@ export class Wal {
       this.#file.close();
       this.#finishedSegments = [...this.#finishedSegments, { number: this.segment, bytes: this.#size }];
       this.segment += 1;
-      this.#file = next;
+      this.#file = nextFile;
       this.#size = SEGMENT_HEADER_BYTES;
       this.#lastRecordOffset = 0;
       this.#fileBytes = SEGMENT_HEADER_BYTES;
@@ -220,7 +232,7 @@ export class Wal {
    */
   removeBefore(segment: number, countMax: number = Infinity): void {
     assert(segment <= this.segment, 'The current segment cannot be removed');
-    let count = 0;
+    let removedCount = 0;
     this.#runGuarded('remove segments of', () => {
       assert(
         !this.isDirty || this.firstSegment >= segment,
@@ -230,11 +242,11 @@ export class Wal {
       // between segments counts as corruption.
       for (
         let first = this.#finishedSegments[0];
-        first !== undefined && first.number < segment && count < countMax;
+        first !== undefined && first.number < segment && removedCount < countMax;
         first = this.#finishedSegments[0]
       ) {
-        count += 1;
-        this.#remove(first.number);
+        removedCount += 1;
+        this.#removeSegment(first.number);
         this.#finishedSegments = this.#finishedSegments.slice(1);
       }
     });
@@ -247,7 +259,7 @@ export class Wal {
     try {
       if (this.#failure === undefined) this.#finishFile();
     } catch (error) {
-      // The unused end of the file may stay, because the next opening truncates it.
+      // The preallocated end of the file may stay, because recovery truncates it at the next start.
       if (!(error instanceof RetryableError)) throw error;
       this.#syncFile();
     } finally {
@@ -258,7 +270,7 @@ export class Wal {
   /** Extends the file in advance if it is shorter than `end`. */
   #preallocate(end: number): void {
     if (end <= this.#fileBytes) return;
-    // The file of a small log doubles in size.
+    // The file doubles in size, but grows by no more than PREALLOCATE_BYTES_MAX beyond `end`.
     this.#fileBytes = Math.min(end * 2, end + PREALLOCATE_BYTES_MAX);
     try {
       this.#file.truncate(this.#fileBytes);
@@ -290,12 +302,12 @@ export class Wal {
       this.#fileBytes = this.#size;
     }
     this.#isTorn = false;
-    if (this.#hasLeftoverSegment) this.#remove(this.segment + 1);
+    if (this.#hasLeftoverSegment) this.#removeSegment(this.segment + 1);
     this.#hasLeftoverSegment = false;
   }
 
   /** Removes a segment durably. It may be retried after resource exhaustion. */
-  #remove(segment: number): void {
+  #removeSegment(segment: number): void {
     const path = `${this.#directory}/${formatSegmentName(segment)}`;
     const remove = (): void => {
       if (this.#fs.exists(path)) this.#fs.remove(path);
@@ -304,12 +316,13 @@ export class Wal {
     runRetryable(remove);
   }
 
+  /** Runs `call` unless the log has failed. Any error other than a {@link RetryableError} marks the log as permanently failed. */
   #runGuarded(action: string, call: () => void): void {
     assert(!this.#isClosed, 'The log is closed');
     if (this.#failure !== undefined) {
-      const first = getErrorMessage(this.#failure);
+      const originalMessage = getErrorMessage(this.#failure);
       throw new StorageError(
-        `Cannot ${action} log "${this.#directory}": it failed before and is not trusted: ${first}`,
+        `Cannot ${action} log "${this.#directory}": it failed before and is not trusted: ${originalMessage}`,
         {
           cause: this.#failure,
         },

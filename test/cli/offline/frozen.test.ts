@@ -116,9 +116,9 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       path: DIRECTORY,
       cluster: undefined,
       nodeId: 1,
-      newIncarnation: () => 'never used',
+      createIncarnation: () => 'never used',
     });
-    expect(directory.fresh).toBe(false);
+    expect(directory.isNew).toBe(false);
     for (let boot = 1; boot <= 2; boot++) {
       const solo = new Solo({
         fs,
@@ -154,7 +154,7 @@ test('entries without a budget are replayed without a limit, and the same reques
     path: DIRECTORY,
     cluster: undefined,
     nodeId: 1,
-    newIncarnation: () => 'never used',
+    createIncarnation: () => 'never used',
   });
   const solo = new Solo({ fs, voters: [1], incarnation });
   solo.turn(10_000);
@@ -188,7 +188,7 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
     path: DIRECTORY,
     cluster: 'frozen',
     nodeId: 1,
-    newIncarnation: () => 'never used',
+    createIncarnation: () => 'never used',
   });
   const solo = new Solo({ fs, cluster: 'frozen', incarnation });
   const { raft } = solo.node.status();

@@ -34,7 +34,7 @@ export function fillDirectory(fs: FileSystem, path: string, kind: 'memory' | 'ls
     cluster: 'test',
     nodeId: 1,
     engine: kind,
-    newIncarnation: () => 'first-life',
+    createIncarnation: () => 'first-life',
   });
   new PeerStore(fs, path, [1, 2, 3]).record(2, {
     since: 0,
@@ -87,7 +87,7 @@ function writeCheckpoint(store: CheckpointStore): void {
     versions.put(key, encodeUtf8(`value of ${key}`));
   }
   const meta = { index: 4, term: 1, config: toPlainConfig(CONFIG) };
-  const writer = store.begin(meta, ['{"state":1}']);
+  const writer = store.beginCheckpoint(meta, ['{"state":1}']);
   while (!writer.advance());
   store.close();
 }

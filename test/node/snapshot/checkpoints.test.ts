@@ -16,7 +16,7 @@ test('a checkpoint that a put has forced to become durable is the newest checkpo
   };
   put();
   const saving = checkpoints.begin({ index: 5, term: 1 }, bootstrapConfig([1, 2, 3]), []);
-  while (store.newest === undefined) put();
+  while (store.newestCheckpoint === undefined) put();
   saving.abort();
   expect(checkpoints.position).toEqual({ index: 5, term: 1 });
 });

@@ -65,7 +65,7 @@ export class TransferRig {
   constructor(length: number) {
     this.#ownStore = new MemoryStore({ fs: this.ownFs, directory: DIRECTORY });
     const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
-    const writer = this.#ownStore.begin(POSITION, lines);
+    const writer = this.#ownStore.beginCheckpoint(POSITION, lines);
     while (!writer.advance());
     this.bytes = this.ownFs.peekFile(this.ownPath);
     this.#store = new MemoryStore({ fs: this.fs, directory: DIRECTORY });

@@ -125,7 +125,7 @@ const SCENARIOS: readonly Scenario[] = [
       const incoming = store.receive(getSourceIdentity(SENDER, source));
       for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
       source.close();
-      expect(verifyIncoming(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('valid');
       store.install(incoming);
       finishWork(store.engine);
     },
@@ -288,7 +288,7 @@ function runRandomOperations(seed: string): {
     const kept = model.all.slice(0, durable.versions);
     model = new ModelEngine();
     model.all.push(...kept);
-    expect(store.newest?.meta.index ?? 0, seed).toBe(durable.index);
+    expect(store.newestCheckpoint?.meta.index ?? 0, seed).toBe(durable.index);
     // The writer tracks which keys exist, so it is recreated for the restored model.
     writer = new VersionWriter([store.engine, model], durable.revision);
     count.restarts += 1;
@@ -303,7 +303,7 @@ function runRandomOperations(seed: string): {
       const versions = model.all.length;
       save(store, { index: durable.index + 1, term: 1 }, [seed]);
       durable = { versions, index: durable.index + 1, revision: writer.revision };
-    } else if (choice === 6) for (let i = random.int(1, 40); i > 0; i--) store.engine.work();
+    } else if (choice === 6) for (let i = random.int(1, 40); i > 0; i--) store.engine.doBackgroundWork();
     else if (choice === 7) compactor.finish();
     else if (choice === 8 && random.chance(0.5)) {
       if (random.chance(0.5)) {
@@ -318,7 +318,7 @@ function runRandomOperations(seed: string): {
       const incoming = other.receive(getSourceIdentity(store, source));
       deliver(incoming, readParts(source), random);
       source.close();
-      expect(verifyIncoming(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('valid');
       other.install(incoming);
       other.close();
       count.installs += 1;

@@ -6,7 +6,7 @@ import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';
-import { findManifest } from '../../../src/storage/lsm/manifest.ts';
+import { readManifest } from '../../../src/storage/lsm/manifest.ts';
 import { readContents, save } from '../../support/checkpoints.ts';
 import { getStride } from '../../support/iterations.ts';
 import {
@@ -109,7 +109,7 @@ describe('LsmStore', () => {
       save(store, { index, term: 1 });
     }
     store.close();
-    const { number, baseBytes } = findManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
+    const { number, baseBytes } = readManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
     const path = `${DIRECTORY}/${formatManifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
@@ -254,20 +254,20 @@ describe('back-pressure', () => {
       }
     };
     fill(TINY.memtableBytesMax - 400);
-    expect([store.isDue, store.engine.pressurePercent]).toEqual([false, 0]);
+    expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([false, 0]);
     fill(TINY.memtableBytesMax);
-    expect([store.isDue, store.engine.pressurePercent]).toEqual([true, 0]);
+    expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([true, 0]);
     fill(1.7 * TINY.memtableBytesMax);
     expect(store.engine.pressurePercent).toBeGreaterThanOrEqual(16);
     expect(store.engine.pressurePercent).toBeLessThan(40);
     fill(2 * TINY.memtableBytesMax);
-    expect([store.isDue, store.engine.pressurePercent]).toEqual([true, 100]);
+    expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([true, 100]);
     const seen: number[] = [];
     for (let index = 1; index <= TINY.level0TablesMax; index++) {
       seen.push(store.engine.pressurePercent);
-      const checkpoint = store.begin({ index, term: 1 }, []);
+      const checkpoint = store.beginCheckpoint({ index, term: 1 }, []);
       while (!checkpoint.advance());
-      expect(store.isDue).toBe(false);
+      expect(store.isCheckpointDue).toBe(false);
       writer.next();
       writer.put('more', encodeUtf8('x'));
     }
@@ -286,12 +286,12 @@ describe('back-pressure', () => {
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
     const resultsAtBegin = collectResults(store.engine);
-    const checkpoint = store.begin({ index: 1, term: 1 }, ['x']);
+    const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, ['x']);
     expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
-    expect(store.newest).toBeUndefined();
+    expect(store.newestCheckpoint).toBeUndefined();
     while (getLsmStats(store).flushingBytes > 0) writeRandomVersions(writer, new Random('b'), { count: 1 });
     expect(getLsmStats(store).memtableBytes).toBeGreaterThanOrEqual(2 * TINY.memtableBytesMax);
-    expect(store.newest?.meta.index).toBe(1);
+    expect(store.newestCheckpoint?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(resultsAtBegin);
@@ -303,13 +303,13 @@ describe('back-pressure', () => {
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
-    const checkpoint = store.begin({ index: 1, term: 1 }, []);
+    const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'EIO' } : undefined);
     writeRandomVersions(writer, new Random('b'), { count: 100 });
     fs.intercept = undefined;
     expect(() => checkpoint.advance()).toThrow(StorageError);
     expect(() => checkpoint.advance()).toThrow(StorageError);
-    expect([store.isDue, store.engine.pressurePercent]).toEqual([true, 100]);
+    expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([true, 100]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     save(store, { index: 2, term: 1 });
     expect(getLsmStats(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
@@ -342,16 +342,16 @@ describe('compaction', () => {
     fs.capacityBytes = fs.usedBytes + 500;
     let calls = 0;
     while (getLsmStats(store).compacting !== 'waiting for space on the disk') {
-      store.engine.work();
+      store.engine.doBackgroundWork();
       expect((calls += 1)).toBeLessThan(1000);
     }
     expect(fs.list(DIRECTORY)).toEqual(before);
-    for (let i = 0; i < 63; i++) expect(store.engine.work()).toBe(false);
+    for (let i = 0; i < 63; i++) expect(store.engine.doBackgroundWork()).toBe(false);
     // Reading the history sorts it on disk, which needs free space.
     fs.capacityBytes = Infinity;
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     const done = getLsmStats(store).compactionsDone;
-    for (let i = 0; i < 200; i++) store.engine.work();
+    for (let i = 0; i < 200; i++) store.engine.doBackgroundWork();
     expect(getLsmStats(store).compactionsDone).toBeGreaterThan(done);
     expect(countTablesPerLevel(store)[0]).toBe(0);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
@@ -430,11 +430,11 @@ describe('compaction', () => {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
     }
-    expect([store.engine.work(), compactor.count]).toEqual([false, 1]);
+    expect([store.engine.doBackgroundWork(), compactor.count]).toEqual([false, 1]);
     expect(getLsmStats(store).compacting).toBe('L0 2 → L1');
-    expect([store.engine.work(), countTablesPerLevel(store)[0]]).toEqual([false, 4]);
+    expect([store.engine.doBackgroundWork(), countTablesPerLevel(store)[0]]).toEqual([false, 4]);
     compactor.finish();
-    expect([store.engine.work(), countTablesPerLevel(store)[0]]).toEqual([true, 2]);
+    expect([store.engine.doBackgroundWork(), countTablesPerLevel(store)[0]]).toEqual([true, 2]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     store.close();
     expectFilesMatchManifest(fs);
@@ -450,7 +450,7 @@ describe('compaction', () => {
         writeRandomVersions(writer, new Random(index), { count: 60 });
         save(store, { index, term: 1 });
       }
-      store.engine.work();
+      store.engine.doBackgroundWork();
       const other = createFilledStore(TINY, { rounds: 5 }).store;
       if (kind === 'install') install(other, store);
       else store.close();
@@ -473,7 +473,7 @@ describe('compaction', () => {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
     }
-    store.engine.work();
+    store.engine.doBackgroundWork();
     // The job is still running when the store is reopened, and finishes while the new store is in use.
     const revision = writer.revision;
     store = openStore(fs);

@@ -19,10 +19,10 @@ export function createSubject(random: Random, isBackground: boolean): EngineSubj
         writer.abort();
         writer = undefined;
       }
-      writer ??= store.begin({ index: (index += 1), term: 1 }, [`state ${index}`]);
+      writer ??= store.beginCheckpoint({ index: (index += 1), term: 1 }, [`state ${index}`]);
       const steps = random.chance(0.7) ? Infinity : random.int(1, 3);
       for (let i = 0; i < steps && writer !== undefined; i++) if (writer.advance()) writer = undefined;
-      for (let i = random.int(0, 30); i > 0; i--) store.engine.work();
+      for (let i = random.int(0, 30); i > 0; i--) store.engine.doBackgroundWork();
     },
     close: () => store.close(),
   };

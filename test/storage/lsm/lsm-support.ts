@@ -3,12 +3,12 @@ import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { compactNow } from '../../../src/storage/lsm/compaction.ts';
+import { runCompactionToEnd } from '../../../src/storage/lsm/compaction.ts';
 import { iterateTables } from '../../../src/storage/lsm/levels.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { Manifest } from '../../../src/storage/lsm/manifest.ts';
 import {
-  LSM_OPTIONS,
+  DEFAULT_LSM_OPTIONS,
   type Compactor,
   type LsmOptions,
   type TableMeta,
@@ -29,7 +29,7 @@ export const DIRECTORY = 'data/lsm';
 
 /** With these sizes, a little data fills many tables on many levels. */
 export const TINY: LsmOptions = {
-  ...LSM_OPTIONS,
+  ...DEFAULT_LSM_OPTIONS,
   memtableBytesMax: 4000,
   tableBytesMax: 600,
   blockBytes: 128,
@@ -141,7 +141,7 @@ export class ManualCompactor implements Compactor {
   }
 
   run(...[job, done]: Parameters<Compactor['run']>): void {
-    this.#waiting.push(() => done(compactNow(this.#fs, job)));
+    this.#waiting.push(() => done(runCompactionToEnd(this.#fs, job)));
   }
 
   finish(): void {
@@ -206,6 +206,6 @@ export function install(from: LsmStore, to: LsmStore): void {
   const incoming = to.receive(getSourceIdentity(from, source));
   deliver(incoming, readParts(source), new Random('way'));
   source.close();
-  expect(verifyIncoming(incoming)).toBe('whole');
+  expect(verifyIncoming(incoming)).toBe('valid');
   to.install(incoming);
 }

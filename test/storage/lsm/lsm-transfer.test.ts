@@ -33,7 +33,7 @@ describe('sending and receiving', () => {
     const incoming = store.receive(getSourceIdentity(from, source));
     deliver(incoming, readParts(source), new Random(1));
     source.close();
-    expect(verifyIncoming(incoming)).toBe('whole');
+    expect(verifyIncoming(incoming)).toBe('valid');
     const written: string[] = [];
     fs.intercept = ({ kind, path }) => {
       if (kind === 'write' || kind === 'rename') written.push(`${kind} ${path.replace(/\d+/, 'n')}`);
@@ -135,11 +135,11 @@ describe('sending and receiving', () => {
     for (let offset = 0; offset < first.length; offset += 15) {
       expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toEqual([]);
       incoming.write(offset, first.subarray(offset, offset + 15));
-      expect(incoming.received).toBe(Math.min(offset + 15, first.length));
+      expect(incoming.receivedBytes).toBe(Math.min(offset + 15, first.length));
     }
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toHaveLength(1);
     for (const part of rest) incoming.write(...part);
-    expect(verifyIncoming(incoming)).toBe('whole');
+    expect(verifyIncoming(incoming)).toBe('valid');
     store.install(incoming);
     expect(readContents(store)).toEqual(readContents(from));
   });
@@ -200,9 +200,9 @@ describe('sending and receiving', () => {
     save(store, { index: 1, term: 1 });
     expect(numbered()).toBe(arrived + 1);
     const reopened = store.receive(identity);
-    expect(reopened.received).toBeGreaterThan(0.8 * identity.totalBytes);
+    expect(reopened.receivedBytes).toBeGreaterThan(0.8 * identity.totalBytes);
     for (const [offset, bytes] of readParts(source)) reopened.write(offset, bytes);
-    expect(verifyIncoming(reopened)).toBe('whole');
+    expect(verifyIncoming(reopened)).toBe('valid');
     store.install(reopened);
     expect(readContents(store)).toEqual(readContents(from));
     store.close();
@@ -271,7 +271,7 @@ describe('sending and receiving', () => {
         const incoming = store.receive(getSourceIdentity(from, source));
         for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
         source.close();
-        expect(verifyIncoming(incoming)).toBe('whole');
+        expect(verifyIncoming(incoming)).toBe('valid');
         fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
         let isInstalled = true;
         try {

@@ -6,17 +6,17 @@ import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
-import { CURRENT, Manifest } from '../../../src/storage/lsm/manifest.ts';
+import { CURRENT_FILE_NAME, Manifest } from '../../../src/storage/lsm/manifest.ts';
 import {
   EMPTY_STATE,
   type TreeEdit,
   type TreeState,
   createFullEdit,
-  editState,
+  applyTreeEdit,
   formatEdit,
   parseEdit,
 } from '../../../src/storage/lsm/tree-state.ts';
-import { RecordEncoder, hex32 } from '../../../src/storage/wal/record.ts';
+import { RecordEncoder, formatHex32 } from '../../../src/storage/wal/record.ts';
 import { scaleIterations, getStride } from '../../support/iterations.ts';
 import { makeLongWhere } from '../../support/long.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
@@ -50,7 +50,7 @@ function edit(n: number): TreeEdit {
 function buildStates(count: number): readonly TreeState[] {
   const states = [EMPTY_STATE];
   for (let n = 1; n <= count; n++) {
-    const next = editState(states.at(-1) ?? EMPTY_STATE, edit(n));
+    const next = applyTreeEdit(states.at(-1) ?? EMPTY_STATE, edit(n));
     states.push(typeof next === 'string' ? expect.fail(next) : next);
   }
   return states;
@@ -108,7 +108,7 @@ describe('Manifest', () => {
   test('replaces a large manifest with a new one, and removes the old file', () => {
     const fs = writeManifest(6, 700);
     const names = fs.list(DIRECTORY);
-    expect(names).toEqual([CURRENT, expect.stringMatching(/^MANIFEST-00000[2-9]$/)]);
+    expect(names).toEqual([CURRENT_FILE_NAME, expect.stringMatching(/^MANIFEST-00000[2-9]$/)]);
     expect(readState(fs)).toEqual(STATES[6]);
   });
 
@@ -141,7 +141,7 @@ describe('Manifest', () => {
     const files = new Map(readFiles(writeManifest(0)));
     const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":1', '"format":2');
     expect(text).toContain('"format":2');
-    const record = new RecordEncoder().encode({ type: 1, shard: 0, synced: 0, segment: 1, offset: 0 }, [
+    const record = new RecordEncoder().encode({ type: 1, shard: 0, syncedOffset: 0, segment: 1, offset: 0 }, [
       encodeUtf8(text),
     ]);
     files.set('MANIFEST-000001', record.slice());
@@ -162,7 +162,7 @@ describe('Manifest', () => {
     expect(readState(createDisk(torn))).toEqual(EMPTY_STATE);
     for (const other of ['MANIFEST-000002', '000001.sst', '000001.state']) {
       const lost = new Map([...files, [other, manifest]]);
-      lost.delete(CURRENT);
+      lost.delete(CURRENT_FILE_NAME);
       expect(() => readState(createDisk(lost))).toThrow(
         'Cannot open manifest "data/lsm/CURRENT": it is missing',
       );
@@ -178,7 +178,7 @@ describe('Manifest', () => {
   test('reports corruption when CURRENT has a valid checksum but invalid content', () => {
     const files = new Map(readFiles(writeManifest(2)));
     const text = 'MANIFEST-1 5';
-    files.set(CURRENT, encodeUtf8(`${text} ${hex32(crc32(encodeUtf8(text)))}\n`));
+    files.set(CURRENT_FILE_NAME, encodeUtf8(`${text} ${formatHex32(crc32(encodeUtf8(text)))}\n`));
     expect(() => readState(createDisk(files))).toThrow('it does not name a manifest');
   });
 });
@@ -268,9 +268,9 @@ describe('Manifest, damaged', () => {
   });
 
   test('detects a CURRENT that is truncated at any length', () => {
-    const bytes = files.get(CURRENT) ?? expect.fail();
+    const bytes = files.get(CURRENT_FILE_NAME) ?? expect.fail();
     for (let length = 0; length < bytes.length; length++) {
-      const fs = createDisk(new Map([...files, [CURRENT, bytes.slice(0, length)]]));
+      const fs = createDisk(new Map([...files, [CURRENT_FILE_NAME, bytes.slice(0, length)]]));
       expect(() => readState(fs)).toThrow(CorruptionError);
     }
   });
@@ -360,7 +360,7 @@ describe('Manifest, power cuts and failures', () => {
           manifest.append(edit(2));
         }
         manifest.append(edit(3));
-        expect(fs.list(DIRECTORY)).toEqual([CURRENT, manifest.name]);
+        expect(fs.list(DIRECTORY)).toEqual([CURRENT_FILE_NAME, manifest.name]);
         manifest.close();
         expect(readState(fs.crash(new Random(n), 'worst'))).toEqual(STATES[3]);
       }

@@ -7,18 +7,18 @@ import {
   type Levels,
   type LevelTable,
   iterateTables,
-  editLevels,
+  applyLevelsEdit,
   computeKeyRange,
   findOverlapping,
   findTable,
   findTablesInRange,
 } from '../../../src/storage/lsm/levels.ts';
 import { type CompactionPlan, pickCompaction } from '../../../src/storage/lsm/pick.ts';
-import { LEVELS_MAX, LSM_OPTIONS, type LsmOptions } from '../../../src/storage/lsm/table-format.ts';
+import { LEVELS_MAX, DEFAULT_LSM_OPTIONS, type LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import { createTableMeta } from './lsm-support.ts';
 
 const OPTIONS: LsmOptions = {
-  ...LSM_OPTIONS,
+  ...DEFAULT_LSM_OPTIONS,
   level0Tables: 2,
   level0TablesMax: 5,
   level1Bytes: 300,
@@ -54,7 +54,7 @@ function parseLevels(picture: string): Levels {
       added.push({ level, meta, horizon: Number(/h(\d+)/.exec(more)?.[1] ?? 0) });
     }
   }
-  const levels = editLevels(EMPTY_LEVELS, { added, removed: [] });
+  const levels = applyLevelsEdit(EMPTY_LEVELS, { added, removed: [] });
   return typeof levels === 'string' ? expect.fail(levels) : levels;
 }
 
@@ -252,7 +252,7 @@ describe('pickCompaction()', () => {
         if (pick === undefined) break;
         const taken = pick.inputs.filter((table) => table.level === pick.fromLevel);
         if (pick.fromLevel > 0) cursors[pick.fromLevel] = computeKeyRange(taken).last;
-        const after = editLevels(levels, {
+        const after = applyLevelsEdit(levels, {
           added: simulateCompaction(pick, random, horizon, () => (next += 1)),
           removed: pick.inputs.map(({ meta }) => meta.number),
         });
@@ -309,7 +309,7 @@ function randomLevels(random: Random): Levels {
       first = level === 0 ? random.int(0x61, 0x79) : last + 1;
     }
   }
-  const levels = editLevels(EMPTY_LEVELS, { added, removed: [] });
+  const levels = applyLevelsEdit(EMPTY_LEVELS, { added, removed: [] });
   return typeof levels === 'string' ? expect.fail(levels) : levels;
 }
 
@@ -339,19 +339,19 @@ describe('editLevels()', () => {
     ['a level that there is not', '', { level: LEVELS_MAX }, 'into level'],
   ])('rejects %s', (_name, picture, { level, ...more }, why) => {
     const added = [{ level, meta: createTableMeta(9, more), horizon: 0 }];
-    expect(editLevels(parseLevels(picture), { added, removed: [] })).toContain(why);
+    expect(applyLevelsEdit(parseLevels(picture), { added, removed: [] })).toContain(why);
   });
 
   test('rejects removing a table that does not exist, or removing one twice', () => {
     const levels = parseLevels('L1: 1[a-c]');
-    expect(editLevels(levels, { added: [], removed: [2] })).toContain('not there');
-    expect(editLevels(levels, { added: [], removed: [1, 1] })).toContain('twice');
+    expect(applyLevelsEdit(levels, { added: [], removed: [2] })).toContain('not there');
+    expect(applyLevelsEdit(levels, { added: [], removed: [1, 1] })).toContain('twice');
   });
 
   test('a table with a new number may replace the tables that it was merged from', () => {
     const levels = parseLevels('L1: 1[a-c] 2[d-f]\nL2: 3[a-z]');
     const added = [{ level: 2, meta: createTableMeta(4), horizon: 0 }];
-    const after = editLevels(levels, { added, removed: [1, 2, 3] });
+    const after = applyLevelsEdit(levels, { added, removed: [1, 2, 3] });
     expect(
       typeof after === 'string' ? after : Array.from(iterateTables(after), ({ meta }) => meta.number),
     ).toEqual([4]);

@@ -1,15 +1,15 @@
 /** Tests which files are kept for which readers. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { Retention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
+import { FileRetention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
 
-function createFile(name: string, since: number, removedFiles: string[]): UnusedFile {
-  return { since, remove: () => void removedFiles.push(name) };
+function createFile(name: string, addedEpoch: number, removedFiles: string[]): UnusedFile {
+  return { addedEpoch, remove: () => void removedFiles.push(name) };
 }
 
 describe('Retention', () => {
   test('keeps a file for readers that began while it was part of the tree', () => {
-    const retention = new Retention();
+    const retention = new FileRetention();
     const removedFiles: string[] = [];
     const held = retention.hold();
     retention.retire([createFile('old', 0, removedFiles)]);
@@ -21,7 +21,7 @@ describe('Retention', () => {
   });
 
   test('does not keep a file for a reader that began before the file was added', () => {
-    const retention = new Retention();
+    const retention = new FileRetention();
     const removedFiles: string[] = [];
     const held = retention.hold();
     retention.retire([createFile('old', 0, removedFiles)]);
@@ -36,7 +36,7 @@ describe('Retention', () => {
 
   test('keeps exactly the files that some reader may use, in any order of holds and releases', () => {
     const random = new Random('retention');
-    const retention = new Retention();
+    const retention = new FileRetention();
     const present = new Set<string>();
     let tree = new Map([['0', 0]]);
     present.add('0');
@@ -49,7 +49,7 @@ describe('Retention', () => {
       } else {
         const retiredFiles = [...tree].filter(() => random.chance(0.4));
         retention.retire(
-          retiredFiles.map(([name, since]) => ({ since, remove: () => void present.delete(name) })),
+          retiredFiles.map(([name, addedEpoch]) => ({ addedEpoch, remove: () => void present.delete(name) })),
         );
         tree = new Map([...tree].filter(([name]) => !retiredFiles.some(([left]) => left === name)));
         tree.set(String(step), retention.epoch);

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
-import { BloomBuilder, isFilter, mayContain } from '../../../src/storage/lsm/bloom.ts';
+import { BloomBuilder, isValidFilter, mayContain } from '../../../src/storage/lsm/bloom.ts';
 import { TableCache } from '../../../src/storage/lsm/table-cache.ts';
 import type { TableMeta } from '../../../src/storage/lsm/table-format.ts';
 import type { Table } from '../../../src/storage/lsm/table.ts';
@@ -38,10 +38,10 @@ function writeTestTables(count: number): {
   return { fs, metas };
 }
 
-function createCache(fs: CrashFileSystem, openTablesMax: number, blocks = new BlockCache(0)): TableCache {
+function createCache(fs: CrashFileSystem, openTablesMax: number, blockCache = new BlockCache(0)): TableCache {
   fs.overwriteFile('reserve', new Uint8Array(0));
-  const openReserve = (): File => fs.open('reserve', 'read');
-  return new TableCache({ fs, directory: 'tables', blocks, openTablesMax, openReserve });
+  const openReserveFile = (): File => fs.open('reserve', 'read');
+  return new TableCache({ fs, directory: 'tables', blockCache, openTablesMax, openReserveFile });
 }
 
 describe('a Bloom filter', () => {
@@ -73,9 +73,9 @@ describe('a Bloom filter', () => {
   });
 
   test('can be distinguished from other bytes', () => {
-    expect(isFilter(new BloomBuilder(10).finish())).toBe(true);
-    expect(isFilter(new Uint8Array(65))).toBe(false);
-    expect(isFilter(new Uint8Array(64).fill(6))).toBe(false);
+    expect(isValidFilter(new BloomBuilder(10).finish())).toBe(true);
+    expect(isValidFilter(new Uint8Array(65))).toBe(false);
+    expect(isValidFilter(new Uint8Array(64).fill(6))).toBe(false);
   });
 });
 
@@ -91,7 +91,7 @@ describe('the block cache', () => {
       const expectedVersion = at(createVersions(50, String(which)), randomBelow(random, 50));
       const found = at(open, which).get(expectedVersion.key, 99);
       expect(found === undefined ? [] : plain([found])).toEqual(plain([expectedVersion]));
-      expect(cache.bytes).toBeLessThanOrEqual(6000);
+      expect(cache.usedBytes).toBeLessThanOrEqual(6000);
     }
     expect(fs.callCount - callCount).toBeGreaterThan(100);
   });
@@ -123,11 +123,11 @@ describe('the block cache', () => {
     const cache = new BlockCache(2 ** 20);
     const open = metas.map((meta) => openTable(fs, meta, cache));
     open.forEach((table, i) => table.get(`${i}00007`, 99));
-    const { bytes } = cache;
+    const { usedBytes } = cache;
     at(open, 0).close();
-    expect(cache.bytes).toBeLessThan(bytes);
+    expect(cache.usedBytes).toBeLessThan(usedBytes);
     at(open, 1).close();
-    expect(cache.bytes).toBe(0);
+    expect(cache.usedBytes).toBe(0);
   });
 
   test('does not change returned versions when it reuses a buffer', () => {
@@ -195,7 +195,7 @@ describe('the table cache', () => {
     expect([...(table?.scan() ?? [])]).toHaveLength(50);
     cache.remove(1);
     expect([cache.has(1), cache.has(2), fs.list('tables')]).toEqual([false, true, ['000002.sst']]);
-    expect([blocks.bytes, fs.openFileCount]).toEqual([0, 1]);
+    expect([blocks.usedBytes, fs.openFileCount]).toEqual([0, 1]);
     expect(() => table?.get('000007', 99)).toThrow('The table is closed');
   });
 

@@ -320,8 +320,8 @@ class Torture {
   }
 
   #open(): Wal {
-    const { wal, records, cut } = Wal.open({ fs: this.#fs, directory: 'wal', segmentBytesMax: 400 });
-    if (cut !== undefined) this.torn += 1;
+    const { wal, records, truncation } = Wal.open({ fs: this.#fs, directory: 'wal', segmentBytesMax: 400 });
+    if (truncation !== undefined) this.torn += 1;
     const found = decodeTexts(records);
     const missing = found[0] === undefined ? this.#expected.length : this.#expected.indexOf(found[0]);
     expect(missing).toBeGreaterThanOrEqual(0);

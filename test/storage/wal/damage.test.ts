@@ -45,15 +45,19 @@ function summarizeDamage(fs: CrashFileSystem): unknown {
   const damage = findDamage(fs, 'wal');
   return damage === undefined
     ? undefined
-    : [damage.place, decodeTexts(damage.before), decodeTexts(damage.newest)];
+    : [damage.truncationPoint, decodeTexts(damage.recordsBefore), decodeTexts(damage.recordsAfter)];
 }
 
 const createQuarantineOptions = (
-  place: TruncationPoint,
-): { readonly directory: string; readonly aside: string; readonly place: TruncationPoint } => ({
+  truncationPoint: TruncationPoint,
+): {
+  readonly directory: string;
+  readonly quarantineDirectory: string;
+  readonly truncationPoint: TruncationPoint;
+} => ({
   directory: 'wal',
-  aside: 'damaged',
-  place,
+  quarantineDirectory: 'damaged',
+  truncationPoint,
 });
 
 describe('findDamage()', () => {
@@ -138,9 +142,9 @@ describe('findDamage()', () => {
           expect(offset, `${name} at ${offset}`).toBeLessThan(SEGMENT_HEADER_BYTES);
           continue;
         }
-        expect(decodeTexts(damage.newest).at(-1)).toBe('c3');
-        const before = decodeTexts(damage.before);
-        quarantineDamage(fs, createQuarantineOptions(damage.place));
+        expect(decodeTexts(damage.recordsAfter).at(-1)).toBe('c3');
+        const before = decodeTexts(damage.recordsBefore);
+        quarantineDamage(fs, createQuarantineOptions(damage.truncationPoint));
         expect(recoverTexts(fs), `${name} at ${offset}`).toEqual(before);
         expect(all.slice(0, before.length)).toEqual(before);
       }

@@ -73,9 +73,9 @@ describe('a log that is extended in advance', () => {
     for (const tail of [new Uint8Array(1), new Uint8Array(4096), garbage]) {
       for (const rest of [new Uint8Array(0), new Uint8Array(5000)]) {
         const fs = createDiskWithSegments({ '000001.wal': concatBytes([intactBytes, tail, rest]) });
-        const { wal, records, cut } = openWal(fs);
+        const { wal, records, truncation } = openWal(fs);
         expect(decodeTexts(records)).toEqual(['a', 'b']);
-        expect(cut).toEqual(
+        expect(truncation).toEqual(
           tail === garbage ? { segment: 1, offset: intactBytes.length, bytes: tail.length } : undefined,
         );
         expect([wal.bytes, crashWorstCase(fs).peekFile(FIRST)]).toEqual([intactBytes.length, intactBytes]);
@@ -104,8 +104,8 @@ describe('a log that is extended in advance', () => {
     const damaged = fs.peekFile(FIRST);
     damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
     fs.overwriteFile(FIRST, damaged);
-    const { place, before, newest } = defined(findDamage(fs, 'wal'), 'damage');
-    expect([place.segment, decodeTexts(before), decodeTexts(newest)]).toEqual([
+    const { truncationPoint, recordsBefore, recordsAfter } = defined(findDamage(fs, 'wal'), 'damage');
+    expect([truncationPoint.segment, decodeTexts(recordsBefore), decodeTexts(recordsAfter)]).toEqual([
       1,
       ['a1'],
       ['a2', 'b2', 'a3', 'b3'],

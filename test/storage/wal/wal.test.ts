@@ -39,8 +39,8 @@ function expectFailedLog(wal: Wal): void {
 describe('Wal', () => {
   test('Wal.open() creates a log that is durable at once', () => {
     const fs = newDisk();
-    const { wal, records, cut } = openWal(fs);
-    expect([records, cut, wal.segment, wal.firstSegment, wal.bytes]).toEqual([
+    const { wal, records, truncation } = openWal(fs);
+    expect([records, truncation, wal.segment, wal.firstSegment, wal.bytes]).toEqual([
       [],
       undefined,
       1,
@@ -159,10 +159,10 @@ describe('Wal.open() and torn tails', () => {
     const start = intactBytes.length - RECORD_HEADER_BYTES - 'the last one'.length;
     for (let length = start + 1; length < intactBytes.length; length++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
-      const { wal, records, cut } = openWal(fs);
+      const { wal, records, truncation } = openWal(fs);
       expect(decodeTexts(records)).toEqual(['first', 'second']);
       const torn = intactBytes.subarray(start, length).findLastIndex((byte) => byte !== 0) + 1;
-      expect(cut).toEqual({ segment: 1, offset: start, bytes: torn });
+      expect(truncation).toEqual({ segment: 1, offset: start, bytes: torn });
       put(wal, 'next');
       wal.sync();
       expect(recoverTexts(crashWorstCase(fs))).toEqual(['first', 'second', 'next']);
@@ -175,10 +175,10 @@ describe('Wal.open() and torn tails', () => {
     for (const text of ['a', 'bb', 'ccc']) ends.push((ends.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
     for (let length = 0; length <= intactBytes.length; length++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
-      const { wal, records, cut } = openWal(fs);
+      const { wal, records, truncation } = openWal(fs);
       const kept = ends.filter((end) => end <= length).length - 1;
       expect(decodeTexts(records)).toEqual(['a', 'bb', 'ccc'].slice(0, Math.max(0, kept)));
-      expect(cut === undefined).toBe(ends.includes(length));
+      expect(truncation === undefined).toBe(ends.includes(length));
       put(wal, 'next');
       wal.close();
       expect(recoverTexts(fs)).toEqual([...decodeTexts(records), 'next']);
@@ -190,9 +190,9 @@ describe('Wal.open() and torn tails', () => {
     const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
     const bytesWithHole = intactBytes.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
     const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
-    const { wal, records, cut } = openWal(fs);
+    const { wal, records, truncation } = openWal(fs);
     expect(decodeTexts(records)).toEqual(['synced']);
-    expect(cut).toEqual({ segment: 1, offset: hole, bytes: intactBytes.length - hole });
+    expect(truncation).toEqual({ segment: 1, offset: hole, bytes: intactBytes.length - hole });
     // The surviving record must not reappear after a new record that has the length of the lost one.
     put(wal, 'new one!');
     wal.sync();
@@ -240,9 +240,9 @@ describe('Wal.open() and torn tails', () => {
       ]) {
         const disk = createThreeSegments();
         disk.overwriteFile('wal/000004.wal', tail);
-        const { wal, cut } = openWal(disk);
+        const { wal, truncation } = openWal(disk);
         expect(wal.segment).toBe(3);
-        expect(cut).toEqual({ segment: 4, offset: 0, bytes: tail.length });
+        expect(truncation).toEqual({ segment: 4, offset: 0, bytes: tail.length });
         put(wal, 'c3');
         wal.roll();
         put(wal, 'a4');
@@ -275,9 +275,9 @@ describe('Wal.open() and damage', () => {
         expect(() => openWal(fs), `bit ${bit}`).toThrow(CorruptionError);
         rejectedCount += 1;
       } else {
-        const { records, cut } = openWal(fs);
+        const { records, truncation } = openWal(fs);
         expect(decodeTexts(records), `bit ${bit}`).toEqual(all.slice(0, -1));
-        expect(cut?.offset).toBe(lastStart);
+        expect(truncation?.offset).toBe(lastStart);
         cuts += 1;
       }
     }
@@ -327,9 +327,9 @@ describe('Wal.open() and damage', () => {
     const bytes = fs.peekFile('wal/000003.wal');
     bytes.set(fs.peekFile('wal/000002.wal').subarray(SEGMENT_HEADER_BYTES), SEGMENT_HEADER_BYTES);
     fs.overwriteFile('wal/000003.wal', bytes);
-    const { records, cut } = openWal(fs);
+    const { records, truncation } = openWal(fs);
     expect(decodeTexts(records)).toEqual(['a1', 'b1', 'a2', 'b2']);
-    expect(cut).toEqual({
+    expect(truncation).toEqual({
       segment: 3,
       offset: SEGMENT_HEADER_BYTES,
       bytes: bytes.length - SEGMENT_HEADER_BYTES,
