@@ -1,4 +1,4 @@
-/** Observes the built `oxide-kv demo` from outside (support/thread-probe.cjs), and checks that it is what ARCHITECTURE.md draws. */
+/** Observes the built `oxide-kv demo` from outside (support/thread-probe.cjs), and checks that it matches ARCHITECTURE.md. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ let demo: Cli;
 /** The threads of nodes 1, 2 and 3, before and after all of them crashed. */
 let firstThreads: readonly number[];
 let secondThreads: readonly number[];
-let endedByFirstCrash: readonly number[];
+let threadsEndedByFirstCrash: readonly number[];
 let responseAfterRestart: string;
 
 function readObservations(kind: Observation['kind']): readonly Observation[] {
@@ -39,24 +39,25 @@ function listThreads(observations: readonly Observation[]): readonly number[] {
 
 /** Returns the worker threads that have opened a file in the directory of a node, oldest first. */
 function findThreads(node: number): readonly number[] {
-  const opened = readObservations('opened').filter(({ value }) => value.includes(`node-${node}`));
-  return listThreads(opened).filter((thread) => thread !== MAIN_THREAD);
+  const fileOpens = readObservations('opened').filter(({ value }) => value.includes(`node-${node}`));
+  return listThreads(fileOpens).filter((thread) => thread !== MAIN_THREAD);
 }
 
-const listEnded = (): readonly number[] => readObservations('ended').map(({ value }) => Number(value));
+const listEndedThreads = (): readonly number[] => readObservations('ended').map(({ value }) => Number(value));
 const decode = ({ value }: Observation): unknown => unpack(Buffer.from(value, 'hex'));
 const carriesValue = ({ value }: Observation): boolean => Buffer.from(value, 'hex').includes(VALUE);
 
 /** Types a command, and returns the line that reports its result. */
-async function typeCommand(command: string, echo: string = command): Promise<string> {
+async function typeCommand(command: string, outputPattern: string = command): Promise<string> {
   demo.child.stdin.write(`${command}\n`);
-  return at(await demo.waitForOutput(new RegExp(`^${echo}.*\\n`, 'm')), 0);
+  return at(await demo.waitForOutput(new RegExp(`^${outputPattern}.*\\n`, 'm')), 0);
 }
 
+/** Waits until each node has run a Raft step in the given boot, and returns the threads of that boot. */
 async function waitForSteps(bootIndex: number): Promise<readonly number[]> {
   await until('a thread of each node runs Raft', () => {
-    const stepped = listThreads(readObservations('stepped'));
-    return NODES.every((node) => stepped.includes(findThreads(node)[bootIndex] ?? NaN));
+    const steppingThreads = listThreads(readObservations('stepped'));
+    return NODES.every((node) => steppingThreads.includes(findThreads(node)[bootIndex] ?? NaN));
   });
   return NODES.map((node) => at(findThreads(node), bootIndex));
 }
@@ -72,12 +73,14 @@ beforeAll(async () => {
   expect(await typeCommand(`set color ${VALUE}`, '(?:set|write) color')).not.toMatch(/failed|unknown/);
 
   await typeCommand('crash n1');
-  await until('the crash ends a thread', () => listEnded().length > 0);
-  endedByFirstCrash = listEnded();
+  await until('the crash ends a thread', () => listEndedThreads().length > 0);
+  threadsEndedByFirstCrash = listEndedThreads();
   // With all nodes down, the value exists only in their directories.
   await typeCommand('crash n2');
   await typeCommand('crash n3');
-  await until('all threads have ended', () => firstThreads.every((thread) => listEnded().includes(thread)));
+  await until('all threads have ended', () =>
+    firstThreads.every((thread) => listEndedThreads().includes(thread)),
+  );
   for (const node of NODES) await typeCommand(`restart n${node}`);
   secondThreads = await waitForSteps(1);
   responseAfterRestart = await typeCommand('get color', '(?:get|read) color');
@@ -104,21 +107,33 @@ test('Raft steps run on the threads of the nodes, and never on the main thread',
 });
 
 test('peer messages cross MessagePorts from thread to thread, as MessagePack', () => {
-  const sent = readObservations('sent').filter(({ thread }) => thread !== MAIN_THREAD);
-  const sentByNodes = new Set(sent.map(({ value }) => value));
-  const fromPeers = readObservations('received').filter(
+  const sentFrames = readObservations('sent').filter(({ thread }) => thread !== MAIN_THREAD);
+  const sentByNodes = new Set(sentFrames.map(({ value }) => value));
+  const peerFrames = readObservations('received').filter(
     ({ thread, value }) => thread !== MAIN_THREAD && sentByNodes.has(value),
   );
-  expect(listThreads(fromPeers)).toEqual(expect.arrayContaining([...firstThreads]));
-  for (const frame of fromPeers) expect(decode(frame)).toBeInstanceOf(Array);
+  expect(listThreads(peerFrames)).toEqual(expect.arrayContaining([...firstThreads]));
+  for (const frame of peerFrames) expect(decode(frame)).toBeInstanceOf(Array);
   // A Raft message (1) of the kind `append` (3) has carried the write to a follower.
-  const number = expect.any(Number);
-  const append = [1, [3, number, number, number, [number, number], expect.any(Uint8Array), number, number]];
-  expect(fromPeers.filter(carriesValue).flatMap(decode)).toContainEqual(append);
+  const anyNumber = expect.any(Number);
+  const append = [
+    1,
+    [
+      3,
+      anyNumber,
+      anyNumber,
+      anyNumber,
+      [anyNumber, anyNumber],
+      expect.any(Uint8Array),
+      anyNumber,
+      anyNumber,
+    ],
+  ];
+  expect(peerFrames.filter(carriesValue).flatMap(decode)).toContainEqual(append);
 });
 
 test('a crash ends the thread of that node and no other thread', () => {
-  expect(endedByFirstCrash).toEqual([firstThreads[0]]);
+  expect(threadsEndedByFirstCrash).toEqual([firstThreads[0]]);
 });
 
 test('a restart recovers from the directory, on a new thread', () => {

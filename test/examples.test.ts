@@ -15,7 +15,7 @@ interface Example {
 }
 
 /** The public declarations that must have an example, by file. */
-const REQUIRED: Readonly<Record<string, string>> = {
+const REQUIRED_EXAMPLES: Readonly<Record<string, string>> = {
   'src/client/api.ts': 'set get getText delete clear scan cas watch transaction increment lock close',
   'src/client/connect.ts': 'connect',
   'src/client/sharding/sharded.ts': 'sharded',
@@ -33,11 +33,14 @@ const GLOBALS = `
   declare const client: import('oxide-kv').ClusterClient;
 `;
 
-/** The example of an exported function may use that function and its parameters, unless it has imports of its own. */
+/**
+ * Wraps an example in a module. The example of an exported function may use that function and its parameters, unless it has
+ * imports of its own.
+ */
 function buildModule(path: string, name: string, declaration: string, code: string): string {
-  const [, list] = /^export (?:async )?function \w+[^(]*\((.*?)\): /s.exec(declaration) ?? [];
-  if (list === undefined || /^import /m.test(code)) return `${code}\nexport {};`;
-  const parameters = list.match(/(?:\w+|\{[^}]*\})(?=\??: )/g) ?? [];
+  const [, parameterList] = /^export (?:async )?function \w+[^(]*\((.*?)\): /s.exec(declaration) ?? [];
+  if (parameterList === undefined || /^import /m.test(code)) return `${code}\nexport {};`;
+  const parameters = parameterList.match(/(?:\w+|\{[^}]*\})(?=\??: )/g) ?? [];
   return `import { ${name} } from './${posix.basename(path)}';
     async function example(...[${parameters.join()}]: Parameters<typeof ${name}>) {\n${code}\n}`;
 }
@@ -95,14 +98,14 @@ const examples = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'ut
   .filter((name) => /\.tsx?$/.test(name))
   .flatMap((name) => findExamples(`src/${name.replaceAll('\\', '/')}`));
 
-test.each(Object.entries(REQUIRED))('the main declarations of %s have an example', (file, names) => {
-  const documented = examples.filter(({ path }) => path === file).map(({ name }) => name);
-  expect(names.split(' ').filter((name) => !documented.includes(name))).toEqual([]);
+test.each(Object.entries(REQUIRED_EXAMPLES))('the main declarations of %s have an example', (file, names) => {
+  const documentedNames = examples.filter(({ path }) => path === file).map(({ name }) => name);
+  expect(names.split(' ').filter((name) => !documentedNames.includes(name))).toEqual([]);
 });
 
 test('every example compiles', { timeout: 120_000 }, () => {
   // One wrong example is added. Its error proves that the compiler has run and knows the types of the package.
-  const wrong = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
-  const errors = compile([...examples, wrong]).split(/\n(?=\S)/);
+  const wrongExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
+  const errors = compile([...examples, wrongExample]).split(/\n(?=\S)/);
   expect(errors).toEqual([expect.stringMatching(/^wrong\.set\..*TS2345/)]);
 });

@@ -20,8 +20,8 @@ test('TypeScript 5.6 compiles against the package without skipLibCheck', () => {
   for (const kind of ['mts', 'cts']) writeFileSync(join(folder, `program.${kind}`), program);
   const tsc = join(installPackage('typescript', '5.6'), 'bin', 'tsc');
   const flags = '--noEmit --strict --module nodenext --target es2022 --types node --pretty false';
-  const words = [tsc, ...flags.split(' '), '--typeRoots', join(installPackage('@types/node', '20'), '..')];
-  const { stdout } = spawnSync(process.execPath, [...words, 'program.mts', 'program.cts'], {
+  const args = [tsc, ...flags.split(' '), '--typeRoots', join(installPackage('@types/node', '20'), '..')];
+  const { stdout } = spawnSync(process.execPath, [...args, 'program.mts', 'program.cts'], {
     cwd: folder,
     encoding: 'utf8',
   });

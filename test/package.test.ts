@@ -52,7 +52,7 @@ interface PackResult {
   readonly files: readonly { readonly path: string }[];
 }
 
-const CONTENTS =
+const ALLOWED_FILE =
   /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/(?:README|HANDOUT)\.md|src\/\w+\.(?:cjs|d\.cts))$/;
 
 /** Matches a static import of a package, and captures its name. */
@@ -62,10 +62,10 @@ const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)
 function pack(folder: string): { readonly file: string; readonly names: readonly string[] } {
   const args = ['pack', '--ignore-scripts', '--json', '--loglevel=error', '--pack-destination', folder];
   const output = run('npm', args, ROOT);
-  const list: readonly PackResult[] = JSON.parse(output);
-  const [packed] = list;
-  if (packed === undefined) throw new Error(`npm pack printed ${output}`);
-  return { file: join(folder, packed.filename), names: packed.files.map((file) => file.path) };
+  const results: readonly PackResult[] = JSON.parse(output);
+  const [packResult] = results;
+  if (packResult === undefined) throw new Error(`npm pack printed ${output}`);
+  return { file: join(folder, packResult.filename), names: packResult.files.map((file) => file.path) };
 }
 
 function run(command: string, args: readonly string[], cwd: string): string {
@@ -86,14 +86,14 @@ function createTypedConsumer(value: string): string {
       import { Cluster, OxideError, type ClusterClient, type ClusterOptions, connect } from 'oxide-kv';
       const options: ClusterOptions = { nodes: 3, clientPorts: true };
       import { SimulatedCluster, simulate } from 'oxide-kv/simulate';
-      export const story = () => simulate({ seeds: 5 }, async ({ spawn, client }) => {
+      export const runSimulation = () => simulate({ seeds: 5 }, async ({ spawn, client }) => {
         await spawn('anna', ({ client: own }) => own.set('a', '1')).done;
         await client.get('a');
       });
-      export const pass = async (): Promise<void> => (await SimulatedCluster.start({ nodes: 1 })).advance(1000);
-      // Declarations of a library name the types of what it exports.
-      export const local = (cluster: Cluster) => cluster.client();
-      export const methodsOf = ({ lock, scan, set, transaction, watch }: ClusterClient) =>
+      export const advanceTime = async (): Promise<void> => (await SimulatedCluster.start({ nodes: 1 })).advance(1000);
+      // A library's declaration files must be able to name the inferred types of its exports.
+      export const createClient = (cluster: Cluster) => cluster.client();
+      export const pickMethods = ({ lock, scan, set, transaction, watch }: ClusterClient) =>
         ({ lock, scan, set, transaction, watch });
       export async function run(): Promise<string | undefined> {
         const cluster = await Cluster.start(options);
@@ -119,16 +119,18 @@ describe('package.json', () => {
   });
 
   test('has only one install script in production, which is not needed', () => {
-    const scripts = lockedPackages.filter(([, one]) => one.dev !== true && one.hasInstallScript === true);
+    const scripts = lockedPackages.filter(
+      ([, entry]) => entry.dev !== true && entry.hasInstallScript === true,
+    );
     // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
     expect(scripts.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
-    expect(scripts.filter(([, one]) => one.optional !== true)).toEqual([]);
+    expect(scripts.filter(([, entry]) => entry.optional !== true)).toEqual([]);
   });
 
   test('package-lock.json names the optional packages of every platform, so that npm ci works on each', () => {
     const paths = new Set(lockedPackages.map(([path]) => path));
-    const missing = lockedPackages.flatMap(([path, one]) =>
-      Object.keys(one.optionalDependencies ?? {}).filter(
+    const missing = lockedPackages.flatMap(([path, entry]) =>
+      Object.keys(entry.optionalDependencies ?? {}).filter(
         (name) => !paths.has(`node_modules/${name}`) && !paths.has(`${path}/node_modules/${name}`),
       ),
     );
@@ -150,16 +152,16 @@ describe('the published package', () => {
 
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
   const packageDirectory = join(folder, 'node_modules', 'oxide-kv');
-  let names: readonly string[] = [];
+  let packedFiles: readonly string[] = [];
 
   // The package is unpacked beside links to the installed dependencies, so no network or npm cache is needed.
   beforeAll(() => {
     const packed = pack(folder);
-    names = packed.names;
+    packedFiles = packed.names;
     mkdirSync(packageDirectory, { recursive: true });
     run('tar', ['-xzf', packed.file, '--strip-components=1', '-C', packageDirectory], folder);
-    for (const [path, one] of lockedPackages) {
-      if (one.dev === true || one.optional === true || path.lastIndexOf('node_modules/') > 0) continue;
+    for (const [path, entry] of lockedPackages) {
+      if (entry.dev === true || entry.optional === true || path.lastIndexOf('node_modules/') > 0) continue;
       const target = join(folder, path);
       mkdirSync(join(target, '..'), { recursive: true });
       symlinkSync(join(ROOT, path), target, 'junction');
@@ -173,7 +175,7 @@ describe('the published package', () => {
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
   test('contains dist/ and the documentation, and no tests, sources or maps', () => {
-    expect(names.filter((name) => !CONTENTS.test(name))).toEqual([]);
+    expect(packedFiles.filter((name) => !ALLOWED_FILE.test(name))).toEqual([]);
     for (const name of [
       'dist/bin/oxide-kv.js',
       'dist/oxide-kv.html',
@@ -182,11 +184,11 @@ describe('the published package', () => {
       'dist/threads/node.js',
       'src/demo/lessons/HANDOUT.md',
     ])
-      expect(names).toContain(name);
+      expect(packedFiles).toContain(name);
   });
 
   test('has the licences of the packages that it bundles, and imports only its own dependencies', () => {
-    const imported = names
+    const imported = packedFiles
       .filter((name) => /\.(?:js|d\.ts)$/.test(name))
       .flatMap((name) => [...readFileSync(join(packageDirectory, name), 'utf8').matchAll(PACKAGE_IMPORT)])
       .map(([, name = '']) => name)
@@ -282,12 +284,12 @@ describe('the published package', () => {
       const { readFileSync } = require('node:fs');
       const { dirname } = require('node:path');
       const path = require.resolve('oxide-kv');
-      const runner = (name) => {
+      const runnerRequire = (name) => {
         if (!name.startsWith('node:')) throw new Error('Must use import to load ES Module');
         return require(name);
       };
       const loaded = {};
-      new Function('require', 'module', '__dirname', readFileSync(path, 'utf8'))(runner, loaded, dirname(path));
+      new Function('require', 'module', '__dirname', readFileSync(path, 'utf8'))(runnerRequire, loaded, dirname(path));
       Promise.all([import('oxide-kv'), import('oxide-kv/simulate')]).then(([{ Cluster, OxideError }, { simulate }]) => {
         const client = require('oxide-kv/client');
         console.log(loaded.exports.Cluster === Cluster, client.OxideError === OxideError);
@@ -302,16 +304,16 @@ describe('the published package', () => {
     ['es', 'mjs'],
     ['cjs', 'cjs'],
   ] as const)(
-    'starts a cluster from a bundle of the format %s, if it is installed',
+    'starts a cluster from a bundle of the format %s, but only where the package is installed',
     async (format, extension) => {
       const input = join(folder, 'server.mjs');
       const program = `
       import { Cluster } from 'oxide-kv';
-      const tell = async (cluster) => {
+      const onStarted = async (cluster) => {
         await cluster.stop();
         console.log('It has started');
       };
-      Cluster.start({ nodes: 1 }).then(tell, ({ message }) => console.log(message));
+      Cluster.start({ nodes: 1 }).then(onStarted, ({ message }) => console.log(message));
     `;
       writeFileSync(input, program);
       // esbuild replaces `import.meta` in the same way.
@@ -320,10 +322,10 @@ describe('the published package', () => {
       const dir = join(folder, 'bundle');
       await bundle.write({ dir, format, entryFileNames: `server.${extension}` });
       expect(run(process.execPath, [join(dir, `server.${extension}`)], folder).trim()).toBe('It has started');
-      const elsewhere = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
-      onTestFinished(() => rmSync(elsewhere, { recursive: true, force: true }));
-      cpSync(dir, elsewhere, { recursive: true });
-      expect(run(process.execPath, [join(elsewhere, `server.${extension}`)], elsewhere)).toContain(
+      const otherFolder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
+      onTestFinished(() => rmSync(otherFolder, { recursive: true, force: true }));
+      cpSync(dir, otherFolder, { recursive: true });
+      expect(run(process.execPath, [join(otherFolder, `server.${extension}`)], otherFolder)).toContain(
         'install the package',
       );
     },
@@ -337,20 +339,20 @@ describe('the published package', () => {
     writeFileSync(input, text);
     const bundle = await rolldown({ input, platform: 'node' });
     const { output } = await bundle.generate();
-    const modules = output.flatMap((part) => (part.type === 'chunk' ? part.moduleIds : []));
+    const modules = output.flatMap((chunk) => (chunk.type === 'chunk' ? chunk.moduleIds : []));
     const folders = modules.map(
       (id) => /node_modules\/(?:oxide-kv\/dist\/src\/)?([\w.@-]+)/.exec(id)?.[1] ?? '',
     );
     expect([...new Set(folders)].toSorted()).toEqual(['', 'client', 'client.js', 'kv', 'lib', 'net']);
-    expect(output.flatMap((part) => (part.type === 'chunk' ? part.imports : []))).not.toContain(
+    expect(output.flatMap((chunk) => (chunk.type === 'chunk' ? chunk.imports : []))).not.toContain(
       'node:worker_threads',
     );
     // The code for a real etcd is loaded only on demand.
     const hasEtcdCode = output.map(
-      (part) => part.type === 'chunk' && part.moduleIds.some((id) => /etcd[-/]/.test(id)),
+      (chunk) => chunk.type === 'chunk' && chunk.moduleIds.some((id) => /etcd[-/]/.test(id)),
     );
     expect(hasEtcdCode.filter(Boolean)).toHaveLength(1);
-    expect(output.findIndex((part) => part.type === 'chunk' && part.isEntry)).not.toBe(
+    expect(output.findIndex((chunk) => chunk.type === 'chunk' && chunk.isEntry)).not.toBe(
       hasEtcdCode.indexOf(true),
     );
   });

@@ -1,6 +1,6 @@
 /**
  * The pitfalls P01 to P85 are bugs that real systems had. Each is cited by number in a script, or has a reason why it is not. The
- * pitfalls that a lesson shows are also reintroduced on purpose, and their scripts must catch them.
+ * most instructive pitfalls are also reintroduced on purpose as mutants, and their scripts must catch them.
  */
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,101 +13,106 @@ const PITFALL_COUNT = 85;
 
 /** The pitfalls without a script, each with the reason. */
 const WITHOUT_SCRIPT: ReadonlyMap<string, string> = new Map([
-  ['P21', 'a host names one number that covers all writes up to it, so that none can be done out of order'],
-  ['P82', 'everything at once needs no script: it is what the simulator does with every seed'],
+  ['P21', 'a host reports one number that covers all earlier writes, so they cannot complete out of order'],
+  ['P82', 'a combination of all faults needs no script, because the simulator runs one for every seed'],
 ]);
 
-interface Lesson {
+interface MutantCase {
   readonly pitfall: string;
   readonly script: string;
-  /** The rule or safety hook that is broken. */
-  readonly broken: string;
-  readonly by: Detection;
+  /** The name of the mutant that reintroduces the bug. */
+  readonly mutant: string;
+  readonly detectedBy: Detection;
 }
 
 /** The pitfalls that are shown by re-introducing the bug. */
-const LESSONS: readonly Lesson[] = [
-  lesson('P01', 'raft/commit/figure-8', 'commits-old-terms-by-counting', 'leader completeness'),
-  lesson(
+const MUTANT_CASES: readonly MutantCase[] = [
+  createCase('P01', 'raft/commit/figure-8', 'commits-old-terms-by-counting', 'leader completeness'),
+  createCase(
     'P02',
     'raft/replication/knock-at-a-conflicting-tail',
     'commits-its-own-tail',
     'committed is immutable',
   ),
-  lesson(
+  createCase(
     'P09',
     'raft/persistence/single-node-waits-for-its-disk',
     'counts-its-own-memory',
     'committed is durable',
   ),
-  lesson('P17', 'node/durable-state/failed-vote-leaves-nobody', 'ignores-a-failed-sync', 'monotonic state'),
-  lesson(
+  createCase(
+    'P17',
+    'node/durable-state/failed-vote-leaves-nobody',
+    'ignores-a-failed-sync',
+    'monotonic state',
+  ),
+  createCase(
     'P18',
     'raft/persistence/vote-waits-for-the-disk',
     'promises-before-the-disk',
     'durable before reply',
   ),
-  lesson(
+  createCase(
     'P18',
     'node/durable-state/power-goes-as-the-vote-is-written',
     'promises-before-the-disk',
     'one vote per term',
   ),
-  lesson(
+  createCase(
     'P23',
     'raft/persistence/restart-applies-nothing-uncommitted',
     'applies-the-whole-log',
     'state machine safety',
   ),
-  lesson('P24', 'node/durable-state/cut-stays-cut', 'cuts-only-in-memory', 'log matching'),
-  lesson('P25', 'node/durable-state/damage-costs-the-vote', 'cuts-at-damage', 'committed is durable'),
-  lesson('P26', 'node/durable-state/wiped-directory-is-refused', 'welcomes-the-wiped', 'expectation'),
-  lesson(
+  createCase('P24', 'node/durable-state/cut-stays-cut', 'cuts-only-in-memory', 'log matching'),
+  createCase('P25', 'node/durable-state/damage-costs-the-vote', 'cuts-at-damage', 'committed is durable'),
+  createCase('P26', 'node/durable-state/wiped-directory-is-refused', 'welcomes-the-wiped', 'expectation'),
+  createCase(
     'P27',
     'node/durable-state/single-node-reads-after-a-restart',
     'reads-before-its-no-op',
     'expectation',
   ),
-  lesson('P28', 'node/durable-state/fsync-fails-once', 'ignores-a-failed-sync', 'committed is durable'),
-  lesson('P34', 'raft/elections/live-leader-is-left-alone', 'forgets-its-leader', 'availability'),
-  lesson('P34', 'raft/elections/one-way-leader-steps-down', 'never-steps-down', 'availability'),
-  lesson('P41', 'raft/reads/read-waits-for-the-no-op', 'reads-before-its-no-op', 'linearizable read'),
-  lesson('P42', 'raft/reads/read-needs-a-probe-of-its-own', 'trusts-an-older-probe', 'linearizable read'),
-  lesson('P43', 'raft/reads/read-needs-a-probe-of-its-own', 'trusts-an-older-probe', 'linearizable read'),
-  lesson('P43', 'raft/reads/one-peer-is-no-majority', 'trusts-one-peer', 'linearizable read'),
-  lesson(
+  createCase('P28', 'node/durable-state/fsync-fails-once', 'ignores-a-failed-sync', 'committed is durable'),
+  createCase('P34', 'raft/elections/live-leader-is-left-alone', 'forgets-its-leader', 'availability'),
+  createCase('P34', 'raft/elections/one-way-leader-steps-down', 'never-steps-down', 'availability'),
+  createCase('P41', 'raft/reads/read-waits-for-the-no-op', 'reads-before-its-no-op', 'linearizable read'),
+  createCase('P42', 'raft/reads/read-needs-a-probe-of-its-own', 'trusts-an-older-probe', 'linearizable read'),
+  createCase('P43', 'raft/reads/read-needs-a-probe-of-its-own', 'trusts-an-older-probe', 'linearizable read'),
+  createCase('P43', 'raft/reads/one-peer-is-no-majority', 'trusts-one-peer', 'linearizable read'),
+  createCase(
     'P46',
     'raft/lease/counts-from-the-question',
     'counts-the-lease-from-the-answer',
     'linearizable read',
   ),
-  lesson('P47', 'raft/lease/ends-before-the-promise', 'leases-for-two-timeouts', 'expectation'),
-  lesson('P48', 'raft/lease/clocks-may-drift', 'believes-every-clock', 'linearizable read'),
-  lesson('P51', 'raft/lease/late-transfer-cannot-break-it', 'obeys-a-late-transfer', 'linearizable read'),
-  lesson(
+  createCase('P47', 'raft/lease/ends-before-the-promise', 'leases-for-two-timeouts', 'expectation'),
+  createCase('P48', 'raft/lease/clocks-may-drift', 'believes-every-clock', 'linearizable read'),
+  createCase('P51', 'raft/lease/late-transfer-cannot-break-it', 'obeys-a-late-transfer', 'linearizable read'),
+  createCase(
     'P57',
     'raft/membership/changes-wait-their-turn',
     'changes-members-too-soon',
     'configuration safety',
   ),
-  lesson('P69', 'raft/snapshots/late-snapshot-changes-nothing', 'takes-old-snapshots', 'monotonic state'),
-  lesson('P70', 'node/snapshots/conflicting-tail-goes', 'keeps-a-conflicting-tail', 'log matching'),
-  lesson('P79', 'node/sessions/retry-behind-a-snapshot', 'snapshot-without-sessions', 'equal states'),
-  lesson('P81', 'raft/storage/slow-disk-costs-the-lead', 'leads-without-its-disk', 'availability'),
-  lesson('P83', 'node/sessions/retry-at-the-next-leader', 'repeats-retries', 'expectation'),
+  createCase('P69', 'raft/snapshots/late-snapshot-changes-nothing', 'takes-old-snapshots', 'monotonic state'),
+  createCase('P70', 'node/snapshots/conflicting-tail-goes', 'keeps-a-conflicting-tail', 'log matching'),
+  createCase('P79', 'node/sessions/retry-behind-a-snapshot', 'snapshot-without-sessions', 'equal states'),
+  createCase('P81', 'raft/storage/slow-disk-costs-the-lead', 'leads-without-its-disk', 'availability'),
+  createCase('P83', 'node/sessions/retry-at-the-next-leader', 'repeats-retries', 'expectation'),
 ];
 
-/** The pitfalls that are instructive enough to need an entry in `LESSONS`. */
-const LESSON_PITFALLS: readonly string[] =
+/** The pitfalls that are instructive enough to need an entry in `MUTANT_CASES`. */
+const INSTRUCTIVE_PITFALLS: readonly string[] =
   'P01 P02 P09 P17 P18 P23 P25 P26 P34 P41 P42 P43 P46 P47 P48 P51 P57 P69 P81 P83'.split(' ');
 
-function lesson(pitfall: string, script: string, broken: string, by: Detection): Lesson {
-  return { pitfall, script, broken, by };
+function createCase(pitfall: string, script: string, mutant: string, detectedBy: Detection): MutantCase {
+  return { pitfall, script, mutant, detectedBy };
 }
 
 /** Maps the number of each pitfall to the scripts whose comments cite it. */
 function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
-  const found = new Map<string, Set<string>>();
+  const scriptsByPitfall = new Map<string, Set<string>>();
   for (const language of ['raft', 'node']) {
     const root = fileURLToPath(new URL(`${language}/scripts`, import.meta.url));
     for (const name of readdirSync(root, { recursive: true, encoding: 'utf8' })) {
@@ -117,36 +122,36 @@ function findCitingScripts(): ReadonlyMap<string, ReadonlySet<string>> {
         .split('\n')
         .filter((line) => line.startsWith('#'));
       for (const [number] of comments.join('\n').matchAll(/\bP\d\d\b/g)) {
-        const citingScripts = found.get(number) ?? new Set();
-        found.set(number, citingScripts.add(`${language}/${name}`));
+        const citingScripts = scriptsByPitfall.get(number) ?? new Set();
+        scriptsByPitfall.set(number, citingScripts.add(`${language}/${name}`));
       }
     }
   }
-  return found;
+  return scriptsByPitfall;
 }
 
 describe('pitfalls', () => {
   const citingScripts = findCitingScripts();
-  const all = Array.from({ length: PITFALL_COUNT }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
+  const allPitfalls = Array.from({ length: PITFALL_COUNT }, (_, i) => `P${String(i + 1).padStart(2, '0')}`);
 
-  it.each(all)('%s has a script, or a reason why it has none', (pitfall) => {
+  it.each(allPitfalls)('%s has a script, or a reason why it has none', (pitfall) => {
     expect(citingScripts.has(pitfall), 'cited in a script').toBe(!WITHOUT_SCRIPT.has(pitfall));
   });
 
   it('no script cites an unknown pitfall', () => {
-    expect([...citingScripts.keys()].filter((pitfall) => !all.includes(pitfall))).toEqual([]);
+    expect([...citingScripts.keys()].filter((pitfall) => !allPitfalls.includes(pitfall))).toEqual([]);
   });
 
   it('every instructive pitfall has a mutant, and a script that cites the pitfall', () => {
-    const taught = new Set(LESSONS.map(({ pitfall }) => pitfall));
-    expect(LESSON_PITFALLS.filter((pitfall) => !taught.has(pitfall))).toEqual([]);
-    for (const { pitfall, script } of LESSONS)
+    const coveredPitfalls = new Set(MUTANT_CASES.map(({ pitfall }) => pitfall));
+    expect(INSTRUCTIVE_PITFALLS.filter((pitfall) => !coveredPitfalls.has(pitfall))).toEqual([]);
+    for (const { pitfall, script } of MUTANT_CASES)
       expect([...(citingScripts.get(pitfall) ?? [])]).toContain(script);
   });
 
-  it.each(LESSONS)('$pitfall: $broken is caught in $script', ({ script, broken, by }) => {
-    expect(MUTANTS.map(({ name }) => name)).toContain(broken);
+  it.each(MUTANT_CASES)('$pitfall: $mutant is caught in $script', ({ script, mutant, detectedBy }) => {
+    expect(MUTANTS.map(({ name }) => name)).toContain(mutant);
     expect(runMutantScript(script, undefined), 'the script passes without a mutant').toBeUndefined();
-    expect(runMutantScript(script, broken)).toBe(by);
+    expect(runMutantScript(script, mutant)).toBe(detectedBy);
   });
 });

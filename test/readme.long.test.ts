@@ -20,11 +20,11 @@ const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** The global setup files that share one store among all test files. The guide shows two for Jest and one for Node.js. */
-const globals = Array.from(
+const globalSetups = Array.from(
   readPage('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
 );
-for (const [index, code] of globals.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
+for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
 writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
 
 test('Jest passes the Vitest examples, once the Vitest import is removed and the others use `require`', async () => {
@@ -73,8 +73,8 @@ test('the race is found, and reported as the guide shows', () => {
   const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
   expect(result.status).toBe(1);
   expect(maskNumbers(result.stderr)).toContain(maskNumbers(expectedReport));
-  const repaired = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
-  writeFileSync(join(folder, 'repaired.mjs'), raiseTimeLimit(repaired));
+  const fixedProgram = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
+  writeFileSync(join(folder, 'repaired.mjs'), raiseTimeLimit(fixedProgram));
   expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject(
     {
       status: 0,
@@ -105,6 +105,6 @@ test('node-cron runs a job on one of several servers, each time', async () => {
     .join('')
     .replace("'0 3 * * *', () => console.log('Backup')", "'* * * * * *', ({ date }) => console.log(+date)");
   const servers = cluster.nodes.map((node) => serve(code, folder, node.client));
-  await until('the job has run some times', () => servers.flat().length > 3);
+  await until('the job has run several times', () => servers.flat().length > 3);
   expect(new Set(servers.flat()).size).toBe(servers.flat().length);
 }, 300_000);

@@ -16,7 +16,7 @@ import { until } from './cluster/support.ts';
 import { findFreePorts } from './support/ports.ts';
 import { PAGES, ROOT, maskNumbers, findBlocks, makeProject, readPage, run, serve } from './support/readme.ts';
 
-/** A command of a `console` block and the lines it is said to print. */
+/** A command of a `console` block, and the output that the documentation shows for it. */
 interface Step {
   readonly command: string;
   readonly output: string;
@@ -38,7 +38,7 @@ function parseHeadings(table = ''): readonly string[] {
 describe('the documentation', () => {
   const folder = makeProject();
   let cluster: Cluster;
-  const address = (id: number): string => cluster.node(id).client;
+  const getAddress = (id: number): string => cluster.node(id).client;
 
   beforeAll(async () => {
     cluster = await Cluster.start({ nodes: 3, clientPorts: true });
@@ -73,21 +73,24 @@ describe('the documentation', () => {
   test('has programs that print what their comments say', async () => {
     const programs = findBlocks('run').map((code, index) => {
       writeFileSync(join(folder, `program-${index}.mjs`), code);
-      const said = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
-      return { start: `await import('./program-${index}.mjs');`, said: said.join('') };
+      const expectedOutput = Array.from(code.matchAll(/\/\/ prints (.*)$/gm), (match) => `${match[1]}\n`);
+      return {
+        importStatement: `await import('./program-${index}.mjs');`,
+        expectedOutput: expectedOutput.join(''),
+      };
     });
     // The programs run one after the other in one process, so that the modules are loaded only once.
-    const all = programs.map(({ start }) => start).join("console.log('--');");
-    const printed = await run(['--input-type=module', '--eval', all], folder);
-    expect(printed).toBe(programs.map(({ said }) => said).join('--\n'));
+    const combinedProgram = programs.map(({ importStatement }) => importStatement).join("console.log('--');");
+    const output = await run(['--input-type=module', '--eval', combinedProgram], folder);
+    expect(output).toBe(programs.map(({ expectedOutput }) => expectedOutput).join('--\n'));
   });
 
   test('one server becomes leader, and another takes over when the lock is deleted', async () => {
-    const servers = [1, 2].map((id) => serve(findBlocks('lead').join(''), folder, address(id)));
-    await until('one leads', () => servers.flat().length === 1);
+    const servers = [1, 2].map((id) => serve(findBlocks('lead').join(''), folder, getAddress(id)));
+    await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
     // If the other server is still starting, the first one gets the lock again.
-    await until('the other leads', async () => {
+    await until('the other server is the leader', async () => {
       await client.delete('leader');
       return servers.every((lines) => lines.length > 0);
     });
@@ -96,10 +99,10 @@ describe('the documentation', () => {
   test('a server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
-    const lines = serve(findBlocks('config').join(''), folder, address(1));
-    await until('it has read it', () => lines.length === 1);
+    const lines = serve(findBlocks('config').join(''), folder, getAddress(1));
+    await until('the server has read the configuration', () => lines.length === 1);
     await client.set('config', '{"color":"blue"}');
-    await until('it hears the news', () => lines.length === 2);
+    await until('the server has seen the change', () => lines.length === 2);
     expect(lines).toEqual(['The color is green', 'The color is blue']);
     await client.clear('');
   });
@@ -119,7 +122,7 @@ describe('the documentation', () => {
 
   test.each(parseSteps('server'))('server: $command', async ({ command, output }) => {
     const [, request] = /^echo '(.*)' \| nc -N 127\.0\.0\.1 9001$/.exec(command) ?? [];
-    const [host = '', port = ''] = address(1).split(':');
+    const [host = '', port = ''] = getAddress(1).split(':');
     const socket = connect(Number(port), host);
     socket.end(`${request}\n`);
     expect(maskNumbers(await text(socket))).toBe(`${maskNumbers(output)}\n`);
@@ -128,15 +131,15 @@ describe('the documentation', () => {
   test('the commands work in the documented order', async () => {
     for (const { command, output } of parseSteps('cli')) {
       expect(command).toMatch(/^npx oxide-kv /);
-      const words = command.split(' ').slice(2);
-      const { out } = await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: address(2) } });
+      const args = command.split(' ').slice(2);
+      const { out } = await runInProcess(args, { env: { OXIDE_KV_ENDPOINT: getAddress(2) } });
       expect(maskNumbers(out.trimEnd()), command).toBe(maskNumbers(output));
     }
   });
 
   test('the status table has the columns shown, and a leader', async () => {
     const [step] = parseSteps('status');
-    const { out } = await runInProcess(['status', '-e', address(1)]);
+    const { out } = await runInProcess(['status', '-e', getAddress(1)]);
     expect(parseHeadings(out)).toEqual(parseHeadings(step?.output));
     expect(out.match(/ leader /g)).toHaveLength(1);
     expect(out.match(/ follower /g)).toHaveLength(2);
@@ -146,34 +149,34 @@ describe('the documentation', () => {
     const file = join(folder, 'history.jsonl');
     writeFileSync(file, findBlocks('history').join(''));
     const [step] = parseSteps('check');
-    const words = step?.command.split(' ').slice(2) ?? [];
-    const result = await runInProcess(words.map((word) => (word === 'history.jsonl' ? file : word)));
+    const args = step?.command.split(' ').slice(2) ?? [];
+    const result = await runInProcess(args.map((arg) => (arg === 'history.jsonl' ? file : arg)));
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
   test('has a shell script that ends by itself', async () => {
     const port = await findFreePorts(3);
-    const [lines = ''] = findBlocks('waits');
+    const [documentedScript = ''] = findBlocks('waits');
     const program = join(ROOT, 'dist', 'bin', 'oxide-kv.js');
-    const localScript = lines
+    const localScript = documentedScript
       .replaceAll('npx oxide-kv', `node ${program}`)
       .replace(' serve ', ` serve --client-port ${port} `);
     const env = { ...process.env, OXIDE_KV_ENDPOINT: `127.0.0.1:${port}` };
-    const script = spawnSync('sh', ['-ec', localScript], {
+    const result = spawnSync('sh', ['-ec', localScript], {
       cwd: folder,
       env,
       encoding: 'utf8',
       timeout: 60_000,
     });
-    expect(script).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
+    expect(result).toMatchObject({ status: 0, stdout: expect.stringMatching(/^OK, revision \d+$/m) });
   });
 
   test('names only commands that exist, with their options', async () => {
-    const shown = PAGES.join('\n').matchAll(
+    const matches = PAGES.join('\n').matchAll(
       /^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms,
     );
-    const shell = Array.from(shown, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
-    const lines = Array.from(shell.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));
+    const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
+    const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));
     expect(lines.length).toBeGreaterThan(8);
     for (const [line, name = '', rest = ''] of lines) {
       const load = CLI_COMMANDS.find(([each]) => each === name)?.[2];
@@ -187,18 +190,20 @@ describe('the documentation', () => {
     const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
     const { connectionsMax, connectionsPerAddressMax, idleMs } = SERVER_LIMITS;
     const limits = [keyBytesMax / 2 ** 10, requestBytesMax / 2 ** 20];
-    const shown = [
+    const formattedLimits = [
       scanRowsMax.toLocaleString('en'),
       PAGE_BYTES_MAX / 2 ** 20,
       connectionsMax.toLocaleString('en'),
     ];
-    const words = readPage('src/node/README.md').replaceAll(/\s+/g, ' ');
-    expect(words).toContain(
+    const pageText = readPage('src/node/README.md').replaceAll(/\s+/g, ' ');
+    expect(pageText).toContain(
       `A key may have up to ${limits[0]} KiB, and a request up to ${limits[1]} MiB of keys and values`,
     );
-    expect(words).toContain(`A scan returns at most ${shown[0]} keys or ${shown[1]} MiB`);
-    expect(words).toContain(
-      `${shown[2]} connections, at most ${connectionsPerAddressMax} of them from any one`,
+    expect(pageText).toContain(
+      `A scan returns at most ${formattedLimits[0]} keys or ${formattedLimits[1]} MiB`,
+    );
+    expect(pageText).toContain(
+      `${formattedLimits[2]} connections, at most ${connectionsPerAddressMax} of them from any one`,
     );
     expect(idleMs).toBe(5 * 60_000);
   });

@@ -1,4 +1,7 @@
-/** Checks what the linter has no rules for: the layering of imports, the opening comments, and the content of the texts. */
+/**
+ * Checks what the linter has no rules for: the layering of imports, the opening comments, and the wording of sources and
+ * documentation.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
@@ -31,7 +34,7 @@ const TOP_LEVEL_ENTRY =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** The entry points of the package, of the browser pages, and of the build. All other files must be imported. */
-const ENTRIES: ReadonlySet<string> = new Set([
+const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
   'src/demo/web/main.tsx',
   'src/demo/web/node.ts',
@@ -56,8 +59,8 @@ const pages = [
 
 /** Lists the files that a file imports, including type imports. */
 function listImports(path: string): readonly string[] {
-  const found = (sources.get(path) ?? '').matchAll(/(?:\bfrom|^import|\bimport\()\s*'(\.[^']+)'/gm);
-  return Array.from(found, ([, target = '']) => posix.join(posix.dirname(path), target));
+  const matches = (sources.get(path) ?? '').matchAll(/(?:\bfrom|^import|\bimport\()\s*'(\.[^']+)'/gm);
+  return Array.from(matches, ([, target = '']) => posix.join(posix.dirname(path), target));
 }
 
 /** Finds the matching lines of all files, as `path:line: text`. */
@@ -79,45 +82,49 @@ function listHeadings(page: string): readonly string[] {
 
 describe('the sources', () => {
   test('import only folders that come before their own', () => {
-    const wrong = [...sources.keys()].flatMap((path) => {
+    const violations = [...sources.keys()].flatMap((path) => {
       const layerIndex = findLayer(path);
       if (!path.startsWith('src/')) return [];
       expect(layerIndex, `${path} has no place in the order`).not.toBe(-1);
-      const later = listImports(path).filter((target) => findLayer(target) > layerIndex);
-      return later.map((target) => `${path} imports ${target}`);
+      const laterImports = listImports(path).filter((target) => findLayer(target) > layerIndex);
+      return laterImports.map((target) => `${path} imports ${target}`);
     });
-    expect(wrong).toEqual([]);
+    expect(violations).toEqual([]);
   });
 
   test('import no other folder of their own layer, except for the interface of the storage engines', () => {
-    const wrong = [...sources.keys()].flatMap((path) => {
+    const violations = [...sources.keys()].flatMap((path) => {
       const folder = LAYER_ORDER[findLayer(path)] ?? '';
-      const others =
+      const siblings =
         SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
       return listImports(path)
-        .filter((target) => others.includes(LAYER_ORDER[findLayer(target)] ?? ''))
+        .filter((target) => siblings.includes(LAYER_ORDER[findLayer(target)] ?? ''))
         .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
         .map((target) => `${path} imports ${target}`);
     });
-    expect(wrong).toEqual([]);
+    expect(violations).toEqual([]);
   });
 
   test('are all in use', () => {
-    const unvisited = [...sources.keys()].filter((path) => ENTRIES.has(path) || !path.startsWith('src/'));
-    const used = new Set<string>(unvisited);
+    const unvisited = [...sources.keys()].filter(
+      (path) => ENTRY_POINTS.has(path) || !path.startsWith('src/'),
+    );
+    const usedPaths = new Set<string>(unvisited);
     for (let path = unvisited.pop(); path !== undefined; path = unvisited.pop()) {
       for (const target of listImports(path)) {
-        if (!used.has(target)) unvisited.push(target);
-        used.add(target);
+        if (!usedPaths.has(target)) unvisited.push(target);
+        usedPaths.add(target);
       }
     }
-    expect([...sources.keys()].filter((path) => !used.has(path))).toEqual([]);
+    expect([...sources.keys()].filter((path) => !usedPaths.has(path))).toEqual([]);
   });
 
   test('begin with a comment that says what they are for', () => {
-    const product = [...sources].filter(([path]) => !path.startsWith('test/'));
-    expect(product.length).toBeGreaterThan(300);
-    expect(product.filter(([, text]) => !/^(?:#!.*\n)?\/\*\*/.test(text)).map(([path]) => path)).toEqual([]);
+    const productSources = [...sources].filter(([path]) => !path.startsWith('test/'));
+    expect(productSources.length).toBeGreaterThan(300);
+    expect(
+      productSources.filter(([, text]) => !/^(?:#!.*\n)?\/\*\*/.test(text)).map(([path]) => path),
+    ).toEqual([]);
   });
 
   test('give a reason where they switch off a rule of the linter', () => {
@@ -134,20 +141,24 @@ describe('the sources', () => {
   });
 });
 
-describe('the texts', () => {
+describe('the sources and the documentation', () => {
   const texts = [...sources, ...pages.map((page) => [page, read(page)] as const)];
 
   test('describe the product, and not its development process', () => {
-    const process =
+    const processPattern =
       /\b(?:issue|ticket|pull request|milestone|sprint) ?#?\d+|\b(?:code review|as requested|LLM|ChatGPT|Claude|Copilot)\b|\b(?:was previously|refactored)\b/i;
-    // Threads of other projects are cited as sources.
-    const ours = texts.map(([path, text]) => [path, text.replaceAll(/\b[\w/.-]+ issue #?\d+/g, '')] as const);
-    expect(findLines(process, ours).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
+    // Issues of other projects may be cited as sources.
+    const textsWithoutCitations = texts.map(
+      ([path, text]) => [path, text.replaceAll(/\b[\w/.-]+ issue #?\d+/g, '')] as const,
+    );
+    expect(
+      findLines(processPattern, textsWithoutCitations).filter((line) => !line.startsWith('test/tidy')),
+    ).toEqual([]);
   });
 
   test('contain no machine-specific paths', () => {
-    const machine = /(?<![\w.\]`}])\/(?:work|home|root|Users|tmp)(?=[/'"`\s])|[A-Z]:[\\/]+Users/;
-    expect(findLines(machine, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
+    const machinePathPattern = /(?<![\w.\]`}])\/(?:work|home|root|Users|tmp)(?=[/'"`\s])|[A-Z]:[\\/]+Users/;
+    expect(findLines(machinePathPattern, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
   });
 
   test('have no comments in commands: zsh passes them to the program', () => {
@@ -178,9 +189,9 @@ describe('the texts', () => {
 
 test('the root of the repository contains only the expected entries', () => {
   const isClone = existsSync(new URL('.git', root));
-  const committed = isClone
+  const trackedPaths = isClone
     ? execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')
     : [];
-  const names = new Set(committed.filter(Boolean).map((path) => path.split('/')[0] ?? ''));
+  const names = new Set(trackedPaths.filter(Boolean).map((path) => path.split('/')[0] ?? ''));
   expect([...names].filter((name) => !TOP_LEVEL_ENTRY.test(name))).toEqual([]);
 });
