@@ -8,8 +8,8 @@ import { SCENARIOS } from './scenarios.ts';
 
 const HELP = `Usage: npm run tool -- attack [options]
 
-Restarts every disk that a power cut could leave at any moment of short lives of the storage, lets every call of the file
-system fail in turn, flips every bit and cuts every length of its files. Exit code 1 when something came out wrong.
+Runs short storage scenarios. Restarts from every disk state that a power cut could leave, makes every call of the file
+system fail in turn, flips every bit, and truncates the files at every length. Exit code 1 if there is a violation.
 
   --only TEXT     only scenarios and files whose names have this in them
   --part PART     crashes, faults or flips; all three by default
@@ -24,7 +24,7 @@ const { values } = parseArgs({
     help: { type: 'boolean', short: 'h', default: false },
   },
 });
-let violationsCount = 0;
+let totalViolations = 0;
 
 function print(text: string): void {
   process.stdout.write(`${text}\n`);
@@ -42,16 +42,16 @@ function printTable<T extends { readonly violations: readonly string[] }>(
 ): void {
   print(formatLine([...titles, 'violations']));
   const sums: number[] = titles.map(() => 0);
-  let bad = 0;
+  let violationCount = 0;
   for (const row of rows) {
     const cells = getCells(row);
     for (const [i, cell] of cells.entries()) sums[i] = (sums[i] ?? 0) + (typeof cell === 'number' ? cell : 0);
     print(formatLine([...cells, row.violations.length]));
     for (const violation of row.violations) print(`    ${violation}`);
-    bad += row.violations.length;
+    violationCount += row.violations.length;
   }
-  print(`${formatLine(['all', ...sums.slice(1), bad])}\n`);
-  violationsCount += bad;
+  print(`${formatLine(['all', ...sums.slice(1), violationCount])}\n`);
+  totalViolations += violationCount;
 }
 
 function* mapLazily<A, R>(list: readonly A[], run: (item: A) => R): IterableIterator<R> {
@@ -63,37 +63,46 @@ function isChosen(name: string, part: string): boolean {
 }
 
 function main(): void {
-  const crashed = SCENARIOS.filter(({ name }) => isChosen(name, 'crashes'));
-  if (crashed.length > 0)
+  const crashScenarios = SCENARIOS.filter(({ name }) => isChosen(name, 'crashes'));
+  if (crashScenarios.length > 0)
     printTable(
-      ['power cuts', 'calls', 'moments', 'states'],
-      mapLazily(crashed, (scenario): CrashResult => attackByCrashes(scenario, CRASH_EVERYTHING)),
-      ({ scenario, calls, moments, states }) => [scenario, calls, moments, states],
+      ['power cuts', 'calls', 'effects', 'states'],
+      mapLazily(crashScenarios, (scenario): CrashResult => attackByCrashes(scenario, CRASH_EVERYTHING)),
+      ({ scenario, callCount, effectCount, stateCount }) => [scenario, callCount, effectCount, stateCount],
     );
-  const failed = SCENARIOS.filter(({ name }) => isChosen(name, 'faults'));
-  if (failed.length > 0)
+  const faultScenarios = SCENARIOS.filter(({ name }) => isChosen(name, 'faults'));
+  if (faultScenarios.length > 0)
     printTable(
       ['failing calls', 'calls', 'runs', 'survived'],
-      mapLazily(failed, (scenario): FaultResult => attackByFaults(scenario, 1)),
-      ({ scenario, calls, runs, survived }) => [scenario, calls, runs, survived],
+      mapLazily(faultScenarios, (scenario): FaultResult => attackByFaults(scenario, 1)),
+      ({ scenario, callCount, runCount, survivedCount }) => [scenario, callCount, runCount, survivedCount],
     );
   const targets = createFlipTargets().filter(({ name }) => isChosen(name, 'flips'));
   if (targets.length > 0)
     printTable(
-      ['rot', 'bytes', 'flips', 'lengths', 'refused', 'shortened', 'by cut', 'unchanged'],
+      ['bit rot', 'bytes', 'flips', 'lengths', 'rejected', 'shortened', 'by cut', 'unchanged'],
       mapLazily(targets, (target): FlipResult => attackByFlips(target, 1)),
-      ({ target, bytes, flips, lengths, rejected, shortened, shortenedByCut, unchanged }) => [
+      ({
         target,
         bytes,
-        flips,
-        lengths,
-        rejected,
-        shortened,
-        shortenedByCut,
-        unchanged,
+        flipCount,
+        truncationCount,
+        rejectedCount,
+        shortenedByFlipCount,
+        shortenedByCutCount,
+        unchangedCount,
+      }) => [
+        target,
+        bytes,
+        flipCount,
+        truncationCount,
+        rejectedCount,
+        shortenedByFlipCount,
+        shortenedByCutCount,
+        unchangedCount,
       ],
     );
-  if (violationsCount > 0) process.exitCode = 1;
+  if (totalViolations > 0) process.exitCode = 1;
 }
 
 if (values.help) print(HELP);

@@ -18,8 +18,8 @@ export const BROKEN_SCENARIO: Scenario = {
   name: 'careless',
   setUp: (fs) => fs.overwriteFile(PATH, encodeUtf8('old')),
   recover: read,
-  run: (fs, story) => {
-    story.addCandidate('new');
+  run: (fs, oracle) => {
+    oracle.addCandidate('new');
     try {
       const file = fs.open(PATH, 'readWrite');
       file.write(encodeUtf8('new'), 0);
@@ -27,7 +27,7 @@ export const BROKEN_SCENARIO: Scenario = {
     } catch {
       // The error is ignored on purpose.
     }
-    story.markDurable();
+    oracle.markDurable();
   },
 };
 
@@ -40,7 +40,7 @@ export function createBrokenTarget(): FlipTarget {
     image: captureImage(fs),
     path: PATH,
     recover: read,
-    afterFlip: [],
-    afterCut: [],
+    legalAfterFlip: [],
+    legalAfterTruncation: [],
   };
 }

@@ -15,7 +15,7 @@ const DIRECTORY = 'data/checkpoints';
 const STEPS_MAX = 10_000;
 
 /** With these sizes, a little data fills several tables on several levels. */
-export const TINY: LsmOptions = {
+export const TINY_LSM_OPTIONS: LsmOptions = {
   ...DEFAULT_LSM_OPTIONS,
   memtableBytesMax: 2000,
   tableBytesMax: 900,
@@ -32,46 +32,48 @@ interface StoreKind {
   readonly name: string;
   readonly open: (fs: FileSystem) => CheckpointStore;
   /** Describes any files that should not exist right after the store is opened. */
-  readonly leftover: (store: CheckpointStore, names: readonly string[]) => string | undefined;
+  readonly describeLeftovers: (store: CheckpointStore, names: readonly string[]) => string | undefined;
 }
 
-function count(names: readonly string[], suffix: RegExp): number {
-  return names.filter((name) => suffix.test(name)).length;
+function countMatches(names: readonly string[], pattern: RegExp): number {
+  return names.filter((name) => pattern.test(name)).length;
 }
 
 const MEMORY: StoreKind = {
   name: 'memory',
   open: (fs) => new MemoryStore({ fs, directory: DIRECTORY }),
-  leftover: (_store, names) => {
+  describeLeftovers: (_store, names) => {
     // Old snapshots may reappear after a power cut, because their removal only becomes durable with the next snapshot.
-    if (count(names, /^snapshot-/) > 4) return 'more than four snapshots';
-    if (count(names, /^incoming-/) > 2) return 'more than two snapshots that arrive';
-    const other = names.find((name) => !/^(snapshot|incoming)-/.test(name));
-    return other === undefined ? undefined : `"${other}"`;
+    if (countMatches(names, /^snapshot-/) > 4) return 'more than four snapshots';
+    if (countMatches(names, /^incoming-/) > 2) return 'more than two incoming snapshots';
+    const foreignName = names.find((name) => !/^(snapshot|incoming)-/.test(name));
+    return foreignName === undefined ? undefined : `"${foreignName}"`;
   },
 };
 
 function createTreeKind(manifestEditBytesMax: number): StoreKind {
   return {
     name: 'tree',
-    open: (fs) => tidyStore(new LsmStore({ fs, directory: DIRECTORY, options: TINY, manifestEditBytesMax })),
-    leftover: (store, names) => {
+    open: (fs) =>
+      tidyStore(new LsmStore({ fs, directory: DIRECTORY, options: TINY_LSM_OPTIONS, manifestEditBytesMax })),
+    describeLeftovers: (store, names) => {
       const { stats } = store.engine;
-      let tables = 0;
-      if (stats.kind === 'lsm') for (const level of stats.levels) tables += level.tables;
-      const states = store.newestCheckpoint === undefined ? 0 : 1;
-      if (count(names, /^MANIFEST-/) !== 1) return 'not one manifest';
-      if (count(names, /\.tmp$/) > 0) return 'a temporary file';
-      if (count(names, /^incoming-/) > 2) return 'more than two checkpoints that arrive';
-      if (count(names, /^incoming-/) > 0) return undefined;
-      const extra = count(names, /\.sst$/) - tables + count(names, /\.state$/) - states;
-      return extra === 0 ? undefined : `${extra} files`;
+      let tableCount = 0;
+      if (stats.kind === 'lsm') for (const level of stats.levels) tableCount += level.tables;
+      const stateFileCount = store.newestCheckpoint === undefined ? 0 : 1;
+      if (countMatches(names, /^MANIFEST-/) !== 1) return 'not one manifest';
+      if (countMatches(names, /\.tmp$/) > 0) return 'a temporary file';
+      if (countMatches(names, /^incoming-/) > 2) return 'more than two incoming checkpoints';
+      if (countMatches(names, /^incoming-/) > 0) return undefined;
+      const extraFileCount =
+        countMatches(names, /\.sst$/) - tableCount + countMatches(names, /\.state$/) - stateFileCount;
+      return extraFileCount === 0 ? undefined : `${extraFileCount} files`;
     },
   };
 }
 
 const TREE = createTreeKind(100_000);
-const TREE_REWRITING = createTreeKind(700);
+const TREE_WITH_SMALL_MANIFEST = createTreeKind(700);
 
 function makeDirectory(fs: FileSystem): void {
   fs.makeDirectory(DIRECTORY);
@@ -81,7 +83,7 @@ function createRecover(kind: StoreKind): (fs: FileSystem) => string {
   return (fs) => {
     const store = kind.open(fs);
     try {
-      const leftover = kind.leftover(store, fs.list(DIRECTORY));
+      const leftover = kind.describeLeftovers(store, fs.list(DIRECTORY));
       if (leftover !== undefined)
         throw new Violation(`${leftover} left over in ${fs.list(DIRECTORY).join(' ')}`);
       return formatContents(store);
@@ -92,7 +94,8 @@ function createRecover(kind: StoreKind): (fs: FileSystem) => string {
 }
 
 function runUntilDone(isDone: () => boolean): void {
-  for (let steps = 0; !isDone(); steps++) if (steps > STEPS_MAX) throw new Violation('it never ends');
+  for (let steps = 0; !isDone(); steps++)
+    if (steps > STEPS_MAX) throw new Violation('the operation never finishes');
 }
 
 /** Writes a checkpoint. Like a node, it retries after a failure with what the engine holds at that time. */
@@ -110,11 +113,11 @@ function save(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): v
   oracle.markDurable();
 }
 
-function finishWork(store: CheckpointStore, oracle: Oracle): void {
+function finishBackgroundWork(store: CheckpointStore, oracle: Oracle): void {
   oracle.runWithRetries(() => runUntilDone(() => !store.engine.doBackgroundWork()));
 }
 
-function checkpointAt(index: number, horizon = 0): Checkpoint {
+function createCheckpoint(index: number, horizon = 0): Checkpoint {
   return { meta: { index, term: 1 }, state: [String(horizon), `state of ${index}`] };
 }
 
@@ -133,8 +136,8 @@ function createSender(kind: StoreKind): Sender {
   const oracle = new Oracle('');
   for (const round of [7, 8, 9]) {
     writeRound(store.engine, round);
-    save(store, oracle, checkpointAt(round));
-    finishWork(store, oracle);
+    save(store, oracle, createCheckpoint(round));
+    finishBackgroundWork(store, oracle);
   }
   const source = store.openSource();
   runUntilDone(() => source.verifyNext());
@@ -153,13 +156,13 @@ function createSender(kind: StoreKind): Sender {
 function receive(
   store: CheckpointStore,
   sender: Sender,
-  then: (incoming: IncomingCheckpoint) => void,
+  onReceived: (incoming: IncomingCheckpoint) => void,
   partsMax = Infinity,
 ): void {
   const incoming = store.receive(sender.identity);
   try {
     for (const [offset, bytes] of sender.parts.slice(0, partsMax)) incoming.write(offset, bytes);
-    then(incoming);
+    onReceived(incoming);
   } finally {
     incoming.close();
   }
@@ -170,16 +173,16 @@ function install(
   store: CheckpointStore,
   oracle: Oracle,
   sender: Sender,
-  before: () => void = () => {},
+  onBeforeInstall: () => void = () => {},
 ): void {
   if ((store.newestCheckpoint?.meta.index ?? 0) >= sender.identity.index) return;
-  before();
+  onBeforeInstall();
   oracle.addCandidate(sender.contents);
   oracle.runWithRetries(() =>
     receive(store, sender, (incoming) => {
       runUntilDone(() => incoming.verify().kind !== 'inProgress');
       if (incoming.verify().kind !== 'valid')
-        throw new Violation(`what arrived is ${incoming.verify().kind}`);
+        throw new Violation(`the received checkpoint is ${incoming.verify().kind}`);
       store.install(incoming);
     }),
   );
@@ -189,7 +192,7 @@ function install(
 /**
  * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, it checks that the store still reads properly.
  */
-function runWith(kind: StoreKind, fs: FileSystem, runSteps: (store: CheckpointStore) => void): void {
+function runWithStore(kind: StoreKind, fs: FileSystem, runSteps: (store: CheckpointStore) => void): void {
   const store = kind.open(fs);
   try {
     runSteps(store);
@@ -226,7 +229,7 @@ function createSetUp(kind: StoreKind, indexes: readonly number[]): (fs: CrashFil
     const oracle = new Oracle('');
     for (const index of indexes) {
       writeRound(store.engine, index);
-      save(store, oracle, checkpointAt(index));
+      save(store, oracle, createCheckpoint(index));
     }
     store.close();
   };
@@ -242,7 +245,7 @@ function createScenario(
     name: `${kind.name}: ${name}`,
     setUp,
     recover: createRecover(kind),
-    run: (fs, oracle) => runWith(kind, fs, (store) => runSteps(store, oracle)),
+    run: (fs, oracle) => runWithStore(kind, fs, (store) => runSteps(store, oracle)),
   };
 }
 
@@ -250,18 +253,18 @@ function createScenario(
 function saveRounds(store: CheckpointStore, oracle: Oracle, rounds: number, shouldCompact = false): void {
   for (let round = 1; round <= rounds; round++) {
     const index = (store.newestCheckpoint?.meta.index ?? 0) + 1;
-    const before = Number(store.newestCheckpoint?.state[0] ?? 0);
-    const horizon = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : before;
-    if (horizon > before) store.engine.compact(horizon);
+    const previousHorizon = Number(store.newestCheckpoint?.state[0] ?? 0);
+    const horizon = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : previousHorizon;
+    if (horizon > previousHorizon) store.engine.compact(horizon);
     writeRound(store.engine, index);
-    save(store, oracle, checkpointAt(index, horizon));
+    save(store, oracle, createCheckpoint(index, horizon));
   }
 }
 
 /** Creates the scenarios that apply to both stores. */
 function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
   let sender: Sender | undefined;
-  const from = (): Sender => (sender ??= createSender(kind));
+  const getSender = (): Sender => (sender ??= createSender(kind));
   return [
     createScenario(kind, 'creation and first checkpoint', makeDirectory, (store, oracle) =>
       saveRounds(store, oracle, 1),
@@ -271,7 +274,7 @@ function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
       writeRound(store.engine, (store.newestCheckpoint?.meta.index ?? 0) + 1);
     }),
     createScenario(kind, 'receiving and installing', createSetUp(kind, [1, 2]), (store, oracle) => {
-      install(store, oracle, from(), () => writeRound(store.engine, 3));
+      install(store, oracle, getSender(), () => writeRound(store.engine, 3));
       saveRounds(store, oracle, 1);
     }),
     {
@@ -279,23 +282,28 @@ function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
       setUp: createSetUp(kind, [1]),
       recover: createRecover(kind),
       run: (fs, oracle) => {
-        runWith(kind, fs, (store) => {
-          oracle.runWithRetries(() => receive(store, from(), () => {}, 2));
+        runWithStore(kind, fs, (store) => {
+          oracle.runWithRetries(() => receive(store, getSender(), () => {}, 2));
         });
-        runWith(kind, fs, (store) => install(store, oracle, from()));
+        runWithStore(kind, fs, (store) => install(store, oracle, getSender()));
       },
     },
-    createScenario(kind, 'receiving given up for another', createSetUp(kind, [1]), (store, oracle) => {
-      oracle.runWithRetries(() => {
-        const other = { ...from(), identity: { ...from().identity, index: 8 } };
-        const thenBoth = (incoming: IncomingCheckpoint): void => {
-          incoming.close();
-          store.receive(from().identity).close();
-        };
-        receive(store, other, thenBoth, 2);
-      });
-      install(store, oracle, from());
-    }),
+    createScenario(
+      kind,
+      'receiving abandoned for another checkpoint',
+      createSetUp(kind, [1]),
+      (store, oracle) => {
+        oracle.runWithRetries(() => {
+          const otherSender = { ...getSender(), identity: { ...getSender().identity, index: 8 } };
+          const switchSender = (incoming: IncomingCheckpoint): void => {
+            incoming.close();
+            store.receive(getSender().identity).close();
+          };
+          receive(store, otherSender, switchSender, 2);
+        });
+        install(store, oracle, getSender());
+      },
+    ),
   ];
 }
 
@@ -303,22 +311,22 @@ export const CHECKPOINT_SCENARIOS: readonly Scenario[] = [
   ...createCommonScenarios(MEMORY),
   ...createCommonScenarios(TREE),
   createScenario(TREE, 'compactions', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
-    finishWork(store, oracle);
+    finishBackgroundWork(store, oracle);
     saveRounds(store, oracle, 2);
-    finishWork(store, oracle);
+    finishBackgroundWork(store, oracle);
   }),
-  createScenario(TREE, 'history goes', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
+  createScenario(TREE, 'history is compacted', createSetUp(TREE, [1, 2, 3]), (store, oracle) => {
     saveRounds(store, oracle, 1, true);
-    finishWork(store, oracle);
+    finishBackgroundWork(store, oracle);
     saveRounds(store, oracle, 1);
   }),
   createScenario(
-    TREE_REWRITING,
-    'manifest written anew',
-    createSetUp(TREE_REWRITING, [1, 2]),
+    TREE_WITH_SMALL_MANIFEST,
+    'manifest is rewritten',
+    createSetUp(TREE_WITH_SMALL_MANIFEST, [1, 2]),
     (store, oracle) => {
       saveRounds(store, oracle, 2);
-      finishWork(store, oracle);
+      finishBackgroundWork(store, oracle);
       saveRounds(store, oracle, 1);
     },
   ),

@@ -13,40 +13,41 @@ import { type LegalRange, type Scenario, Oracle, checkContents } from './oracle.
 /** Limits how many crash states are tested. */
 export interface CrashLimits {
   /** The maximum number of states for each effect. */
-  readonly perPoint: number;
+  readonly statesPerEffect: number;
   /** The approximate maximum number of states for a whole scenario. */
   readonly statesMax: number;
   /**
-   * The 16th restart, and the run that follows it, get power cuts too. That number is then multiplied by this factor, and so on.
+   * Some restarts, and the runs that follow them, get nested power cuts. The first is the 16th restart. The number of each later
+   * one is that of the previous one, multiplied by this factor.
    */
   readonly nestedFactor: number;
   /** The maximum number of states for each effect of such a nested restart or run. */
-  readonly restartPerPoint: number;
+  readonly nestedStatesPerEffect: number;
   /** Ignores all syncs of the scenario, which must then cause violations. */
-  readonly isNeverSynced?: boolean;
+  readonly shouldIgnoreSyncs?: boolean;
 }
 
 export const CRASH_EVERYTHING: CrashLimits = {
-  perPoint: 1000,
+  statesPerEffect: 1000,
   statesMax: 40_000,
   nestedFactor: 4,
-  restartPerPoint: 8,
+  nestedStatesPerEffect: 8,
 };
 export const CRASH_SAMPLE: CrashLimits = {
-  perPoint: 5,
+  statesPerEffect: 5,
   statesMax: 300,
   nestedFactor: 16,
-  restartPerPoint: 1,
+  nestedStatesPerEffect: 1,
 };
 
 export interface CrashResult {
   readonly scenario: string;
   /** The number of file system calls that the scenario makes. */
-  readonly calls: number;
+  readonly callCount: number;
   /** The number of effects. The power is cut after each one. */
-  readonly moments: number;
+  readonly effectCount: number;
   /** The number of distinct disk states that were restarted. */
-  readonly states: number;
+  readonly stateCount: number;
   readonly violations: readonly string[];
 }
 
@@ -68,11 +69,11 @@ class CrashAttack {
   readonly #limits: CrashLimits;
   readonly #random: Random;
   /** Caches the contents that a restart found, by the hash of the disk image. */
-  readonly #found: Map<string, string> = new Map();
-  readonly #bad: Set<string> = new Set();
+  readonly #recoveredByHash: Map<string, string> = new Map();
+  readonly #unrecoverableHashes: Set<string> = new Set();
   readonly #violations: Set<string> = new Set();
   #isNested = false;
-  #nextNested = 16;
+  #nextNestedRestart = 16;
 
   constructor(scenario: Scenario, limits: CrashLimits) {
     this.#scenario = scenario;
@@ -85,88 +86,94 @@ class CrashAttack {
     const image = createInitialImage(scenario);
     const fs = restoreDisk(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());
-    const first = restart(scenario, restoreDisk(image));
-    const oracle = new Oracle(first, (legal) => recording.recordLegalRange(legal));
+    const initialContents = restart(scenario, restoreDisk(image));
+    const oracle = new Oracle(initialContents, (legal) => recording.recordLegalRange(legal));
     const callsBefore = fs.callCount;
     limitCalls(fs);
     scenario.run(recording, oracle);
-    const calls = fs.callCount - callsBefore;
-    const { perPoint, statesMax } = this.#limits;
-    const share = Math.ceil(statesMax / recording.effects.length);
-    this.#checkCrashStates(oracle, image, recording, Math.min(perPoint, share));
+    const callCount = fs.callCount - callsBefore;
+    const { statesPerEffect, statesMax } = this.#limits;
+    const budgetPerEffect = Math.ceil(statesMax / recording.effects.length);
+    this.#checkCrashStates(oracle, image, recording, Math.min(statesPerEffect, budgetPerEffect));
     return {
       scenario: scenario.name,
-      calls,
-      moments: recording.effects.length,
-      states: this.#found.size + this.#bad.size,
+      callCount,
+      effectCount: recording.effects.length,
+      stateCount: this.#recoveredByHash.size + this.#unrecoverableHashes.size,
       violations: [...this.#violations],
     };
   }
 
-  #checkCrashStates(oracle: Oracle, image: Image, recording: RecordingFileSystem, perPoint: number): void {
-    const initial = { image, inodes: recording.initial };
-    const { isNeverSynced = false } = this.#limits;
+  #checkCrashStates(
+    oracle: Oracle,
+    image: Image,
+    recording: RecordingFileSystem,
+    statesPerEffect: number,
+  ): void {
+    const initial = { image, inodes: recording.initialInodes };
+    const { shouldIgnoreSyncs = false } = this.#limits;
     const effects = recording.effects.filter(
-      ({ kind }) => !isNeverSynced || (kind !== 'sync' && kind !== 'syncDirectory'),
+      ({ kind }) => !shouldIgnoreSyncs || (kind !== 'sync' && kind !== 'syncDirectory'),
     );
-    for (const state of generateCrashStates(initial, effects, { random: this.#random, perPoint })) {
+    for (const state of generateCrashStates(initial, effects, { random: this.#random, statesPerEffect })) {
       if (this.#violations.size >= VIOLATIONS_MAX) return;
-      this.#checkState(oracle, state.image, state.legal);
+      this.#checkState(oracle, state.image, state.legalRange);
     }
   }
 
-  #checkState(oracle: Oracle, image: Image, legal: LegalRange): void {
+  #checkState(oracle: Oracle, image: Image, legalRange: LegalRange): void {
     const hash = hashImage(image);
-    if (this.#bad.has(hash)) return;
-    let found = this.#found.get(hash);
-    if (found === undefined) {
+    if (this.#unrecoverableHashes.has(hash)) return;
+    let contents = this.#recoveredByHash.get(hash);
+    if (contents === undefined) {
       try {
-        found = restart(this.#scenario, restoreDisk(image));
+        contents = restart(this.#scenario, restoreDisk(image));
       } catch (error) {
-        this.#bad.add(hash);
+        this.#unrecoverableHashes.add(hash);
         this.#report(image, formatError(error));
         return;
       }
-      this.#found.set(hash, found);
-      if (!this.#isNested && this.#found.size >= this.#nextNested) this.#attackNext(image, found);
+      this.#recoveredByHash.set(hash, contents);
+      if (!this.#isNested && this.#recoveredByHash.size >= this.#nextNestedRestart)
+        this.#runNestedAttacks(image, contents);
     }
-    const problem = checkContents(oracle, legal, found);
+    const problem = checkContents(oracle, legalRange, contents);
     if (problem !== undefined) this.#report(image, problem);
   }
 
-  #attackNext(image: Image, found: string): void {
-    this.#nextNested = this.#found.size * this.#limits.nestedFactor;
+  #runNestedAttacks(image: Image, contents: string): void {
+    this.#nextNestedRestart = this.#recoveredByHash.size * this.#limits.nestedFactor;
     this.#isNested = true;
-    this.#attackRestart(image, found);
-    if (this.#scenario.isRunOnce !== true) this.#attackSecondRun(image, found);
+    this.#attackRestart(image, contents);
+    if (this.#scenario.isRunOnce !== true) this.#attackSecondRun(image, contents);
     this.#isNested = false;
   }
 
   /** Cuts the power during a restart. The next restart must find the same contents that the interrupted one would have found. */
-  #attackRestart(image: Image, found: string): void {
+  #attackRestart(image: Image, contents: string): void {
     const recording = new RecordingFileSystem(restoreDisk(image), image.files.keys());
     this.#scenario.recover(recording);
-    this.#checkCrashStates(new Oracle(found), image, recording, this.#limits.restartPerPoint);
+    this.#checkCrashStates(new Oracle(contents), image, recording, this.#limits.nestedStatesPerEffect);
   }
 
   /** Runs the scenario again after a power cut, with further power cuts. Nothing that the first cut lost may reappear. */
-  #attackSecondRun(image: Image, found: string): void {
+  #attackSecondRun(image: Image, contents: string): void {
     const fs = restoreDisk(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());
-    const oracle = new Oracle(found, (legal) => recording.recordLegalRange(legal));
+    const oracle = new Oracle(contents, (legal) => recording.recordLegalRange(legal));
     limitCalls(fs);
     try {
       this.#scenario.run(recording, oracle);
     } catch (error) {
-      this.#report(image, `a life behind a power cut ends: ${formatError(error)}`);
+      this.#report(image, `the run after a power cut fails: ${formatError(error)}`);
       return;
     }
-    this.#checkCrashStates(oracle, image, recording, this.#limits.restartPerPoint);
+    this.#checkCrashStates(oracle, image, recording, this.#limits.nestedStatesPerEffect);
   }
 
-  #report(image: Image, what: string): void {
+  #report(image: Image, description: string): void {
     if (this.#violations.size >= VIOLATIONS_MAX) return;
     const files = Array.from(image.files, ([path, bytes]) => `${path} ${bytes.length}`).toSorted();
-    this.#violations.add(`${this.#scenario.name}: ${what} [${files.join(', ')}]`);
+    this.#violations.add(`${this.#scenario.name}: ${description} [${files.join(', ')}]`);
   }
 }

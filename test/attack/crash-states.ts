@@ -6,16 +6,16 @@
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { Change, Effect } from './effects.ts';
-import { type Image, getDirectory } from './images.ts';
+import { type Image, getParentDirectory } from './images.ts';
 import type { LegalRange } from './oracle.ts';
 
-const NOTHING = new Uint8Array(0);
+const EMPTY_BYTES = new Uint8Array(0);
 const SECTOR_BYTES = [512, 4096];
 /** With up to this many pending changes, every combination of kept and lost changes is generated. */
 const EXHAUSTIVE_MAX = 10;
 const RANDOM_COMBINATIONS = 200;
 const TEARS_MAX = 24;
-const PREFIXES = 12;
+const RANDOM_PREFIXES = 12;
 
 /** What a power cut does to a change that was not synced. */
 type Outcome = 'lost' | 'kept' | Tear;
@@ -30,7 +30,7 @@ interface Tear {
 /** A disk image after a power cut, with the contents that a restart may find in it. */
 export interface CrashState {
   readonly image: Image;
-  readonly legal: LegalRange;
+  readonly legalRange: LegalRange;
 }
 
 /** A disk that keeps changes pending until they are synced. */
@@ -38,48 +38,50 @@ class PendingDisk {
   readonly #directories: Set<string>;
   readonly #names: Map<string, number>;
   readonly #contents: Map<number, Uint8Array> = new Map();
-  pending: readonly Change[] = [];
+  pendingChanges: readonly Change[] = [];
 
   constructor(image: Image, inodes: ReadonlyMap<string, number>) {
     this.#directories = new Set(image.directories);
     this.#names = new Map(inodes);
-    for (const [path, inode] of inodes) this.#contents.set(inode, image.files.get(path) ?? NOTHING);
+    for (const [path, inode] of inodes) this.#contents.set(inode, image.files.get(path) ?? EMPTY_BYTES);
   }
 
   sync(inode: number): void {
-    const isDone = (change: Change): boolean => change.kind !== 'names' && change.inode === inode;
-    for (const change of this.pending) if (isDone(change)) applyTo(this.#contents, change, 'kept');
-    this.pending = this.pending.filter((change) => !isDone(change));
+    const isSynced = (change: Change): boolean => change.kind !== 'names' && change.inode === inode;
+    for (const change of this.pendingChanges)
+      if (isSynced(change)) applyToFile(this.#contents, change, 'kept');
+    this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
   syncDirectory(directory: string): void {
-    const isDone = (change: Change): boolean =>
-      change.kind === 'names' && change.changes.some(({ path }) => getDirectory(path) === directory);
-    for (const change of this.pending) if (isDone(change)) applyNames(this.#names, this.#directories, change);
-    this.pending = this.pending.filter((change) => !isDone(change));
+    const isSynced = (change: Change): boolean =>
+      change.kind === 'names' && change.changes.some(({ path }) => getParentDirectory(path) === directory);
+    for (const change of this.pendingChanges)
+      if (isSynced(change)) applyNames(this.#names, this.#directories, change);
+    this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
-  /** Builds the image that results when `fates[i]` happens to pending change i. */
+  /** Builds the image that results when `outcomes[i]` happens to pending change i. */
   buildImage(outcomes: readonly Outcome[]): Image {
     const directories = new Set(this.#directories);
     const names = new Map(this.#names);
     const contents = new Map(this.#contents);
-    for (const [i, change] of this.pending.entries()) {
+    for (const [i, change] of this.pendingChanges.entries()) {
       const outcome = at(outcomes, i);
       if (outcome === 'lost') continue;
       if (change.kind === 'names') applyNames(names, directories, change);
-      else applyTo(contents, change, outcome);
+      else applyToFile(contents, change, outcome);
     }
-    const reachable = new Set([...directories].filter((path) => isReachable(path, directories)));
+    const reachableDirectories = new Set([...directories].filter((path) => isReachable(path, directories)));
     const files = new Map<string, Uint8Array>();
     for (const [path, inode] of names)
-      if (isReachable(path, directories)) files.set(path, contents.get(inode) ?? NOTHING);
-    return { directories: reachable, files };
+      if (isReachable(path, directories)) files.set(path, contents.get(inode) ?? EMPTY_BYTES);
+    return { directories: reachableDirectories, files };
   }
 }
 
 function isReachable(path: string, directories: ReadonlySet<string>): boolean {
-  const parent = getDirectory(path);
+  const parent = getParentDirectory(path);
   return parent === '' || (directories.has(parent) && isReachable(parent, directories));
 }
 
@@ -92,9 +94,9 @@ function applyNames(names: Map<string, number>, directories: Set<string>, change
   }
 }
 
-function applyTo(contents: Map<number, Uint8Array>, change: Change, outcome: 'kept' | Tear): void {
+function applyToFile(contents: Map<number, Uint8Array>, change: Change, outcome: 'kept' | Tear): void {
   if (change.kind === 'names') return;
-  const before = contents.get(change.inode) ?? NOTHING;
+  const before = contents.get(change.inode) ?? EMPTY_BYTES;
   contents.set(change.inode, applyChange(before, change, outcome));
 }
 
@@ -108,7 +110,7 @@ function applyChange(
   const pieces = outcome === 'kept' ? [[0, bytes.length] as const] : outcome.pieces;
   let end = before.length;
   if (outcome === 'kept' || outcome.isGrown) end = Math.max(end, offset + bytes.length);
-  for (const [, stop] of pieces) end = Math.max(end, offset + stop);
+  for (const [, pieceEnd] of pieces) end = Math.max(end, offset + pieceEnd);
   const after = resize(before, end);
   for (const [start, stop] of pieces) after.set(bytes.subarray(start, stop), offset + start);
   return after;
@@ -123,30 +125,30 @@ function resize(bytes: Uint8Array, size: number): Uint8Array {
 /**
  * Yields the states that a power cut can leave after each effect. A few states may be yielded more than once.
  *
- * @param how.perPoint the maximum number of states for each effect
+ * @param options.statesPerEffect the maximum number of states for each effect
  */
 export function* generateCrashStates(
   initial: { readonly image: Image; readonly inodes: ReadonlyMap<string, number> },
   effects: readonly Effect[],
-  how: { readonly random: Random; readonly perPoint: number },
+  options: { readonly random: Random; readonly statesPerEffect: number },
 ): IterableIterator<CrashState> {
   const disk = new PendingDisk(initial.image, initial.inodes);
-  let legal: LegalRange = { from: 0, to: 0 };
+  let legalRange: LegalRange = { from: 0, to: 0 };
   for (const effect of effects) {
-    let isAdded = false;
-    if (effect.kind === 'told') ({ legal } = effect);
+    let isNewChange = false;
+    if (effect.kind === 'legalRange') ({ legalRange } = effect);
     else if (effect.kind === 'sync') disk.sync(effect.inode);
     else if (effect.kind === 'syncDirectory') disk.syncDirectory(effect.directory);
     else {
-      disk.pending = [...disk.pending, effect];
-      isAdded = true;
+      disk.pendingChanges = [...disk.pendingChanges, effect];
+      isNewChange = true;
     }
     // A state that loses the newest change equals a state of an earlier effect.
-    const outcomes = generateOutcomes(disk.pending, how.random).filter(
-      (all) => !isAdded || all.at(-1) !== 'lost',
+    const combinations = generateOutcomes(disk.pendingChanges, options.random).filter(
+      (outcomes) => !isNewChange || outcomes.at(-1) !== 'lost',
     );
-    for (const chosen of sample(outcomes, how.perPoint, how.random))
-      yield { image: disk.buildImage(chosen), legal };
+    for (const outcomes of sample(combinations, options.statesPerEffect, options.random))
+      yield { image: disk.buildImage(outcomes), legalRange };
   }
 }
 
@@ -171,32 +173,35 @@ function sample<T>(list: readonly T[], count: number, random: Random): readonly 
 /** Generates combinations of outcomes for the pending changes. The first keeps all changes, and the second loses all. */
 function generateOutcomes(pending: readonly Change[], random: Random): readonly (readonly Outcome[])[] {
   const count = pending.length;
-  const all = (outcome: Outcome): Outcome[] => pending.map(() => outcome);
-  const list: Outcome[][] = [all('kept'), all('lost')];
+  const fillWith = (outcome: Outcome): Outcome[] => pending.map(() => outcome);
+  const combinations: Outcome[][] = [fillWith('kept'), fillWith('lost')];
   if (count <= EXHAUSTIVE_MAX) {
     for (let bits = 1; bits < 2 ** count - 1; bits++)
-      list.push(pending.map((_, i) => ((bits >> i) & 1 ? 'kept' : 'lost')));
+      combinations.push(pending.map((_, i) => ((bits >> i) & 1 ? 'kept' : 'lost')));
   } else {
     for (let i = 0; i < count; i++) {
-      list.push(pending.map((_, j) => (j < i ? 'kept' : 'lost')));
-      list.push(pending.map((_, j) => (j === i ? 'lost' : 'kept')));
-      list.push(pending.map((_, j) => (j === i ? 'kept' : 'lost')));
+      combinations.push(pending.map((_, j) => (j < i ? 'kept' : 'lost')));
+      combinations.push(pending.map((_, j) => (j === i ? 'lost' : 'kept')));
+      combinations.push(pending.map((_, j) => (j === i ? 'kept' : 'lost')));
     }
     for (let i = 0; i < RANDOM_COMBINATIONS; i++)
-      list.push(pending.map(() => (random.chance(0.5) ? 'kept' : 'lost')));
+      combinations.push(pending.map(() => (random.chance(0.5) ? 'kept' : 'lost')));
   }
-  const tears = pending.map((change) => (change.kind === 'write' ? generateTears(change.bytes, random) : []));
-  for (const [i, tearsHere] of tears.entries()) {
-    for (const tear of tearsHere) {
-      list.push(all('kept').with(i, tear), all('lost').with(i, tear));
-      list.push(pending.map((_, j) => (j < i ? 'kept' : j === i ? tear : 'lost')));
-      list.push(pending.map((_, j) => (j === i ? tear : random.chance(0.5) ? 'kept' : 'lost')));
+  const tearsByChange = pending.map((change) =>
+    change.kind === 'write' ? generateTears(change.bytes, random) : [],
+  );
+  for (const [i, tears] of tearsByChange.entries()) {
+    for (const tear of tears) {
+      combinations.push(fillWith('kept').with(i, tear), fillWith('lost').with(i, tear));
+      combinations.push(pending.map((_, j) => (j < i ? 'kept' : j === i ? tear : 'lost')));
+      combinations.push(pending.map((_, j) => (j === i ? tear : random.chance(0.5) ? 'kept' : 'lost')));
     }
   }
-  if (tears.filter((tearsHere) => tearsHere.length > 0).length > 1) {
-    for (let i = 0; i < TEARS_MAX; i++) list.push(tears.map((tearsHere) => pickOutcome(tearsHere, random)));
+  if (tearsByChange.filter((tears) => tears.length > 0).length > 1) {
+    for (let i = 0; i < TEARS_MAX; i++)
+      combinations.push(tearsByChange.map((tears) => pickOutcome(tears, random)));
   }
-  return list;
+  return combinations;
 }
 
 function pickOutcome(tears: readonly Tear[], random: Random): Outcome {
@@ -207,22 +212,22 @@ function pickOutcome(tears: readonly Tear[], random: Random): Outcome {
 /** Generates ways in which a write can be torn. */
 function generateTears(bytes: Uint8Array, random: Random): readonly Tear[] {
   const { length } = bytes;
-  const lists: (readonly (readonly [number, number])[])[] = [[]];
+  const pieceLists: (readonly (readonly [number, number])[])[] = [[]];
   const ends = [1, length >> 1, length - 1, 15, 24];
-  for (let i = 0; i < PREFIXES; i++) ends.push(random.int(1, length));
-  for (const end of new Set(ends)) if (end > 0 && end < length) lists.push([[0, end]]);
+  for (let i = 0; i < RANDOM_PREFIXES; i++) ends.push(random.int(1, length));
+  for (const end of new Set(ends)) if (end > 0 && end < length) pieceLists.push([[0, end]]);
   for (const sectorBytes of SECTOR_BYTES) {
     const sectors: (readonly [number, number])[] = [];
     for (let start = 0; start < length; start += sectorBytes)
       sectors.push([start, Math.min(length, start + sectorBytes)]);
     if (sectors.length < 2) continue;
-    const subsets = 2 ** sectors.length - 2;
-    for (let i = 1; i <= Math.min(subsets, TEARS_MAX); i++) {
-      const bits = subsets <= TEARS_MAX ? i : random.int(1, subsets);
-      lists.push(sectors.filter((_, s) => Math.floor(bits / 2 ** s) % 2 === 1));
+    const subsetCount = 2 ** sectors.length - 2;
+    for (let i = 1; i <= Math.min(subsetCount, TEARS_MAX); i++) {
+      const bits = subsetCount <= TEARS_MAX ? i : random.int(1, subsetCount);
+      pieceLists.push(sectors.filter((_, s) => Math.floor(bits / 2 ** s) % 2 === 1));
     }
   }
-  return lists.flatMap((pieces) => [
+  return pieceLists.flatMap((pieces) => [
     ...(pieces.length > 0 ? [{ pieces, isGrown: false }] : []),
     { pieces, isGrown: true },
   ]);

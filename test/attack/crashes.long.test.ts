@@ -9,13 +9,13 @@ const TIMEOUT_MS = 120_000;
 
 describe('power cuts', { timeout: TIMEOUT_MS }, () => {
   test.each(SCENARIOS)('$name', (scenario) => {
-    const { states, violations } = attackByCrashes(scenario, CRASH_SAMPLE);
+    const { stateCount, violations } = attackByCrashes(scenario, CRASH_SAMPLE);
     expect(violations).toEqual([]);
-    expect(states).toBeGreaterThan(5);
+    expect(stateCount).toBeGreaterThan(5);
   });
 
   test.each(SCENARIOS)('$name: reports violations when syncs are ignored', (scenario) => {
-    const { violations } = attackByCrashes(scenario, { ...CRASH_SAMPLE, isNeverSynced: true });
+    const { violations } = attackByCrashes(scenario, { ...CRASH_SAMPLE, shouldIgnoreSyncs: true });
     expect(violations).not.toEqual([]);
   });
 

@@ -29,10 +29,11 @@ function checkNames(fs: FileSystem): void {
 
 /** Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the incarnation. */
 function recoverDirectory(fs: FileSystem): string {
-  const known = fs.exists(PATH) ? readIdentity(fs, PATH)?.incarnation : undefined;
+  const storedIncarnation = fs.exists(PATH) ? readIdentity(fs, PATH)?.incarnation : undefined;
   const directory = open(fs);
   const { incarnation, isNew } = directory;
-  if (isNew !== (known === undefined)) throw new Violation('a restart does not know what is new');
+  if (isNew !== (storedIncarnation === undefined))
+    throw new Violation('`fresh` does not say whether the directory was created');
   checkNames(fs);
   return incarnation;
 }
@@ -46,8 +47,10 @@ function recoverPeerStore(fs: FileSystem): string {
 }
 
 function formatPeers(peerStore: PeerStore): string {
-  const pins = [1, 2, 3, 4].map((id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
-  return `${peerStore.initialMembers.join()} ${pins.join()}`;
+  const incarnations = [1, 2, 3, 4].map(
+    (id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-',
+  );
+  return `${peerStore.initialMembers.join()} ${incarnations.join()}`;
 }
 
 /** Sets up a directory with this process's lock file and the temporary file of an interrupted creation. */
@@ -62,7 +65,7 @@ function setUpDirectory(fs: CrashFileSystem): void {
 }
 
 /** Creates the directory. Once that has returned, the incarnation must never change. */
-function create(fs: FileSystem, oracle: Oracle): void {
+function createDirectory(fs: FileSystem, oracle: Oracle): void {
   oracle.addCandidate('of the first start');
   oracle.runWithRetries(() => {
     open(fs, 'of the first start');
@@ -75,14 +78,14 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
     name: 'directory: creation',
     setUp: () => {},
     recover: recoverDirectory,
-    run: create,
+    run: createDirectory,
     isRunOnce: true,
   },
   {
     name: 'directory: creation among leftovers',
     setUp: setUpInterruptedCreation,
     recover: recoverDirectory,
-    run: create,
+    run: createDirectory,
     isRunOnce: true,
   },
   {
@@ -96,20 +99,21 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
     run: (fs, oracle) => {
       open(fs);
       const peerStore = new PeerStore(fs, PATH, [1, 2, 3]);
-      const pins = [
+      const peers = [
         [1, 0, 'first'],
         [2, 0, 'second'.padEnd(700, '.')],
         [4, 17, 'fourth'],
       ] as const;
-      let known = ['-', '-', '-', '-'];
-      for (const [id, since, incarnation] of pins) {
-        known = known.with(id - 1, incarnation);
-        oracle.addCandidate(`1,2,3 ${known.join()}`);
+      let incarnations = ['-', '-', '-', '-'];
+      for (const [id, since, incarnation] of peers) {
+        incarnations = incarnations.with(id - 1, incarnation);
+        oracle.addCandidate(`1,2,3 ${incarnations.join()}`);
         oracle.runWithRetries(() =>
           peerStore.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }),
         );
         oracle.markDurable();
-        if (formatPeers(peerStore) !== `1,2,3 ${known.join()}`) throw new Violation('the book forgets');
+        if (formatPeers(peerStore) !== `1,2,3 ${incarnations.join()}`)
+          throw new Violation('the peer store lost a record');
       }
     },
   },

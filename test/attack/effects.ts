@@ -1,7 +1,7 @@
 /** Records each effect that a program has on a disk, and which contents a restart may find between the effects. */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
-import { getDirectory, normalizePath } from './images.ts';
+import { getParentDirectory, normalizePath } from './images.ts';
 import type { LegalRange } from './oracle.ts';
 
 /** Points a path at a file or a directory, or removes the path if `node` is undefined. */
@@ -20,13 +20,13 @@ export type Effect =
   | Change
   | { readonly kind: 'sync'; readonly inode: number }
   | { readonly kind: 'syncDirectory'; readonly directory: string }
-  | { readonly kind: 'told'; readonly legal: LegalRange };
+  | { readonly kind: 'legalRange'; readonly legalRange: LegalRange };
 
 /** Passes all calls to a working disk, and records their effects. */
 export class RecordingFileSystem implements FileSystem {
   readonly effects: Effect[] = [];
   /** The inode numbers of the files that existed at the start, by path. */
-  readonly initial: ReadonlyMap<string, number>;
+  readonly initialInodes: ReadonlyMap<string, number>;
   readonly #fs: CrashFileSystem;
   readonly #inodes: Map<string, number>;
   #nextInode: number;
@@ -35,7 +35,7 @@ export class RecordingFileSystem implements FileSystem {
   constructor(fs: CrashFileSystem, paths: Iterable<string>) {
     this.#fs = fs;
     this.#inodes = new Map([...paths].map((path, i) => [path, i]));
-    this.initial = new Map(this.#inodes);
+    this.initialInodes = new Map(this.#inodes);
     this.#nextInode = this.#inodes.size;
   }
 
@@ -44,8 +44,8 @@ export class RecordingFileSystem implements FileSystem {
     return this.#fs.callCount;
   }
 
-  recordLegalRange(legal: LegalRange): void {
-    this.effects.push({ kind: 'told', legal });
+  recordLegalRange(legalRange: LegalRange): void {
+    this.effects.push({ kind: 'legalRange', legalRange });
   }
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
@@ -59,7 +59,7 @@ export class RecordingFileSystem implements FileSystem {
     }
     const inode = this.#inodes.get(normalizedPath);
     if (inode === undefined) throw new Error(`"${path}" is unknown`);
-    return this.#record(file, inode);
+    return this.#wrapFile(file, inode);
   }
 
   freeBytes(): number {
@@ -75,15 +75,15 @@ export class RecordingFileSystem implements FileSystem {
   }
 
   makeDirectory(path: string): void {
-    const missing: string[] = [];
+    const missingDirectories: string[] = [];
     for (
       let normalizedPath = normalizePath(path);
       normalizedPath !== '' && !this.#fs.exists(normalizedPath);
-      normalizedPath = getDirectory(normalizedPath)
+      normalizedPath = getParentDirectory(normalizedPath)
     )
-      missing.unshift(normalizedPath);
+      missingDirectories.unshift(normalizedPath);
     this.#fs.makeDirectory(path);
-    for (const directory of missing)
+    for (const directory of missingDirectories)
       this.effects.push({ kind: 'names', changes: [{ path: directory, node: 'directory' }] });
   }
 
@@ -113,7 +113,7 @@ export class RecordingFileSystem implements FileSystem {
     this.effects.push({ kind: 'syncDirectory', directory: normalizePath(path) });
   }
 
-  #record(file: File, inode: number): File {
+  #wrapFile(file: File, inode: number): File {
     return {
       write: (bytes, offset) => {
         file.write(bytes, offset);

@@ -11,7 +11,7 @@ import { type Entry } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
 import { type MessageBody, Solo, newDisk, createPutEntries, snapshotPart } from '../node/solo.ts';
-import { MEMORY, TREE } from './node-scenarios.ts';
+import { MEMORY_NODE, TREE_NODE } from './node-scenarios.ts';
 import { Violation } from './oracle.ts';
 
 /** Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync is always permanent. */
@@ -22,10 +22,10 @@ const EXHAUSTION_ERRORS: readonly (readonly [Errno, readonly CallKind[]])[] = [
 ];
 
 /** The typical number of file system calls in one run. */
-const CALLS = 200;
+const CALLS_PER_RUN = 200;
 const RUNS_MAX = 4;
 /** This is longer than any election timeout. */
-const SILENCE_MS = 4000;
+const ELECTION_WAIT_MS = 4000;
 /** A healthy node catches up within this many turns. */
 const TURNS_MAX = 200;
 
@@ -40,7 +40,7 @@ export function attackByExhaustion(seed: number | string): void {
 
 class ExhaustionAttack {
   readonly #random: Random;
-  readonly #kind: typeof MEMORY;
+  readonly #kind: typeof MEMORY_NODE;
   #fs: CrashFileSystem = newDisk();
   #solo: Solo | undefined;
   /** The state that the node has acknowledged: its last term, its vote in that term, and its last log index. */
@@ -49,14 +49,14 @@ class ExhaustionAttack {
   #leader = 2;
   #term = 0;
   #log: readonly Entry[] = [];
-  #commit = 0;
+  #commitIndex = 0;
   /** The last index that the leader believes the node has. */
-  #known = 0;
+  #matchIndex = 0;
 
   constructor(random: Random) {
     this.#random = random;
     for (const path of ['data', '']) this.#fs.syncDirectory(path);
-    this.#kind = random.pick([MEMORY, TREE]);
+    this.#kind = random.pick([MEMORY_NODE, TREE_NODE]);
   }
 
   runWithCrashes(): void {
@@ -78,24 +78,24 @@ class ExhaustionAttack {
   /** Checks that the node catches up once no resource is exhausted any more. */
   recover(): void {
     this.#start();
-    this.#elect();
-    for (let turns = 0; turns < TURNS_MAX && this.#known < this.#log.length; turns++) this.#append(0);
-    if (this.#known < this.#log.length) throw new Violation('it takes no entries any more');
+    this.#startElection();
+    for (let turns = 0; turns < TURNS_MAX && this.#matchIndex < this.#log.length; turns++) this.#replicate(0);
+    if (this.#matchIndex < this.#log.length) throw new Violation('the node no longer accepts entries');
   }
 
   /** Schedules the faults of one run. Returns whether the run ends with a power cut rather than a process crash. */
   #scheduleFaults(): boolean {
     const random = this.#random;
     const [errno, failingCalls] = random.pick(EXHAUSTION_ERRORS);
-    const begin = this.#fs.callCount + random.int(1, CALLS);
-    const end = begin + random.pick([1, 25, Infinity]);
-    let crashAt = this.#fs.callCount + random.int(1, 2 * CALLS);
+    const exhaustedFromCall = this.#fs.callCount + random.int(1, CALLS_PER_RUN);
+    const exhaustedUntilCall = exhaustedFromCall + random.pick([1, 25, Infinity]);
+    let crashAtCall = this.#fs.callCount + random.int(1, 2 * CALLS_PER_RUN);
     this.#fs.intercept = ({ number, kind }) => {
       // A crashed process makes no more calls.
-      if (number >= crashAt) throw new PowerCut();
+      if (number >= crashAtCall) throw new PowerCut();
       // Crashes often follow the creation of a file, because the file is incomplete at that point.
-      if (kind === 'create' && random.chance(0.2)) crashAt = number + random.int(1, 8);
-      return number >= begin && number < end && failingCalls.includes(kind)
+      if (kind === 'create' && random.chance(0.2)) crashAtCall = number + random.int(1, 8);
+      return number >= exhaustedFromCall && number < exhaustedUntilCall && failingCalls.includes(kind)
         ? { kind: 'error', errno }
         : undefined;
     };
@@ -120,10 +120,10 @@ class ExhaustionAttack {
     }
     const { raft, isAbstaining } = this.#solo.node.observe();
     const { term, vote, match } = this.#acknowledged;
-    const isKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
-    if (!isKept || raft.last.index < match || isAbstaining)
+    const isHardStateKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
+    if (!isHardStateKept || raft.last.index < match || isAbstaining)
       throw new Violation(
-        `it promised ${JSON.stringify(this.#acknowledged)}, and begins with ${JSON.stringify(raft)}`,
+        `the node acknowledged ${JSON.stringify(this.#acknowledged)}, but restarts with ${JSON.stringify(raft)}`,
       );
     this.#solo.completeHandshakes();
   }
@@ -131,53 +131,54 @@ class ExhaustionAttack {
   #runRandomAction(): void {
     const random = this.#random;
     const roll = random.ratio();
-    if (this.#term === 0 || roll < 0.4) this.#elect();
+    if (this.#term === 0 || roll < 0.4) this.#startElection();
     else if (roll < 0.5) this.#compact();
     else if (roll < 0.6) this.#sendSnapshot();
-    else this.#append(random.pick([0, 0, 1, 3]));
-    this.#turn(random.pick([1, 1, 250]));
+    else this.#replicate(random.pick([0, 0, 1, 3]));
+    this.#runTurn(random.pick([1, 1, 250]));
   }
 
   #compact(): void {
     this.#solo?.ask({ kind: 'compact' });
-    this.#turn(1);
+    this.#runTurn(1);
   }
 
   /** Starts a new term, in which the other peer requests the node's vote. */
-  #elect(): void {
-    this.#turn(SILENCE_MS);
+  #startElection(): void {
+    this.#runTurn(ELECTION_WAIT_MS);
     this.#leader = 5 - this.#leader;
     this.#term += 1;
-    this.#send({ kind: 'vote', pre: false, term: this.#term, last: this.#positionAt(this.#log.length) });
-    this.#turn(1);
+    this.#send({ kind: 'vote', pre: false, term: this.#term, last: this.#getPosition(this.#log.length) });
+    this.#runTurn(1);
   }
 
-  /** Replicates what the node lacks, with `count` new entries, and commits all, or all but the last. */
-  #append(count: number): void {
-    this.#grow(count);
-    this.#commit = Math.max(this.#commit, this.#log.length - this.#random.int(0, 1));
-    const prev = this.#positionAt(this.#known);
+  /**
+   * Adds `count` entries to the leader's log, commits all entries or all but the last, and sends the node the next ones it lacks.
+   */
+  #replicate(count: number): void {
+    this.#appendToLeaderLog(count);
+    this.#commitIndex = Math.max(this.#commitIndex, this.#log.length - this.#random.int(0, 1));
+    const prev = this.#getPosition(this.#matchIndex);
     const entries = this.#log.slice(prev.index, prev.index + 4);
-    this.#send({ kind: 'append', term: this.#term, prev, entries, commit: this.#commit, round: 1 });
-    this.#turn(1);
+    this.#send({ kind: 'append', term: this.#term, prev, entries, commit: this.#commitIndex, round: 1 });
+    this.#runTurn(1);
   }
 
-  /** Appends `count` entries to the leader's log. */
-  #grow(count: number): void {
+  #appendToLeaderLog(count: number): void {
     const { length } = this.#log;
-    const added = createPutEntries(this.#term, length + 1, length + count);
-    this.#log = [...this.#log, ...added];
+    const newEntries = createPutEntries(this.#term, length + 1, length + count);
+    this.#log = [...this.#log, ...newEntries];
   }
 
   /** Sends a snapshot, as a leader does that has compacted entries which the node lacks. */
   #sendSnapshot(): void {
-    this.#grow(3);
-    this.#commit = this.#log.length;
-    const position = this.#positionAt(this.#commit);
+    this.#appendToLeaderLog(3);
+    this.#commitIndex = this.#log.length;
+    const position = this.#getPosition(this.#commitIndex);
     this.#solo?.deliver(this.#leader, snapshotPart(this.#term, position));
   }
 
-  #positionAt(index: number): LogPosition {
+  #getPosition(index: number): LogPosition {
     return { index, term: index === 0 ? 0 : at(this.#log, index - 1).term };
   }
 
@@ -186,10 +187,11 @@ class ExhaustionAttack {
   }
 
   /** Runs one turn of the node, and records what it acknowledges. */
-  #turn(afterMs: number): void {
+  #runTurn(afterMs: number): void {
     for (const { to, envelope } of this.#solo?.turn(afterMs) ?? []) this.#handleMessage(to, envelope);
     if (this.#solo?.node.mustRestart === true) return this.#start();
-    if (this.#solo?.node.observe().storage === 'failed') throw new Violation('a shortage stops it for good');
+    if (this.#solo?.node.observe().storage === 'failed')
+      throw new Violation('resource exhaustion stopped the node permanently');
   }
 
   #handleMessage(to: number, envelope: Envelope): void {
@@ -198,16 +200,18 @@ class ExhaustionAttack {
     const { term, vote, match } = this.#acknowledged;
     if (message.kind === 'voteReply' && message.granted && !message.pre) {
       if (message.term < term || (message.term === term && vote !== 0 && vote !== to))
-        throw new Violation(`it votes for n${to} in term ${message.term}, after n${vote} in term ${term}`);
+        throw new Violation(
+          `the node votes for n${to} in term ${message.term}, after n${vote} in term ${term}`,
+        );
       this.#acknowledged = { term: message.term, vote: to, match };
     } else if (message.kind === 'appendReply') {
-      this.#known = message.match;
+      this.#matchIndex = message.match;
       this.#acknowledged = {
         term: message.term,
         vote: message.term > term ? 0 : vote,
         match: Math.max(match, message.match),
       };
     } else if (message.kind === 'appendReject')
-      this.#known = Math.min(message.hint.index, message.rejected - 1);
+      this.#matchIndex = Math.min(message.hint.index, message.rejected - 1);
   }
 }

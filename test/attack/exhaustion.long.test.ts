@@ -2,13 +2,13 @@
 import { test } from 'vitest';
 import { attackByExhaustion } from './exhaustion-attack.ts';
 
-const FRESH = Math.floor(Math.random() * 2 ** 32);
-const COUNT = process.env['EVERYTHING'] === '1' ? 3000 : 1000;
+const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
+const SEED_COUNT = process.env['EVERYTHING'] === '1' ? 3000 : 1000;
 
 test(
-  `a follower keeps the votes and entries that it acknowledged: ${COUNT} seeds from ${FRESH} on`,
+  `a follower keeps the votes and entries that it acknowledged: ${SEED_COUNT} seeds from ${FIRST_SEED} on`,
   { timeout: 120_000 },
   () => {
-    for (let seed = FRESH; seed < FRESH + COUNT; seed++) attackByExhaustion(seed);
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + SEED_COUNT; seed++) attackByExhaustion(seed);
   },
 );

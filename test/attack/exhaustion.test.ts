@@ -2,12 +2,12 @@
 import { test } from 'vitest';
 import { attackByExhaustion } from './exhaustion-attack.ts';
 
-const COUNT = 120;
+const SEED_COUNT = 120;
 
 test(
   'a follower keeps the votes and entries that it acknowledged across resource exhaustion and crashes',
   { timeout: 60_000 },
   () => {
-    for (let seed = 1; seed <= COUNT; seed++) attackByExhaustion(seed);
+    for (let seed = 1; seed <= SEED_COUNT; seed++) attackByExhaustion(seed);
   },
 );

@@ -21,7 +21,7 @@ interface FaultKind {
   readonly createFault: (call: Call) => Fault | undefined;
 }
 
-const KINDS: readonly FaultKind[] = [
+const FAULT_KINDS: readonly FaultKind[] = [
   {
     name: 'EIO',
     // A failed sync drops the pages that it should have written, and the next sync succeeds.
@@ -42,11 +42,11 @@ const VIOLATIONS_MAX = 20;
 
 export interface FaultResult {
   readonly scenario: string;
-  readonly calls: number;
+  readonly callCount: number;
   /** The number of runs in which a call failed. */
-  readonly runs: number;
+  readonly runCount: number;
   /** The number of those runs in which the scenario still finished. */
-  readonly survived: number;
+  readonly survivedCount: number;
   readonly violations: readonly string[];
 }
 
@@ -58,67 +58,68 @@ export function attackByFaults(scenario: Scenario, stride: number): FaultResult 
 class FaultAttack {
   readonly #scenario: Scenario;
   readonly #image: Image;
-  readonly #first: string;
+  readonly #initialContents: string;
   readonly #violations: string[] = [];
-  #runs = 0;
-  #survived = 0;
+  #runCount = 0;
+  #survivedCount = 0;
   #callsMax = 0;
 
   constructor(scenario: Scenario) {
     this.#scenario = scenario;
     this.#image = createInitialImage(scenario);
-    this.#first = restart(scenario, restoreDisk(this.#image));
+    this.#initialContents = restart(scenario, restoreDisk(this.#image));
   }
 
   run(stride: number): FaultResult {
     const fs = restoreDisk(this.#image);
-    const before = fs.callCount;
-    this.#scenario.run(fs, new Oracle(this.#first));
-    const calls = fs.callCount - before;
-    this.#callsMax = 20 * calls + 1000;
-    let shift = 0;
-    for (const kind of KINDS) {
+    const callsBefore = fs.callCount;
+    this.#scenario.run(fs, new Oracle(this.#initialContents));
+    const callCount = fs.callCount - callsBefore;
+    this.#callsMax = 20 * callCount + 1000;
+    let passIndex = 0;
+    for (const kind of FAULT_KINDS) {
       for (const isPermanent of [false, true]) {
         // Each pass starts at a different offset, so that a stride above 1 does not always hit the same calls.
-        for (let n = 1 + (shift++ % stride); n <= calls; n += stride) this.#attack(n, kind, isPermanent);
+        for (let n = 1 + (passIndex++ % stride); n <= callCount; n += stride)
+          this.#runWithFault(n, kind, isPermanent);
       }
     }
     const { name } = this.#scenario;
     return {
       scenario: name,
-      calls,
-      runs: this.#runs,
-      survived: this.#survived,
+      callCount,
+      runCount: this.#runCount,
+      survivedCount: this.#survivedCount,
       violations: this.#violations,
     };
   }
 
-  #attack(n: number, kind: FaultKind, isPermanent: boolean): void {
+  #runWithFault(n: number, kind: FaultKind, isPermanent: boolean): void {
     if (this.#violations.length >= VIOLATIONS_MAX) return;
     const fs = restoreDisk(this.#image);
-    const faults = new FaultInjector(kind, {
-      first: fs.callCount + n,
+    const injector = new FaultInjector(kind, {
+      firstFaultyCall: fs.callCount + n,
       isPermanent,
       callsMax: this.#callsMax,
     });
-    fs.intercept = faults.intercept;
-    const oracle = new Oracle(this.#first, undefined, 1 + (n % TRIES_MAX));
+    fs.intercept = injector.intercept;
+    const oracle = new Oracle(this.#initialContents, undefined, 1 + (n % TRIES_MAX));
     try {
-      const isDone = this.#runScenario(fs, oracle);
+      const hasFinished = this.#runScenario(fs, oracle);
       fs.intercept = undefined;
-      if (faults.firstFailedCall === undefined) return;
-      this.#runs += 1;
-      if (isDone) this.#survived += 1;
-      if (!isDone && fs.openFileCount > 0 && this.#scenario.isProcess !== true)
-        throw new Violation(`it leaves ${fs.openFileCount} files open`);
-      const legal = oracle.legal;
+      if (injector.firstFailedCall === undefined) return;
+      this.#runCount += 1;
+      if (hasFinished) this.#survivedCount += 1;
+      if (!hasFinished && fs.openFileCount > 0 && this.#scenario.isProcess !== true)
+        throw new Violation(`the scenario leaves ${fs.openFileCount} files open`);
+      const legalRange = oracle.legalRange;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
-      const after = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
-      const found = restart(this.#scenario, after);
-      const problem = checkContents(oracle, legal, found);
+      const diskAtRestart = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
+      const contents = restart(this.#scenario, diskAtRestart);
+      const problem = checkContents(oracle, legalRange, contents);
       if (problem !== undefined) throw new Violation(problem);
     } catch (error) {
-      const faultDescription = `call ${n} (${faults.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'for ever' : 'once'}`;
+      const faultDescription = `call ${n} (${injector.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'permanently' : 'once'}`;
       this.#violations.push(`${this.#scenario.name}: ${faultDescription}: ${formatError(error)}`);
     }
   }
@@ -131,7 +132,7 @@ class FaultAttack {
     } catch (error) {
       if (!isExpectedError(error)) throw error;
       if (error instanceof Error && error.name === 'CorruptionError')
-        throw new Violation(`it calls a refusal damage: ${error.message}`, { cause: error });
+        throw new Violation(`a failed call is reported as corruption: ${error.message}`, { cause: error });
       return false;
     }
   }
@@ -146,14 +147,15 @@ class FaultInjector {
   constructor(
     kind: FaultKind,
     {
-      first,
-      isPermanent: isForEver,
+      firstFaultyCall,
+      isPermanent,
       callsMax,
-    }: { readonly first: number; readonly isPermanent: boolean; readonly callsMax: number },
+    }: { readonly firstFaultyCall: number; readonly isPermanent: boolean; readonly callsMax: number },
   ) {
     this.intercept = (call) => {
-      if (call.number > first + callsMax) throw new Violation(`more than ${callsMax} calls follow`);
-      if (call.number < first || (call.number > first && !isForEver)) return undefined;
+      if (call.number > firstFaultyCall + callsMax)
+        throw new Violation(`more than ${callsMax} calls follow the fault`);
+      if (call.number < firstFaultyCall || (call.number > firstFaultyCall && !isPermanent)) return undefined;
       const fault = kind.createFault(call);
       if (fault !== undefined) this.firstFailedCall ??= `${call.kind} ${call.path}`;
       return fault;

@@ -8,9 +8,9 @@ const STRIDE = 11;
 
 describe('failing calls', { timeout: 120_000 }, () => {
   test.each(SCENARIOS)('$name', (scenario) => {
-    const { runs, violations } = attackByFaults(scenario, STRIDE);
+    const { runCount, violations } = attackByFaults(scenario, STRIDE);
     expect(violations).toEqual([]);
-    expect(runs).toBeGreaterThan(0);
+    expect(runCount).toBeGreaterThan(0);
   });
 
   test('detects a store that ignores disk errors', () => {

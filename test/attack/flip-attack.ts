@@ -16,24 +16,24 @@ export interface FlipTarget {
   /** Opens the storage, and returns all of its contents. */
   readonly recover: (fs: FileSystem) => string;
   /** The contents other than the original ones that may be found after a bit flip, such as a log without its last batch. */
-  readonly afterFlip: readonly string[];
+  readonly legalAfterFlip: readonly string[];
   /** The contents that may be found after a truncation. */
-  readonly afterCut: readonly string[];
+  readonly legalAfterTruncation: readonly string[];
 }
 
 export interface FlipResult {
   readonly target: string;
   readonly bytes: number;
-  readonly flips: number;
-  readonly lengths: number;
+  readonly flipCount: number;
+  readonly truncationCount: number;
   /** The number of flips and truncations that were rejected with an expected error. */
-  readonly rejected: number;
+  readonly rejectedCount: number;
   /** The number of flips after which a log ended earlier. */
-  readonly shortened: number;
+  readonly shortenedByFlipCount: number;
   /** The number of truncations after which a log ended earlier. */
-  readonly shortenedByCut: number;
+  readonly shortenedByCutCount: number;
   /** The number of flips and truncations after which the contents were still complete. */
-  readonly unchanged: number;
+  readonly unchangedCount: number;
   readonly violations: readonly string[];
 }
 
@@ -56,62 +56,67 @@ export function attackByFlips(target: FlipTarget, stride: number): FlipResult {
 class FlipAttack {
   readonly #target: FlipTarget;
   readonly #bytes: Uint8Array;
-  readonly #original: string;
+  readonly #originalContents: string;
   readonly #violations: string[] = [];
-  #rejected = 0;
-  #shortened = 0;
-  #shortenedByCut = 0;
-  #unchanged = 0;
+  #rejectedCount = 0;
+  #shortenedByFlipCount = 0;
+  #shortenedByCutCount = 0;
+  #unchangedCount = 0;
 
   constructor(target: FlipTarget) {
     this.#target = target;
     this.#bytes = target.image.files.get(target.path) ?? new Uint8Array(0);
-    this.#original = target.recover(restoreDisk(target.image));
+    this.#originalContents = target.recover(restoreDisk(target.image));
   }
 
   run(stride: number): FlipResult {
-    const { name, afterFlip, afterCut } = this.#target;
+    const { name, legalAfterFlip, legalAfterTruncation } = this.#target;
     const { length } = this.#bytes;
-    let flips = 0;
+    let flipCount = 0;
     for (let bit = 0; bit < length * 8; bit += stride) {
       const bytes = this.#bytes.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      flips += 1;
-      this.#restart(bytes, afterFlip, () => `bit ${bit & 7} of byte ${bit >> 3} flipped`);
+      flipCount += 1;
+      this.#checkDamagedFile(bytes, legalAfterFlip, () => `bit ${bit & 7} of byte ${bit >> 3} flipped`);
     }
-    let lengths = 0;
+    let truncationCount = 0;
     for (let end = 0; end < length; end += stride) {
-      lengths += 1;
-      this.#restart(this.#bytes.slice(0, end), afterCut, () => `cut at ${end} of ${length} bytes`);
+      truncationCount += 1;
+      this.#checkDamagedFile(
+        this.#bytes.slice(0, end),
+        legalAfterTruncation,
+        () => `cut at ${end} of ${length} bytes`,
+      );
     }
     return {
       target: name,
       bytes: length,
-      flips,
-      lengths,
-      rejected: this.#rejected,
-      shortened: this.#shortened,
-      shortenedByCut: this.#shortenedByCut,
-      unchanged: this.#unchanged,
+      flipCount,
+      truncationCount,
+      rejectedCount: this.#rejectedCount,
+      shortenedByFlipCount: this.#shortenedByFlipCount,
+      shortenedByCutCount: this.#shortenedByCutCount,
+      unchangedCount: this.#unchangedCount,
       violations: this.#violations,
     };
   }
 
-  #restart(bytes: Uint8Array, legal: readonly string[], what: () => string): void {
+  #checkDamagedFile(bytes: Uint8Array, legalContents: readonly string[], describeDamage: () => string): void {
     const { image, path, recover, name } = this.#target;
     const fs = restoreDisk({ directories: image.directories, files: new Map(image.files).set(path, bytes) });
     try {
-      const found = recover(fs);
-      if (found === this.#original) this.#unchanged += 1;
-      else if (!legal.includes(found)) throw new Violation(`a wrong answer: ${found.slice(0, 300)}`);
-      else if (bytes.length < this.#bytes.length) this.#shortenedByCut += 1;
-      else this.#shortened += 1;
+      const contents = recover(fs);
+      if (contents === this.#originalContents) this.#unchangedCount += 1;
+      else if (!legalContents.includes(contents))
+        throw new Violation(`wrong contents: ${contents.slice(0, 300)}`);
+      else if (bytes.length < this.#bytes.length) this.#shortenedByCutCount += 1;
+      else this.#shortenedByFlipCount += 1;
     } catch (error) {
-      if (isExpectedError(error)) this.#rejected += 1;
+      if (isExpectedError(error)) this.#rejectedCount += 1;
       else if (this.#violations.length < VIOLATIONS_MAX)
-        this.#violations.push(`${name}: ${what()}: ${formatError(error)}`);
+        this.#violations.push(`${name}: ${describeDamage()}: ${formatError(error)}`);
     }
     if (fs.openFileCount > 0 && this.#violations.length < VIOLATIONS_MAX)
-      this.#violations.push(`${name}: ${what()}: ${fs.openFileCount} files are left open`);
+      this.#violations.push(`${name}: ${describeDamage()}: ${fs.openFileCount} files are left open`);
   }
 }

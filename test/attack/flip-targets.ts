@@ -14,10 +14,10 @@ import { captureImage } from './images.ts';
 import { createExampleNode } from './node-scenarios.ts';
 import { formatContents, writeRound } from './versions.ts';
 
-const SIZE = 4096;
+const FILE_BYTES = 4096;
 const DIRECTORY = 'data';
 
-function newDisk(): CrashFileSystem {
+function createDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory(DIRECTORY);
   return fs;
@@ -34,34 +34,34 @@ function recoverLog(fs: FileSystem): string {
  * set, another segment follows.
  */
 function createLogTarget(isFinished: boolean): FlipTarget {
-  const fs = newDisk();
+  const fs = createDisk();
   const { wal } = Wal.open({ fs, directory: DIRECTORY });
   const texts: string[] = [];
-  const put = (bytes: number): void => {
+  const appendRecord = (bytes: number): void => {
     const text = `${texts.length}`.padEnd(bytes, 'r');
     texts.push(text);
     wal.append(1, 0, [encodeUtf8(text)]);
   };
-  while (wal.bytes < SIZE - 300) {
-    put(10 + ((texts.length * 37) % 150));
+  while (wal.bytes < FILE_BYTES - 300) {
+    appendRecord(10 + ((texts.length * 37) % 150));
     wal.sync();
   }
-  put(40);
-  put(SIZE - wal.bytes - 15);
+  appendRecord(40);
+  appendRecord(FILE_BYTES - wal.bytes - 15);
   if (isFinished) {
     wal.roll();
-    put(20);
+    appendRecord(20);
   }
   wal.close();
-  const cuts = texts.map((_, i) => texts.slice(0, i).join());
+  const prefixes = texts.map((_, i) => texts.slice(0, i).join());
   return {
     name: isFinished ? 'log segment, finished' : 'log segment, the last',
     image: captureImage(fs),
     path: `${DIRECTORY}/000001.wal`,
     recover: recoverLog,
-    afterFlip: isFinished ? [] : cuts.slice(-2),
+    legalAfterFlip: isFinished ? [] : prefixes.slice(-2),
     // Nothing on disk records the length of the last segment.
-    afterCut: isFinished ? [] : cuts,
+    legalAfterTruncation: isFinished ? [] : prefixes,
   };
 }
 
@@ -95,23 +95,30 @@ function createStateLines(): readonly string[] {
 }
 
 function createSnapshotTarget(): FlipTarget {
-  const fs = newDisk();
+  const fs = createDisk();
   const store = openMemory(fs);
   writeRound(store.engine, 1, 47);
   save(store, 1, ['0', 'state']);
   store.close();
   const path = `${DIRECTORY}/snapshot-00000000000000000001.jsonl`;
   const recover = createRecover(openMemory);
-  return { name: 'snapshot', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };
+  return {
+    name: 'snapshot',
+    image: captureImage(fs),
+    path,
+    recover,
+    legalAfterFlip: [],
+    legalAfterTruncation: [],
+  };
 }
 
 /** Creates a tree, and targets the first of its files whose name matches `pattern`. */
 function createTreeTarget(name: string, pattern: RegExp, rounds: number, versions: number): FlipTarget {
-  const fs = newDisk();
+  const fs = createDisk();
   const store = openTree(fs);
   // Nothing records how many edits a manifest had, so a truncated manifest may look valid. Only the initial, empty state can then
   // be opened, because the files of the other earlier states have been deleted.
-  const begun = formatContents(store);
+  const emptyContents = formatContents(store);
   for (let round = 1; round <= rounds; round++) {
     writeRound(store.engine, round, versions);
     save(store, round, round === rounds ? createStateLines() : ['0']);
@@ -123,8 +130,8 @@ function createTreeTarget(name: string, pattern: RegExp, rounds: number, version
     image: captureImage(fs),
     path: `${DIRECTORY}/${file}`,
     recover: createRecover(openTree),
-    afterFlip: [],
-    afterCut: name === 'manifest' ? [begun] : [],
+    legalAfterFlip: [],
+    legalAfterTruncation: name === 'manifest' ? [emptyContents] : [],
   };
 }
 
@@ -140,18 +147,25 @@ function openDirectory(fs: FileSystem, cluster: string): DataDirectory {
 
 function createIdentityTarget(): FlipTarget {
   const fs = new CrashFileSystem();
-  const cluster = 'c'.repeat(SIZE - 84);
+  const cluster = 'c'.repeat(FILE_BYTES - 84);
   openDirectory(fs, cluster);
   const recover = (disk: FileSystem): string => {
     const directory = openDirectory(disk, cluster);
     return `${directory.cluster} ${directory.incarnation} ${directory.isNew}`;
   };
   const path = `${DIRECTORY}/node.json`;
-  return { name: 'node.json', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };
+  return {
+    name: 'node.json',
+    image: captureImage(fs),
+    path,
+    recover,
+    legalAfterFlip: [],
+    legalAfterTruncation: [],
+  };
 }
 
 function createPeersTarget(): FlipTarget {
-  const fs = newDisk();
+  const fs = createDisk();
   const ids = Array.from({ length: 71 }, (_, i) => i + 1);
   const peerStore = new PeerStore(fs, DIRECTORY, [1, 2, 3]);
   for (const id of ids)
@@ -163,25 +177,32 @@ function createPeersTarget(): FlipTarget {
       run: 7,
     });
   const recover = (disk: FileSystem): string => {
-    const found = new PeerStore(disk, DIRECTORY, [9]);
-    const pins = ids.map((id) => found.getDirectory(id, id > 3 ? id : 0));
-    return `${found.initialMembers.join()} ${JSON.stringify(pins)}`;
+    const reopenedStore = new PeerStore(disk, DIRECTORY, [9]);
+    const directories = ids.map((id) => reopenedStore.getDirectory(id, id > 3 ? id : 0));
+    return `${reopenedStore.initialMembers.join()} ${JSON.stringify(directories)}`;
   };
   const path = `${DIRECTORY}/peers.json`;
-  return { name: 'peers.json', image: captureImage(fs), path, recover, afterFlip: [], afterCut: [] };
+  return {
+    name: 'peers.json',
+    image: captureImage(fs),
+    path,
+    recover,
+    legalAfterFlip: [],
+    legalAfterTruncation: [],
+  };
 }
 
 /** Targets the log of a whole node, with its terms, votes and entries. */
 function createNodeLogTarget(): FlipTarget {
-  const { fs, path, recover, contents } = createExampleNode(SIZE);
+  const { fs, path, recover, contents } = createExampleNode(FILE_BYTES);
   return {
     name: 'log of a node',
     image: captureImage(fs),
     path,
     recover,
     // No later record proves that the last batch was durable.
-    afterFlip: contents.slice(-2),
-    afterCut: contents,
+    legalAfterFlip: contents.slice(-2),
+    legalAfterTruncation: contents,
   };
 }
 

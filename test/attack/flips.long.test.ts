@@ -10,12 +10,21 @@ describe('bit rot', { timeout: 120_000 }, () => {
   test.each(createFlipTargets())('$name', (target) => {
     const result = attackByFlips(target, STRIDE);
     expect(result.violations).toEqual([]);
-    const { rejected, shortened, shortenedByCut, unchanged, flips, lengths } = result;
-    expect(rejected + shortened + shortenedByCut + unchanged).toBe(flips + lengths);
-    expect(shortened + unchanged).toBeLessThan(0.1 * flips + 2);
+    const {
+      rejectedCount,
+      shortenedByFlipCount,
+      shortenedByCutCount,
+      unchangedCount,
+      flipCount,
+      truncationCount,
+    } = result;
+    expect(rejectedCount + shortenedByFlipCount + shortenedByCutCount + unchangedCount).toBe(
+      flipCount + truncationCount,
+    );
+    expect(shortenedByFlipCount + unchangedCount).toBeLessThan(0.1 * flipCount + 2);
   });
 
   test('detects a file without a checksum', () => {
-    expect(attackByFlips(createBrokenTarget(), 1).violations.join()).toContain('a wrong answer');
+    expect(attackByFlips(createBrokenTarget(), 1).violations.join()).toContain('wrong contents');
   });
 });

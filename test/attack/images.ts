@@ -17,7 +17,7 @@ export function normalizePath(path: string): string {
 }
 
 /** Returns the parent directory of a path. The root is the empty string. */
-export function getDirectory(path: string): string {
+export function getParentDirectory(path: string): string {
   return path.slice(0, Math.max(0, path.lastIndexOf('/')));
 }
 
@@ -27,7 +27,7 @@ export function restoreDisk(image: Image): CrashFileSystem {
   // Parents sort before their children.
   for (const directory of [...image.directories].toSorted()) {
     fs.makeDirectory(directory);
-    fs.syncDirectory(getDirectory(directory));
+    fs.syncDirectory(getParentDirectory(directory));
   }
   for (const [path, bytes] of image.files) fs.overwriteFile(path, bytes);
   return fs;
@@ -60,17 +60,17 @@ function peekFile(fs: CrashFileSystem, path: string): Uint8Array | undefined {
   }
 }
 
-const hashes: WeakMap<Uint8Array, string> = new WeakMap();
+const hashCache: WeakMap<Uint8Array, string> = new WeakMap();
 
 export function hashImage(image: Image): string {
   const imageHash = createHash('sha1');
   for (const directory of [...image.directories].toSorted()) imageHash.update(`${directory}/\n`);
   for (const path of [...image.files.keys()].toSorted()) {
     const bytes = image.files.get(path) ?? new Uint8Array(0);
-    let hash = hashes.get(bytes);
+    let hash = hashCache.get(bytes);
     if (hash === undefined) {
       hash = createHash('sha1').update(bytes).digest('base64');
-      hashes.set(bytes, hash);
+      hashCache.set(bytes, hash);
     }
     imageHash.update(`${path}\n${hash}`);
   }

@@ -35,9 +35,9 @@ function recover(fs: FileSystem): string {
   const { wal, records } = open(fs);
   const { firstSegment, segment } = wal;
   wal.close();
-  const files = fs.list(DIRECTORY).length;
-  if (files !== segment - firstSegment + 1)
-    throw new Violation(`${files} files lie where segments ${firstSegment} to ${segment} should`);
+  const fileCount = fs.list(DIRECTORY).length;
+  if (fileCount !== segment - firstSegment + 1)
+    throw new Violation(`${fileCount} files found, expected only segments ${firstSegment} to ${segment}`);
   return formatRecords(records);
 }
 
@@ -55,7 +55,7 @@ class LogDriver {
 
   put(text: string): void {
     this.#records = [...this.#records, { segment: this.#wal.segment, text }];
-    this.#offer();
+    this.#addCandidate();
     this.#oracle.runWithRetries(() => this.#wal.append(1, 0, [encodeUtf8(text)]));
   }
 
@@ -70,17 +70,17 @@ class LogDriver {
   }
 
   /** Removes all segments before the current one. */
-  removeOld(): void {
+  removeOldSegments(): void {
     const { segment } = this.#wal;
     for (let first = this.#wal.firstSegment; first < segment; first++) {
       this.#records = this.#records.filter((record) => record.segment > first);
-      this.#offer();
+      this.#addCandidate();
     }
     this.#oracle.runWithRetries(() => this.#wal.removeBefore(segment));
     this.#oracle.markDurable();
   }
 
-  #offer(): void {
+  #addCandidate(): void {
     this.#oracle.addCandidate(formatRecords(this.#records));
   }
 }
@@ -123,10 +123,10 @@ function writeTornLog(fs: CrashFileSystem): void {
   writeSegments(fs, 2);
   const path = `${DIRECTORY}/000002.wal`;
   const originalBytes = fs.peekFile(path);
-  const longer = new Uint8Array(originalBytes.length + 700);
-  longer.set(originalBytes);
-  longer.set(encodeUtf8('half a record'), originalBytes.length + 300);
-  fs.overwriteFile(path, longer);
+  const extendedBytes = new Uint8Array(originalBytes.length + 700);
+  extendedBytes.set(originalBytes);
+  extendedBytes.set(encodeUtf8('half a record'), originalBytes.length + 300);
+  fs.overwriteFile(path, extendedBytes);
 }
 
 export const LOG_SCENARIOS: readonly Scenario[] = [
@@ -155,7 +155,7 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
       log.sync();
     }
   }),
-  createScenario('a torn tail, and behind it', writeTornLog, (log) => {
+  createScenario('appends after a torn tail', writeTornLog, (log) => {
     log.put('x'.padEnd(400, 'x'));
     log.put('y'.padEnd(700, 'y'));
     log.sync();
@@ -174,19 +174,19 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
     },
   ),
   createScenario(
-    'roll, restate and remove',
+    'roll, repeat the state and remove old segments',
     (fs) => writeSegments(fs, 4),
     (log) => {
       log.put('a'.padEnd(700, 'a'));
       log.roll();
       log.put('restated'.padEnd(600, '.'));
       log.sync();
-      log.removeOld();
+      log.removeOldSegments();
       log.put('b');
       log.roll();
       log.put('restated again');
       log.sync();
-      log.removeOld();
+      log.removeOldSegments();
       log.put('c');
     },
   ),

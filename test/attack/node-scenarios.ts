@@ -11,7 +11,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { Solo } from '../node/solo.ts';
-import { TINY } from './checkpoint-scenarios.ts';
+import { TINY_LSM_OPTIONS } from './checkpoint-scenarios.ts';
 import { type Scenario, type Oracle, Violation } from './oracle.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { READ_ALL, extractKeyValues } from '../support/read-all.ts';
@@ -34,16 +34,16 @@ interface StoreKind {
   readonly isLarge?: boolean;
 }
 
-export const MEMORY: StoreKind = {
+export const MEMORY_NODE: StoreKind = {
   name: 'node in memory',
   openStore: (fs, path) => new MemoryStore({ fs, directory: `${path}/snapshots` }),
   directory: 'data/snapshots',
 };
 
-export const TREE: StoreKind = {
+export const TREE_NODE: StoreKind = {
   name: 'node with a tree',
   openStore: (fs, path) =>
-    new LsmStore({ fs, directory: `${path}/lsm`, options: TINY, manifestEditBytesMax: 1500 }),
+    new LsmStore({ fs, directory: `${path}/lsm`, options: TINY_LSM_OPTIONS, manifestEditBytesMax: 1500 }),
   directory: 'data/lsm',
 };
 
@@ -64,10 +64,10 @@ class SingleNode {
   }
 
   /** Sends several requests at once, and returns their replies in order. */
-  ask(requests: readonly Request[]): readonly Reply[] {
+  send(requests: readonly Request[]): readonly Reply[] {
     const replies = requests.map((request) => this.#solo.ask(request));
     for (let turns = 0; replies.some(({ length }) => length === 0); turns++) {
-      if (turns > TURNS_MAX) throw new Violation('a request has no answer');
+      if (turns > TURNS_MAX) throw new Violation('a request got no response');
       this.#solo.turn(turns === 0 ? 1 : WAIT_MS_MAX / TURNS_MAX);
     }
     return replies.flat();
@@ -76,22 +76,23 @@ class SingleNode {
   /** Advances time until the node has elected itself leader. */
   becomeLeader(): void {
     for (let turns = 0; this.#solo.node.status().raft.role !== 'leader'; turns++) {
-      if (this.#solo.node.status().storage !== 'ok') throw new OxideError('storage_failed', 'It never leads');
-      if (turns > TURNS_MAX) throw new Violation('a lone node never leads');
+      if (this.#solo.node.status().storage !== 'ok')
+        throw new OxideError('storage_failed', 'The node cannot become leader');
+      if (turns > TURNS_MAX) throw new Violation('a single node never becomes leader');
       this.#solo.turn(WAIT_MS_MAX / 10);
     }
   }
 
   /** Returns all key-values, formatted as one line. */
-  rows(): string {
+  readContents(): string {
     return formatKeyValues(this.scan());
   }
 
   scan(): ReadonlyMap<string, string> {
-    const [reply] = this.ask([READ_ALL]);
+    const [reply] = this.send([READ_ALL]);
     if (reply?.kind === 'error') throw new OxideError(reply.code, reply.message);
     const keyValues = extractKeyValues(reply);
-    if (keyValues === undefined) throw new Violation(`a scan is answered with ${reply?.kind}`);
+    if (keyValues === undefined) throw new Violation(`the response to a scan is ${reply?.kind}`);
     return new Map(keyValues.map(({ key, value }) => [key, toLatin1(value)]));
   }
 
@@ -111,10 +112,10 @@ function createRecover(kind: StoreKind): (fs: FileSystem) => string {
     const node = new SingleNode(kind, fs);
     try {
       node.becomeLeader();
-      const found = node.rows();
+      const contents = node.readContents();
       const files = [...fs.list('data/wal'), ...fs.list(kind.directory)];
       if (files.length > FILES_MAX) throw new Violation(`files pile up: ${files.join(' ')}`);
-      return found;
+      return contents;
     } finally {
       node.stop();
     }
@@ -139,23 +140,22 @@ class Client {
       this.#keyValues.set(key, value);
       this.#oracle.addCandidate(formatKeyValues(this.#keyValues));
     }
-    const replies = this.#node.ask(pairs.map(([key, value]) => createWriteRequest(createPut(key, value))));
+    const replies = this.#node.send(pairs.map(([key, value]) => createWriteRequest(createPut(key, value))));
     for (const reply of replies) {
       if (reply.kind === 'done') continue;
-      if (reply.kind !== 'error') throw new Violation(`a write is answered with ${reply.kind}`);
+      if (reply.kind !== 'error') throw new Violation(`the response to a write is ${reply.kind}`);
       // Every error code except `unknown` guarantees that the write had no effect.
       if (pairs.length === 1 && reply.code !== 'unknown') this.#oracle.dropCandidate();
       throw new OxideError(reply.code, reply.message);
     }
     this.#oracle.markDurable();
-    const found = this.#node.rows();
-    if (found !== formatKeyValues(this.#keyValues))
-      throw new Violation(`a read finds ${found}, expected ${formatKeyValues(this.#keyValues)}`);
+    const contents = this.#node.readContents();
+    if (contents !== formatKeyValues(this.#keyValues))
+      throw new Violation(`a read finds ${contents}, expected ${formatKeyValues(this.#keyValues)}`);
   }
 }
 
-/** The key-values that exist when a scenario begins. */
-const BEFORE: ReadonlyMap<string, string> = new Map([
+const INITIAL_KEY_VALUES: ReadonlyMap<string, string> = new Map([
   ['a', 'before'],
   ['b', 'before'],
 ]);
@@ -171,8 +171,8 @@ function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
   const node = new SingleNode(kind, fs);
   node.becomeLeader();
   for (let round = 0; round < rounds; round++)
-    for (const [key, value] of BEFORE)
-      node.ask([createWriteRequest(createPut(key, round === rounds - 1 ? value : 'older'))]);
+    for (const [key, value] of INITIAL_KEY_VALUES)
+      node.send([createWriteRequest(createPut(key, round === rounds - 1 ? value : 'older'))]);
   node.stop();
 }
 
@@ -208,7 +208,7 @@ function createScenarios(kind: StoreKind): readonly Scenario[] {
     createScenario(kind, 'writes one by one', 1, (client) => {
       for (let i = 0; i < 4; i++) client.put([`k${i % 3}`, `${i}`.padEnd(i * 90, '.')]);
     }),
-    createScenario(kind, 'checkpoints and segments that go', 4, (client) => {
+    createScenario(kind, 'checkpoints and removal of segments', 4, (client) => {
       for (let i = 0; i < 14; i++) client.put([`k${i % 3}`, `${i}`.padEnd(i * 13, '.')]);
     }),
   ];
@@ -224,18 +224,21 @@ export function createExampleNode(bytes: number): {
   readonly contents: readonly string[];
 } {
   const fs = new CrashFileSystem();
-  prepare(MEMORY, fs, 0);
-  const kind = { ...MEMORY, isLarge: true };
+  prepare(MEMORY_NODE, fs, 0);
+  const kind = { ...MEMORY_NODE, isLarge: true };
   const node = new SingleNode(kind, fs);
   node.becomeLeader();
-  const contents = [node.rows()];
+  const contents = [node.readContents()];
   const path = 'data/wal/000001.wal';
   for (let i = 0; fs.peekFile(path).length < bytes; i++) {
-    node.ask([createWriteRequest(createPut(`k${i}`, 'v'.repeat(50)))]);
-    contents.push(node.rows());
+    node.send([createWriteRequest(createPut(`k${i}`, 'v'.repeat(50)))]);
+    contents.push(node.readContents());
   }
   node.stop();
   return { fs, path, recover: createRecover(kind), contents };
 }
 
-export const NODE_SCENARIOS: readonly Scenario[] = [...createScenarios(MEMORY), ...createScenarios(TREE)];
+export const NODE_SCENARIOS: readonly Scenario[] = [
+  ...createScenarios(MEMORY_NODE),
+  ...createScenarios(TREE_NODE),
+];

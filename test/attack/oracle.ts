@@ -34,47 +34,47 @@ export interface LegalRange {
 
 export class Oracle {
   readonly candidates: string[];
-  #from = 0;
-  readonly #onChange: (legal: LegalRange) => void;
+  #durableIndex = 0;
+  readonly #onChange: (legalRange: LegalRange) => void;
   readonly #triesMax: number;
 
   /**
-   * @param first the initial contents
-   * @param onChange called whenever {@link legal} changes
+   * @param initialContents the initial contents
+   * @param onChange called whenever {@link legalRange} changes
    * @param triesMax the maximum number of attempts for a step that fails with a disk error
    */
-  constructor(first: string, onChange: (legal: LegalRange) => void = () => {}, triesMax = 1) {
-    this.candidates = [first];
+  constructor(initialContents: string, onChange: (legalRange: LegalRange) => void = () => {}, triesMax = 1) {
+    this.candidates = [initialContents];
     this.#onChange = onChange;
     this.#triesMax = triesMax;
-    onChange(this.legal);
+    onChange(this.legalRange);
   }
 
-  get legal(): LegalRange {
-    return { from: this.#from, to: this.candidates.length - 1 };
+  get legalRange(): LegalRange {
+    return { from: this.#durableIndex, to: this.candidates.length - 1 };
   }
 
   /** Allows a restart to find these contents from now on. */
   addCandidate(contents: string): void {
     if (this.candidates.at(-1) === contents) return;
     this.candidates.push(contents);
-    this.#onChange(this.legal);
+    this.#onChange(this.legalRange);
   }
 
   /** Disallows the latest contents again, because their write was rejected and certainly had no effect. */
   dropCandidate(): void {
-    if (this.candidates.length - 1 === this.#from) return;
+    if (this.candidates.length - 1 === this.#durableIndex) return;
     this.candidates.pop();
-    this.#onChange(this.legal);
+    this.#onChange(this.legalRange);
   }
 
   /** Marks the latest contents as durable, so that a restart must not find older ones. */
   markDurable(): void {
-    this.#from = this.candidates.length - 1;
-    this.#onChange(this.legal);
+    this.#durableIndex = this.candidates.length - 1;
+    this.#onChange(this.legalRange);
   }
 
-  allows(contents: string, { from, to }: LegalRange = this.legal): boolean {
+  allows(contents: string, { from, to }: LegalRange = this.legalRange): boolean {
     return this.candidates.slice(from, to + 1).includes(contents);
   }
 
@@ -92,12 +92,12 @@ export class Oracle {
 }
 
 /** Describes what is wrong with the recovered contents, or returns undefined if they are legal. */
-export function checkContents(oracle: Oracle, legal: LegalRange, found: string): string | undefined {
-  if (oracle.allows(found, legal)) return undefined;
-  const candidateIndex = oracle.candidates.lastIndexOf(found);
-  const shown = found.length > 300 ? `${found.slice(0, 300)}…` : found;
-  if (candidateIndex < 0) return `found what never was: ${shown}`;
-  return candidateIndex < legal.from
-    ? `lost what was acknowledged: found state ${candidateIndex}, expected ${legal.from} at least: ${shown}`
-    : `found state ${candidateIndex} before it was offered`;
+export function checkContents(oracle: Oracle, legalRange: LegalRange, contents: string): string | undefined {
+  if (oracle.allows(contents, legalRange)) return undefined;
+  const candidateIndex = oracle.candidates.lastIndexOf(contents);
+  const excerpt = contents.length > 300 ? `${contents.slice(0, 300)}…` : contents;
+  if (candidateIndex < 0) return `found contents that were never written: ${excerpt}`;
+  return candidateIndex < legalRange.from
+    ? `lost what was acknowledged: found state ${candidateIndex}, expected ${legalRange.from} at least: ${excerpt}`
+    : `found state ${candidateIndex} before it was written`;
 }

@@ -23,9 +23,10 @@ export function formatError(error: unknown): string {
 
 /** Makes the disk throw a violation after `callsMax` further calls. */
 export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void {
-  const last = fs.callCount + callsMax;
+  const lastAllowedCall = fs.callCount + callsMax;
   fs.intercept = ({ number }) => {
-    if (number > last) throw new Violation(`it makes more than ${callsMax} calls and never ends`);
+    if (number > lastAllowedCall)
+      throw new Violation(`the storage makes more than ${callsMax} calls and never ends`);
     return undefined;
   };
 }
@@ -37,31 +38,32 @@ export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): v
  * @throws Violation if a recovery finds different contents, fails, or leaves files open
  */
 export function restart(scenario: Scenario, fs: CrashFileSystem): string {
-  const found = recoverOnce(scenario, fs, 'a restart');
-  const cut = fs.crash(new Random(0), 'worst');
-  const secondRecovery = recoverOnce(scenario, cut, 'a restart behind a restart and a power cut');
-  if (secondRecovery !== found)
-    throw new Violation(`behind a restart a power cut changes what is there: ${found} to ${secondRecovery}`);
-  const before = hashImage(captureImage(cut));
-  const third = recoverOnce(scenario, cut, 'a third restart');
-  if (third !== found) throw new Violation(`a third restart changes what is there: ${found} to ${third}`);
-  if (scenario.isProcess !== true && hashImage(captureImage(cut)) !== before)
+  const contents = recoverOnce(scenario, fs, 'a restart');
+  const crashedFs = fs.crash(new Random(0), 'worst');
+  const secondContents = recoverOnce(scenario, crashedFs, 'a second restart, after a power cut,');
+  if (secondContents !== contents)
+    throw new Violation(`a power cut after a restart changes the contents: ${contents} to ${secondContents}`);
+  const hashBefore = hashImage(captureImage(crashedFs));
+  const thirdContents = recoverOnce(scenario, crashedFs, 'a third restart');
+  if (thirdContents !== contents)
+    throw new Violation(`a third restart changes the contents: ${contents} to ${thirdContents}`);
+  if (scenario.isProcess !== true && hashImage(captureImage(crashedFs)) !== hashBefore)
     throw new Violation('a third restart changes files');
-  return found;
+  return contents;
 }
 
 /** Runs one recovery, which must succeed and close all of its files. */
-function recoverOnce(scenario: Scenario, fs: CrashFileSystem, what: string): string {
+function recoverOnce(scenario: Scenario, fs: CrashFileSystem, description: string): string {
   limitCalls(fs);
-  const openBefore = fs.openFileCount;
+  const openFilesBefore = fs.openFileCount;
   try {
-    const found = scenario.recover(fs);
-    const left = fs.openFileCount - openBefore;
-    if (left > 0) throw new Violation(`${what} leaves ${left} files open`);
-    return found;
+    const contents = scenario.recover(fs);
+    const leakedFiles = fs.openFileCount - openFilesBefore;
+    if (leakedFiles > 0) throw new Violation(`${description} leaves ${leakedFiles} files open`);
+    return contents;
   } catch (error) {
     if (error instanceof Violation) throw error;
-    throw new Violation(`${what} fails: ${formatError(error)}`, { cause: error });
+    throw new Violation(`${description} fails: ${formatError(error)}`, { cause: error });
   } finally {
     fs.intercept = undefined;
   }

@@ -5,7 +5,7 @@ import { Random } from '../../src/lib/random.ts';
 import type { Checkpoint, CheckpointStore } from '../../src/storage/checkpoint.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 
-const ALL = { start: '', end: undefined };
+const ALL_KEYS = { start: '', end: undefined };
 
 function describeVersion({ key, revision, sub, created, version, lease, value }: Version): string {
   return `${key}@${revision}.${sub}/${created}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
@@ -13,10 +13,10 @@ function describeVersion({ key, revision, sub, created, version, lease, value }:
 
 /** Formats the results of all reads at or above `horizon`. */
 export function formatReads(engine: VersionEngine, horizon: number): string {
-  const keyValues = Array.from(engine.scan(ALL, Math.max(horizon, 0)), describeVersion);
-  const changes = Array.from(engine.changes(ALL, horizon, Number.MAX_SAFE_INTEGER), describeVersion);
-  const now = Array.from(engine.scan(ALL, Number.MAX_SAFE_INTEGER), describeVersion);
-  return [...keyValues, '|', ...changes, '|', ...now].join(' ');
+  const keyValues = Array.from(engine.scan(ALL_KEYS, Math.max(horizon, 0)), describeVersion);
+  const changes = Array.from(engine.changes(ALL_KEYS, horizon, Number.MAX_SAFE_INTEGER), describeVersion);
+  const currentKeyValues = Array.from(engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER), describeVersion);
+  return [...keyValues, '|', ...changes, '|', ...currentKeyValues].join(' ');
 }
 
 /** Formats the contents of a store whose newest checkpoint is `newest`. The checkpoint's first state line holds the horizon. */
@@ -31,17 +31,17 @@ export function formatContents(
 /** Writes one round of random versions, whose revisions are above those of all earlier rounds. */
 export function writeRound(engine: VersionEngine, round: number, count = 12): void {
   const random = new Random(`round ${round}`);
-  const alive = new Map<string, { readonly created: number; readonly version: number }>();
+  const liveKeys = new Map<string, { readonly created: number; readonly version: number }>();
   for (let i = 1; i <= count; i++) {
     const revision = round * 1000 + i;
     const key = `k${random.int(0, 8)}`;
     if (random.chance(0.2)) {
-      alive.delete(key);
+      liveKeys.delete(key);
       engine.put({ key, revision, sub: 0, created: 0, version: 0, lease: 0n, value: '' });
       continue;
     }
-    const { created, version } = alive.get(key) ?? { created: revision, version: 0 };
-    alive.set(key, { created, version: version + 1 });
+    const { created, version } = liveKeys.get(key) ?? { created: revision, version: 0 };
+    liveKeys.set(key, { created, version: version + 1 });
     const value = 'v'.repeat(random.int(0, 40));
     engine.put({ key, revision, sub: 0, created, version: version + 1, lease: 0n, value });
   }
