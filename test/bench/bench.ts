@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Cluster, connect } from '../../src/index.ts';
 import { Etcd, readEtcdVersion } from './etcd.ts';
-import { KEY_BYTES, type Measurement, VALUE_BYTES, type WriteOne, measure } from './measure.ts';
+import { KEY_BYTES, type Measurement, VALUE_BYTES, type WriteFunction, measure } from './measure.ts';
 
 const HELP = `Usage: npm run bench -- [options]
 
@@ -21,7 +21,7 @@ Measures durable writes through the JS client on three nodes.
                   code, and is three times as slow at first
   --in-flight L   comma-separated writes in flight (default 1,64,256,1024)
   --data DIR      where the logs go (default: the system's temporary directory)
-  --soak SECONDS  instead: full load for so long, with the process's memory every ten seconds
+  --soak SECONDS  instead, run full load for this long, and print the memory use every ten seconds
   --json          one JSON object instead of text
 
 Examples:
@@ -71,7 +71,7 @@ function findMedian(runs: readonly Measurement[]): Measurement {
   return median;
 }
 
-async function compare(directory: string): Promise<void> {
+async function compareSystems(directory: string): Promise<void> {
   const seconds = Number(values.seconds);
   const rounds = Number(values.rounds);
   const warmUpSeconds = Number(values.warm);
@@ -96,7 +96,7 @@ async function compare(directory: string): Promise<void> {
   await cluster.leader();
   const client = cluster.client();
   const etcd = version === undefined ? undefined : await Etcd.start(directory);
-  const systems = new Map<string, WriteOne>([['oxide-kv', (key, value) => client.set(key, value)]]);
+  const systems = new Map<string, WriteFunction>([['oxide-kv', (key, value) => client.set(key, value)]]);
   const etcdClient = etcd && (await connect(`etcd://127.0.0.1:${etcd.port}`));
   if (etcdClient !== undefined) systems.set('etcd', (key, value) => etcdClient.set(key, value));
   for (const write of systems.values()) await measure(write, { inFlight: 256, seconds: warmUpSeconds });
@@ -108,7 +108,7 @@ async function compare(directory: string): Promise<void> {
         runs.get(system)?.push(await measure(write, { inFlight, seconds }));
     }
     for (const [system, measured] of runs) rows.push({ system, inFlight, measured: findMedian(measured) });
-    report(rows.filter((row) => row.inFlight === inFlight));
+    printRows(rows.filter((row) => row.inFlight === inFlight));
   }
   await client.close();
   await cluster.stop();
@@ -120,10 +120,10 @@ async function compare(directory: string): Promise<void> {
     );
 }
 
-function report(rows: readonly Row[]): void {
+function printRows(rows: readonly Row[]): void {
   const oxideResult = rows.find((row) => row.system === 'oxide-kv')?.measured;
   for (const { system, inFlight, measured } of rows) {
-    const numbers = [
+    const cells = [
       `${inFlight} in flight`.padEnd(16),
       system.padEnd(10),
       `${Math.round(measured.writesPerSecond)}/s`.padStart(10),
@@ -135,11 +135,11 @@ function report(rows: readonly Row[]): void {
       oxideResult === undefined || system === 'oxide-kv'
         ? ''
         : `   oxide-kv: ${(oxideResult.writesPerSecond / measured.writesPerSecond).toFixed(2)} × its writes/s, ${(oxideResult.p50Ms / measured.p50Ms).toFixed(2)} × its p50`;
-    print(numbers.join(' ') + ratio);
+    print(cells.join(' ') + ratio);
   }
 }
 
-async function soak(directory: string, seconds: number): Promise<void> {
+async function runSoakTest(directory: string, seconds: number): Promise<void> {
   print(`machine   ${JSON.stringify(describeMachine())}`);
   print(`soak      256 writes in flight for ${seconds} s, 10000 keys; resident memory of the whole process`);
   const cluster = await Cluster.start({ nodes: 3, dataDir: join(directory, 'soak') });
@@ -148,17 +148,17 @@ async function soak(directory: string, seconds: number): Promise<void> {
   const client = cluster.client();
   const samples: number[] = [];
   const load = measure((key, value) => client.set(key, value), { inFlight: 256, seconds });
-  for (let elapsed = 10; elapsed <= seconds; elapsed += 10) {
+  for (let elapsedSeconds = 10; elapsedSeconds <= seconds; elapsedSeconds += 10) {
     await sleep(10_000);
     const mebibytes = process.memoryUsage().rss / 2 ** 20;
     samples.push(mebibytes);
-    print(`${String(elapsed).padStart(5)} s  ${mebibytes.toFixed(0)} MiB`);
+    print(`${String(elapsedSeconds).padStart(5)} s  ${mebibytes.toFixed(0)} MiB`);
   }
   const measured = await load;
-  const half = samples.slice(Math.floor(samples.length / 2));
-  const growth = ((half.at(-1) ?? 0) - (half[0] ?? 0)).toFixed(0);
+  const secondHalf = samples.slice(Math.floor(samples.length / 2));
+  const growthMiB = ((secondHalf.at(-1) ?? 0) - (secondHalf[0] ?? 0)).toFixed(0);
   print(
-    `${measured.count} writes, ${Math.round(measured.writesPerSecond)}/s; memory grew ${growth} MiB over the second half`,
+    `${measured.count} writes, ${Math.round(measured.writesPerSecond)}/s; memory grew ${growthMiB} MiB over the second half`,
   );
   print(`leader n${leader.id} in term ${term} at the start, term ${cluster.view().term} at the end`);
   await cluster.stop();
@@ -170,8 +170,8 @@ if (values.help) process.stdout.write(HELP);
 else {
   const directory = mkdtempSync(join(values.data ?? tmpdir(), 'oxide-kv-bench-'));
   try {
-    if (values.soak === undefined) await compare(directory);
-    else await soak(directory, Number(values.soak));
+    if (values.soak === undefined) await compareSystems(directory);
+    else await runSoakTest(directory, Number(values.soak));
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

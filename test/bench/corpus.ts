@@ -11,20 +11,20 @@ import { chooseProfiles } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- corpus [options]
 
-Keeps test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
+Maintains test/sim/fuzz/corpus.jsonl, the seeds that the tests replay.
 
-  --find              for everything that can be broken and is not caught (any more): the first seed that catches it
-  --rare PROFILE      add the seeds of --seeds that reach the paths that fewest of them reach
+  --find              for each mutant that no entry catches, add the first seed that catches it
+  --rare PROFILE      add the seeds of --seeds that reach the rarest code paths
   --seeds LIST        with --rare (default 1..400); with --add: the seeds to add
   --add PROFILE       add these seeds as they are
-  --broken NAME       with --add: with this broken
-  --showed TEXT       with --add: what they once showed
+  --broken NAME       with --add: the mutant to run them with
+  --showed TEXT       with --add: the bug that they revealed
 `;
 
 const FILE = join('test', 'sim', 'fuzz', 'corpus.jsonl');
 const SEEDS_MAX = 1000;
 /** The maximum number of rare paths that are kept for one profile. */
-const RARE_MAX = 8;
+const RARE_PATHS_MAX = 8;
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const { values } = parseArgs({
@@ -44,10 +44,10 @@ function readCorpus(): readonly CorpusEntry[] {
 }
 
 function addEntry(entry: CorpusEntry): void {
-  const [valid] = parseCorpus(formatCorpusEntry(entry));
-  if (valid === undefined) return;
-  appendFileSync(FILE, `${formatCorpusEntry(valid)}\n`);
-  print(formatCorpusEntry(valid));
+  const [validEntry] = parseCorpus(formatCorpusEntry(entry));
+  if (validEntry === undefined) return;
+  appendFileSync(FILE, `${formatCorpusEntry(validEntry)}\n`);
+  print(formatCorpusEntry(validEntry));
 }
 
 /** Finds the first seed that catches a mutant, in the profile that catches it soonest. Returns undefined if no seed does. */
@@ -67,12 +67,12 @@ function isStale({ profile, seed, broken }: CorpusEntry): boolean {
 
 /** Keeps the entries that still catch their mutant, and finds a new entry for every other mutant. */
 function replaceStaleEntries(): void {
-  const kept = readCorpus().filter((entry) => !isStale(entry));
-  writeFileSync(FILE, kept.map((entry) => `${formatCorpusEntry(entry)}\n`).join(''));
+  const keptEntries = readCorpus().filter((entry) => !isStale(entry));
+  writeFileSync(FILE, keptEntries.map((entry) => `${formatCorpusEntry(entry)}\n`).join(''));
   for (const { name } of MUTANTS) {
-    if (kept.some((entry) => entry.broken === name)) continue;
-    const found = findCatchingSeed(name);
-    if (found !== undefined) addEntry(found);
+    if (keptEntries.some((entry) => entry.broken === name)) continue;
+    const newEntry = findCatchingSeed(name);
+    if (newEntry !== undefined) addEntry(newEntry);
     else {
       print(`${name}: nothing found`);
       process.exitCode = 1;
@@ -90,13 +90,14 @@ function addRarePaths(profile: ProfileName, seeds: readonly number[]): void {
   for (const seed of seeds)
     for (const path of simulate(profile, { seed }).report.paths)
       seedsByPath.set(path, [...(seedsByPath.get(path) ?? []), seed]);
-  const rarest = [...seedsByPath].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_MAX);
-  const bySeed = new Map<number, string[]>();
-  for (const [path, [seed = 0]] of rarest) bySeed.set(seed, [...(bySeed.get(seed) ?? []), path]);
-  for (const [seed, paths] of bySeed) addEntry({ profile, seed, showed: paths.join('; ') });
+  const rarestPaths = [...seedsByPath].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_PATHS_MAX);
+  const pathsBySeed = new Map<number, string[]>();
+  for (const [path, [seed = 0]] of rarestPaths)
+    pathsBySeed.set(seed, [...(pathsBySeed.get(seed) ?? []), path]);
+  for (const [seed, paths] of pathsBySeed) addEntry({ profile, seed, showed: paths.join('; ') });
 }
 
-/** The name of a profile is validated when an entry is read back. */
+/** Validates the name of a profile by parsing a corpus entry that contains it. */
 function parseProfile(name: string): ProfileName {
   const [entry] = parseCorpus(JSON.stringify({ profile: name, seed: 0, showed: '' }));
   return entry?.profile ?? 'core';
@@ -107,7 +108,7 @@ else if (values.rare !== undefined)
   addRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
 else if (values.add !== undefined) {
   const profile = parseProfile(values.add);
-  const broken = values.broken === undefined ? {} : { broken: values.broken };
+  const mutantField = values.broken === undefined ? {} : { broken: values.broken };
   for (const seed of parseSeedList(values.seeds ?? ''))
-    addEntry({ profile, seed, ...broken, showed: values.showed });
+    addEntry({ profile, seed, ...mutantField, showed: values.showed });
 } else print(HELP);

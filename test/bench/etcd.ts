@@ -4,8 +4,8 @@ import { Agent, request } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-const CLIENT_PORT = 23_790;
-const PEER_PORT = 23_890;
+const CLIENT_PORT_BASE = 23_790;
+const PEER_PORT_BASE = 23_890;
 const START_TRIES = 100;
 
 /** Returns the version of the etcd on the PATH, or undefined if there is none. */
@@ -17,13 +17,13 @@ export function readEtcdVersion(): string | undefined {
 export class Etcd {
   readonly #processes: readonly ChildProcess[];
   readonly #agent: Agent = new Agent({ keepAlive: true, maxSockets: 1024 });
-  #leaderPort = CLIENT_PORT;
+  #leaderPort = CLIENT_PORT_BASE;
 
   private constructor(directory: string) {
-    const cluster = [1, 2, 3].map((id) => `n${id}=http://127.0.0.1:${PEER_PORT + id}`).join(',');
+    const cluster = [1, 2, 3].map((id) => `n${id}=http://127.0.0.1:${PEER_PORT_BASE + id}`).join(',');
     this.#processes = [1, 2, 3].map((id) => {
-      const client = `http://127.0.0.1:${CLIENT_PORT + id}`;
-      const peer = `http://127.0.0.1:${PEER_PORT + id}`;
+      const clientUrl = `http://127.0.0.1:${CLIENT_PORT_BASE + id}`;
+      const peerUrl = `http://127.0.0.1:${PEER_PORT_BASE + id}`;
       return spawn(
         'etcd',
         [
@@ -36,13 +36,13 @@ export class Etcd {
           '--log-level',
           'error',
           '--listen-client-urls',
-          client,
+          clientUrl,
           '--advertise-client-urls',
-          client,
+          clientUrl,
           '--listen-peer-urls',
-          peer,
+          peerUrl,
           '--initial-advertise-peer-urls',
-          peer,
+          peerUrl,
           '--initial-cluster',
           cluster,
           '--initial-cluster-state',
@@ -86,7 +86,9 @@ export class Etcd {
   async #findLeader(): Promise<boolean> {
     for (const id of [1, 2, 3]) {
       try {
-        const status: unknown = JSON.parse(await this.#post(CLIENT_PORT + id, '/v3/maintenance/status', {}));
+        const status: unknown = JSON.parse(
+          await this.#post(CLIENT_PORT_BASE + id, '/v3/maintenance/status', {}),
+        );
         if (typeof status !== 'object' || status === null || !('leader' in status) || !('header' in status))
           continue;
         const { leader, header } = status;
@@ -97,7 +99,7 @@ export class Etcd {
           header.member_id !== leader
         )
           continue;
-        this.#leaderPort = CLIENT_PORT + id;
+        this.#leaderPort = CLIENT_PORT_BASE + id;
         return true;
       } catch {
         // The node is not up yet, so the loop tries again.

@@ -14,7 +14,7 @@ const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [options]
 Measures "oxide-kv lab" on the nodes in test/demo/lab. All three parts together take about a quarter of an hour.
 Exit code 1 when a line begins with WRONG.
 
-  bugs            each is found, or noted, with every seed, in a median of at most 5 s of processor time
+  bugs            each is found (or, if it is only a deviation, reported) with every seed, in a median of at most 5 s of processor time
   solutions       each passes every run
   mutants         each mutant of the reference solution fails, unless test/demo/lab/survivors.ts explains it
 
@@ -43,27 +43,27 @@ const isChosen = ({ name }: Fixture): boolean => new RegExp(values.only).test(na
 const findMedian = (numbers: readonly number[]): number =>
   numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 
-function printRow(isRight: boolean, ...cells: readonly string[]): void {
-  process.stdout.write(`${isRight ? 'ok   ' : 'WRONG'} ${cells.join(' | ')}\n`);
-  if (!isRight) process.exitCode = 1;
+function printRow(isAsExpected: boolean, ...cells: readonly string[]): void {
+  process.stdout.write(`${isAsExpected ? 'ok   ' : 'WRONG'} ${cells.join(' | ')}\n`);
+  if (!isAsExpected) process.exitCode = 1;
 }
 
-async function measureBug(fixture: Fixture, isRight: (result: LabResult) => boolean): Promise<void> {
+async function measureBug(fixture: Fixture, isAsExpected: (result: LabResult) => boolean): Promise<void> {
   const results: LabResult[] = [];
   const cpuTimesMs: number[] = [];
   for (let seed = 1; seed <= Number(values.seeds); seed++) {
-    const before = process.cpuUsage();
+    const cpuAtStart = process.cpuUsage();
     results.push(await checkFixture(fixture, seed));
-    const { user, system } = process.cpuUsage(before);
+    const { user, system } = process.cpuUsage(cpuAtStart);
     cpuTimesMs.push((user + system) / 1000);
   }
   const stepCounts = results.map(({ outcome }) =>
     outcome.kind === 'failed' ? outcome.failure.steps.length : 0,
   );
   printRow(
-    results.every(isRight) && findMedian(cpuTimesMs) <= MEDIAN_CPU_MAX_MS,
+    results.every(isAsExpected) && findMedian(cpuTimesMs) <= MEDIAN_CPU_MAX_MS,
     fixture.name,
-    `${results.filter(isRight).length} of ${results.length}`,
+    `${results.filter(isAsExpected).length} of ${results.length}`,
     `${(findMedian(cpuTimesMs) / 1000).toFixed(1)} s`,
     `${findMedian(stepCounts)} steps`,
     [...new Set(results.map(summarize))].join(', '),
@@ -101,8 +101,8 @@ async function measureMutants(): Promise<void> {
     const verdict = SURVIVORS.find(({ mutants }) => mutants.includes(mutant.name))?.verdict;
     // A mutant listed in `SURVIVORS` is a correct solution. If it fails, either the lab has raised a false alarm or the entry is
     // wrong.
-    const isRight = (result.outcome.kind === 'passed') === (verdict !== undefined);
-    printRow(isRight, mutant.name, summarize(result), verdict ?? 'must fail');
+    const isAsExpected = (result.outcome.kind === 'passed') === (verdict !== undefined);
+    printRow(isAsExpected, mutant.name, summarize(result), verdict ?? 'must fail');
   }
 }
 

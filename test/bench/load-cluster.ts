@@ -8,7 +8,7 @@ import type { ClusterHandle, ClusterOptions } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
-import { boundMiB, measureDirectoryBytes } from './load-engine.ts';
+import { computeBoundMiB, measureDirectoryBytes } from './load-engine.ts';
 import { LoadKeys } from './load-keys.ts';
 import { type ResidentReport, ResidentMemorySampler } from './resident.ts';
 
@@ -43,8 +43,9 @@ export interface ClusterLoadResult extends ResidentReport {
 export interface RestartResult extends ResidentReport {
   readonly dataMiB: number;
   readonly putsPerSecond: number;
-  /** The times from the start of a follower's thread until it runs, and until it has applied all committed entries. */
+  /** The time from the start of a follower's thread until it runs. */
   readonly nodeRunsMs: number;
+  /** The time from the start of a follower's thread until it has applied all committed entries. */
   readonly nodeCurrentMs: number;
   /** The time that a follower, which missed a second round of puts, needs to apply what was committed when it started. */
   readonly catchUpSeconds: number;
@@ -69,14 +70,17 @@ const NODES = 3;
 const THREAD_MIB = 120;
 const POLL_MS = 20;
 const CATCH_UP_MS_MAX = 600_000;
-/** How long the rate before the catch-up is measured, and how long the writers warm up first. */
-const BEFORE_MS = 30_000;
+/** How long the rate before the catch-up is measured. */
+const MEASURE_BEFORE_MS = 30_000;
 const WARM_UP_MS = 2_000;
-/** The later rate is measured for as long as the catch-up took, up to this limit, so that compactions affect both rates alike. */
-const AFTER_MS_MAX = 180_000;
+/**
+ * The rate after the catch-up is measured for as long as the catch-up took, up to this limit, so that compactions affect both
+ * rates alike.
+ */
+const MEASURE_AFTER_MS_MAX = 180_000;
 
 /** Writers make up for late puts, but only for this much backlog. */
-const BURST_MS = 1000;
+const BACKLOG_MS_MAX = 1000;
 
 /**
  * Puts keys in a closed loop. Each of the `inFlight` writers sends its next put when the previous one has a response. If a rate
@@ -86,10 +90,10 @@ class Writers {
   readonly #client: ClusterClient;
   readonly #keys: LoadKeys;
   readonly #inFlight: number;
-  #next = 0;
-  #done = 0;
-  #end = 0;
-  #perSecond = Infinity;
+  #nextIndex = 0;
+  #acknowledgedCount = 0;
+  #endIndex = 0;
+  #putsPerSecondMax = Infinity;
   /** The time at which the next put is due. */
   #nextPutMs = 0;
 
@@ -99,47 +103,46 @@ class Writers {
     this.#inFlight = inFlight;
   }
 
-  /** The number of acknowledged puts. */
-  get done(): number {
-    return this.#done;
+  get acknowledgedCount(): number {
+    return this.#acknowledgedCount;
   }
 
   /** Continues until `end` keys have been written in total. After the last key, it begins again with the first. */
-  async until(end: number): Promise<void> {
-    this.#end = end;
+  async writeUntil(end: number): Promise<void> {
+    this.#endIndex = end;
     await Promise.all(Array.from({ length: this.#inFlight }, () => this.#write()));
   }
 
   /** Limits the rate to `perSecond` puts from now on. */
-  offer(perSecond: number): void {
-    this.#perSecond = perSecond;
+  limitRate(perSecond: number): void {
+    this.#putsPerSecondMax = perSecond;
     this.#nextPutMs = performance.now();
   }
 
-  /** Ends {@link until} once the puts in flight have completed. */
+  /** Ends {@link writeUntil} once the puts in flight have completed. */
   stop(): void {
-    this.#end = 0;
+    this.#endIndex = 0;
   }
 
   async #write(): Promise<void> {
-    while (this.#next < this.#end) {
-      const i = this.#next++ % this.#keys.count;
-      if (this.#perSecond < Infinity) await this.#waitUntilDue();
+    while (this.#nextIndex < this.#endIndex) {
+      const i = this.#nextIndex++ % this.#keys.count;
+      if (this.#putsPerSecondMax < Infinity) await this.#waitUntilDue();
       await this.#client.set(this.#keys.key(i), this.#keys.value(i));
-      this.#done += 1;
+      this.#acknowledgedCount += 1;
     }
   }
 
   async #waitUntilDue(): Promise<void> {
     const nowMs = performance.now();
-    this.#nextPutMs = Math.max(this.#nextPutMs, nowMs - BURST_MS) + 1000 / this.#perSecond;
+    this.#nextPutMs = Math.max(this.#nextPutMs, nowMs - BACKLOG_MS_MAX) + 1000 / this.#putsPerSecondMax;
     if (this.#nextPutMs > nowMs) await sleep(this.#nextPutMs - nowMs);
   }
 }
 
 /** Returns the memory limit for a process with three nodes that hold this much data. */
 export function computeClusterBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
-  return NODES * (THREAD_MIB + boundMiB(engine, dataBytes, keys));
+  return NODES * (THREAD_MIB + computeBoundMiB(engine, dataBytes, keys));
 }
 
 /** Puts all keys, stops the cluster, and starts it again. `log` gets a line every ten seconds. */
@@ -149,31 +152,33 @@ export async function loadCluster(
 ): Promise<ClusterLoadResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
   const settings = createSettings(options);
-  const watch = new ResidentMemorySampler(log);
+  const sampler = new ResidentMemorySampler(log);
   const { cluster, client } = await startCluster(settings);
   const { term } = cluster.view();
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
-  watch.start(() => `${writers.done} keys, ${computeRate(writers.done, startedMs)}/s`);
-  await writers.until(keys.count);
-  const putsPerSecond = computeRate(writers.done, startedMs);
+  sampler.start(
+    () => `${writers.acknowledgedCount} keys, ${computeRate(writers.acknowledgedCount, startedMs)}/s`,
+  );
+  await writers.writeUntil(keys.count);
+  const putsPerSecond = computeRate(writers.acknowledgedCount, startedMs);
   const elections = cluster.view().term - term;
   await client.close();
   await cluster.stop();
   const diskMiB = Math.round(measureDirectoryBytes(settings.dataDir) / 2 ** 20);
   const restartedMs = performance.now();
   const restarted = await startCluster(settings);
-  const found = await restarted.client.get(keys.key(keys.count - 1));
+  const lastValue = await restarted.client.get(keys.key(keys.count - 1));
   const restartMs = Math.round(performance.now() - restartedMs);
-  watch.sample(() => 'serving again');
-  watch.stop();
-  const isRight = found !== undefined && Buffer.compare(found, keys.value(keys.count - 1)) === 0;
+  sampler.sample(() => 'serving again');
+  sampler.stop();
+  const isCorrect = lastValue !== undefined && Buffer.compare(lastValue, keys.value(keys.count - 1)) === 0;
   await restarted.client.close();
   await restarted.cluster.stop();
-  if (!isRight) throw new Error('The last key is not what was put');
+  if (!isCorrect) throw new Error('The last key does not have the value that was put');
   return {
     putsPerSecond,
-    ...watch.report,
+    ...sampler.report,
     boundMiB: computeClusterBoundMiB(options.engine, keys.count * keys.entryBytes, keys.count),
     elections,
     diskMiB,
@@ -190,12 +195,14 @@ export async function timeRestarts(
   const keys = new LoadKeys(options.keys, options.valueBytes);
   const settings = createSettings(options);
   const { cluster, client, listEvents } = await startCluster(settings);
-  const watch = new ResidentMemorySampler(log);
+  const sampler = new ResidentMemorySampler(log);
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
-  watch.start(() => `${writers.done} keys, ${computeRate(writers.done, startedMs)}/s`);
-  await writers.until(keys.count);
-  const putsPerSecond = computeRate(writers.done, startedMs);
+  sampler.start(
+    () => `${writers.acknowledgedCount} keys, ${computeRate(writers.acknowledgedCount, startedMs)}/s`,
+  );
+  await writers.writeUntil(keys.count);
+  const putsPerSecond = computeRate(writers.acknowledgedCount, startedMs);
   const leader = await cluster.leader();
   const follower = (leader.id % NODES) + 1;
   const { term } = cluster.view();
@@ -209,39 +216,39 @@ export async function timeRestarts(
   await waitUntilApplied(cluster, follower, target);
   const nodeCurrentMs = Math.round(performance.now() - restartedMs);
 
-  log('one node misses as much again');
+  log('one node is down during a second round of puts');
   await cluster.node(follower).crash();
-  await writers.until(2 * keys.count);
-  if (options.offered > 0) writers.offer(options.offered);
-  const load = writers.until(Infinity);
+  await writers.writeUntil(2 * keys.count);
+  if (options.offered > 0) writers.limitRate(options.offered);
+  const load = writers.writeUntil(Infinity);
   await sleep(WARM_UP_MS);
-  const putsPerSecondBefore = await measureRate(writers, () => sleep(BEFORE_MS));
-  log('it comes back');
+  const putsPerSecondBefore = await measureRate(writers, () => sleep(MEASURE_BEFORE_MS));
+  log('the node restarts');
   const stopLogging = cluster.onEvent(({ kind, node, text }) => {
     if (kind === 'snapshot' && text.includes('sends')) log(`n${node} ${text}`);
   });
-  const backMs = performance.now();
+  const catchUpStartMs = performance.now();
   const putsPerSecondDuring = await measureRate(writers, async () => {
     const targetIndex = getCommitIndex(cluster);
     await cluster.node(follower).restart();
     await waitUntilApplied(cluster, follower, targetIndex);
   });
-  const catchUpMs = performance.now() - backMs;
+  const catchUpMs = performance.now() - catchUpStartMs;
   stopLogging();
-  log('it is current');
+  log('the node has caught up');
   await sleep(WARM_UP_MS);
-  const afterMs = Math.min(catchUpMs, AFTER_MS_MAX);
+  const afterMs = Math.min(catchUpMs, MEASURE_AFTER_MS_MAX);
   const putsPerSecondAfter = await measureRate(writers, () => sleep(afterMs));
   writers.stop();
   await load;
-  watch.stop();
+  sampler.stop();
   const elections = cluster.view().term - term;
   await client.close();
   await cluster.stop();
   return {
     dataMiB: Math.round((keys.count * keys.entryBytes) / 2 ** 20),
     putsPerSecond,
-    ...watch.report,
+    ...sampler.report,
     nodeRunsMs,
     nodeCurrentMs,
     catchUpSeconds: Number((catchUpMs / 1000).toFixed(1)),
@@ -278,15 +285,15 @@ async function startCluster(options: ClusterOptions): Promise<StartedCluster> {
   return { cluster, client, listEvents };
 }
 
-function computeRate(done: number, startedMs: number): number {
-  return Math.round((done / (performance.now() - startedMs)) * 1000);
+function computeRate(putCount: number, startedMs: number): number {
+  return Math.round((putCount / (performance.now() - startedMs)) * 1000);
 }
 
 async function measureRate(writers: Writers, run: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
-  const { done } = writers;
+  const { acknowledgedCount } = writers;
   await run();
-  return computeRate(writers.done - done, startedMs);
+  return computeRate(writers.acknowledgedCount - acknowledgedCount, startedMs);
 }
 
 function getCommitIndex(cluster: ClusterHandle): number {
@@ -296,7 +303,7 @@ function getCommitIndex(cluster: ClusterHandle): number {
 async function waitUntilApplied(cluster: ClusterHandle, id: number, index: number): Promise<void> {
   const endMs = performance.now() + CATCH_UP_MS_MAX;
   for (;;) {
-    const node = cluster.view().nodes.find((one) => one.id === id);
+    const node = cluster.view().nodes.find((each) => each.id === id);
     if (node?.state === 'running' && (node.status?.raft.applied ?? 0) >= index) return;
     if (performance.now() > endMs) throw new Error(`n${id} has not caught up`);
     await sleep(POLL_MS);

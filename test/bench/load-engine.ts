@@ -42,17 +42,17 @@ const OPEN_TABLE_MIB = 0.5;
 const MEMORY_OVERHEAD_BYTES = 400;
 
 /** Returns the memory limit for a process with one engine that holds this much data. */
-export function boundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
-  const data = dataBytes / 2 ** 20;
+export function computeBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
+  const dataMiB = dataBytes / 2 ** 20;
   if (engine === 'memory') {
     // The live data count twice, because the garbage collector lets the heap grow before it runs.
-    return Math.round(PROCESS_MIB + 2 * (data + (keys * MEMORY_OVERHEAD_BYTES) / 2 ** 20));
+    return Math.round(PROCESS_MIB + 2 * (dataMiB + (keys * MEMORY_OVERHEAD_BYTES) / 2 ** 20));
   }
   const { memtableBytesMax, cacheBytesMax, openTablesMax, tableBytesMax } = DEFAULT_LSM_OPTIONS;
   const tables = Math.min(openTablesMax, Math.ceil((2 * dataBytes) / tableBytesMax));
   // A memtable can grow to twice its size while the previous one is being flushed.
-  const memtables = (3 * memtableBytesMax) / 2 ** 20;
-  return Math.round(PROCESS_MIB + memtables + cacheBytesMax / 2 ** 20 + tables * OPEN_TABLE_MIB);
+  const memtablesMiB = (3 * memtableBytesMax) / 2 ** 20;
+  return Math.round(PROCESS_MIB + memtablesMiB + cacheBytesMax / 2 ** 20 + tables * OPEN_TABLE_MIB);
 }
 
 /** Puts all keys, makes them durable, and opens the directory again. `log` gets a line every ten seconds. */
@@ -61,38 +61,38 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
   const keys = new LoadKeys(options.keys, valueBytes);
   mkdirSync(directory, { recursive: true });
   const store = openStore(engine, directory);
-  const watch = new ResidentMemorySampler(log);
-  const cpu = process.cpuUsage();
+  const sampler = new ResidentMemorySampler(log);
+  const cpuAtStart = process.cpuUsage();
   const startedMs = performance.now();
-  const checkpoints = new Checkpoints(store);
+  const checkpointer = new Checkpointer(store);
   for (let from = 0; from < keys.count; from += BATCH_KEYS) {
     const to = Math.min(keys.count, from + BATCH_KEYS);
     for (let i = from; i < to; i++) putOne(store, keys, i);
-    checkpoints.advance(to);
+    checkpointer.advance(to);
     store.engine.doBackgroundWork();
-    watch.sample(() => `${to} keys, ${Math.round((to / (performance.now() - startedMs)) * 1000)}/s`);
+    sampler.sample(() => `${to} keys, ${Math.round((to / (performance.now() - startedMs)) * 1000)}/s`);
   }
-  checkpoints.finish(keys.count);
+  checkpointer.finish(keys.count);
   const seconds = (performance.now() - startedMs) / 1000;
-  const { user, system } = process.cpuUsage(cpu);
-  while (store.engine.doBackgroundWork()) watch.sample(() => 'compacting the rest');
+  const { user, system } = process.cpuUsage(cpuAtStart);
+  while (store.engine.doBackgroundWork()) sampler.sample(() => 'compacting the rest');
   const { stats } = store.engine;
   store.close();
   const openMs = measureOpenMs(engine, directory, keys);
-  watch.sample(() => 'open again');
+  sampler.sample(() => 'open again');
   return {
     putsPerSecond: Math.round(keys.count / seconds),
     putsPerCpuSecond: Math.round((keys.count / (user + system)) * 1e6),
-    ...watch.report,
-    boundMiB: boundMiB(engine, keys.count * keys.entryBytes, keys.count),
+    ...sampler.report,
+    boundMiB: computeBoundMiB(engine, keys.count * keys.entryBytes, keys.count),
     diskMiB: Math.round(measureDirectoryBytes(directory) / 2 ** 20),
     openMs,
     stats,
   };
 }
 
-/** Takes a checkpoint whenever the store wants one, in slices. */
-class Checkpoints {
+/** Writes a checkpoint, in slices, whenever one is due. */
+class Checkpointer {
   readonly #store: CheckpointStore;
   #writer: CheckpointWriter | undefined;
 
@@ -143,12 +143,12 @@ function putOne(store: CheckpointStore, keys: LoadKeys, i: number): void {
 function measureOpenMs(engine: EngineKind, directory: string, keys: LoadKeys): number {
   const startedMs = performance.now();
   const store = openStore(engine, directory);
-  const last = keys.count - 1;
-  const found = store.engine.get(keys.key(last).toString('latin1'), keys.count);
+  const lastIndex = keys.count - 1;
+  const version = store.engine.get(keys.key(lastIndex).toString('latin1'), keys.count);
   const openMs = Math.round(performance.now() - startedMs);
-  const isRight = found?.value === keys.value(last).toString('latin1');
+  const isCorrect = version?.value === keys.value(lastIndex).toString('latin1');
   store.close();
-  if (!isRight) throw new Error('The last key is not what was put');
+  if (!isCorrect) throw new Error('The last key does not have the value that was put');
   return openMs;
 }
 

@@ -11,16 +11,16 @@ export class LoadKeys {
   /** The size of a key together with its value. */
   readonly entryBytes: number;
   readonly #valueBytes: number;
-  readonly #values: Buffer;
+  readonly #valuePool: Buffer;
 
   constructor(count: number, valueBytes: number) {
-    if (count % STRIDE === 0) throw new Error(`Another number of keys, please: not a multiple of ${STRIDE}`);
+    if (count % STRIDE === 0) throw new Error(`The number of keys must not be a multiple of ${STRIDE}`);
     this.count = count;
     this.entryBytes = KEY_BYTES + valueBytes;
     this.#valueBytes = valueBytes;
     const random = new Random(1);
-    this.#values = Buffer.alloc(VALUE_POOL_BYTES + valueBytes);
-    for (let i = 0; i < this.#values.length; i++) this.#values[i] = random.int(0, 255);
+    this.#valuePool = Buffer.alloc(VALUE_POOL_BYTES + valueBytes);
+    for (let i = 0; i < this.#valuePool.length; i++) this.#valuePool[i] = random.int(0, 255);
   }
 
   /** Returns the `i`-th key to write. */
@@ -32,6 +32,6 @@ export class LoadKeys {
   /** Returns random bytes in a buffer of their own, like a value that arrives from a client. */
   value(i: number): Buffer {
     const start = (i * 997) % VALUE_POOL_BYTES;
-    return Buffer.from(this.#values.subarray(start, start + this.#valueBytes));
+    return Buffer.from(this.#valuePool.subarray(start, start + this.#valueBytes));
   }
 }

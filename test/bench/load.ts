@@ -7,22 +7,22 @@ import { loadCluster, timeRestarts } from './load-cluster.ts';
 import { loadEngine } from './load-engine.ts';
 import type { ResidentReport } from './resident.ts';
 
-const DESCRIPTION = `Puts many keys of 16 bytes, and tells how fast it went and how much memory the process had.
+const DESCRIPTION = `Puts many keys of 16 bytes, and reports the speed and the memory use of the process.
   --what engine   through an engine alone, which is then opened again
   --what cluster  through three nodes on threads, which are then all started again
-  --what restart  through three nodes; then one is restarted, and one that was down while as much again was written
+  --what restart  through three nodes; then one is restarted, and one that was down during a second round of puts
                   catches up under load
-Exit code 1 when the process had more memory than its bound.`;
+Exit code 1 when the process used more memory than its bound.`;
 
 const args = readArguments('load', DESCRIPTION, {
   what: { help: 'engine, cluster or restart', value: 'engine' },
-  keys: { help: 'how many', value: '1000000' },
+  keys: { help: 'number of keys', value: '1000000' },
   'value-bytes': { help: 'bytes of a value', value: '100' },
   engine: { help: 'lsm or memory', value: 'lsm' },
-  inflight: { help: 'puts under way at any time, through nodes', value: '1024' },
+  inflight: { help: 'puts in flight, for cluster and restart', value: '1024' },
   election: { help: 'election timeout of the nodes in milliseconds', value: '1000' },
   snapshot: { help: 'entries between two snapshots of a node', value: '100000' },
-  offered: { help: 'puts a second to be done while a follower catches up; 0: as many as go', value: '0' },
+  offered: { help: 'puts per second while a follower catches up; 0 means no limit', value: '0' },
   data: { help: 'where the files go', value: tmpdir() },
 });
 const settings = {

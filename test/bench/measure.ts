@@ -9,44 +9,44 @@ export interface Measurement {
   readonly cpuMicrosPerWrite: number;
 }
 
-const KEYS = 10_000;
+const KEY_COUNT = 10_000;
 export const KEY_BYTES = 16;
 export const VALUE_BYTES = 100;
 
 /** Writes one key, and resolves when the write is durable on a majority. */
-export type WriteOne = (key: Uint8Array, value: Uint8Array) => Promise<unknown>;
+export type WriteFunction = (key: Uint8Array, value: Uint8Array) => Promise<unknown>;
 
 /** Runs a closed loop, in which each of the `inFlight` writers sends its next write when the previous one has a response. */
 export async function measure(
-  write: WriteOne,
+  write: WriteFunction,
   options: { readonly inFlight: number; readonly seconds: number },
 ): Promise<Measurement> {
   const value = new Uint8Array(VALUE_BYTES).fill(118);
-  const keys = Array.from({ length: KEYS }, (_, i) =>
+  const keys = Array.from({ length: KEY_COUNT }, (_, i) =>
     new TextEncoder().encode(`key-${i}`.padEnd(KEY_BYTES, '.')),
   );
-  const latencies: number[] = [];
+  const latenciesMs: number[] = [];
   const startedMs = performance.now();
   const startedCpu = process.cpuUsage();
   const endMs = startedMs + options.seconds * 1000;
-  let next = 0;
-  const writer = async (): Promise<void> => {
+  let nextIndex = 0;
+  const runWriter = async (): Promise<void> => {
     while (performance.now() < endMs) {
-      const key = keys[next++ % KEYS] ?? value;
+      const key = keys[nextIndex++ % KEY_COUNT] ?? value;
       const sentMs = performance.now();
       await write(key, value);
-      latencies.push(performance.now() - sentMs);
+      latenciesMs.push(performance.now() - sentMs);
     }
   };
-  await Promise.all(Array.from({ length: options.inFlight }, writer));
+  await Promise.all(Array.from({ length: options.inFlight }, runWriter));
   const seconds = (performance.now() - startedMs) / 1000;
   const cpu = process.cpuUsage(startedCpu);
-  const sorted = Float64Array.from(latencies).toSorted();
+  const sorted = Float64Array.from(latenciesMs).toSorted();
   return {
-    writesPerSecond: latencies.length / seconds,
+    writesPerSecond: latenciesMs.length / seconds,
     p50Ms: sorted[Math.floor(sorted.length * 0.5)] ?? 0,
     p99Ms: sorted[Math.floor(sorted.length * 0.99)] ?? 0,
-    count: latencies.length,
-    cpuMicrosPerWrite: (cpu.user + cpu.system) / latencies.length,
+    count: latenciesMs.length,
+    cpuMicrosPerWrite: (cpu.user + cpu.system) / latenciesMs.length,
   };
 }

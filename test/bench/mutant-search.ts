@@ -1,6 +1,6 @@
 /**
- * Searches for mutants. It breaks a rule of Raft or a safety hook of a node, and runs simulated seeds until a check fails. If the
- * simulator missed a mutant, its passing runs would prove nothing.
+ * Checks that the simulator catches each mutant. A mutant breaks a rule of Raft or a safety hook of a node, and simulated seeds
+ * run until a check fails. If the simulator missed a mutant, its passing runs would prove nothing.
  */
 import { cpus } from 'node:os';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
@@ -95,13 +95,13 @@ export function searchMutants(
   );
   const caught: CaughtMutant[] = [];
   for (const name of names) {
-    const found = searchMutant(name, budgetSeconds);
-    if (found === undefined) {
+    const caughtMutant = searchMutant(name, budgetSeconds);
+    if (caughtMutant === undefined) {
       print(`${name.padEnd(33)} NOT CAUGHT`);
       continue;
     }
-    caught.push(found);
-    print(formatRow(found));
+    caught.push(caughtMutant);
+    print(formatRow(caughtMutant));
   }
   const sorted = caught.map(({ cpuSeconds }) => cpuSeconds).toSorted((a, b) => a - b);
   const medianCpuSeconds = sorted[Math.floor(sorted.length / 2)] ?? 0;
@@ -109,7 +109,7 @@ export function searchMutants(
   print(
     `${caught.length} of ${names.length} caught; median ${medianCpuSeconds.toFixed(2)} CPU-seconds, worst ${worstCpuSeconds.toFixed(2)}`,
   );
-  const missed = names.filter((name) => caught.every((found) => found.name !== name));
+  const missed = names.filter((name) => caught.every((mutant) => mutant.name !== name));
   return { machine, budgetSeconds, caught, missed, medianCpuSeconds, worstCpuSeconds };
 }
 

@@ -5,10 +5,10 @@ import { searchMutants } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- mutants [options]
 
-Breaks every rule of Raft and every duty of a node in turn, and runs simulated seeds until the checker notices.
-Exit code 1 when one got away.
+Breaks every rule of Raft and every safety hook of a node in turn, and runs simulated seeds until the checker notices.
+Exit code 1 if a mutant is not caught.
 
-  --only NAMES    only these, with commas between; see "oxide-kv sim --broken list"
+  --only NAMES    only these mutants, comma-separated; see "oxide-kv sim --broken list"
   --budget N      processor seconds for each profile that is tried (default 200)
   --json          print one JSON object instead of the table
 
@@ -25,8 +25,10 @@ const { values } = parseArgs({
     help: { type: 'boolean', short: 'h', default: false },
   },
 });
-const only = values.only?.split(',');
-const names = MUTANTS.map(({ name }) => name).filter((name) => only === undefined || only.includes(name));
+const selectedNames = values.only?.split(',');
+const names = MUTANTS.map(({ name }) => name).filter(
+  (name) => selectedNames === undefined || selectedNames.includes(name),
+);
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 if (values.help) print(HELP);
 else {

@@ -13,27 +13,27 @@ export interface ResidentReport {
  * Samples the resident size of the whole process, including all threads. Sample often, because peaks between samples are missed.
  */
 export class ResidentMemorySampler {
-  readonly #everyMs: number;
+  readonly #intervalMs: number;
   readonly #log: (line: string) => void;
   readonly #startedMs = performance.now();
   readonly #samples: number[] = [];
-  #max = 0;
-  #dueMs: number;
+  #peakMiB = 0;
+  #nextLogMs: number;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(log: (line: string) => void, everyMs = 10_000) {
+  constructor(log: (line: string) => void, intervalMs = 10_000) {
     this.#log = log;
-    this.#everyMs = everyMs;
-    this.#dueMs = this.#startedMs + everyMs;
+    this.#intervalMs = intervalMs;
+    this.#nextLogMs = this.#startedMs + intervalMs;
   }
 
-  /** Takes a sample, and prints a line if one is due. `describeProgress` describes the progress so far. */
+  /** Takes a sample, and logs a line if one is due. */
   sample(describeProgress: () => string): void {
     const mebibytes = Math.round(process.memoryUsage.rss() / MEBIBYTE);
-    this.#max = Math.max(this.#max, mebibytes);
+    this.#peakMiB = Math.max(this.#peakMiB, mebibytes);
     const nowMs = performance.now();
-    if (nowMs < this.#dueMs) return;
-    this.#dueMs += this.#everyMs * Math.ceil((nowMs - this.#dueMs) / this.#everyMs || 1);
+    if (nowMs < this.#nextLogMs) return;
+    this.#nextLogMs += this.#intervalMs * Math.ceil((nowMs - this.#nextLogMs) / this.#intervalMs || 1);
     this.#samples.push(mebibytes);
     const seconds = Math.round((nowMs - this.#startedMs) / 1000);
     this.#log(`${String(seconds).padStart(5)} s  ${describeProgress()}, ${mebibytes} MiB resident`);
@@ -49,6 +49,6 @@ export class ResidentMemorySampler {
   }
 
   get report(): ResidentReport {
-    return { residentMiBMax: this.#max, residentMiB: this.#samples };
+    return { residentMiBMax: this.#peakMiB, residentMiB: this.#samples };
   }
 }

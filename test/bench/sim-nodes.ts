@@ -40,22 +40,24 @@ async function compare(versions: readonly string[]): Promise<boolean> {
   const names = await Promise.all(
     binaries.map(async (binary) => (await promisify(execFile)(binary, ['--version'])).stdout.trim()),
   );
-  const all = await Promise.all(binaries.map(collectHashes));
-  const [ownHashes = new Map<string, string>(), ...others] = all;
+  const hashesByBinary = await Promise.all(binaries.map(collectHashes));
+  const [ownHashes = new Map<string, string>(), ...otherHashes] = hashesByBinary;
   const runNames = SEEDS.flatMap(({ profile, count }) =>
     Array.from({ length: count }, (_, i) => `${profile} ${i + 1}`),
   );
-  const different = runNames.filter((name) => {
+  const mismatches = runNames.filter((name) => {
     const hash = ownHashes.get(name);
-    return hash === undefined || hash.includes(' ') || others.some((other) => other.get(name) !== hash);
+    return hash === undefined || hash.includes(' ') || otherHashes.some((other) => other.get(name) !== hash);
   });
-  for (const name of different.slice(0, 20))
-    process.stdout.write(`${name}: ${all.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`);
-  const parts = SEEDS.map(({ profile, count }) => `${profile} ${count}`).join(', ');
+  for (const name of mismatches.slice(0, 20))
+    process.stdout.write(
+      `${name}: ${hashesByBinary.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`,
+    );
+  const seedCounts = SEEDS.map(({ profile, count }) => `${profile} ${count}`).join(', ');
   process.stdout.write(
-    `${runNames.length - different.length} of ${runNames.length} seeds, each run twice, equal on ${names.join(' and ')} (${parts})\n`,
+    `${runNames.length - mismatches.length} of ${runNames.length} seeds, each run twice, equal on ${names.join(' and ')} (${seedCounts})\n`,
   );
-  return different.length === 0;
+  return mismatches.length === 0;
 }
 
 const args = process.argv.slice(2);
