@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { unpack } from 'msgpackr/unpack';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { at } from '../src/lib/assert.ts';
-import { Cli } from './cli/processes.ts';
+import { CliProcess } from './cli/processes.ts';
 import { until } from './cluster/support.ts';
 
 interface Observation {
@@ -21,7 +21,7 @@ const NODES = [1, 2, 3];
 const VALUE = 'written-before-the-crash';
 
 let directory: string;
-let demo: Cli;
+let demo: CliProcess;
 /** The threads of nodes 1, 2 and 3, before and after all of them crashed. */
 let firstThreads: readonly number[];
 let secondThreads: readonly number[];
@@ -65,7 +65,7 @@ async function waitForSteps(bootIndex: number): Promise<readonly number[]> {
 beforeAll(async () => {
   directory = mkdtempSync(join(tmpdir(), 'oxide-kv-test-'));
   const options = ['--nodes', '3', '--data', join(directory, 'data'), '--client-port', '0'];
-  demo = new Cli(['demo', '--screen-reader', ...options], {
+  demo = new CliProcess(['demo', '--screen-reader', ...options], {
     env: { NODE_OPTIONS: `--require ${JSON.stringify(PROBE)}`, THREAD_PROBE_FILE: join(directory, 'probe') },
   });
   await demo.waitForOutput(/is ready/);
@@ -86,7 +86,7 @@ beforeAll(async () => {
   responseAfterRestart = await typeCommand('get color', '(?:get|read) color');
 
   demo.child.stdin.end();
-  expect(await demo.finished).toMatchObject({ end: 0 });
+  expect(await demo.finished).toMatchObject({ exitStatus: 0 });
 });
 
 afterAll(async () => {

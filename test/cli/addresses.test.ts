@@ -48,10 +48,10 @@ test('checkListen() rejects a public address unless it is allowed', () => {
 
 /** Returns the ids that each node assigns when all are given the same list of addresses. */
 function assignIdsOnEachNode(addresses: readonly string[]): Map<string, number>[] {
-  return addresses.map((own) => {
+  return addresses.map((ownAddress) => {
     const { self, peers } = assignIds(
-      own,
-      addresses.filter((other) => other !== own).toReversed(),
+      ownAddress,
+      addresses.filter((other) => other !== ownAddress).toReversed(),
       undefined,
     );
     return new Map([self, ...peers].toSorted((a, b) => a.id - b.id).map(({ id, addr }) => [addr, id]));
@@ -68,7 +68,7 @@ describe('assignIds()', () => {
       ['127.0.0.1:8010', 4],
       ['127.0.0.1:10000', 5],
     ]);
-    for (const picture of assignIdsOnEachNode(addresses)) expect(picture).toEqual(expected);
+    for (const ids of assignIdsOnEachNode(addresses)) expect(ids).toEqual(expected);
   });
 
   test('accepts a list that includes the node itself', () => {
@@ -104,40 +104,52 @@ describe('assignIds()', () => {
 
   test.each([
     {
-      why: 'a peer twice',
+      problem: 'a peer twice',
       own: 'a:1',
       peers: ['b:1', 'b:1'],
       id: undefined,
       message: 'Peer b:1 is given twice',
     },
     {
-      why: 'its own address for two nodes',
+      problem: 'its own address for two nodes',
       own: 'a:1',
       peers: ['1=a:1', '2=a:1', '3=b:1'],
       id: undefined,
       message: 'Peer a:1 is given twice',
     },
     {
-      why: 'a wildcard with peers',
+      problem: 'a wildcard with peers',
       own: '0.0.0.0:1',
       peers: ['b:1'],
       id: undefined,
       message: /does not distinguish this node/,
     },
-    { why: 'an id beyond the count', own: 'a:1', peers: ['b:1'], id: 3, message: /there are 2 nodes/ },
-    { why: 'an id twice', own: 'a:1', peers: ['1=b:1'], id: 1, message: 'Id 1 is given twice' },
+    { problem: 'an id beyond the count', own: 'a:1', peers: ['b:1'], id: 3, message: /there are 2 nodes/ },
+    { problem: 'an id twice', own: 'a:1', peers: ['1=b:1'], id: 1, message: 'Id 1 is given twice' },
     {
-      why: 'another own id than the list says',
+      problem: 'an own id that differs from the list',
       own: 'a:1',
       peers: ['1=a:1', '2=b:1'],
       id: 3,
       message: /--id is 3, but the peers give a:1 id 1/,
     },
-    { why: 'id 0', own: 'a:1', peers: ['0=b:1'], id: 1, message: /expected 1 or more/ },
-    { why: 'ids for some only', own: 'a:1', peers: ['2=b:1', 'c:1'], id: 1, message: /has no id/ },
-    { why: 'ids without an own one', own: 'a:1', peers: ['2=b:1'], id: undefined, message: /need --id/ },
-    { why: 'nonsense', own: 'a:1', peers: ['b'], id: undefined, message: /A peer is "b"/ },
-  ])('rejects $why', ({ own, peers, id, message }) => {
+    { problem: 'id 0', own: 'a:1', peers: ['0=b:1'], id: 1, message: /expected 1 or more/ },
+    { problem: 'ids for only some peers', own: 'a:1', peers: ['2=b:1', 'c:1'], id: 1, message: /has no id/ },
+    {
+      problem: 'peer ids without an own id',
+      own: 'a:1',
+      peers: ['2=b:1'],
+      id: undefined,
+      message: /need --id/,
+    },
+    {
+      problem: 'a malformed peer address',
+      own: 'a:1',
+      peers: ['b'],
+      id: undefined,
+      message: /A peer is "b"/,
+    },
+  ])('rejects $problem', ({ own, peers, id, message }) => {
     expect(() => assignIds(own, peers, id)).toThrow(message);
     expect(() => assignIds(own, peers, id)).toThrow(UsageError);
   });

@@ -23,7 +23,7 @@ function catchUsageError(argv: readonly string[]): { message: string; hint: stri
     if (error instanceof UsageError) return { message: error.message, hint: error.hint };
     throw error;
   }
-  throw new Error('Not refused');
+  throw new Error('The arguments were not rejected');
 }
 
 describe('readArgs()', () => {
@@ -42,15 +42,15 @@ describe('readArgs()', () => {
     expect(readArgs(SYNTAX, argv).positionals).toEqual(positionals);
   });
 
-  test('collects lists from repetition, commas and following words', () => {
+  test('collects lists from repetition, commas and following arguments', () => {
     const args = readArgs(SYNTAX, ['k', '-e', 'a,b', '--endpoint=c', '--peers', 'x', 'y,z', '--peers', 'w']);
     expect(args.list('endpoint')).toEqual(['a', 'b', 'c']);
     expect(args.list('peers')).toEqual(['x', 'y', 'z', 'w']);
     expect(args.list('json')).toEqual([]);
   });
 
-  test.each([['-e', 'a'], ['-ea'], ['-e=a'], ['--endpoint=a']])('reads the value in %j %j', (...words) => {
-    expect(readArgs(SYNTAX, ['k', ...words]).text('endpoint')).toBe('a');
+  test.each([['-e', 'a'], ['-ea'], ['-e=a'], ['--endpoint=a']])('reads the value in %j %j', (...argv) => {
+    expect(readArgs(SYNTAX, ['k', ...argv]).text('endpoint')).toBe('a');
   });
 
   test('takes the last of several single values', () => {
@@ -79,9 +79,9 @@ describe('readArgs()', () => {
     { argv: ['k', '--__proto__=1'], message: 'Unknown option --__proto__ for "get"' },
     { argv: ['k', '--constructor'], message: 'Unknown option --constructor for "get"' },
   ])('rejects $argv: $message', ({ argv, message, hint }) => {
-    const refused = catchUsageError(argv);
-    expect(refused.message).toBe(message);
-    if (hint !== undefined) expect(refused.hint).toEqual(hint);
+    const rejection = catchUsageError(argv);
+    expect(rejection.message).toBe(message);
+    if (hint !== undefined) expect(rejection.hint).toEqual(hint);
   });
 });
 

@@ -1,4 +1,6 @@
-/** Tests the output and exit code of `oxide-kv check` for linearizable, violating, hard and malformed histories. */
+/**
+ * Tests the output and exit code of `oxide-kv check` for linearizable, non-linearizable, hard-to-decide and malformed histories.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -20,21 +22,21 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function check(
+async function runCheck(
   history: readonly Operation[] | string,
-  words: readonly string[] = [],
+  args: readonly string[] = [],
   isTty = false,
 ): Promise<CommandResult> {
   writeFileSync(file, typeof history === 'string' ? history : formatHistory(history));
-  return await runInProcess(['check', file, ...words], { isTty });
+  return await runInProcess(['check', file, ...args], { isTty });
 }
 
-const STALE = script(
+const STALE_READ_HISTORY = script(
   '1 set k a 1000000-2500000 \n 1 set k b 3000000-4000000 \n 12 get k a 14000000-15000000',
 );
 
 /** This history has many concurrent swaps with repeated values, and a wrong response at the end. */
-const HARD = script(
+const HARD_HISTORY = script(
   [
     ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 7} v${(i * 3 + 1) % 7} done 0-100`),
     ...Array.from({ length: 5 }, (_, i) => `${40 + i} set k v${i} 0-100`),
@@ -46,14 +48,14 @@ const HARD = script(
 describe('oxide-kv check', () => {
   test('passes a linearizable history', async () => {
     const history = script('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
-    expect(await check(history)).toEqual({
+    expect(await runCheck(history)).toEqual({
       code: 0,
       out: 'Linearizable: 4 operations, of which 1 failed and 1 are unknown\n',
       err: '',
     });
-    expect((await check(script('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
-    expect(await check('')).toEqual({ code: 0, out: 'Linearizable: 0 operations\n', err: '' });
-    expect(await check(history, ['--json'])).toEqual({
+    expect((await runCheck(script('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
+    expect(await runCheck('')).toEqual({ code: 0, out: 'Linearizable: 0 operations\n', err: '' });
+    expect(await runCheck(history, ['--json'])).toEqual({
       code: 0,
       out: '{"result":"linearizable","operations":4}\n',
       err: '',
@@ -61,7 +63,7 @@ describe('oxide-kv check', () => {
   });
 
   test('explains the violation in a history that is not linearizable', async () => {
-    expect(await check(STALE)).toEqual({
+    expect(await runCheck(STALE_READ_HISTORY)).toEqual({
       code: 1,
       out: [
         'Not linearizable: key "k". Of 3 operations, these show the violation:',
@@ -76,14 +78,14 @@ describe('oxide-kv check', () => {
   });
 
   test('explains the violation as JSON, with the original operations', async () => {
-    const { code, out, err } = await check(STALE, ['--json']);
+    const { code, out, err } = await runCheck(STALE_READ_HISTORY, ['--json']);
     expect({ code, err }).toEqual({ code: 1, err: '' });
     expect(JSON.parse(out)).toEqual({
       result: 'violation',
       operations: 3,
       keys: ['k'],
       reason: 'No order fits. The longest is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
-      explanation: formatHistory(STALE)
+      explanation: formatHistory(STALE_READ_HISTORY)
         .trimEnd()
         .split('\n')
         .map((line, index) => ({
@@ -103,28 +105,28 @@ describe('oxide-kv check', () => {
         outcome: 'ok',
       },
     ];
-    for (const words of [[], ['--json']]) {
-      const { code, out } = await check(history, words);
+    for (const args of [[], ['--json']]) {
+      const { code, out } = await runCheck(history, args);
       expect(code).toBe(1);
-      // oxlint-disable-next-line no-control-regex -- control characters are what must not be there
+      // oxlint-disable-next-line no-control-regex -- the test checks that no control characters are printed
       expect(out).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u2028\u202e]/);
     }
   });
 
   test('reports `undecided` when the budget is too small', async () => {
-    const { code, out } = await check(HARD, ['--budget-ms', '20']);
+    const { code, out } = await runCheck(HARD_HISTORY, ['--budget-ms', '20']);
     expect(code).toBe(3);
     expect(out).toMatch(/^Undecided after [\d,]+ steps: key "k"\nThe other keys have no violation\./);
-    const json = await check(HARD, ['--budget-ms', '20', '--json']);
+    const json = await runCheck(HARD_HISTORY, ['--budget-ms', '20', '--json']);
     expect(json.code).toBe(3);
     expect(JSON.parse(json.out)).toMatchObject({ result: 'undecided', operations: 39, keys: ['k'] });
   });
 
   test('rejects a malformed history, and names the line', async () => {
-    const broken = `${formatHistory(STALE)}\n{"process":1}\n`;
+    const malformedHistory = `${formatHistory(STALE_READ_HISTORY)}\n{"process":1}\n`;
     const message = 'Cannot read history: line 5: outcome is missing, expected "ok", "fail" or "unknown"';
-    expect(await check(broken)).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
-    const { code, out } = await check(broken, ['--json']);
+    expect(await runCheck(malformedHistory)).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
+    const { code, out } = await runCheck(malformedHistory, ['--json']);
     expect(code).toBe(2);
     expect(JSON.parse(out)).toEqual({ ok: false, code: 'bad_request', message });
   });
@@ -138,7 +140,7 @@ describe('oxide-kv check', () => {
   });
 
   test('reads standard input', async () => {
-    expect(await runInProcess(['check', '-'], { stdin: formatHistory(STALE) })).toMatchObject({
+    expect(await runInProcess(['check', '-'], { stdin: formatHistory(STALE_READ_HISTORY) })).toMatchObject({
       code: 1,
       out: expect.stringMatching(/^Not linearizable/),
     });
@@ -155,7 +157,11 @@ describe('oxide-kv check', () => {
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
-      const { out, err } = await check(script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'), [], true);
+      const { out, err } = await runCheck(
+        script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'),
+        [],
+        true,
+      );
       expect(out).toBe('Linearizable: 3 operations\n');
       expect(err.split('\r')).toEqual([
         '',
@@ -164,8 +170,8 @@ describe('oxide-kv check', () => {
         'Checked 3 of 3 operations\u001b[K',
         '\u001b[K',
       ]);
-      expect((await check(STALE, ['--json'], true)).err).toBe('');
-      expect((await check(STALE)).err).toBe('');
+      expect((await runCheck(STALE_READ_HISTORY, ['--json'], true)).err).toBe('');
+      expect((await runCheck(STALE_READ_HISTORY)).err).toBe('');
     } finally {
       clock.mockRestore();
     }

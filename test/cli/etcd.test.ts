@@ -17,7 +17,7 @@ import { AUTHORITY, NODE, UNTRUSTED_CERT } from '../support/certificates.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { type FakeContext, createFakeContext } from './fake-context.ts';
 
-const READY = 'ready to serve client requests';
+const READY_MESSAGE = 'ready to serve client requests';
 const folder = mkdtempSync(join(tmpdir(), 'oxide-etcd-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -26,15 +26,17 @@ async function start(line: string, env: Record<string, string> = {}): Promise<Fa
   const context = createFakeContext({ env });
   const signals = new EventTarget();
   const stopped = once(signals, 'stop').then(() => undefined);
-  const ended = run(line.split(/\s+/), {
+  const exitCode = run(line.split(/\s+/), {
     ...context,
     watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
   });
   onTestFinished(async () => {
     signals.dispatchEvent(new Event('stop'));
-    expect(await ended).toBe(0);
+    expect(await exitCode).toBe(0);
   });
-  await expect.poll(() => context.errSink.text + context.outSink.text, { interval: 5 }).toContain(READY);
+  await expect
+    .poll(() => context.errSink.text + context.outSink.text, { interval: 5 })
+    .toContain(READY_MESSAGE);
   return context;
 }
 
@@ -112,7 +114,7 @@ describe('flags', () => {
   test.each([
     ['-version', /^etcd Version: 3\.\d+\.\d+\nGit SHA: .+\nGo Version: .+\nGo OS\/Arch: \w+\/\w+\n$/],
     ['--name a -h', /^Usage: oxide-etcd \[flags\]\n[^]*--listen-client-urls[^]*Examples:/],
-  ])('%s prints to standard output, whatever the variables say', async (line, pattern) => {
+  ])('%s prints to standard output, regardless of environment variables', async (line, pattern) => {
     const context = createFakeContext({ env: { ETCD_DEBUG: 'maybe' } });
     expect(await run(line.split(' '), context)).toBe(0);
     expect(context.outSink.text).toMatch(pattern);
@@ -135,8 +137,8 @@ describe('a server', () => {
       },
     );
     for (const { host } of expandAddress({ host: 'localhost', port })) {
-      for (const each of [port, port + 1, port + 2, port + 3])
-        expect(await send('http://localhost/health', { hostname: host, port: each })).toContain('"true"');
+      for (const eachPort of [port, port + 1, port + 2, port + 3])
+        expect(await send('http://localhost/health', { hostname: host, port: eachPort })).toContain('"true"');
     }
     expect(await send(`http://127.0.0.1:${port}/v3/cluster/member/list`, {}, '{}')).toMatch(
       /"name":"one".*"clientURLs":\["https:\/\/etcd.example:1"\]/,
@@ -167,16 +169,16 @@ describe('a server', () => {
       'trusted-ca-file': AUTHORITY,
     });
     for (const [name, pem] of flags) writeFileSync(join(folder, name), pem);
-    const [secure, plain] = [`https://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
+    const [httpsUrl, httpUrl] = [`https://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
     await start(
-      `--listen-client-urls ${secure},${plain} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
+      `--listen-client-urls ${httpsUrl},${httpUrl} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
     );
-    expect(await send(`${secure}/health`, { ca: AUTHORITY, ...NODE })).toContain('"true"');
+    expect(await send(`${httpsUrl}/health`, { ca: AUTHORITY, ...NODE })).toContain('"true"');
     for (const client of [{}, UNTRUSTED_CERT])
-      await expect(send(`${secure}/health`, { ca: AUTHORITY, ...client })).rejects.toThrow(
+      await expect(send(`${httpsUrl}/health`, { ca: AUTHORITY, ...client })).rejects.toThrow(
         /alert|hang up|ECONNRESET/,
       );
-    expect(await send(`${plain}/health`)).toContain('"true"');
+    expect(await send(`${httpUrl}/health`)).toContain('"true"');
   });
 
   test('generates a certificate, and logs the port that the system chose to each of --log-outputs', async () => {
@@ -194,34 +196,34 @@ describe('a server', () => {
       '--listen-client-urls http://127.0.0.1:0 --experimental-watch-progress-notify-interval=5s --time stopped',
     );
     const url = `http://${/"address":"(.+?)"/.exec(errSink.text)?.[1]}`;
-    let received = '';
+    let responseText = '';
     const watch = http.request(`${url}/v3/watch`, { method: 'POST', agent: false }, (response) => {
-      response.on('data', (chunk: Buffer) => (received += chunk.toString())).on('error', () => undefined);
+      response.on('data', (chunk: Buffer) => (responseText += chunk.toString())).on('error', () => undefined);
     });
     onTestFinished(() => void watch.destroy());
     watch.end('{"create_request":{"key":"YQ==","progress_notify":true}}');
-    await expect.poll(() => received).toContain('"created":true');
+    await expect.poll(() => responseText).toContain('"created":true');
     await send(`${url}/do`, {}, 'run 16s');
     await send(`${url}/v3/kv/put`, {}, '{"key":"YQ=="}');
-    await expect.poll(() => received).toContain('"events"');
+    await expect.poll(() => responseText).toContain('"events"');
     // The responses are the creation of the watch, three notifications, and the event.
-    expect(received.match(/"result"/g)).toHaveLength(1 + 3 + 1);
+    expect(responseText.match(/"result"/g)).toHaveLength(1 + 3 + 1);
   });
 
   test('replaces a socket file that a killed server has left, but no live socket and no other file', async () => {
-    const [socketPath, other] = [join(folder, 'etcd.sock'), join(folder, 'other')];
-    const dead = createServer();
-    await listenOn(dead, { host: other, port: 0 });
-    linkSync(other, socketPath);
-    await once(dead.close(), 'close');
-    writeFileSync(other, '');
+    const [socketPath, otherPath] = [join(folder, 'etcd.sock'), join(folder, 'other')];
+    const deadServer = createServer();
+    await listenOn(deadServer, { host: otherPath, port: 0 });
+    linkSync(otherPath, socketPath);
+    await once(deadServer.close(), 'close');
+    writeFileSync(otherPath, '');
     await start(`--listen-client-urls unix://${socketPath}`);
-    for (const path of [socketPath, other])
+    for (const path of [socketPath, otherPath])
       expect(await run([`--listen-client-urls=unix://${path}`], createFakeContext({}))).toBe(1);
     expect(await send('http://localhost/v3/cluster/member/list', { socketPath }, '{}')).toContain(
       `unix://${socketPath}`,
     );
-    expect(existsSync(other)).toBe(true);
+    expect(existsSync(otherPath)).toBe(true);
   });
 
   test.each([
@@ -238,14 +240,14 @@ describe('a server', () => {
     [runKv, 'serve --test --client-port TAKEN', 'is taken'],
   ])('fails if a port is taken, and frees its other ports (%#)', async (program, line, message) => {
     const port = await findFreePorts(2);
-    const [holder, successor] = [createServer(), createServer()];
-    onTestFinished(() => [holder, successor].forEach((server) => void server.close()));
-    await listenOn(holder, { host: '127.0.0.1', port });
+    const [takenPortServer, freePortServer] = [createServer(), createServer()];
+    onTestFinished(() => [takenPortServer, freePortServer].forEach((server) => void server.close()));
+    await listenOn(takenPortServer, { host: '127.0.0.1', port });
     const context = createFakeContext({});
-    const words = line.replace('TAKEN', String(port)).replace('FREE', String(port + 1));
-    expect(await program(words.split(' '), context)).toBe(1);
+    const commandLine = line.replace('TAKEN', String(port)).replace('FREE', String(port + 1));
+    expect(await program(commandLine.split(' '), context)).toBe(1);
     expect(context.errSink.text).toContain(message);
     expect(context.outSink.text + context.errSink.text).not.toMatch(/\bready/i);
-    await listenOn(successor, { host: '127.0.0.1', port: port + 1 });
+    await listenOn(freePortServer, { host: '127.0.0.1', port: port + 1 });
   });
 });

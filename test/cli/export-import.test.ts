@@ -42,24 +42,24 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function cli(words: readonly string[], stdin = ''): Promise<CommandResult> {
-  return await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
+async function runCommand(argv: readonly string[], stdin = ''): Promise<CommandResult> {
+  return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
 }
 
 async function scanKeyValues(prefix: string): Promise<readonly (readonly [string, string])[]> {
-  const list = await client.scan(prefix, { limit: 10_000 });
-  return list.map(({ key, value }) => [toLatin1(key), toLatin1(value)] as const);
+  const keyValues = await client.scan(prefix, { limit: 10_000 });
+  return keyValues.map(({ key, value }) => [toLatin1(key), toLatin1(value)] as const);
 }
 
 /** Returns the remaining time to live of each key in an export. */
-function parseTtls(lines: string): readonly unknown[] {
-  const list = lines.trimEnd().split('\n');
-  return list.map((line): unknown => Object(JSON.parse(line)).ttlMs);
+function parseTtls(text: string): readonly unknown[] {
+  const lines = text.trimEnd().split('\n');
+  return lines.map((line): unknown => Object(JSON.parse(line)).ttlMs);
 }
 
 describe('oxide-kv export and import', () => {
   test('an import restores what was exported, including binary data', async () => {
-    const text = join(folder, 'in.jsonl');
+    const inputFile = join(folder, 'in.jsonl');
     const lines = [
       '{"key":"trip/a","value":"1"}',
       '{"key":"trip/ä","value":""}',
@@ -67,39 +67,40 @@ describe('oxide-kv export and import', () => {
       '{"keyBase64":"dHJpcC//","valueBase64":"AP+A"}',
       '{"key":"trip/a","value":"twice"}',
     ];
-    writeFileSync(text, lines.join('\n'));
-    expect(await cli(['import', text])).toEqual({ code: 0, out: 'Imported 4 keys\n', err: '' });
-    const stored = await scanKeyValues('trip/');
-    expect(stored).toEqual([
+    writeFileSync(inputFile, lines.join('\n'));
+    expect(await runCommand(['import', inputFile])).toEqual({ code: 0, out: 'Imported 4 keys\n', err: '' });
+    const storedKeyValues = await scanKeyValues('trip/');
+    expect(storedKeyValues).toEqual([
       ['trip/a', 'twice'],
       ['trip/Ã¤', ''],
       ['trip/ÿ', '\0ÿ\x80'],
     ]);
     const file = join(folder, 'out.jsonl');
-    const { code, out, err } = await cli(['export', file, '--prefix', 'trip/']);
+    const { code, out, err } = await runCommand(['export', file, '--prefix', 'trip/']);
     expect({ code, err }).toEqual({ code: 0, err: '' });
     expect(out).toMatch(/^Exported 3 keys \(\d+ B\) as of revision \d+ to .*out\.jsonl\n$/);
     expect(readFileSync(file, 'utf8')).toBe(
       '{"key":"trip/a","value":"twice"}\n{"key":"trip/ä","value":""}\n{"keyBase64":"dHJpcC//","valueBase64":"AP+A"}\n',
     );
     expect(existsSync(`${file}.part`)).toBe(false);
-    for (const [key] of stored) {
+    for (const [key] of storedKeyValues) {
       await client.delete(Buffer.from(key, 'latin1'));
     }
-    expect((await cli(['import', '-'], readFileSync(file, 'utf8'))).code).toBe(0);
-    expect((await cli(['import', file])).code).toBe(0);
-    expect(await scanKeyValues('trip/')).toEqual(stored);
+    expect((await runCommand(['import', '-'], readFileSync(file, 'utf8'))).code).toBe(0);
+    expect((await runCommand(['import', file])).code).toBe(0);
+    expect(await scanKeyValues('trip/')).toEqual(storedKeyValues);
   });
 
   test('many keys and large values are transferred in batches and pages', async () => {
-    const large = 'x'.repeat(700_000);
+    const largeValue = 'x'.repeat(700_000);
     const lines = Array.from({ length: 1000 }, (_, i) =>
       JSON.stringify({ key: `many/${i}`, value: `v${i}` }),
     );
-    for (const name of ['a', 'b', 'c']) lines.push(JSON.stringify({ key: `many/${name}`, value: large }));
-    const imported = await cli(['import', '-', '--json'], lines.join('\n'));
+    for (const name of ['a', 'b', 'c'])
+      lines.push(JSON.stringify({ key: `many/${name}`, value: largeValue }));
+    const imported = await runCommand(['import', '-', '--json'], lines.join('\n'));
     expect(JSON.parse(imported.out)).toEqual({ ok: true, lines: 1003, keys: 1003, skipped: 0, set: 1003 });
-    const { code, out, err } = await cli(['export', '-', '--prefix', 'many/']);
+    const { code, out, err } = await runCommand(['export', '-', '--prefix', 'many/']);
     expect(code).toBe(0);
     expect(err).toMatch(/^Exported 1,003 keys \(2\.0 MiB\) as of revision \d+\n$/);
     expect(out.trimEnd().split('\n')).toEqual(lines.toSorted());
@@ -110,38 +111,40 @@ describe('oxide-kv export and import', () => {
     for (let i = 0; i < 4; i++) {
       await client.set(`moment/${i}`, value);
     }
-    const own = await connect([endpoint]);
-    const seen: string[] = [];
-    for await (const row of own.scan('moment/')) {
-      seen.push(`${String(row.key)} ${row.value.length}`);
+    const scanningClient = await connect([endpoint]);
+    const scannedLines: string[] = [];
+    for await (const keyValue of scanningClient.scan('moment/')) {
+      scannedLines.push(`${String(keyValue.key)} ${keyValue.value.length}`);
       await client.set('moment/3', 'changed');
       await client.set('moment/2x', 'new');
       await client.delete('moment/2');
     }
-    await own.close();
-    expect(seen).toEqual([0, 1, 2, 3].map((i) => `moment/${i} ${value.length}`));
+    await scanningClient.close();
+    expect(scannedLines).toEqual([0, 1, 2, 3].map((i) => `moment/${i} ${value.length}`));
   });
 
   test('keys keep their remaining time to live, also when read from the disk of a node', async () => {
     await client.set('time/brief', '1', { ttlMs: 60_000 });
     await client.set('time/stays', '1');
     await client.set('later', '1'); // This write marks the earlier writes as committed.
-    const [left, none] = parseTtls((await cli(['export', '-', '--prefix', 'time/'])).out);
-    expect(left).toBeGreaterThan(30_000);
-    expect(left).toBeLessThanOrEqual(60_000);
-    expect(none).toBeUndefined();
-    const onDisk = await cli(['inspect', join(cluster.dataDir, 'node-1'), '--keys', 'time/']);
-    for (const copy of [onDisk, await cli(['scan', 'time/', '--json'])]) {
-      expect(parseTtls(copy.out)).toEqual([expect.any(Number), undefined]);
+    const [remainingTtlMs, absentTtlMs] = parseTtls(
+      (await runCommand(['export', '-', '--prefix', 'time/'])).out,
+    );
+    expect(remainingTtlMs).toBeGreaterThan(30_000);
+    expect(remainingTtlMs).toBeLessThanOrEqual(60_000);
+    expect(absentTtlMs).toBeUndefined();
+    const inspectResult = await runCommand(['inspect', join(cluster.dataDir, 'node-1'), '--keys', 'time/']);
+    for (const result of [inspectResult, await runCommand(['scan', 'time/', '--json'])]) {
+      expect(parseTtls(result.out)).toEqual([expect.any(Number), undefined]);
       await client.clear('time/');
-      const short = copy.out.replace(/"ttlMs":\d+/, '"ttlMs":100');
-      expect((await cli(['import', '-'], short)).code).toBe(0);
+      const shortTtlLines = result.out.replace(/"ttlMs":\d+/, '"ttlMs":100');
+      expect((await runCommand(['import', '-'], shortTtlLines)).code).toBe(0);
       await expect.poll(() => scanKeyValues('time/')).toEqual([['time/stays', '1']]);
     }
   });
 
   test('invalid lines are reported, and nothing is set', async () => {
-    const bad = [
+    const invalidLines = [
       '{"key":"bad/1","value":"1"}',
       '{"key":"bad/2"}',
       'not json',
@@ -153,7 +156,7 @@ describe('oxide-kv export and import', () => {
       `{"key":"${'k'.repeat(65_537)}","value":"1"}`,
       '{"key":"bad/6","value":"1","ttlMs":0}',
     ];
-    const { code, err } = await cli(['import', '-'], bad.join('\n'));
+    const { code, err } = await runCommand(['import', '-'], invalidLines.join('\n'));
     expect(code).toBe(1);
     expect(err).toBe(
       'oxide-kv: Cannot import, nothing was set: line 2: "value" is missing; line 3: it is not JSON; ' +
@@ -164,53 +167,57 @@ describe('oxide-kv export and import', () => {
     );
     expect(await scanKeyValues('bad/')).toEqual([]);
     const backup = join(folder, 'backup.db');
-    await cli(['snapshot', 'save', backup]);
-    const snapshot = await cli(['import', backup]);
+    await runCommand(['snapshot', 'save', backup]);
+    const snapshot = await runCommand(['import', backup]);
     expect(snapshot.err).toBe('oxide-kv: Cannot import a snapshot: use `oxide-kv snapshot restore`\n');
-    const long = await cli(['import', '-'], `{"key":"bad/5","value":"1"}\n${'z'.repeat(17_000_000)}\n`);
-    expect(long.err).toContain('line 2: it is longer than 16777216 bytes');
+    const longLineResult = await runCommand(
+      ['import', '-'],
+      `{"key":"bad/5","value":"1"}\n${'z'.repeat(17_000_000)}\n`,
+    );
+    expect(longLineResult.err).toContain('line 2: it is longer than 16777216 bytes');
   });
 
   test('reads a pipe only once, and writes into a pipe directly', async () => {
     const pipe = join(folder, 'pipe');
     execFileSync('mkfifo', [pipe]);
     const lines = '{"key":"pipe/a","value":"1"}\n{"key":"pipe/b","value":"2"}\n';
-    const [imported] = await Promise.all([cli(['import', pipe]), writeFile(pipe, lines)]);
+    const [imported] = await Promise.all([runCommand(['import', pipe]), writeFile(pipe, lines)]);
     expect(imported).toEqual({ code: 0, out: 'Imported 2 keys\n', err: '' });
     const [exported, text] = await Promise.all([
-      cli(['export', pipe, '--prefix', 'pipe/']),
+      runCommand(['export', pipe, '--prefix', 'pipe/']),
       readFile(pipe, 'utf8'),
     ]);
     expect(exported).toMatchObject({ code: 0, err: '' });
     expect(text).toBe(lines);
-    const [empty, nothing] = await Promise.all([
-      cli(['export', pipe, '--prefix', 'none/']),
+    const [emptyExport, emptyText] = await Promise.all([
+      runCommand(['export', pipe, '--prefix', 'none/']),
       readFile(pipe, 'utf8'),
     ]);
-    expect([empty.code, nothing]).toEqual([0, '']);
-    const [saved, snapshot] = await Promise.all([cli(['snapshot', 'save', pipe]), readFile(pipe)]);
+    expect([emptyExport.code, emptyText]).toEqual([0, '']);
+    const [saved, snapshot] = await Promise.all([runCommand(['snapshot', 'save', pipe]), readFile(pipe)]);
     expect(saved).toMatchObject({ code: 0, err: '' });
     expect(snapshot.length % 4096).toBe(32);
     expect(lstatSync(pipe).isFIFO()).toBe(true);
-    expect((await cli(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
+    expect((await runCommand(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
   });
 
   test('an alias of standard output is not replaced, and receives only the keys', async () => {
     await client.set('standard/a', '1');
-    const { code, out, err } = await cli(['export', '/dev/stdout', '--prefix', 'standard/']);
+    const { code, out, err } = await runCommand(['export', '/dev/stdout', '--prefix', 'standard/']);
     expect({ code, out }).toEqual({ code: 0, out: '{"key":"standard/a","value":"1"}\n' });
     expect(err).toMatch(/^Exported 1 key /);
   });
 
   test('writes to the file behind symbolic links', async () => {
     await client.set('link/a', '1');
-    const [link, first, target] = ['link', 'first', 'target'].map((name) => join(folder, name));
-    if (link === undefined || first === undefined || target === undefined) throw new Error('three names');
+    const [link, innerLink, target] = ['link', 'first', 'target'].map((name) => join(folder, name));
+    if (link === undefined || innerLink === undefined || target === undefined)
+      throw new Error('Expected three paths');
     symlinkSync('first', link);
-    symlinkSync(target, first);
+    symlinkSync(target, innerLink);
     for (const prefix of ['link/', 'none/']) {
-      expect((await cli(['export', link, '--prefix', prefix])).code).toBe(0);
-      expect([link, first, target].map((path) => lstatSync(path).isSymbolicLink())).toEqual([
+      expect((await runCommand(['export', link, '--prefix', prefix])).code).toBe(0);
+      expect([link, innerLink, target].map((path) => lstatSync(path).isSymbolicLink())).toEqual([
         true,
         true,
         false,
@@ -223,39 +230,39 @@ describe('oxide-kv export and import', () => {
     const file = join(folder, 'shared');
     writeFileSync(file, '');
     chmodSync(file, 0o640);
-    expect((await cli(['export', file])).code).toBe(0);
+    expect((await runCommand(['export', file])).code).toBe(0);
     expect(lstatSync(file).mode & 0o777).toBe(0o640);
   });
 
   test('two concurrent exports each write a complete file, and leave nothing else behind', async () => {
-    const own = join(folder, 'own');
-    mkdirSync(own);
-    const ended = await Promise.all([1, 2].map(() => cli(['export', join(own, 'a')])));
-    expect(ended.map(({ code }) => code)).toEqual([0, 0]);
+    const outputFolder = join(folder, 'own');
+    mkdirSync(outputFolder);
+    const results = await Promise.all([1, 2].map(() => runCommand(['export', join(outputFolder, 'a')])));
+    expect(results.map(({ code }) => code)).toEqual([0, 0]);
     // A directory takes the file's name in the meantime.
-    mkdirSync(join(own, 'b'));
-    expect((await cli(['export', `${join(own, 'b')}/`])).code).toBe(1);
-    expect(readdirSync(own)).toEqual(['a', 'b']);
+    mkdirSync(join(outputFolder, 'b'));
+    expect((await runCommand(['export', `${join(outputFolder, 'b')}/`])).code).toBe(1);
+    expect(readdirSync(outputFolder)).toEqual(['a', 'b']);
   });
 
   test('an incomplete file is removed when the process exits', async () => {
     const context = createFakeContext({});
-    const own = join(folder, 'ended');
-    mkdirSync(own);
-    const file = openOutput(join(own, 'a'), context, context.watchSignals());
+    const outputFolder = join(folder, 'ended');
+    mkdirSync(outputFolder);
+    const file = openOutput(join(outputFolder, 'a'), context, context.watchSignals());
     await file.write('half');
-    expect(readdirSync(own)).toHaveLength(1);
+    expect(readdirSync(outputFolder)).toHaveLength(1);
     process.listeners('exit').at(-1)?.(0);
-    expect(readdirSync(own)).toEqual([]);
+    expect(readdirSync(outputFolder)).toEqual([]);
     file.abort();
   });
 
   test.each([[['export', '-']], [['snapshot', 'save', '-']]])(
     '%j fails when its reader has closed the pipe',
-    async (words) => {
+    async (argv) => {
       const context = createFakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
       context.outSink.breakPipe();
-      expect(await run(words, context)).toBe(1);
+      expect(await run(argv, context)).toBe(1);
       expect(context.errSink.text).toBe(
         'oxide-kv: Cannot write to standard output: the reader has closed the pipe\n',
       );
@@ -264,30 +271,30 @@ describe('oxide-kv export and import', () => {
 
   test('the empty key is exported and imported like any other, and a byte order mark is ignored', async () => {
     await client.set('', 'of the empty key');
-    const { out } = await cli(['export', '-']);
-    const [first = ''] = out.split('\n');
-    expect(first).toBe('{"key":"","value":"of the empty key"}');
+    const { out } = await runCommand(['export', '-']);
+    const [firstLine = ''] = out.split('\n');
+    expect(firstLine).toBe('{"key":"","value":"of the empty key"}');
     await client.delete('');
-    expect(await cli(['import', '-'], `\ufeff${first}\r\n`)).toMatchObject({ code: 0, err: '' });
+    expect(await runCommand(['import', '-'], `\ufeff${firstLine}\r\n`)).toMatchObject({ code: 0, err: '' });
     expect(await client.getText('')).toBe('of the empty key');
     await client.delete('');
   });
 
   test('can check a file without writing, and import only a prefix', async () => {
     const lines = '{"key":"part/a","value":"1"}\n{"key":"other/b","value":"2"}\n';
-    expect((await cli(['import', '-', '--dry-run', '--prefix', 'part/'], lines)).out).toBe(
+    expect((await runCommand(['import', '-', '--dry-run', '--prefix', 'part/'], lines)).out).toBe(
       'All 2 lines are valid; 1 key would be set\n',
     );
     expect(await scanKeyValues('part/')).toEqual([]);
-    expect((await cli(['import', '-', '--prefix', 'part/'], lines)).out).toBe('Imported 1 key\n');
+    expect((await runCommand(['import', '-', '--prefix', 'part/'], lines)).out).toBe('Imported 1 key\n');
     expect(await scanKeyValues('other/')).toEqual([]);
   });
 
   test('reports errors of the operating system', async () => {
-    expect((await cli(['import', join(folder, 'nothing')])).err).toMatch(
+    expect((await runCommand(['import', join(folder, 'nothing')])).err).toMatch(
       /^oxide-kv: Cannot import: ENOENT: no such file/,
     );
-    expect((await cli(['export', join(folder, 'no', 'where')])).err).toMatch(
+    expect((await runCommand(['export', join(folder, 'no', 'where')])).err).toMatch(
       /^oxide-kv: Cannot create ".*where": ENOENT/,
     );
   });
@@ -295,7 +302,7 @@ describe('oxide-kv export and import', () => {
   test.each([['export'], ['import'], ['export a b'], ['import a --prefx x']])(
     '%s is a usage error',
     async (line) => {
-      expect((await cli(line.split(' '))).code).toBe(64);
+      expect((await runCommand(line.split(' '))).code).toBe(64);
     },
   );
 });

@@ -8,7 +8,7 @@ import type { Sink } from '../../src/cli/output.ts';
 /** Collects the output. `breakPipe` makes it fail like a pipe without a reader. */
 export class MemorySink implements Sink {
   readonly isTTY: boolean;
-  readonly #parts: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
   #onError: (error: Error) => void = () => {};
 
   constructor(isTTY = false) {
@@ -16,15 +16,15 @@ export class MemorySink implements Sink {
   }
 
   get text(): string {
-    return Buffer.concat(this.#parts).toString('utf8');
+    return Buffer.concat(this.#chunks).toString('utf8');
   }
 
   get bytes(): Buffer {
-    return Buffer.concat(this.#parts);
+    return Buffer.concat(this.#chunks);
   }
 
   write(chunk: string | Uint8Array, done?: (error?: Error | null) => void): boolean {
-    this.#parts.push(Buffer.from(chunk));
+    this.#chunks.push(Buffer.from(chunk));
     done?.();
     return true;
   }
@@ -49,7 +49,7 @@ export interface FakeContext extends Context {
   readonly errSink: MemorySink;
 }
 
-export interface FakeOptions {
+export interface FakeContextOptions {
   readonly isTty?: boolean;
   readonly env?: Record<string, string>;
   readonly stdin?: string | Uint8Array;
@@ -65,14 +65,14 @@ export interface CommandResult {
 /** Runs one command line to its end. A child process takes ten times as long, so use `processes.ts` only where one is needed. */
 export async function runInProcess(
   argv: readonly string[],
-  options: FakeOptions = {},
+  options: FakeContextOptions = {},
 ): Promise<CommandResult> {
   const context = createFakeContext(options);
   const code = await run(argv, context);
   return { code, out: context.outSink.text, err: context.errSink.text };
 }
 
-export function createFakeContext(options: FakeOptions): FakeContext {
+export function createFakeContext(options: FakeContextOptions): FakeContext {
   const outSink = new MemorySink(options.isTty);
   const errSink = new MemorySink(options.isTty);
   return {

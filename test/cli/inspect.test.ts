@@ -24,8 +24,8 @@ function createDirectory(name: string, kind: 'memory' | 'lsm' = 'memory'): strin
   return path;
 }
 
-async function inspect(words: readonly string[], isTty = false): Promise<CommandResult> {
-  return await runInProcess(['inspect', ...words], { isTty });
+async function inspect(args: readonly string[], isTty = false): Promise<CommandResult> {
+  return await runInProcess(['inspect', ...args], { isTty });
 }
 
 describe('oxide-kv inspect', () => {
@@ -132,9 +132,9 @@ describe('oxide-kv inspect', () => {
     expect(code).toBe(2);
     expect(JSON.parse(out)).toEqual({ ok: false, code: 'bad_request', message });
     expect((await inspect([process.execPath])).code).toBe(2);
-    const nothing = join(folder, 'nothing');
-    const err = `oxide-kv: Cannot inspect "${nothing}": it does not exist\n`;
-    expect(await inspect([nothing])).toEqual({ code: 2, out: '', err });
+    const missingPath = join(folder, 'nothing');
+    const err = `oxide-kv: Cannot inspect "${missingPath}": it does not exist\n`;
+    expect(await inspect([missingPath])).toEqual({ code: 2, out: '', err });
   });
 
   test.each([['inspect'], ['inspect a b'], ['inspect a --verfy']])('%s is a usage error', async (line) => {
@@ -155,7 +155,7 @@ describe('oxide-kv inspect', () => {
 });
 
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
-  // The log of the other tests holds commands that a state machine cannot apply.
+  // This test uses a fixture, because the log of the other tests holds commands that a state machine cannot apply.
   const path = join(folder, 'keys');
   const fixture: unknown = JSON.parse(
     readFileSync(new URL('../fixtures/data/versions-lsm.json', import.meta.url), 'utf8'),

@@ -1,4 +1,4 @@
-/** Tests the skeleton and the exit codes of `oxide-kv lab`, and when it checks again. */
+/** Tests the skeleton and the exit codes of `oxide-kv lab`, and that it reruns its checks when a file is saved. */
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { SKELETON } from '../../src/demo/lab/skeleton.ts';
 import { type FakeContext, createFakeContext, runInProcess } from './fake-context.ts';
 
 /** Returns the path of a `raft.ts` in a folder that exists until the test ends. */
-function createNode(source?: string): string {
+function createNodeFile(source?: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-lab-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const path = join(folder, 'raft.ts');
@@ -17,23 +17,25 @@ function createNode(source?: string): string {
   return path;
 }
 
-/** Starts the command in a terminal. `interrupt` is Ctrl-C, and resolves with the exit code. */
-function startLab(words: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
+/** Starts the command in a terminal. `interrupt` simulates Ctrl-C, and resolves with the exit code. */
+function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
   const context = createFakeContext({ isTty: true });
-  const signal = new AbortController();
-  const stopped = new Promise<void>((resolve) => signal.signal.addEventListener('abort', () => resolve()));
+  const controller = new AbortController();
+  const stopped = new Promise<void>((resolve) =>
+    controller.signal.addEventListener('abort', () => resolve()),
+  );
   const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
-  const ended = run(['lab', ...words], { ...context, watchSignals });
+  const exitCode = run(['lab', ...args], { ...context, watchSignals });
   const interrupt = (): Promise<number> => {
-    signal.abort();
-    return ended;
+    controller.abort();
+    return exitCode;
   };
   onTestFinished(async () => void (await interrupt()));
   return { ...context, interrupt };
 }
 
 test('init writes the skeleton, and never replaces a file', async () => {
-  const path = createNode();
+  const path = createNodeFile();
   expect(await runInProcess(['lab', path])).toMatchObject({
     code: 64,
     err: expect.stringContaining('lab init'),
@@ -49,7 +51,7 @@ test('init writes the skeleton, and never replaces a file', async () => {
 });
 
 test('--json checks once with the given seed, also in a terminal', async () => {
-  const { code, out, err } = await runInProcess(['lab', createNode(SKELETON), '--json', '--seed', '7'], {
+  const { code, out, err } = await runInProcess(['lab', createNodeFile(SKELETON), '--json', '--seed', '7'], {
     isTty: true,
   });
   expect({ code, err }).toEqual({ code: 1, err: '' });
@@ -57,7 +59,7 @@ test('--json checks once with the given seed, also in a terminal', async () => {
 });
 
 test('NO_COLOR removes the colours, and the report is printed even if the page cannot be written', async () => {
-  const path = createNode(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
+  const path = createNodeFile(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
   mkdirSync(path.replace(/ts$/, 'failure.html'));
   const { code, out, err } = await runInProcess(['lab', path, '--once'], {
     isTty: true,
@@ -70,7 +72,7 @@ test('NO_COLOR removes the colours, and the report is printed even if the page c
 });
 
 test('a save cancels the running check, and imported files are watched, also missing ones', async () => {
-  const path = createNode('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
+  const path = createNodeFile('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
   const lab = startLab([path]);
   const waitFor = (text: string): Promise<void> =>
     expect.poll(() => lab.outSink.text + lab.errSink.text, { timeout: 20_000 }).toContain(text);
@@ -85,18 +87,18 @@ test('a save cancels the running check, and imported files are watched, also mis
 });
 
 test('Ctrl-C ends a single check with 130', async () => {
-  const lab = startLab([createNode(SKELETON), '--once']);
+  const lab = startLab([createNodeFile(SKELETON), '--once']);
   expect(await lab.interrupt()).toBe(130);
   expect(lab.outSink.text).toBe('');
 });
 
 test('a Ctrl-C that reaches the worker first is not blamed on the node', async () => {
-  const path = createNode(`Function("process.kill(process.pid, 'SIGINT')")();`);
+  const path = createNodeFile(`Function("process.kill(process.pid, 'SIGINT')")();`);
   expect(await runInProcess(['lab', path])).toMatchObject({ code: 130, out: '' });
 });
 
-test('the watcher follows a path through saves by rename, and notices a save before it knew the file', async () => {
-  const path = createNode('first');
+test('the watcher follows a path through saves by rename, and notices a save that happened before the path was added', async () => {
+  const path = createNodeFile('first');
   const watcher = new SaveWatcher();
   const { signal } = new AbortController();
   await watcher.add([path], 0);

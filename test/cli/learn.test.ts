@@ -5,29 +5,29 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { getOpenCommand } from '../../src/cli/open-browser.ts';
-import { type FakeOptions, type MemorySink, createFakeContext, runInProcess } from './fake-context.ts';
-import { Cli } from './processes.ts';
+import { type FakeContextOptions, type MemorySink, createFakeContext, runInProcess } from './fake-context.ts';
+import { CliProcess } from './processes.ts';
 
 /** Runs the command in this process until the test ends. Returns its output once it is serving. */
-async function startLearn(words: readonly string[], options: FakeOptions): Promise<MemorySink> {
+async function startLearn(args: readonly string[], options: FakeContextOptions): Promise<MemorySink> {
   const context = createFakeContext(options);
-  const ended = run(['learn', '--port', '0', ...words], context);
+  const exitCode = run(['learn', '--port', '0', ...args], context);
   onTestFinished(async () => {
     context.outSink.breakPipe();
-    expect(await ended).toBe(0);
+    expect(await exitCode).toBe(0);
   });
   await expect.poll(() => context.outSink.text).toContain('Ctrl-C');
   return context.outSink;
 }
 
 test('serves the page on loopback until Ctrl-C, and says why a second server cannot start', async () => {
-  const learn = new Cli(['learn', '--port', '0']);
+  const learn = new CliProcess(['learn', '--port', '0']);
   const [, address = '', port = ''] = await learn.waitForOutput(
     /^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/,
   );
   expect(await (await fetch(address)).text()).toContain('<title>');
   expect((await runInProcess(['learn', '--port', port])).err).toMatch(/EADDRINUSE.*another --host or --port/);
-  expect(await learn.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
+  expect(await learn.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
 });
 
 test("prints a QR code and the teacher's link for a class, also if there is no browser to open", async () => {

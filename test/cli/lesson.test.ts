@@ -28,11 +28,11 @@ test('check exits with 0 for a valid level', async () => {
 test('check exits with 1 if the solution has an unnecessary action, also with --json', async () => {
   const stdin = LEVEL.replace('crash n1', 'heal\ncrash n1');
   const { code, out } = await runInProcess(['lesson', 'check', '-', '--json'], { stdin });
-  const rows: readonly unknown[] = out
+  const checkResults: readonly unknown[] = out
     .trimEnd()
     .split('\n')
-    .map((row) => JSON.parse(row));
-  expect(rows).toMatchObject([{ ok: true }, { ok: false }, { ok: true }]);
+    .map((line) => JSON.parse(line));
+  expect(checkResults).toMatchObject([{ ok: true }, { ok: false }, { ok: true }]);
   expect(code).toBe(1);
 });
 
@@ -43,9 +43,9 @@ test.each([
   ],
   [['lesson', 'check', 'no-such-file'], 'Cannot read the level: ENOENT'],
   [['lesson', 'check'], '"lesson" needs FILE'],
-])('%j says what is wrong, and exits with 64', async (argv, why) => {
+])('%j says what is wrong, and exits with 64', async (argv, message) => {
   const { code, err } = await runInProcess(argv, { stdin: LEVEL.replace('goal: leader', 'goal: leadr') });
-  expect(err).toContain(why);
+  expect(err).toContain(message);
   expect(code).toBe(64);
 });
 
@@ -54,9 +54,11 @@ test('link prints a link that contains the level, and rejects a file that is not
   expect(code).toBe(0);
   const [, address = ''] = out.trimEnd().split('#');
   expect((await parseLevelAddress(address)).title).toBe('Away with n1');
-  const wrong = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL.replace('# goal', '# gaol') });
-  expect(wrong).toMatchObject({ code: 64, out: '' });
-  expect(wrong.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
+  const invalidResult = await runInProcess(['lesson', 'link', '-'], {
+    stdin: LEVEL.replace('# goal', '# gaol'),
+  });
+  expect(invalidResult).toMatchObject({ code: 64, out: '' });
+  expect(invalidResult.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
 });
 
 test('a mistyped action is named, and not taken for the file', async () => {

@@ -33,7 +33,7 @@ describe('help', () => {
     }
   });
 
-  test.each(CLI_COMMANDS)('of %s holds every option and an example', async (name, _, load) => {
+  test.each(CLI_COMMANDS)('of %s contains every option and an example', async (name, _, load) => {
     const { command } = await load();
     expect(command.name).toBe(name);
     const { code, out } = await runLine(`help ${name}`);
@@ -55,8 +55,8 @@ describe('help', () => {
     for (const [, , load] of CLI_COMMANDS) {
       const { command } = await load();
       for (const line of Object.keys(command.examples)) {
-        const words = line.split(/ [|<>] ?/)[0]?.split(' ') ?? [];
-        if (words[0] === 'oxide-kv') expect(() => readArgs(command, words.slice(2))).not.toThrow();
+        const argv = line.split(/ [|<>] ?/)[0]?.split(' ') ?? [];
+        if (argv[0] === 'oxide-kv') expect(() => readArgs(command, argv.slice(2))).not.toThrow();
       }
     }
   });
@@ -188,39 +188,41 @@ describe('explainError()', () => {
   });
 });
 
-function endpoints(argv: readonly string[], env: Record<string, string> = {}): readonly string[] {
+function parseEndpoints(argv: readonly string[], env: Record<string, string> = {}): readonly string[] {
   return parseSingleCluster(readArgs(set, ['k', 'v', ...argv]), env);
 }
 
 describe('endpoints', () => {
   test('come from the option, then the environment, then the default', () => {
     const env = { OXIDE_KV_ENDPOINT: 'a:1, b:2' };
-    expect(endpoints([])).toEqual([DEFAULT_ENDPOINT]);
-    expect(endpoints([], { OXIDE_KV_ENDPOINT: '' })).toEqual([DEFAULT_ENDPOINT]);
-    expect(endpoints([], env)).toEqual(['a:1', 'b:2']);
-    expect(endpoints(['-e', 'c:3,d:4', '--endpoint', 'c:3'], env)).toEqual(['c:3', 'd:4']);
-    expect(() => endpoints([], { OXIDE_KV_ENDPOINT: 'x' })).toThrow('OXIDE_KV_ENDPOINT is "x"');
+    expect(parseEndpoints([])).toEqual([DEFAULT_ENDPOINT]);
+    expect(parseEndpoints([], { OXIDE_KV_ENDPOINT: '' })).toEqual([DEFAULT_ENDPOINT]);
+    expect(parseEndpoints([], env)).toEqual(['a:1', 'b:2']);
+    expect(parseEndpoints(['-e', 'c:3,d:4', '--endpoint', 'c:3'], env)).toEqual(['c:3', 'd:4']);
+    expect(() => parseEndpoints([], { OXIDE_KV_ENDPOINT: 'x' })).toThrow('OXIDE_KV_ENDPOINT is "x"');
   });
 
-  test('may be of several clusters, with a + between them', () => {
+  test('may belong to several clusters, separated by +', () => {
     const shards = [['a:1', 'b:2'], ['c:3']];
-    expect(parseClusters(args('-e', 'a:1,b:2+c:3'), {})).toEqual(shards);
-    expect(parseClusters(args(), { OXIDE_KV_ENDPOINT: 'a:1, b:2 + c:3' })).toEqual(shards);
-    expect(() => parseClusters(args('-e', 'a:1+'), {})).toThrow('Option --endpoint is empty');
-    expect(() => endpoints(['-e', 'a:1+c:3'])).toThrow(
+    expect(parseClusters(parseSetArgs('-e', 'a:1,b:2+c:3'), {})).toEqual(shards);
+    expect(parseClusters(parseSetArgs(), { OXIDE_KV_ENDPOINT: 'a:1, b:2 + c:3' })).toEqual(shards);
+    expect(() => parseClusters(parseSetArgs('-e', 'a:1+'), {})).toThrow('Option --endpoint is empty');
+    expect(() => parseEndpoints(['-e', 'a:1+c:3'])).toThrow(
       'This command needs a single cluster, but there are 2',
     );
   });
 
-  test('only a refused connection gets the remedy of starting a store', () => {
-    const refused = Object.assign(new Error('connect'), { code: 'ECONNREFUSED' });
-    const error = new OxideError('unavailable', 'Nobody there', { cause: new AggregateError([refused]) });
+  test('only a refused connection gets the hint to start a store', () => {
+    const refusedError = Object.assign(new Error('connect'), { code: 'ECONNREFUSED' });
+    const error = new OxideError('unavailable', 'Nobody there', {
+      cause: new AggregateError([refusedError]),
+    });
     expect(convertConnectError(error)?.message).toBe('Nobody there. Start one with `oxide-kv serve`');
     expect(convertConnectError(new OxideError('unavailable', 'no leader'))?.message).toBe('no leader');
   });
 });
 
-function args(...argv: string[]): Args {
+function parseSetArgs(...argv: string[]): Args {
   return readArgs(set, ['k', 'v', ...argv]);
 }
 
@@ -228,12 +230,14 @@ describe('data', () => {
   test('values are text, base64, or standard input exactly as it comes', async () => {
     const bytes = new Uint8Array([0, 255, 10, 1, 2]);
     const context = createFakeContext({ stdin: bytes });
-    expect(await readValue('é', 'VALUE', args(), context)).toEqual(new Uint8Array([0xc3, 0xa9]));
-    expect(await readValue('AP8K', 'VALUE', args('--base64'), context)).toEqual(new Uint8Array([0, 255, 10]));
-    expect(await readValue('-', 'VALUE', args(), context)).toEqual(bytes);
-    const encoded = createFakeContext({ stdin: Buffer.from('AP8K\nAQI=\n') });
-    expect(await readValue('-', 'VALUE', args('--base64'), encoded)).toEqual(bytes);
-    expect(readKey('AP8=', args('--base64-key'))).toEqual(new Uint8Array([0, 255]));
+    expect(await readValue('é', 'VALUE', parseSetArgs(), context)).toEqual(new Uint8Array([0xc3, 0xa9]));
+    expect(await readValue('AP8K', 'VALUE', parseSetArgs('--base64'), context)).toEqual(
+      new Uint8Array([0, 255, 10]),
+    );
+    expect(await readValue('-', 'VALUE', parseSetArgs(), context)).toEqual(bytes);
+    const base64Context = createFakeContext({ stdin: Buffer.from('AP8K\nAQI=\n') });
+    expect(await readValue('-', 'VALUE', parseSetArgs('--base64'), base64Context)).toEqual(bytes);
+    expect(readKey('AP8=', parseSetArgs('--base64-key'))).toEqual(new Uint8Array([0, 255]));
   });
 
   test('standard input over the limit is rejected', async () => {
@@ -243,7 +247,7 @@ describe('data', () => {
   });
 
   test.each(['a', 'abc', 'ab=c', 'a===', '_-AA', 'AA A'])('"%s" is not base64', async (text) => {
-    await expect(readValue(text, 'VALUE', args('--base64'), createFakeContext({}))).rejects.toThrow(
+    await expect(readValue(text, 'VALUE', parseSetArgs('--base64'), createFakeContext({}))).rejects.toThrow(
       'VALUE is not base64',
     );
   });
@@ -267,29 +271,31 @@ function parseNodeLine(line: string): StandaloneNodeOptions {
 }
 
 /** Parses the options of a node on this machine. */
-function read(...more: readonly string[]): StandaloneNodeOptions {
-  return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...more]));
+function parseLocalNode(...extraArgs: readonly string[]): StandaloneNodeOptions {
+  return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...extraArgs]));
 }
 
-function parseAddresses(...words: readonly string[]): readonly unknown[] {
-  const plan = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...words]));
-  expect([plan.addr, plan.clientAddr]).toEqual(['kv-0:8001', 'kv-0:9001']);
-  return [plan.listen, plan.clientListen];
+function parseAddresses(...extraArgs: readonly string[]): readonly unknown[] {
+  const options = parseNodeOptions(
+    readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...extraArgs]),
+  );
+  expect([options.addr, options.clientAddr]).toEqual(['kv-0:8001', 'kv-0:9001']);
+  return [options.listen, options.clientListen];
 }
 
 describe('node: parseNodeOptions()', () => {
   test('derives ids, client address and data directory', () => {
     const line = '--addr 127.0.0.1:8002 --peers 127.0.0.1:8001 127.0.0.1:8003,127.0.0.1:10001';
-    const plan = parseNodeOptions(readArgs(node, line.split(' ')));
-    expect(plan).toMatchObject({ id: 2, addr: '127.0.0.1:8002' });
-    expect(plan.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual([
+    const options = parseNodeOptions(readArgs(node, line.split(' ')));
+    expect(options).toMatchObject({ id: 2, addr: '127.0.0.1:8002' });
+    expect(options.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual([
       '1 127.0.0.1:8001',
       '3 127.0.0.1:8003',
       '4 127.0.0.1:10001',
     ]);
-    expect(plan.clientAddr).toBe('127.0.0.1:9002');
-    expect(plan.dataDir).toMatch(/[/\\]oxide-kv-node-127\.0\.0\.1-8002$/);
-    expect(plan).toMatchObject({ electionMs: 250, heartbeatMs: 50, snapshotEntries: 100_000 });
+    expect(options.clientAddr).toBe('127.0.0.1:9002');
+    expect(options.dataDir).toMatch(/[/\\]oxide-kv-node-127\.0\.0\.1-8002$/);
+    expect(options).toMatchObject({ electionMs: 250, heartbeatMs: 50, snapshotEntries: 100_000 });
     expect(parseNodeLine('--connections-per-address 200').connectionsPerAddress).toBe(200);
   });
 
@@ -308,10 +314,10 @@ describe('node: parseNodeOptions()', () => {
   });
 
   test('parses the options of a node that joins a running cluster', () => {
-    const unnamed = parseNodeLine('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
-    expect(unnamed).toMatchObject({ join: true, id: 4 });
+    const options = parseNodeLine('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
+    expect(options).toMatchObject({ join: true, id: 4 });
     // The peers keep the ids of the initial members, which did not count this node.
-    expect(unnamed.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
+    expect(options.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
     expect(parseNodeLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([
       { id: 7, addr: 'b:1' },
     ]);
@@ -324,12 +330,12 @@ describe('node: parseNodeOptions()', () => {
       ['--join --id 4 --peers b:1 a:1', 'Option --id is 4, but there are 2 nodes'],
       ['--join --id 4 --cluster blue --peers b:1', 'Option --cluster needs ids'],
     ];
-    for (const [line, says] of rejections) expect(() => parseNodeLine(line)).toThrow(says);
+    for (const [line, message] of rejections) expect(() => parseNodeLine(line)).toThrow(message);
   });
 
   test('a short election timeout shortens the heartbeat with it', () => {
-    const plan = parseNodeOptions(readArgs(node, ['--addr', '[::1]:8001', '--election-ms', '100']));
-    expect(plan).toMatchObject({ electionMs: 100, heartbeatMs: 20, clientAddr: '[::1]:9001' });
+    const options = parseNodeOptions(readArgs(node, ['--addr', '[::1]:8001', '--election-ms', '100']));
+    expect(options).toMatchObject({ electionMs: 100, heartbeatMs: 20, clientAddr: '[::1]:9001' });
   });
 
   test('a removed initial member rejoins when it is listed among the initial members', () => {
@@ -354,9 +360,13 @@ describe('node: parseNodeOptions()', () => {
     '--no-forward',
     '--id 1',
   ])('an initial member that lost its disk rejoins with its original options: %s', (line) => {
-    const { join, ...before } = parseNodeLine(line);
+    const { join, ...originalOptions } = parseNodeLine(line);
     expect(join).toBe(false);
-    expect(parseNodeLine(`${line} --join`)).toEqual({ ...before, join: true, wasInitialMember: true });
+    expect(parseNodeLine(`${line} --join`)).toEqual({
+      ...originalOptions,
+      join: true,
+      wasInitialMember: true,
+    });
   });
 
   test('listens on the advertised address, unless another one is given', () => {
@@ -365,12 +375,12 @@ describe('node: parseNodeOptions()', () => {
     expect(parseAddresses('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
     expect(() => parseAddresses('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
     // The node listens on loopback, so no other machine can reach it, whatever name it advertises.
-    const inside = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
-    expect(parseNodeOptions(inside).listen).toBe('127.0.0.1:8001');
+    const loopbackArgs = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
+    expect(parseNodeOptions(loopbackArgs).listen).toBe('127.0.0.1:8001');
   });
 
   test('lease reads are off unless asked for', () => {
-    expect(read()).toMatchObject({ leaseReads: false });
-    expect(read('--lease-reads')).toMatchObject({ leaseReads: true });
+    expect(parseLocalNode()).toMatchObject({ leaseReads: false });
+    expect(parseLocalNode('--lease-reads')).toMatchObject({ leaseReads: true });
   });
 });

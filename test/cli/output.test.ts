@@ -61,14 +61,14 @@ describe('formatSafeJson()', () => {
     'é 你 😀',
   ])('is safe for a terminal and parses back: %j', (text) => {
     const json = formatSafeJson({ text });
-    // oxlint-disable-next-line no-control-regex -- control characters are what must not be there
+    // oxlint-disable-next-line no-control-regex -- the test checks that no control characters are printed
     expect(json).not.toMatch(/[\u0000-\u001f\u007f-\u009f\u202e\u{e0041}]/u);
     expect(JSON.parse(json)).toEqual({ text });
   });
 });
 
 describe('findNearestWord()', () => {
-  const known = ['demo', 'serve', 'node', 'set', 'get', 'del', 'scan', 'cas', 'status'];
+  const commandNames = ['demo', 'serve', 'node', 'set', 'get', 'del', 'scan', 'cas', 'status'];
   test.each([
     ['sevre', 'serve'],
     ['srve', 'serve'],
@@ -79,12 +79,12 @@ describe('findNearestWord()', () => {
     ['dmeo', 'demo'],
     ['xyzzy', undefined],
     ['', undefined],
-  ])('%s → %s', (typed, word) => {
-    expect(findNearestWord(typed, known)).toBe(word);
+  ])('%s → %s', (input, word) => {
+    expect(findNearestWord(input, commandNames)).toBe(word);
   });
 
-  test('a long text has no match, which is found quickly', () => {
-    expect(findNearestWord('x'.repeat(50_000_000), known)).toBeUndefined();
+  test('quickly finds that a very long text has no match', () => {
+    expect(findNearestWord('x'.repeat(50_000_000), commandNames)).toBeUndefined();
   });
 
   test('computeEditDistance() counts a swap as one', () => {

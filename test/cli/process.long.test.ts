@@ -10,7 +10,7 @@ import { until } from '../cluster/support.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { openPty } from '../support/pty.ts';
 import { runInProcess } from './fake-context.ts';
-import { BIN, Cli } from './processes.ts';
+import { BIN, CliProcess } from './processes.ts';
 
 const directory = await mkdtemp(join(tmpdir(), 'oxide-kv-cli-'));
 afterAll(() => rm(directory, { recursive: true, force: true }));
@@ -21,23 +21,23 @@ test.each(['node', 'serve'])(
     const port = await findFreePorts(2);
     const data = join(directory, `failing-${command}`);
     const isNode = command === 'node';
-    const client = `127.0.0.1:${isNode ? port + 1 : port}`;
-    const place = isNode
-      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', client]
+    const clientAddress = `127.0.0.1:${isNode ? port + 1 : port}`;
+    const addressArgs = isNode
+      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', clientAddress]
       : ['--nodes', '1', '--client-port', String(port)];
-    const server = new Cli([command, '--json', '--data', data, ...place]);
+    const server = new CliProcess([command, '--json', '--data', data, ...addressArgs]);
     await server.waitForOutput(/"event":"ready"/);
-    const env = { OXIDE_KV_ENDPOINT: client };
+    const env = { OXIDE_KV_ENDPOINT: clientAddress };
     expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
     await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
     expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
     const expectedOutput = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
-    expect(await server.finished).toMatchObject({ end: 1, out: expectedOutput });
+    expect(await server.finished).toMatchObject({ exitStatus: 1, out: expectedOutput });
   },
 );
 
 test('a server stops when the npx process that started it is killed', async () => {
-  const words = [
+  const argv = [
     process.execPath,
     BIN,
     'serve',
@@ -48,7 +48,7 @@ test('a server stops when the npx process that started it is killed', async () =
     join(directory, 'npx'),
   ];
   // The server must not be the shell's last command, or the shell would replace itself with it.
-  const npx = spawn('sh', ['-c', '"$@"; exit', 'sh', ...words], {
+  const npx = spawn('sh', ['-c', '"$@"; exit', 'sh', ...argv], {
     env: { ...process.env, npm_command: 'exec' },
   });
   await once(npx.stdout, 'data');
@@ -58,37 +58,37 @@ test('a server stops when the npx process that started it is killed', async () =
 });
 
 test('node: an address may change with --cluster, and without it the data directory is rejected at the new address', async () => {
-  const base = await findFreePorts(4);
+  const basePort = await findFreePorts(4);
   const path = join(directory, 'moved');
-  const start = (port: number, ...more: readonly string[]): Cli =>
-    new Cli(
+  const start = (port: number, ...extraArgs: readonly string[]): CliProcess =>
+    new CliProcess(
       ['node', '--json', '--addr', `127.0.0.1:${port}`, '--data', path, '--client-addr'].concat(
         `127.0.0.1:${port + 1}`,
-        more,
+        extraArgs,
       ),
     );
-  const first = start(base, '--cluster', 'blue');
+  const first = start(basePort, '--cluster', 'blue');
   try {
     await first.waitForOutput(/"ready"/);
-    const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:${base + 1}` };
+    const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:${basePort + 1}` };
     expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
   } finally {
     await first.stop();
   }
-  for (const more of [[], ['--cluster', 'green']]) {
-    const { end, out } = await start(base + 2, ...more).finished;
-    expect(end).toBe(1);
+  for (const extraArgs of [[], ['--cluster', 'green']]) {
+    const { exitStatus, out } = await start(basePort + 2, ...extraArgs).finished;
+    expect(exitStatus).toBe(1);
     expect(JSON.parse(out)).toMatchObject({
       message: expect.stringMatching(/to cluster "blue", not "/),
     });
   }
-  const moved = start(base + 2, '--cluster', 'blue');
+  const movedNode = start(basePort + 2, '--cluster', 'blue');
   try {
-    await moved.waitForOutput(/"ready"/);
-    const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:${base + 3}` };
+    await movedNode.waitForOutput(/"ready"/);
+    const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:${basePort + 3}` };
     expect(await runInProcess(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'v' });
   } finally {
-    await moved.stop();
+    await movedNode.stop();
   }
 });
 
@@ -97,20 +97,22 @@ test.each([
   ['serve', '--host', 'kv-0.not-yet.invalid'],
 ])(
   '%s waits until its host name resolves, as in a new container, and can be stopped meanwhile',
-  async (...words) => {
-    const process = new Cli([...words, '--insecure-listen', '--data', join(directory, 'never')]);
-    await until('it waits', () => process.err.includes('the name "kv-0.not-yet.invalid" can be resolved'));
-    expect(await process.stop()).toMatchObject({ end: 0, out: '' });
+  async (...argv) => {
+    const server = new CliProcess([...argv, '--insecure-listen', '--data', join(directory, 'never')]);
+    await until('the server waits for its host name', () =>
+      server.err.includes('the name "kv-0.not-yet.invalid" can be resolved'),
+    );
+    expect(await server.stop()).toMatchObject({ exitStatus: 0, out: '' });
   },
 );
 
 test('node: a fourth process joins with the cluster name and one address, and replaces one of the three members', async () => {
-  const base = await findFreePorts(8);
-  const getPeerAddress = (id: number): string => `127.0.0.1:${base + id - 1}`;
-  const getClientAddress = (id: number): string => `127.0.0.1:${base + 3 + id}`;
+  const basePort = await findFreePorts(8);
+  const getPeerAddress = (id: number): string => `127.0.0.1:${basePort + id - 1}`;
+  const getClientAddress = (id: number): string => `127.0.0.1:${basePort + 3 + id}`;
   const env = { OXIDE_KV_ENDPOINT: [1, 2, 3, 4].map(getClientAddress).join(',') };
-  const start = (id: number, ...more: readonly string[]): Cli =>
-    new Cli(
+  const start = (id: number, ...extraArgs: readonly string[]): CliProcess =>
+    new CliProcess(
       [
         'node',
         '--addr',
@@ -119,9 +121,9 @@ test('node: a fourth process joins with the cluster name and one address, and re
         getClientAddress(id),
         '--id',
         String(id),
-      ].concat(['--cluster', 'green', '--data', join(directory, `green-${id}`)], more),
+      ].concat(['--cluster', 'green', '--data', join(directory, `green-${id}`)], extraArgs),
     );
-  const startInitialMember = (id: number): Cli =>
+  const startInitialMember = (id: number): CliProcess =>
     start(id, '--peers', ...[1, 2, 3].map((other) => `${other}=${getPeerAddress(other)}`));
   const nodes = new Map([1, 2, 3].map((id) => [id, startInitialMember(id)]));
   try {
@@ -134,10 +136,10 @@ test('node: a fourth process joins with the cluster name and one address, and re
     expect(await runInProcess(['member', 'add', '4', getPeerAddress(4)], { env })).toMatchObject({ code: 0 });
     await fourth.waitForOutput(/the members are n1 n2 n3 n4\n/);
     // The new node was given only one address, and finds the others in the log.
-    expect((await nodes.get(1)?.stop('SIGTERM'))?.end).toBe(0);
+    expect((await nodes.get(1)?.stop('SIGTERM'))?.exitStatus).toBe(0);
     // A newly elected leader rejects the removal until it has heard from the remaining members.
     await until(
-      'the leader removes it',
+      'the leader removes n1',
       async () => (await runInProcess(['member', 'remove', '1'], { env })).code === 0,
     );
     // The wording depends on whether the new node has become the leader by now.
@@ -152,12 +154,14 @@ test('node: a fourth process joins with the cluster name and one address, and re
     nodes.set(1, first);
     await first.waitForOutput(/is refused by n\d: n1 is no longer a member of this cluster/);
     // An initial member that restarts with its original options finds the newest member in its log.
-    expect((await nodes.get(2)?.stop('SIGTERM'))?.end).toBe(0);
+    expect((await nodes.get(2)?.stop('SIGTERM'))?.exitStatus).toBe(0);
     const second = startInitialMember(2);
     nodes.set(2, second);
-    expect((await nodes.get(3)?.stop('SIGKILL'))?.end).toBe('SIGKILL');
-    const members = { OXIDE_KV_ENDPOINT: [2, 4].map(getClientAddress).join(',') };
-    expect(await runInProcess(['set', 'k', 'w', '--timeout', '20000'], { env: members })).toMatchObject({
+    expect((await nodes.get(3)?.stop('SIGKILL'))?.exitStatus).toBe('SIGKILL');
+    const remainingMembersEnv = { OXIDE_KV_ENDPOINT: [2, 4].map(getClientAddress).join(',') };
+    expect(
+      await runInProcess(['set', 'k', 'w', '--timeout', '20000'], { env: remainingMembersEnv }),
+    ).toMatchObject({
       code: 0,
     });
   } finally {
@@ -169,7 +173,7 @@ function resolvePath(name: string): string {
   return join(directory, `hangup-${name}`);
 }
 
-function read(name: string): string {
+function readIfExists(name: string): string {
   return existsSync(resolvePath(name)) ? readFileSync(resolvePath(name), 'utf8') : '';
 }
 
@@ -177,31 +181,39 @@ test('a server stops cleanly when its terminal closes, and keeps running under n
   const port = await findFreePorts(2);
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
-    const words = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolvePath(`data-${i}`)}`;
-    pty.keys(`${words} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`, 'Enter');
+    const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolvePath(`data-${i}`)}`;
+    pty.keys(
+      `${commandLine} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`,
+      'Enter',
+    );
   }
-  await until('both serve', () => read('log-0').includes('Ready') && read('log-1').includes('Ready'));
-  onTestFinished(() => void process.kill(Number(read('pid-1'))));
+  await until(
+    'both servers are ready',
+    () => readIfExists('log-0').includes('Ready') && readIfExists('log-1').includes('Ready'),
+  );
+  onTestFinished(() => void process.kill(Number(readIfExists('pid-1'))));
   pty.close();
-  const isThere = async (i: number): Promise<boolean> =>
+  const isServing = async (i: number): Promise<boolean> =>
     (await runInProcess(['status', '--node', '-e', `127.0.0.1:${port + i}`])).code === 0;
-  await until('one ends', async () => !(await isThere(0)));
-  expect(read('log-0')).toMatch(/Stopping\n$/);
+  await until('the server without nohup has stopped', async () => !(await isServing(0)));
+  expect(readIfExists('log-0')).toMatch(/Stopping\n$/);
   // The check is repeated because a busy machine may respond to a health check too late.
-  await until('the other goes on', () => isThere(1));
+  await until('the server under nohup is still serving', () => isServing(1));
 });
 
 describe('the temporary data of a demo', () => {
   test('are removed when Ctrl-C is pressed twice', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const port = String(await findFreePorts(1));
-    const demo = new Cli(['demo', '--plain', '--nodes', '1', '--client-port', port], { env: { TMPDIR } });
+    const demo = new CliProcess(['demo', '--plain', '--nodes', '1', '--client-port', port], {
+      env: { TMPDIR },
+    });
     await demo.waitForOutput(/leader/);
     expect(readdirSync(TMPDIR)).toHaveLength(1);
     demo.child.kill('SIGINT');
     demo.child.kill('SIGINT');
     // The second signal may arrive after the demo has stopped, or while the process is already exiting.
-    expect([0, 130, 'SIGINT']).toContain((await demo.finished).end);
+    expect([0, 130, 'SIGINT']).toContain((await demo.finished).exitStatus);
     expect(readdirSync(TMPDIR)).toEqual([]);
   });
 });

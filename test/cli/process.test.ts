@@ -13,7 +13,7 @@ import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
-import { BIN, cli, Cli } from './processes.ts';
+import { BIN, runCli, CliProcess } from './processes.ts';
 
 let directory = '';
 
@@ -27,14 +27,14 @@ afterAll(async () => {
 
 describe('without a server', () => {
   test('usage errors exit with 64 and one hint', async () => {
-    expect(await cli(['gte', 'k'])).toEqual({
-      end: 64,
+    expect(await runCli(['gte', 'k'])).toEqual({
+      exitStatus: 64,
       out: '',
       err: 'oxide-kv: Unknown command "gte"\nDid you mean "get"?\n',
     });
   });
 
-  test('a client says that nobody listens, and what to do', async () => {
+  test('a client reports that no server is listening, and how to start one', async () => {
     const endpoint = `127.0.0.1:${await findFreePorts(1)}`;
     const message = `Cannot reach ${endpoint}: connection refused. Start one with \`oxide-kv serve\``;
     const env = { OXIDE_KV_ENDPOINT: endpoint };
@@ -86,26 +86,26 @@ describe('without a server', () => {
   });
 });
 
-interface Ready {
+interface ReadyEvent {
   readonly leader: number;
   readonly nodes: readonly { readonly id: number; readonly client: string }[];
 }
 
-async function waitForReadyLine(process: Cli): Promise<Ready> {
-  const match = await process.waitForOutput(/^(\{"event":"ready".*\})\n/m);
+async function waitForReadyLine(server: CliProcess): Promise<ReadyEvent> {
+  const match = await server.waitForOutput(/^(\{"event":"ready".*\})\n/m);
   return JSON.parse(match[1] ?? '');
 }
 
 describe('serve', () => {
-  let server: Cli;
-  let data = '';
+  let server: CliProcess;
+  let dataDir = '';
   let port = 0;
   let env: Record<string, string> = {};
 
   beforeAll(async () => {
-    data = join(directory, 'serve');
+    dataDir = join(directory, 'serve');
     port = await findFreePorts(3);
-    server = new Cli(['serve', '--json', '--data', data, '--client-port', String(port)]);
+    server = new CliProcess(['serve', '--json', '--data', dataDir, '--client-port', String(port)]);
     const ready = await waitForReadyLine(server);
     expect(ready.nodes).toEqual([0, 1, 2].map((i) => ({ id: i + 1, client: `127.0.0.1:${port + i}` })));
     expect([1, 2, 3]).toContain(ready.leader);
@@ -171,11 +171,11 @@ describe('serve', () => {
 
   test('bytes go in through standard input and come out of a pipe unchanged', async () => {
     const bytes = Buffer.from([0, 255, 27, 91, 10, 13, 128]);
-    expect(await cli(['set', 'bytes', '-'], { env, stdin: bytes })).toMatchObject({ end: 0 });
-    const out = new Cli(['get', 'bytes'], { env });
+    expect(await runCli(['set', 'bytes', '-'], { env, stdin: bytes })).toMatchObject({ exitStatus: 0 });
+    const getProcess = new CliProcess(['get', 'bytes'], { env });
     const parts: Buffer[] = [];
-    out.child.stdout.on('data', (part: Buffer) => parts.push(part));
-    await out.finished;
+    getProcess.child.stdout.on('data', (part: Buffer) => parts.push(part));
+    await getProcess.finished;
     expect(Buffer.concat(parts).equals(bytes)).toBe(true);
     expect(await runInProcess(['get', 'bytes', '--base64'], { env })).toMatchObject({
       out: `${bytes.toString('base64')}\n`,
@@ -187,15 +187,15 @@ describe('serve', () => {
     });
   });
 
-  test('awkward keys come back as they went in', async () => {
+  test('unusual keys round-trip unchanged', async () => {
     const keys = ['__proto__', 'é😀', ' ', '\u001b[2J'];
     const sets = await Promise.all(keys.map((key) => runInProcess(['set', `odd/${key}`, key], { env })));
     expect(sets.map(({ code }) => code)).toEqual(keys.map(() => 0));
     const gets = await Promise.all(keys.map((key) => runInProcess(['get', `odd/${key}`], { env })));
     expect(gets.map(({ out }) => out)).toEqual(keys);
-    expect((await cli(['get', 'odd/é😀'], { env })).out).toBe('é😀');
-    const rows = (await runInProcess(['scan', 'odd/', '--json'], { env })).out.trimEnd().split('\n');
-    expect(rows).toHaveLength(keys.length);
+    expect((await runCli(['get', 'odd/é😀'], { env })).out).toBe('é😀');
+    const lines = (await runInProcess(['scan', 'odd/', '--json'], { env })).out.trimEnd().split('\n');
+    expect(lines).toHaveLength(keys.length);
     const limited = await runInProcess(['scan', 'odd/', '--limit', '2', '--keys-only'], { env });
     expect(limited.out).toBe('odd/\u001b[2J\nodd/ \n');
     expect(limited.err).toContain('there are more');
@@ -215,15 +215,15 @@ describe('serve', () => {
     for (const key of ['big/1', 'big/2', 'big/3']) {
       expect(await runInProcess(['set', key, '-'], { env, stdin })).toMatchObject({ code: 0 });
     }
-    const scan = new Cli(['scan', 'big/'], { env });
+    const scan = new CliProcess(['scan', 'big/'], { env });
     scan.child.stdout.once('data', () => scan.child.stdout.destroy());
-    expect(await scan.finished).toMatchObject({ end: 0, err: '' });
+    expect(await scan.finished).toMatchObject({ exitStatus: 0, err: '' });
   });
 
-  test('status shows every node, whichever is asked', async () => {
-    const all = await runInProcess(['status'], { env });
-    expect(all.code).toBe(0);
-    const lines = all.out.trimEnd().split('\n');
+  test('status shows every node, whichever node is queried', async () => {
+    const allEndpointsResult = await runInProcess(['status'], { env });
+    expect(allEndpointsResult.code).toBe(0);
+    const lines = allEndpointsResult.out.trimEnd().split('\n');
     expect(lines[0]).toMatch(
       /^NODE +ENDPOINT +ROLE +TERM +LEADER +COMMIT +APPLIED +LAST +WAL +FREE +ENGINE +KEYS +REVISION +VERSION$/,
     );
@@ -232,13 +232,13 @@ describe('serve', () => {
     const { leader, nodes } = JSON.parse((await runInProcess(['status', '--json'], { env })).out);
     expect(nodes.map((node: { raft: { id: number } }) => node.raft.id)).toEqual([1, 2, 3]);
     const follower = `127.0.0.1:${port + (leader === 1 ? 1 : 0)}`;
-    const one = await runInProcess(['status', '-e', follower], { env });
-    expect(one.code).toBe(0);
-    expect(one.out.trimEnd().split('\n')).toHaveLength(5);
+    const followerResult = await runInProcess(['status', '-e', follower], { env });
+    expect(followerResult.code).toBe(0);
+    expect(followerResult.out.trimEnd().split('\n')).toHaveLength(5);
   });
 
-  test('moves to the next free block if a port is taken, or fails with --strict-ports', async () => {
-    const strict = await runInProcess([
+  test('moves to the next free range of ports if a port is taken, or fails with --strict-ports', async () => {
+    const strictResult = await runInProcess([
       'serve',
       '--strict-ports',
       '--data',
@@ -246,8 +246,8 @@ describe('serve', () => {
       '--client-port',
       String(port),
     ]);
-    expect(strict).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
-    expect(strict.err).toContain(String(port));
+    expect(strictResult).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
+    expect(strictResult.err).toContain(String(port));
     const args = [
       'serve',
       '--json',
@@ -258,24 +258,31 @@ describe('serve', () => {
       '--client-port',
       String(port),
     ];
-    const next = new Cli(args);
-    const { nodes } = await waitForReadyLine(next);
+    const secondServer = new CliProcess(args);
+    const { nodes } = await waitForReadyLine(secondServer);
     expect(nodes[0]?.client).not.toBe(`127.0.0.1:${port}`);
-    expect(next.err).toContain(`port ${port} or one after it is taken`);
-    expect((await next.stop('SIGINT')).end).toBe(0);
+    expect(secondServer.err).toContain(`port ${port} or one after it is taken`);
+    expect((await secondServer.stop('SIGINT')).exitStatus).toBe(0);
   });
 
-  test('opens the nodes that a directory has, however many they are', async () => {
-    const again = new Cli(['serve', '--json', '--data', join(directory, 'next'), '--client-port', '0']);
-    expect((await waitForReadyLine(again)).nodes).toHaveLength(1);
-    expect((await again.stop()).end).toBe(0);
+  test('starts as many nodes as an existing data directory has', async () => {
+    const restartedServer = new CliProcess([
+      'serve',
+      '--json',
+      '--data',
+      join(directory, 'next'),
+      '--client-port',
+      '0',
+    ]);
+    expect((await waitForReadyLine(restartedServer)).nodes).toHaveLength(1);
+    expect((await restartedServer.stop()).exitStatus).toBe(0);
   });
 
   test('a data directory in use is rejected in one sentence', async () => {
     const second = await runInProcess([
       'serve',
       '--data',
-      data,
+      dataDir,
       '--client-port',
       String(await findFreePorts(3)),
     ]);
@@ -288,26 +295,34 @@ describe('serve', () => {
     for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGHUP', 'SIGPIPE', 'SIGWINCH', 'SIGCONT'] as const)
       server.child.kill(signal);
     expect(await runInProcess(['get', 'kept'], { env })).toMatchObject({ code: 0 });
-    const stopped = await server.stop('SIGTERM');
-    expect(stopped.end).toBe(0);
-    expect(stopped.err).not.toMatch(/debugger/i);
-    expect(stopped.err).toMatch(/^[-\dT:.]+Z n[1-3] .*⇒ leader in term \d/m);
-    expect(stopped.out.trimEnd().split('\n')).toHaveLength(1);
-    server = new Cli(['serve', '--data', data, '--client-port', String(port)]);
+    const result = await server.stop('SIGTERM');
+    expect(result.exitStatus).toBe(0);
+    expect(result.err).not.toMatch(/debugger/i);
+    expect(result.err).toMatch(/^[-\dT:.]+Z n[1-3] .*⇒ leader in term \d/m);
+    expect(result.out.trimEnd().split('\n')).toHaveLength(1);
+    server = new CliProcess(['serve', '--data', dataDir, '--client-port', String(port)]);
     await server.waitForOutput(/^Ready: node [1-3] leads/m);
     expect(await runInProcess(['get', 'kept'], { env })).toMatchObject({ code: 0, out: 'yes' });
-    expect((await server.stop('SIGINT')).end).toBe(0);
+    expect((await server.stop('SIGINT')).exitStatus).toBe(0);
   });
 });
 
 test('node: three processes form a cluster, and two of them continue without the third', async () => {
-  const base = await findFreePorts(6);
-  const addresses = [0, 1, 2].map((i) => `127.0.0.1:${base + i}`);
-  const clients = [3, 4, 5].map((i) => `127.0.0.1:${base + i}`);
+  const basePort = await findFreePorts(6);
+  const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
+  const clients = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
   const env = { OXIDE_KV_ENDPOINT: clients.join(',') };
-  const start = (i: number, ...more: readonly string[]): Cli =>
-    new Cli(
-      ['node', '--json', ...more, '--addr', addresses[i] ?? '', '--client-addr', clients[i] ?? ''].concat(
+  const start = (i: number, ...extraArgs: readonly string[]): CliProcess =>
+    new CliProcess(
+      [
+        'node',
+        '--json',
+        ...extraArgs,
+        '--addr',
+        addresses[i] ?? '',
+        '--client-addr',
+        clients[i] ?? '',
+      ].concat(
         ['--data', join(directory, `node-${i}`), '--peers'],
         addresses.filter((_, other) => other !== i),
       ),
@@ -328,16 +343,16 @@ test('node: three processes form a cluster, and two of them continue without the
     }
     expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
     const { leader } = JSON.parse((await runInProcess(['status', '--json'], { env })).out);
-    expect((await nodes[leader - 1]?.stop('SIGKILL'))?.end).toBe('SIGKILL');
+    expect((await nodes[leader - 1]?.stop('SIGKILL'))?.exitStatus).toBe('SIGKILL');
     expect(await runInProcess(['set', 'k', 'w'], { env })).toMatchObject({ code: 0 });
     expect(await runInProcess(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'w' });
     const { out } = await runInProcess(['status'], { env });
     expect(out).toMatch(
       new RegExp(`^n[0-9] n[0-9]: It cannot reach n${leader} at ${addresses[leader - 1]}: `, 'm'),
     );
-    const others = nodes.filter((_, i) => i !== leader - 1);
-    const ends = await Promise.all(others.map((node) => node.stop('SIGTERM')));
-    expect(ends.map(({ end }) => end)).toEqual([0, 0]);
+    const survivors = nodes.filter((_, i) => i !== leader - 1);
+    const results = await Promise.all(survivors.map((node) => node.stop('SIGTERM')));
+    expect(results.map(({ exitStatus }) => exitStatus)).toEqual([0, 0]);
   } finally {
     for (const node of nodes) node.child.kill('SIGKILL');
   }
@@ -346,21 +361,21 @@ test('node: three processes form a cluster, and two of them continue without the
 describe('demo without a terminal', () => {
   test.each([[[]], [['--simulated']]])('says why it prints lines, and stops cleanly: %j', async (options) => {
     const port = String(await findFreePorts(1));
-    const demo = new Cli(['demo', ...options, '--nodes', '1', '--client-port', port]);
+    const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
     await demo.waitForOutput(/leader/);
-    const { end, err } = await demo.stop('SIGINT');
-    expect(end).toBe(0);
+    const { exitStatus, err } = await demo.stop('SIGINT');
+    expect(exitStatus).toBe(0);
     expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
   });
 
   test('--json prints one object per line, and the data is removed when a service manager stops the demo', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const args = ['demo', '--json', '--nodes', '1', '--client-port', String(await findFreePorts(1))];
-    const demo = new Cli(args, { env: { TMPDIR } });
+    const demo = new CliProcess(args, { env: { TMPDIR } });
     await demo.waitForOutput(/leader.*\n/);
     expect(readdirSync(TMPDIR)).toHaveLength(1);
     for (const line of demo.out.trimEnd().split('\n')) expect(() => JSON.parse(line)).not.toThrow();
-    expect(await demo.stop('SIGTERM')).toMatchObject({ end: 0, err: '' });
+    expect(await demo.stop('SIGTERM')).toMatchObject({ exitStatus: 0, err: '' });
     expect(readdirSync(TMPDIR)).toEqual([]);
   });
 });
@@ -368,23 +383,23 @@ describe('demo without a terminal', () => {
 describe('demo --screen-reader', () => {
   test('reports events, runs commands, and ends when told to', async () => {
     const port = String(await findFreePorts(3));
-    const demo = new Cli(['demo', '--screen-reader', '--nodes', '3', '--client-port', port]);
+    const demo = new CliProcess(['demo', '--screen-reader', '--nodes', '3', '--client-port', port]);
     await demo.waitForOutput(/A real cluster of 3 nodes is ready/);
     await demo.waitForOutput(/n\d wins term \d/);
     demo.child.stdin.write('set color red\n');
     await demo.waitForOutput(/set color red: at index \d+\./);
     demo.child.stdin.write('quit\n');
-    expect(await demo.finished).toMatchObject({ end: 0, err: '' });
+    expect(await demo.finished).toMatchObject({ exitStatus: 0, err: '' });
   });
 });
 
 test('lesson FILE serves the page, and prints the link to the level', async () => {
-  const lesson = new Cli(['lesson', '-', '--port', '0']);
+  const lesson = new CliProcess(['lesson', '-', '--port', '0']);
   const headers =
     '# Away\n# cluster: 3 nodes, seed 1\n# tools: crash\n# text: Go.\n# goal: leader n2\n# hint: No.\n# why: So.\n';
   lesson.child.stdin.end(`${headers}run until leader\n# you\ncrash n1\n`);
   const [, page = '', fragment = ''] = await lesson.waitForOutput(/(http:\S+)#(\S+)/);
   expect(await (await fetch(page)).text()).toContain('data-classroom');
   expect((await parseLevelAddress(fragment)).title).toBe('Away');
-  expect(await lesson.stop('SIGINT')).toMatchObject({ end: 0, err: '' });
+  expect(await lesson.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
 });

@@ -16,26 +16,26 @@ process.on('exit', () => {
 
 export interface ProcessResult {
   /** The exit code, or the name of the signal. */
-  readonly end: number | string;
+  readonly exitStatus: number | string;
   readonly out: string;
   readonly err: string;
 }
 
 /** A child process and what it has printed so far. */
-export class Cli {
+export class CliProcess {
   readonly child: ChildProcessWithoutNullStreams;
   readonly finished: Promise<ProcessResult>;
-  readonly #out: Buffer[] = [];
-  readonly #err: Buffer[] = [];
-  #isOver = false;
+  readonly #outChunks: Buffer[] = [];
+  readonly #errChunks: Buffer[] = [];
+  #hasExited = false;
   #isExitUnexpected = true;
   #hasTimedOut = false;
-  #wake: () => void = () => {};
+  #wakeWaiter: () => void = () => {};
 
   /**
    * @param options.program a program to run instead of `oxide-kv`
    * @param options.filesMax how many files and connections the process may have open; needs a POSIX shell
-   * @param options.died called with the reason if the process ends without {@link Cli.stop}
+   * @param options.died called with the reason if the process ends without {@link CliProcess.stop}
    */
   constructor(
     args: readonly string[],
@@ -44,10 +44,10 @@ export class Cli {
       readonly env?: Record<string, string>;
       readonly program?: string;
       readonly filesMax?: number;
-      readonly died?: (reason: string) => void;
+      readonly onUnexpectedExit?: (reason: string) => void;
     } = {},
   ) {
-    const { OXIDE_KV_ENDPOINT: _, npm_command: __, ...inherited } = process.env;
+    const { OXIDE_KV_ENDPOINT: _, npm_command: __, ...inheritedEnv } = process.env;
     const { filesMax } = options;
     const command = [
       ...(options.program === undefined ? [process.execPath, BIN] : [options.program]),
@@ -57,32 +57,33 @@ export class Cli {
       filesMax === undefined ? command : ['sh', '-c', `ulimit -n ${filesMax}; exec "$@"`, 'sh', ...command];
     this.child = spawn(program, rest, {
       ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
-      env: { ...inherited, ...options.env },
+      env: { ...inheritedEnv, ...options.env },
       // The child is detached from Ctrl-C, so that the caller decides when it ends.
       detached: true,
     });
     runningChildren.add(this.child);
-    this.child.stdout.on('data', (chunk: Buffer) => this.#take(this.#out, chunk));
-    this.child.stderr.on('data', (chunk: Buffer) => this.#take(this.#err, chunk));
+    this.child.stdout.on('data', (chunk: Buffer) => this.#appendChunk(this.#outChunks, chunk));
+    this.child.stderr.on('data', (chunk: Buffer) => this.#appendChunk(this.#errChunks, chunk));
     this.child.stdin.on('error', () => undefined); // The child may exit before reading everything.
     this.finished = new Promise((resolve) => {
       this.child.on('close', (code, signal) => {
         runningChildren.delete(this.child);
-        this.#isOver = true;
-        this.#wake();
-        const end = code ?? signal ?? 'unknown';
-        if (this.#isExitUnexpected) options.died?.(`ended by itself with ${end}: ${this.err.trim()}`);
-        resolve({ end, out: this.out, err: this.err });
+        this.#hasExited = true;
+        this.#wakeWaiter();
+        const exitStatus = code ?? signal ?? 'unknown';
+        if (this.#isExitUnexpected)
+          options.onUnexpectedExit?.(`ended by itself with ${exitStatus}: ${this.err.trim()}`);
+        resolve({ exitStatus, out: this.out, err: this.err });
       });
     });
   }
 
   get out(): string {
-    return Buffer.concat(this.#out).toString('utf8');
+    return Buffer.concat(this.#outChunks).toString('utf8');
   }
 
   get err(): string {
-    return Buffer.concat(this.#err).toString('utf8');
+    return Buffer.concat(this.#errChunks).toString('utf8');
   }
 
   /** The last lines of its standard output. */
@@ -90,21 +91,21 @@ export class Cli {
     return this.out.split('\n').slice(0, -1).slice(-LINES_MAX);
   }
 
-  /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `withinMs`. */
-  async waitForOutput(pattern: RegExp, withinMs: number = 40_000): Promise<RegExpExecArray> {
+  /** Waits until standard output matches `pattern`. Rejects if the process ends first, or after `timeoutMs`. */
+  async waitForOutput(pattern: RegExp, timeoutMs: number = 40_000): Promise<RegExpExecArray> {
     const timer = setTimeout(() => {
       this.#hasTimedOut = true;
-      this.#wake();
-    }, withinMs);
+      this.#wakeWaiter();
+    }, timeoutMs);
     try {
       for (;;) {
         const match = pattern.exec(this.out);
         if (match !== null) return match;
-        const state = this.#isOver ? 'Ended' : this.#hasTimedOut ? `${withinMs} ms` : undefined;
-        if (state !== undefined)
-          throw new Error(`${state} without ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
+        const failure = this.#hasExited ? 'Ended' : this.#hasTimedOut ? `${timeoutMs} ms` : undefined;
+        if (failure !== undefined)
+          throw new Error(`${failure} without ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
         await new Promise<void>((resolve) => {
-          this.#wake = resolve;
+          this.#wakeWaiter = resolve;
         });
       }
     } finally {
@@ -120,18 +121,18 @@ export class Cli {
     return await this.finished;
   }
 
-  #take(parts: Buffer[], chunk: Buffer): void {
-    parts.push(chunk);
-    this.#wake();
+  #appendChunk(chunks: Buffer[], chunk: Buffer): void {
+    chunks.push(chunk);
+    this.#wakeWaiter();
   }
 }
 
 /** Runs one command to its end. */
-export async function cli(
+export async function runCli(
   args: readonly string[],
   options: { readonly stdin?: string | Uint8Array; readonly env?: Record<string, string> } = {},
 ): Promise<ProcessResult> {
-  const process = new Cli(args, options);
-  process.child.stdin.end(options.stdin ?? '');
-  return await process.finished;
+  const cliProcess = new CliProcess(args, options);
+  cliProcess.child.stdin.end(options.stdin ?? '');
+  return await cliProcess.finished;
 }

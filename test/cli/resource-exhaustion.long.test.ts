@@ -7,20 +7,20 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { getErrorMessage } from '../../src/lib/errors.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { Cli } from './processes.ts';
+import { CliProcess } from './processes.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
-const KEYS = 60;
+const KEY_COUNT = 60;
 /** The time limits for rejecting a write while a resource is exhausted, and for accepting writes again afterwards. */
-const REJECTED_MS = 1000;
-const RECOVERED_MS = 15_000;
+const REJECT_TIMEOUT_MS = 1000;
+const RECOVERY_TIMEOUT_MS = 15_000;
 
 let directory = '';
-let server: Cli | undefined;
+let server: CliProcess | undefined;
 
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-shortage-'));
+  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-exhaustion-'));
 });
 
 class Client {
@@ -30,76 +30,77 @@ class Client {
     this.socket = connect(port, '127.0.0.1').on('error', () => undefined);
   }
 
-  /** Sends one request and returns the response, or `closed` if the server hangs up. */
-  async ask(request: unknown): Promise<string> {
+  /** Sends one request and returns the response, or `onClose` if the server hangs up. */
+  async send(request: unknown): Promise<string> {
     return await new Promise((resolve) => {
       let text = '';
-      const closed = (): void => resolve('closed');
-      const take = (chunk: Buffer): void => {
+      const onClose = (): void => resolve('closed');
+      const onData = (chunk: Buffer): void => {
         text += chunk.toString('utf8');
         if (!text.includes('\n')) return;
-        this.socket.off('data', take).off('close', closed);
+        this.socket.off('data', onData).off('close', onClose);
         resolve(text.trim());
       };
-      this.socket.on('data', take).once('close', closed);
+      this.socket.on('data', onData).once('close', onClose);
       this.socket.write(`${JSON.stringify(request)}\n`);
     });
   }
 
   async set(key: string): Promise<string> {
-    return await this.ask({ Set: { key, value: 'v'.repeat(500) } });
+    return await this.send({ Set: { key, value: 'v'.repeat(500) } });
   }
 
   async get(key: string): Promise<string> {
-    return await this.ask({ Get: { key } });
+    return await this.send({ Get: { key } });
   }
 }
 
 /** Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout. */
 async function writeWithRetry(client: Client, key: string): Promise<string> {
-  const untilMs = performance.now() + RECOVERED_MS;
+  const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
   for (;;) {
     const response = await client.set(key);
     if (response.includes('"ok"')) return 'ok';
-    if (performance.now() > untilMs) return response;
+    if (performance.now() > deadlineMs) return response;
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }
 
 /** Waits until a process has printed a match on either output stream. */
-async function waitForMessage(process: Cli, pattern: RegExp): Promise<void> {
-  const untilMs = performance.now() + RECOVERED_MS;
+async function waitForMessage(process: CliProcess, pattern: RegExp): Promise<void> {
+  const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
   while (!pattern.test(process.out + process.err)) {
-    if (performance.now() > untilMs) throw new Error(`Nothing of ${pattern}: ${process.out}${process.err}`);
+    if (performance.now() > deadlineMs)
+      throw new Error(`No output matches ${pattern}: ${process.out}${process.err}`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }
 
 async function writeAll(client: Client): Promise<void> {
-  for (let i = 0; i < KEYS; i++) {
+  for (let i = 0; i < KEY_COUNT; i++) {
     expect(await writeWithRetry(client, `k${i}`)).toBe('ok');
   }
 }
 
-async function expectAll(client: Client): Promise<void> {
-  for (let i = 0; i < KEYS; i++) {
+async function expectAllReadable(client: Client): Promise<void> {
+  for (let i = 0; i < KEY_COUNT; i++) {
     expect(await client.get(`k${i}`)).toContain('vvv');
   }
 }
 
 /** Throws unless a file system can be mounted here. */
 function probeMount(): void {
-  const place = mkdtempSync(join(tmpdir(), 'oxide-kv-mount-'));
+  const mountPoint = mkdtempSync(join(tmpdir(), 'oxide-kv-mount-'));
   try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', place], { stdio: 'pipe' });
-    execFileSync('umount', [place]);
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', mountPoint], { stdio: 'pipe' });
+    execFileSync('umount', [mountPoint]);
   } finally {
-    rmSync(place, { recursive: true, force: true });
+    rmSync(mountPoint, { recursive: true, force: true });
   }
 }
 
 /** Uses up all free space on the disk. */
-function fill(path: string): void {
+function fillDisk(path: string): void {
   const file = openSync(path, 'w');
   const block = Buffer.alloc(4096);
   try {
@@ -128,29 +129,31 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       const port = await findFreePorts(3);
       const data = join(directory, 'data');
       const args = ['--data', data, '--client-port', String(port), '--engine', engine];
-      server = new Cli(['serve', ...args, '--json', '--events']);
+      server = new CliProcess(['serve', ...args, '--json', '--events']);
       await server.waitForOutput(/"ready"/);
       const clients = [0, 1, 2].map((i) => new Client(port + i));
-      const [first = new Client(port)] = clients;
-      await writeAll(first);
-      fill(join(directory, 'other'));
+      const [firstClient = new Client(port)] = clients;
+      await writeAll(firstClient);
+      fillDisk(join(directory, 'other'));
       await server.waitForOutput(/the rest is kept for|cannot write, the disk is full/);
       // By then, every node has checked its free space and reported it.
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {
-          const beganMs = performance.now();
+          const startedMs = performance.now();
           expect(await client.set('refused')).toContain('storage_full');
-          expect(performance.now() - beganMs).toBeLessThan(REJECTED_MS);
+          expect(performance.now() - startedMs).toBeLessThan(REJECT_TIMEOUT_MS);
           expect(await client.get('k1')).toContain('vvv');
         }
         await new Promise((resolve) => setTimeout(resolve, 500));
       }
       rmSync(join(directory, 'other'));
-      expect(await writeWithRetry(first, 'again')).toBe('ok');
-      await Promise.all(clients.map(expectAll));
-      expect(await first.get('refused')).toContain('not_found');
-      expect(server.out, 'nobody gives leadership up for it').not.toMatch(/able to write|finished a write/);
+      expect(await writeWithRetry(firstClient, 'again')).toBe('ok');
+      await Promise.all(clients.map(expectAllReadable));
+      expect(await firstClient.get('refused')).toContain('not_found');
+      expect(server.out, 'no leader steps down because of the full disk').not.toMatch(
+        /able to write|finished a write/,
+      );
     },
     90_000,
   );
@@ -166,23 +169,23 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
     '%s keeps serving reads, and later completes the failed work by itself (%s)',
     async (command, engine) => {
       const port = await findFreePorts(4);
-      const place = ['--data', join(directory, 'data'), '--engine', engine];
+      const dataArgs = ['--data', join(directory, 'data'), '--engine', engine];
       const args =
         command === 'node'
-          ? ['node', ...place, '--addr', `127.0.0.1:${port + 3}`, '--client-addr', `127.0.0.1:${port}`]
-          : ['serve', ...place, '--client-port', String(port), '--json', '--events'];
-      server = new Cli(args, { filesMax: 200 });
+          ? ['node', ...dataArgs, '--addr', `127.0.0.1:${port + 3}`, '--client-addr', `127.0.0.1:${port}`]
+          : ['serve', ...dataArgs, '--client-port', String(port), '--json', '--events'];
+      server = new CliProcess(args, { filesMax: 200 });
       await server.waitForOutput(command === 'node' ? /leader in term/ : /"ready"/);
       const client = new Client(port);
       await writeAll(client);
-      const others = Array.from({ length: 300 }, () => new Client(port));
+      const idleClients = Array.from({ length: 300 }, () => new Client(port));
       await new Promise((resolve) => setTimeout(resolve, 1000));
-      const compacted = client.ask('Compact');
+      const compactResponse = client.send('Compact');
       await waitForMessage(server, /gives up a snapshot and tries again later: .*EMFILE/);
-      for (const { socket } of others) socket.destroy();
-      expect(await compacted).toContain('"ok"');
+      for (const { socket } of idleClients) socket.destroy();
+      expect(await compactResponse).toContain('"ok"');
       expect(await writeWithRetry(client, 'again')).toBe('ok');
-      await expectAll(client);
+      await expectAllReadable(client);
       expect(server.out).not.toContain('stops voting');
     },
     90_000,

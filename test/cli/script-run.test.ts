@@ -2,33 +2,33 @@
 import { expect, test } from 'vitest';
 import { type CommandResult, runInProcess } from './fake-context.ts';
 
-async function play(script: string, ...options: readonly string[]): Promise<CommandResult> {
+async function runScript(script: string, ...options: readonly string[]): Promise<CommandResult> {
   return await runInProcess(['demo', '--nodes', '3', '--seed', '1', '--script', '-', ...options], {
     stdin: script,
   });
 }
 
 test('a script that fails exits with 1 and names the line', async () => {
-  const { code, out, err } = await play('run until leader\nexpect leader n2\ncrash n1\n');
+  const { code, out, err } = await runScript('run until leader\nexpect leader n2\ncrash n1\n');
   expect(code).toBe(1);
   expect(out).toMatch(/^run until leader\n {2}0\.\d{3} n1 .*\nexpect leader n2\n$/s);
   expect(err).toBe('oxide-kv: The script failed in line 2: Expected leader n2, found leader n1\n');
 });
 
 test('--json prints an object for each command, each event and the result', async () => {
-  const { code, out } = await play('# who leads?\nrun until leader\nexpect leader n1\n', '--json');
-  const rows = out.trimEnd().split('\n');
+  const { code, out } = await runScript('# who leads?\nrun until leader\nexpect leader n1\n', '--json');
+  const lines = out.trimEnd().split('\n');
   expect(code).toBe(0);
-  expect(JSON.parse(rows[0] ?? '')).toEqual({ line: 2, command: 'run until leader' });
-  expect(JSON.parse(rows[1] ?? '')).toMatchObject({ node: 1, kind: 'role' });
-  expect(JSON.parse(rows.at(-1) ?? '')).toMatchObject({ ok: true, expectations: 1 });
+  expect(JSON.parse(lines[0] ?? '')).toEqual({ line: 2, command: 'run until leader' });
+  expect(JSON.parse(lines[1] ?? '')).toMatchObject({ node: 1, kind: 'role' });
+  expect(JSON.parse(lines.at(-1) ?? '')).toMatchObject({ ok: true, expectations: 1 });
 });
 
 test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n1'])(
   'after a step back, the line after "%s" waits until the changed run has been recomputed',
-  async (act) => {
-    const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', act];
-    const { code, err } = await play(
+  async (action) => {
+    const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', action];
+    const { code, err } = await runScript(
       [...script, 'set fruit fig', 'run until fruit = fig on n1 within 3s'].join('\n'),
     );
     expect({ code, err }).toEqual({ code: 0, err: expect.stringContaining('The script completed') });
@@ -38,9 +38,9 @@ test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n
 test.each([
   ['crash n1\ncrahs n2', [], /-, line 2: There is no command "crahs": did you mean "crash"\?/],
   ['crash n1', ['--client-port', '9001'], /--script cannot be combined with --client-port/],
-])('usage errors exit with 64 before anything runs: %j %j', async (script, options, why) => {
-  const { code, out, err } = await play(script, ...options);
+])('usage errors exit with 64 before anything runs: %j %j', async (script, options, message) => {
+  const { code, out, err } = await runScript(script, ...options);
   expect(code).toBe(64);
   expect(out).toBe('');
-  expect(err).toMatch(why);
+  expect(err).toMatch(message);
 });

@@ -12,15 +12,17 @@ import { until } from '../cluster/support.ts';
 import { createNumberedEnvelope } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
-import { Cli } from './processes.ts';
+import { CliProcess } from './processes.ts';
 
 let directory = '';
 const resolveFile = (name: string): string => join(directory, name);
 
 /** Returns the addresses on which a node with a secret listens for peers and for clients. */
-function parseListenAddresses(...more: readonly string[]): readonly unknown[] {
-  const plan = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...more]));
-  return [plan.listen, plan.clientAddr, plan.clientListen];
+function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
+  const options = parseNodeOptions(
+    readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]),
+  );
+  return [options.listen, options.clientAddr, options.clientListen];
 }
 
 beforeAll(async () => {
@@ -61,13 +63,13 @@ describe('node --secret', () => {
     expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
   });
 
-  test('keeps out a node with another secret, and both say why', async () => {
-    const base = await findFreePorts(6);
-    const addresses = [0, 1, 2].map((i) => `127.0.0.1:${base + i}`);
-    const clients = [3, 4, 5].map((i) => `127.0.0.1:${base + i}`);
+  test('rejects a node with another secret, and both sides report the reason', async () => {
+    const basePort = await findFreePorts(6);
+    const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
+    const clients = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
     const nodes = ['secret', 'secret', 'other'].map(
       (secret, i) =>
-        new Cli(
+        new CliProcess(
           [
             'node',
             '--addr',
@@ -79,13 +81,13 @@ describe('node --secret', () => {
           ].concat(['--data', resolveFile(`node-${i}`), '--peers'], addresses),
         ),
     );
-    const problemsAt = async (i: number): Promise<string> =>
+    const readStatusOutput = async (i: number): Promise<string> =>
       (await runInProcess(['status', '-e', clients[i] ?? ''])).out;
     try {
       await Promise.all(nodes.map((each) => each.waitForOutput(/for nodes/)));
       expect(await runInProcess(['set', 'k', 'v', '-e', clients[0] ?? ''])).toMatchObject({ code: 0 });
-      await until('both sides tell', async () => {
-        const [first, third] = [await problemsAt(0), await problemsAt(2)];
+      await until('both sides report the different secret', async () => {
+        const [first, third] = [await readStatusOutput(0), await readStatusOutput(2)];
         return (
           /^n1\b.*: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(first) &&
           /^n1\b.*: It cannot reach n3 at .*: it has another secret$/m.test(first) &&
@@ -112,12 +114,12 @@ describe('a secret or private key', () => {
     const argv = line.split(' ').map((word) => (word === 'FILE' ? path : word));
     const env = Object.fromEntries(Object.keys(variables).map((name) => [name, path]));
     await writeFile(path, 'x');
-    const counts = [];
+    const warningCounts = [];
     for (const mode of [0o644, 0o640, 0o604, 0o602, 0o600, 0o400, 0o700]) {
       await chmod(path, mode);
-      counts.push((await runInProcess(argv, { env })).err.split(`chmod 600 ${path}`).length - 1);
+      warningCounts.push((await runInProcess(argv, { env })).err.split(`chmod 600 ${path}`).length - 1);
     }
-    expect(counts).toEqual([1, 1, 1, 1, 0, 0, 0]);
+    expect(warningCounts).toEqual([1, 1, 1, 1, 0, 0, 0]);
   });
 });
 
@@ -128,8 +130,11 @@ test('proto prints a schema with which another protobuf library decodes a batch'
   const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Talk'] ?? {};
   expect([requestStream, responseStream, requestType]).toEqual([true, true, 'Batch']);
   const batch = root.lookupType('Batch');
-  const read = batch.toObject(batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)), {
-    longs: Number,
-  });
-  expect(read).toMatchObject({ crc32: expect.any(Number), envelopes: [{ forward: { id: 7 } }] });
+  const decodedBatch = batch.toObject(
+    batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)),
+    {
+      longs: Number,
+    },
+  );
+  expect(decodedBatch).toMatchObject({ crc32: expect.any(Number), envelopes: [{ forward: { id: 7 } }] });
 });

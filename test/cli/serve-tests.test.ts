@@ -10,7 +10,7 @@ test('serve --test serves probes at --listen-metrics-urls, and commands at the c
   const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
   const context = createFakeContext({});
   const options = ['--nodes', '1', '--client-port', String(port), '--listen-metrics-urls', String(port + 1)];
-  const ended = run(['serve', '--test', '--json', ...options], {
+  const exitCode = run(['serve', '--test', '--json', ...options], {
     ...context,
     watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
   });
@@ -19,8 +19,8 @@ test('serve --test serves probes at --listen-metrics-urls, and commands at the c
   expect((await fetch(`http://127.0.0.1:${port + 1}/do`, { method: 'POST', body: 'run 1s' })).status).toBe(
     404,
   );
-  const done = await fetch(`http://127.0.0.1:${port}/do`, { method: 'POST', body: 'run 1s' });
-  expect(done.status).toBe(200);
+  const response = await fetch(`http://127.0.0.1:${port}/do`, { method: 'POST', body: 'run 1s' });
+  expect(response.status).toBe(200);
   signals.dispatchEvent(new Event('stop'));
-  expect(await ended).toBe(0);
+  expect(await exitCode).toBe(0);
 });

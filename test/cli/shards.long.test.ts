@@ -5,8 +5,8 @@ import { runInProcess } from './fake-context.ts';
 test('two-phase runs all its steps on real clusters', async () => {
   const { code, out } = await runInProcess(['two-phase']);
   expect(code).toBe(0);
-  const shown = out.split('\n').filter((line) => /^ +.*(?:lock on|record of)/.test(line));
-  expect(shown[0]).toBe('    record of carl = 0                        lock on bob = 110, by carl 1');
+  const stateLines = out.split('\n').filter((line) => /^ +.*(?:lock on|record of)/.test(line));
+  expect(stateLines[0]).toBe('    record of carl = 0                        lock on bob = 110, by carl 1');
   expect(out).toContain('record of carl = 1 aborted');
   expect(out).toContain('applies the write that the lock holds. Bob has 125.');
   expect(out).toContain('Bob has … no answer for two seconds.');

@@ -12,6 +12,7 @@ import { type CommandResult, runInProcess } from './fake-context.ts';
 
 let clusters: readonly Cluster[] = [];
 let folder = '';
+/** The client endpoints of the three clusters. */
 let [a, b, c] = ['', '', ''];
 
 beforeAll(async () => {
@@ -27,14 +28,18 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function cli(words: readonly string[], endpoint = `${a}+${b}`, stdin = ''): Promise<CommandResult> {
-  return await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
+async function runCommand(
+  argv: readonly string[],
+  endpoint = `${a}+${b}`,
+  stdin = '',
+): Promise<CommandResult> {
+  return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
 }
 
-async function expectRejected(endpoint: string, why: RegExp): Promise<void> {
+async function expectRejected(endpoint: string, message: RegExp): Promise<void> {
   await expect(connect(endpoint)).rejects.toMatchObject({
     code: 'bad_request',
-    message: expect.stringMatching(why),
+    message: expect.stringMatching(message),
   });
 }
 
@@ -42,51 +47,51 @@ const KEYS = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
 
 describe('commands on two clusters', () => {
   test('set, get, change and list the keys of both, whatever their order', async () => {
-    for (const key of KEYS) expect(await cli(['set', key, key])).toMatchObject({ code: 0 });
-    expect((await cli(['get', 'k3'], `${b}+${a}`)).out).toBe('k3');
-    expect((await cli(['scan', '--limit', '5'])).out).toBe(
+    for (const key of KEYS) expect(await runCommand(['set', key, key])).toMatchObject({ code: 0 });
+    expect((await runCommand(['get', 'k3'], `${b}+${a}`)).out).toBe('k3');
+    expect((await runCommand(['scan', '--limit', '5'])).out).toBe(
       KEYS.slice(0, 5)
         .map((key) => `${key}\t${key}\n`)
         .join(''),
     );
-    expect((await cli(['cas', 'k3', 'k3', 'new'])).code).toBe(0);
-    expect((await cli(['del', 'k3'])).code).toBe(0);
-    expect((await cli(['del', '--prefix', 'k', '--json'])).out).toBe('{"ok":true,"deleted":5}\n');
+    expect((await runCommand(['cas', 'k3', 'k3', 'new'])).code).toBe(0);
+    expect((await runCommand(['del', 'k3'])).code).toBe(0);
+    expect((await runCommand(['del', '--prefix', 'k', '--json'])).out).toBe('{"ok":true,"deleted":5}\n');
   });
 
   test('export and import the keys of both, also into other clusters', async () => {
-    for (const key of KEYS) await cli(['set', key, key, '--ttl', '1h']);
+    for (const key of KEYS) await runCommand(['set', key, key, '--ttl', '1h']);
     const file = join(folder, 'all.jsonl');
-    expect((await cli(['export', file])).code).toBe(0);
+    expect((await runCommand(['export', file])).code).toBe(0);
     await Promise.all(clusters.map((cluster) => cluster.reset()));
-    expect(await cli(['import', file], `${a}+${b}+${c}`)).toMatchObject({
+    expect(await runCommand(['import', file], `${a}+${b}+${c}`)).toMatchObject({
       code: 0,
       out: 'Imported 6 keys\n',
     });
-    const listed = (await cli(['scan', '--json'], `${c}+${b}+${a}`)).out.trimEnd().split('\n');
-    const rows = listed.map((line): { key?: string; ttlMs?: number } => Object(JSON.parse(line)));
-    expect(rows.map(({ key }) => key)).toEqual(KEYS);
-    expect(rows.every(({ ttlMs = 0 }) => ttlMs > 3_000_000)).toBe(true);
+    const lines = (await runCommand(['scan', '--json'], `${c}+${b}+${a}`)).out.trimEnd().split('\n');
+    const keyValues = lines.map((line): { key?: string; ttlMs?: number } => Object(JSON.parse(line)));
+    expect(keyValues.map(({ key }) => key)).toEqual(KEYS);
+    expect(keyValues.every(({ ttlMs = 0 }) => ttlMs > 3_000_000)).toBe(true);
   });
 
   test('import skips the internal keys of a cluster', async () => {
-    for (const key of KEYS) await cli(['set', key, key]);
+    for (const key of KEYS) await runCommand(['set', key, key]);
     const begin = { tx_id: 't1', ops: [{ Put: { key: 'extra', value: '1' } }] };
     expect(await sendLine(a, { BeginTx: begin })).toMatchObject({ status: 'ok' });
     const file = join(folder, 'one.jsonl');
-    expect((await cli(['export', file], a)).code).toBe(0);
+    expect((await runCommand(['export', file], a)).code).toBe(0);
     const { deleted }: { deleted?: number } = Object(
-      JSON.parse((await cli(['del', '--prefix', '', '--json'], a)).out),
+      JSON.parse((await runCommand(['del', '--prefix', '', '--json'], a)).out),
     );
     expect(deleted).toBeGreaterThan(1);
-    expect(await cli(['import', file])).toEqual({
+    expect(await runCommand(['import', file])).toEqual({
       code: 0,
       out: `Imported ${deleted} keys; skipped 2 internal keys of a store\n`,
       err: '',
     });
-    expect((await cli(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
+    expect((await runCommand(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
     // A named transaction must not run twice within one cluster, even after an import.
-    expect((await cli(['import', file, '--json'], c)).out).toBe(
+    expect((await runCommand(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
   });
@@ -95,35 +100,35 @@ describe('commands on two clusters', () => {
     const keys = ['good', '', '\0bytes', 'k'.repeat(65_531)];
     const lines = keys.map((key) => `${JSON.stringify({ key, value: '1' })}\n`).join('');
     const rule = 'over shards a key is not empty, does not begin with \\0, and has at most 65530 bytes';
-    for (const words of [
+    for (const argv of [
       ['import', '-', '--dry-run'],
       ['import', '-'],
     ])
-      expect(await cli(words, undefined, lines)).toEqual({
+      expect(await runCommand(argv, undefined, lines)).toEqual({
         code: 1,
         out: '',
         err: `oxide-kv: Cannot import, nothing was set: line 2: ${rule}; line 3: ${rule}; line 4: ${rule}\n`,
       });
-    expect((await cli(['get', 'good'])).code).toBe(1);
-    expect(await cli(['import', '-', '--prefix', 'g'], undefined, lines)).toMatchObject({ code: 0 });
-    expect(await cli(['import', '-'], c, lines)).toMatchObject({ code: 0, out: 'Imported 4 keys\n' });
+    expect((await runCommand(['get', 'good'])).code).toBe(1);
+    expect(await runCommand(['import', '-', '--prefix', 'g'], undefined, lines)).toMatchObject({ code: 0 });
+    expect(await runCommand(['import', '-'], c, lines)).toMatchObject({ code: 0, out: 'Imported 4 keys\n' });
   });
 
   test('a cluster remains a shard after all its keys are deleted', async () => {
-    for (const key of KEYS) await cli(['set', key, key]);
-    expect(await cli(['del', '--prefix', ''], a)).toMatchObject({ code: 0, out: 'Deleted 3 keys\n' });
-    expect((await cli(['scan'])).out.split('\n')).toHaveLength(4);
+    for (const key of KEYS) await runCommand(['set', key, key]);
+    expect(await runCommand(['del', '--prefix', ''], a)).toMatchObject({ code: 0, out: 'Deleted 3 keys\n' });
+    expect((await runCommand(['scan'])).out.split('\n')).toHaveLength(4);
   });
 
   test('show the status of both, and require a single cluster for administration', async () => {
-    const status = await cli(['status']);
+    const status = await runCommand(['status']);
     expect(status.code).toBe(0);
     expect(status.out.match(/^NODE/gm)).toHaveLength(2);
-    expect(JSON.parse((await cli(['status', '--json'])).out)).toMatchObject({
+    expect(JSON.parse((await runCommand(['status', '--json'])).out)).toMatchObject({
       shards: [{ leader: 1 }, { leader: 1 }],
     });
-    for (const words of [['member', 'list'], ['transfer'], ['snapshot', 'save', join(folder, 'one')]])
-      expect(await cli(words)).toMatchObject({
+    for (const argv of [['member', 'list'], ['transfer'], ['snapshot', 'save', join(folder, 'one')]])
+      expect(await runCommand(argv)).toMatchObject({
         code: 64,
         err: expect.stringContaining('This command needs a single cluster'),
       });
@@ -135,29 +140,34 @@ describe('commands on two clusters', () => {
 
 describe('while a cluster is down', () => {
   test('new clients can use the keys of the other clusters, and are told which cluster is down', async () => {
-    for (const key of KEYS) await cli(['set', key, key]);
+    for (const key of KEYS) await runCommand(['set', key, key]);
     const node = at(clusters, 1).node(1);
     await node.crash();
-    const ended = await Promise.all(KEYS.map((key) => cli(['get', key])));
-    const away = KEYS.filter((_, i) => ended[i]?.code !== 0);
-    expect(away).toHaveLength(3);
+    const results = await Promise.all(KEYS.map((key) => runCommand(['get', key])));
+    const unavailableKeys = KEYS.filter((_, i) => results[i]?.code !== 0);
+    expect(unavailableKeys).toHaveLength(3);
     const err = `oxide-kv: Cannot reach ${b}: connection refused. For the state of the nodes, run \`oxide-kv status\`\n`;
-    expect(ended.filter(({ code }) => code !== 0)).toEqual(away.map(() => ({ code: 69, out: '', err })));
+    expect(results.filter(({ code }) => code !== 0)).toEqual(
+      unavailableKeys.map(() => ({ code: 69, out: '', err })),
+    );
 
     const client = await connect(`${b}+${a}`, { wait: false });
-    const [here = '', there = ''] = [KEYS.find((key) => !away.includes(key)), away[0]];
-    await client.transaction((tx) => tx.set(here, 'new'));
-    expect(await client.getText(here)).toBe('new');
-    expect(await catchErrorCode(client.set(there, 'new'))).toBe('unavailable');
+    const [availableKey = '', unavailableKey = ''] = [
+      KEYS.find((key) => !unavailableKeys.includes(key)),
+      unavailableKeys[0],
+    ];
+    await client.transaction((tx) => tx.set(availableKey, 'new'));
+    expect(await client.getText(availableKey)).toBe('new');
+    expect(await catchErrorCode(client.set(unavailableKey, 'new'))).toBe('unavailable');
     expect(await catchErrorCode(client.scan(''))).toBe('unavailable');
     await node.restart();
-    await expect.poll(() => client.getText(there).catch(() => '')).toBe(there);
+    await expect.poll(() => client.getText(unavailableKey).catch(() => '')).toBe(unavailableKey);
     expect(await client.scan('')).toHaveLength(KEYS.length);
-    await client.lock(there + there, () => client.set(there, 'new'));
+    await client.lock(unavailableKey + unavailableKey, () => client.set(unavailableKey, 'new'));
     await client.close();
   });
 
-  test('no other cluster can take its place', LONG, async () => {
+  test('another cluster cannot replace the one that is down', LONG, async () => {
     await (await connect(`${a}+${b}`)).close();
     const node = at(clusters, 2).node(1);
     await node.crash();
@@ -169,17 +179,17 @@ describe('while a cluster is down', () => {
 
   test('clusters that are not yet marked as shards cannot be used', async () => {
     await at(clusters, 1).node(1).crash();
-    expect(await cli(['get', 'k1'])).toMatchObject({
+    expect(await runCommand(['get', 'k1'])).toMatchObject({
       code: 69,
       err: `oxide-kv: Cannot reach ${b}: connection refused. Start one with \`oxide-kv serve\`\n`,
     });
-    expect((await cli(['scan'], a)).out).toBe('');
+    expect((await runCommand(['scan'], a)).out).toBe('');
   });
 });
 
 describe('clusters that do not belong together are rejected', () => {
   test('a cluster with keys of its own, and a missing, foreign or repeated cluster', async () => {
-    await cli(['set', 'own', '1'], c);
+    await runCommand(['set', 'own', '1'], c);
     await expectRejected(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
     await (await connect(`${a}+${b}`)).close();
     await expectRejected(`${a}+${a}`, /given twice/);
@@ -189,7 +199,7 @@ describe('clusters that do not belong together are rejected', () => {
     await expectRejected(`${a}+`, /"" is not an endpoint/);
   });
 
-  test('but many clients may mark new clusters as shards at the same time', LONG, async () => {
+  test('except that many clients may mark new clusters as shards at the same time', LONG, async () => {
     const endpoints = [`${a}+${b}+${c}`, `${c}+${b}+${a}`, `${b}+${a}+${c}`];
     const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
     await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));

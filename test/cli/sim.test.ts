@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
-async function runWords(...argv: readonly string[]): Promise<CommandResult> {
+async function runSim(...argv: readonly string[]): Promise<CommandResult> {
   return await runInProcess(['sim', ...argv]);
 }
 
@@ -20,7 +20,7 @@ describe('sim', () => {
     const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
     try {
       const file = join(directory, 'results.jsonl');
-      const { code, out } = await runWords(
+      const { code, out } = await runSim(
         '--seeds',
         '16..21',
         '--rerun-every',
@@ -44,49 +44,42 @@ describe('sim', () => {
     }
   }, 120_000);
 
-  test('finds a broken rule, shortens the script, and says how to see it again', async () => {
-    const { code, out } = await runWords(
-      '--broken',
-      'lets-match-go-back',
-      '--seeds',
-      '1..2000',
-      '--jobs',
-      '1',
-    );
+  test('catches a mutant, shrinks the script, and prints the command that reproduces the failure', async () => {
+    const { code, out } = await runSim('--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1');
     expect(code).toBe(1);
     expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
-    const again = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
-    expect(again).toContain('--broken lets-match-go-back');
-    expect(again).toMatch(/ --omit \d/);
-    const replayed = await runWords(...again.split(' '));
+    const reproduceArgs = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
+    expect(reproduceArgs).toContain('--broken lets-match-go-back');
+    expect(reproduceArgs).toMatch(/ --omit \d/);
+    const replayed = await runSim(...reproduceArgs.split(' '));
     expect(replayed.code).toBe(1);
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
   }, 120_000);
 
   test('reports its findings at once when it is stopped, without shrinking the script', async () => {
-    const ending = new AbortController();
+    const controller = new AbortController();
     const stopped = new Promise<void>((resolve) => {
-      ending.signal.addEventListener('abort', () => resolve());
+      controller.signal.addEventListener('abort', () => resolve());
     });
     const context = {
       ...createFakeContext({}),
       // Ctrl-C arrives just after the first violation has ended the run.
-      watchSignals: () => ({ stopped, isStopped: false, release: () => ending.abort() }),
+      watchSignals: () => ({ stopped, isStopped: false, release: () => controller.abort() }),
     };
-    const words = ['sim', '--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1'];
-    expect(await run(words, context)).toBe(130);
+    const argv = ['sim', '--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1'];
+    expect(await run(argv, context)).toBe(130);
     expect(context.outSink.text).toMatch(/^Seed \d+ violates [a-z]+[^]*^Script \(\d+ faults\):$/m);
   }, 120_000);
 
-  test('traces one seed, the same every time', async () => {
-    const first = await runWords('--seed', '17', '--trace');
+  test('prints the same trace for a seed every time', async () => {
+    const first = await runSim('--seed', '17', '--trace');
     expect(first.code).toBe(0);
     expect(first.out.split('\n').length).toBeGreaterThan(100);
-    expect(stripTimings((await runWords('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
+    expect(stripTimings((await runSim('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
   }, 60_000);
 
-  test('lists what can be broken', async () => {
-    const { out } = await runWords('--broken', 'list');
+  test('lists the mutants', async () => {
+    const { out } = await runSim('--broken', 'list');
     expect(out).toContain('forgets-its-vote');
     expect(out).toContain('never-syncs');
   });
@@ -99,8 +92,8 @@ describe('sim', () => {
     [['--seeds', '1..9', '--omit', '3'], 'Option --omit needs --seed N'],
     [['--seed', '1', '--omit', 'x'], '"x" is not a list of numbers'],
     [['--jobs', '0'], 'Option --jobs is "0"'],
-  ])('%j is a usage error', async (words, message) => {
-    const { code, err } = await runWords(...words);
+  ])('%j is a usage error', async (argv, message) => {
+    const { code, err } = await runSim(...argv);
     expect(code).toBe(64);
     expect(err).toContain(message);
   });

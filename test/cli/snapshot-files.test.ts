@@ -24,8 +24,8 @@ import { type CommandResult, createFakeContext, runInProcess } from './fake-cont
 let folder = '';
 let file = '';
 
-async function cli(words: readonly string[], endpoint = ''): Promise<CommandResult> {
-  return await runInProcess(words, { env: { OXIDE_KV_ENDPOINT: endpoint } });
+async function runCommand(argv: readonly string[], endpoint = ''): Promise<CommandResult> {
+  return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint } });
 }
 
 beforeAll(async () => {
@@ -41,7 +41,7 @@ beforeAll(async () => {
     await client.set(key, value);
   }
   await client.set(Uint8Array.of(0xff), Uint8Array.of(0, 0xff));
-  const { code, out, err } = await cli(['snapshot', 'save', file], cluster.node(1).client);
+  const { code, out, err } = await runCommand(['snapshot', 'save', file], cluster.node(1).client);
   expect({ code, err }).toEqual({ code: 0, err: '' });
   expect(out).toMatch(/^Saved a backup \(.*B\) to .*backup.db\n$/);
   await cluster.stop();
@@ -66,21 +66,34 @@ describe('oxide-kv snapshot', () => {
       let token = 0;
       for (const round of [1, 2, 3]) {
         const client = cluster.client();
-        const env = cluster.node(1).client;
-        const next = await client.lock('lock', (_, held) => held);
-        expect(next).toBeGreaterThan(token);
-        token = next;
+        const endpoint = cluster.node(1).client;
+        const nextToken = await client.lock('lock', (_, lockToken) => lockToken);
+        expect(nextToken).toBeGreaterThan(token);
+        token = nextToken;
         expect(await client.getText('')).toBe('empty key');
         const { ttlMs }: { readonly ttlMs?: number } = JSON.parse(
-          (await cli(['export', '-', '--prefix', 'short'], env)).out,
+          (await runCommand(['export', '-', '--prefix', 'short'], endpoint)).out,
         );
         expect(ttlMs).toBeGreaterThan(500_000);
         expect(ttlMs).toBeLessThanOrEqual(601_000);
         const data = join(folder, `round-${engine}-${round}`);
-        expect(await cli(['snapshot', 'save', `${data}.db`], env)).toMatchObject({ code: 0, err: '' });
+        expect(await runCommand(['snapshot', 'save', `${data}.db`], endpoint)).toMatchObject({
+          code: 0,
+          err: '',
+        });
         await cluster.stop();
         if (round === 3) break;
-        await cli(['snapshot', 'restore', `${data}.db`, '--data', data, '--nodes', '1', '--engine', engine]);
+        await runCommand([
+          'snapshot',
+          'restore',
+          `${data}.db`,
+          '--data',
+          data,
+          '--nodes',
+          '1',
+          '--engine',
+          engine,
+        ]);
         cluster = await Cluster.start({ dataDir: data, clientPorts: true });
       }
     },
@@ -88,22 +101,24 @@ describe('oxide-kv snapshot', () => {
 
   test('the clusters of a sharded store are saved and restored one by one', LONG, async () => {
     const keys = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
-    const old = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
-    const writer = await connect(old.map((cluster) => cluster.node(1).client).join('+'));
+    const originalClusters = await Promise.all(
+      [1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })),
+    );
+    const writer = await connect(originalClusters.map((cluster) => cluster.node(1).client).join('+'));
     for (const key of keys) await writer.set(key, key);
     await writer.close();
-    const restored: Cluster[] = [];
-    for (const [i, cluster] of old.entries()) {
+    const restoredClusters: Cluster[] = [];
+    for (const [i, cluster] of originalClusters.entries()) {
       const data = join(folder, `shard-${i}`);
-      await cli(['snapshot', 'save', `${data}.db`], cluster.node(1).client);
+      await runCommand(['snapshot', 'save', `${data}.db`], cluster.node(1).client);
       await cluster.stop();
-      await cli(['snapshot', 'restore', `${data}.db`, '--data', data, '--nodes', '1']);
-      restored.push(await Cluster.start({ dataDir: data, clientPorts: true }));
+      await runCommand(['snapshot', 'restore', `${data}.db`, '--data', data, '--nodes', '1']);
+      restoredClusters.push(await Cluster.start({ dataDir: data, clientPorts: true }));
     }
-    const reader = await connect(restored.map((cluster) => cluster.node(1).client).join('+'));
+    const reader = await connect(restoredClusters.map((cluster) => cluster.node(1).client).join('+'));
     expect(await Promise.all(keys.map((key) => reader.getText(key)))).toEqual(keys);
     await reader.close();
-    await Promise.all(restored.map((cluster) => cluster.stop()));
+    await Promise.all(restoredClusters.map((cluster) => cluster.stop()));
   });
 
   test('save skips a dead endpoint, and keeps the older file when it is interrupted', async () => {
@@ -111,13 +126,13 @@ describe('oxide-kv snapshot', () => {
     const env = { OXIDE_KV_ENDPOINT: `127.0.0.1:1,${cluster.node(1).client}` };
     const path = join(folder, 'kept.db');
     expect(await runInProcess(['snapshot', 'save', path], { env })).toMatchObject({ code: 0 });
-    const older = readFileSync(path);
+    const olderBackup = readFileSync(path);
     await cluster.client().set('newer', '1');
     const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
     expect(
       await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => signal }),
     ).toBe(130);
-    expect(readFileSync(path).equals(older)).toBe(true);
+    expect(readFileSync(path).equals(olderBackup)).toBe(true);
     expect(readdirSync(folder).filter((name) => name.startsWith('kept'))).toEqual(['kept.db']);
     await cluster.stop();
   });
@@ -127,9 +142,18 @@ describe('oxide-kv snapshot', () => {
     makeLongWhere(/lsm/),
     async (engine) => {
       const data = join(folder, `restored-${engine}`);
-      const ended = await cli(['snapshot', 'restore', file, '--data', data, '--engine', engine, '--json']);
-      expect(ended).toMatchObject({ code: 0, err: '' });
-      expect(JSON.parse(ended.out)).toMatchObject({
+      const result = await runCommand([
+        'snapshot',
+        'restore',
+        file,
+        '--data',
+        data,
+        '--engine',
+        engine,
+        '--json',
+      ]);
+      expect(result).toMatchObject({ code: 0, err: '' });
+      expect(JSON.parse(result.out)).toMatchObject({
         ok: true,
         data,
         nodes: 3,
@@ -138,7 +162,7 @@ describe('oxide-kv snapshot', () => {
         leases: 0,
         revision: 5,
       });
-      expect((await cli(['inspect', data, '--verify'])).code).toBe(0);
+      expect((await runCommand(['inspect', data, '--verify'])).code).toBe(0);
       const cluster = await Cluster.start({ dataDir: data });
       const client = cluster.client();
       expect(cluster.nodes).toHaveLength(3);
@@ -146,9 +170,9 @@ describe('oxide-kv snapshot', () => {
       expect(await client.getText('size')).toBe('3');
       expect(await client.get(Uint8Array.of(0xff))).toEqual(Buffer.of(0, 0xff));
       expect(await client.scan('')).toHaveLength(3);
-      const added = await cluster.addNode();
+      const addedNode = await cluster.addNode();
       await client.set('color', 'red');
-      await cluster.transferLeader(added.id);
+      await cluster.transferLeader(addedNode.id);
       expect(await client.getText('color')).toBe('red');
       await cluster.stop();
     },
@@ -157,8 +181,8 @@ describe('oxide-kv snapshot', () => {
   test('two clusters restored from one backup have different identities', async () => {
     const names: unknown[] = [];
     for (const name of ['one', 'two']) {
-      const words = ['snapshot', 'restore', file, '--data', join(folder, name), '--nodes', '1', '--json'];
-      const { cluster }: { readonly cluster?: unknown } = JSON.parse((await cli(words)).out);
+      const argv = ['snapshot', 'restore', file, '--data', join(folder, name), '--nodes', '1', '--json'];
+      const { cluster }: { readonly cluster?: unknown } = JSON.parse((await runCommand(argv)).out);
       names.push(cluster);
     }
     expect(typeof names[0]).toBe('string');
@@ -166,12 +190,12 @@ describe('oxide-kv snapshot', () => {
   });
 
   test('restore gives the cluster the requested name, if it is valid', async () => {
-    const words = ['snapshot', 'restore', file, '--nodes', '1', '--data'];
-    const named = await cli([...words, join(folder, 'named'), '--cluster', 'blue', '--json']);
-    expect(JSON.parse(named.out)).toMatchObject({ ok: true, cluster: 'blue' });
+    const argv = ['snapshot', 'restore', file, '--nodes', '1', '--data'];
+    const namedResult = await runCommand([...argv, join(folder, 'named'), '--cluster', 'blue', '--json']);
+    expect(JSON.parse(namedResult.out)).toMatchObject({ ok: true, cluster: 'blue' });
     expect(readIdentity(new NodeFileSystem(), join(folder, 'named', 'node-1'))?.cluster).toBe('blue');
-    const refused = await cli([...words, join(folder, 'misnamed'), '--cluster', '1=a,2=b']);
-    expect(refused).toMatchObject({
+    const rejectedResult = await runCommand([...argv, join(folder, 'misnamed'), '--cluster', '1=a,2=b']);
+    expect(rejectedResult).toMatchObject({
       code: 64,
       err: expect.stringContaining('Option --cluster is "1=a,2=b"'),
     });
@@ -179,61 +203,80 @@ describe('oxide-kv snapshot', () => {
 
   test('restore takes a pipe and symbolic links, and prints a command that can be pasted', async () => {
     const [link, target, data] = ['latest', "it's a", 'data'].map((name) => join(folder, name));
-    if (link === undefined || target === undefined || data === undefined) throw new Error('three names');
+    if (link === undefined || target === undefined || data === undefined)
+      throw new Error('Expected three paths');
     symlinkSync('backup.db', link);
     symlinkSync(target, data);
-    const { code, out } = await cli(['snapshot', 'restore', link, '--data', data, '--nodes', '1']);
+    const { code, out } = await runCommand(['snapshot', 'restore', link, '--data', data, '--nodes', '1']);
     expect(code).toBe(0);
     const command = `printf %s ${out.trimEnd().split('--data ')[1]}`;
     expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toBe(target);
     expect(readdirSync(data)).toEqual(['cluster.json', 'node-1']);
-    const words = ['snapshot', 'restore', '-', '--data', join(folder, 'piped'), '--nodes', '3'];
-    const piped = await runInProcess(words, { stdin: readFileSync(file) });
+    const argv = ['snapshot', 'restore', '-', '--data', join(folder, 'piped'), '--nodes', '3'];
+    const piped = await runInProcess(argv, { stdin: readFileSync(file) });
     expect(piped.out).toMatch(/^Restored 3 keys /);
     expect(piped.out).toMatch(/ --id 1 --cluster \S+ --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT\n$/);
     // The command must also work for an empty directory, with --join.
-    const tree = await cli(['snapshot', 'restore', file, '--data', join(folder, 'tree'), '--engine', 'lsm']);
-    expect(tree.out).toMatch(/ --id 1 --cluster \S+ --engine lsm --addr HOST:PORT /);
+    const lsmResult = await runCommand([
+      'snapshot',
+      'restore',
+      file,
+      '--data',
+      join(folder, 'tree'),
+      '--engine',
+      'lsm',
+    ]);
+    expect(lsmResult.out).toMatch(/ --id 1 --cluster \S+ --engine lsm --addr HOST:PORT /);
   });
 
   test('restore rejects a clock that is behind the backup, because lock tokens would repeat', async () => {
-    const later = join(folder, 'later.snapshot');
-    writeFileSync(later, readFileSync(file));
+    const futureBackup = join(folder, 'later.snapshot');
+    writeFileSync(futureBackup, readFileSync(file));
     const tomorrowSeconds = Date.now() / 1000 + 86_400;
-    utimesSync(later, tomorrowSeconds, tomorrowSeconds);
-    expect(await cli(['snapshot', 'restore', later, '--data', join(folder, 'early')])).toMatchObject({
+    utimesSync(futureBackup, tomorrowSeconds, tomorrowSeconds);
+    expect(
+      await runCommand(['snapshot', 'restore', futureBackup, '--data', join(folder, 'early')]),
+    ).toMatchObject({
       code: 1,
       err: expect.stringMatching(/the file is newer; set the clock first\n$/),
     });
   });
 
   test('restore rejects an existing directory and a damaged file, and leaves nothing behind', async () => {
-    const taken = join(folder, 'taken');
-    mkdirSync(taken);
-    writeFileSync(join(taken, 'mine'), '');
-    expect(await cli(['snapshot', 'restore', file, '--data', taken])).toMatchObject({
+    const existingDirectory = join(folder, 'taken');
+    mkdirSync(existingDirectory);
+    writeFileSync(join(existingDirectory, 'mine'), '');
+    expect(await runCommand(['snapshot', 'restore', file, '--data', existingDirectory])).toMatchObject({
       code: 1,
-      err: `oxide-kv: Cannot restore to "${taken}": it exists, and is not an empty directory\n`,
+      err: `oxide-kv: Cannot restore to "${existingDirectory}": it exists, and is not an empty directory\n`,
     });
-    const inTheWay = await cli(['snapshot', 'restore', file, '--data', join(taken, 'mine')]);
-    expect(inTheWay).toMatchObject({
+    const existingFileResult = await runCommand([
+      'snapshot',
+      'restore',
+      file,
+      '--data',
+      join(existingDirectory, 'mine'),
+    ]);
+    expect(existingFileResult).toMatchObject({
       code: 1,
       err: expect.stringMatching(/it exists, and is not an empty dir/),
     });
-    const bad = join(folder, 'bad.snapshot');
-    writeFileSync(bad, readFileSync(file, 'latin1').replace('blue', 'blew'), 'latin1');
-    const nowhere = join(folder, 'nowhere');
-    const { code, err } = await cli(['snapshot', 'restore', bad, '--data', nowhere]);
+    const damagedBackup = join(folder, 'bad.snapshot');
+    writeFileSync(damagedBackup, readFileSync(file, 'latin1').replace('blue', 'blew'), 'latin1');
+    const targetDirectory = join(folder, 'nowhere');
+    const { code, err } = await runCommand(['snapshot', 'restore', damagedBackup, '--data', targetDirectory]);
     expect(code).toBe(1);
     expect(err).toMatch(/^oxide-kv: Cannot restore ".*bad.snapshot": its SHA-256 is wrong\n$/);
     expect(readdirSync(folder).filter((name) => name.startsWith('nowhere'))).toEqual([]);
-    expect((await cli(['snapshot', 'restore', join(folder, 'no'), '--data', nowhere])).err).toMatch(/ENOENT/);
+    expect(
+      (await runCommand(['snapshot', 'restore', join(folder, 'no'), '--data', targetDirectory])).err,
+    ).toMatch(/ENOENT/);
   });
 
   test.each([['snapshot keep'], ['snapshot save'], ['snapshot restore x'], ['snapshot restore x --nodes 0']])(
     '%s is a usage error',
     async (line) => {
-      expect((await cli(line.split(' '))).code).toBe(64);
+      expect((await runCommand(line.split(' '))).code).toBe(64);
     },
   );
 });

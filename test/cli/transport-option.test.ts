@@ -14,7 +14,7 @@ test.each(['serve', 'demo'])('%s --transport tcp starts a cluster on sockets', a
   const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
   const context = createFakeContext({});
   const options = ['--nodes', '2', '--client-port', '0', '--data', join(temporaryDirectory(), 'data')];
-  const ended = run([command, '--transport', 'tcp', '--json', ...options], {
+  const exitCode = run([command, '--transport', 'tcp', '--json', ...options], {
     ...context,
     watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
   });
@@ -23,7 +23,7 @@ test.each(['serve', 'demo'])('%s --transport tcp starts a cluster on sockets', a
     expect(start).toHaveBeenCalledWith(expect.objectContaining({ transport: 'tcp' }));
   } finally {
     signals.dispatchEvent(new Event('stop'));
-    await ended;
+    await exitCode;
   }
 });
 

@@ -25,7 +25,7 @@ async function withServer(use: (server: Server) => Promise<void>): Promise<void>
     stdin: '{"key":"a","value":"1"}\n',
   };
   const contexts: FakeContext[] = [];
-  let saidMs = Infinity;
+  let firstReportMs = Infinity;
   try {
     await use({
       service,
@@ -38,8 +38,8 @@ async function withServer(use: (server: Server) => Promise<void>): Promise<void>
       },
       hasWaited: () => {
         if (contexts.some(({ errSink }) => errSink.text.includes('Waiting')))
-          saidMs = Math.min(saidMs, performance.now());
-        return performance.now() > saidMs + 500;
+          firstReportMs = Math.min(firstReportMs, performance.now());
+        return performance.now() > firstReportMs + 500;
       },
     });
   } finally {
@@ -70,36 +70,36 @@ const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
         request.kind === 'ready' ? 'It knows no leader' : 'No leader is known',
       );
     };
-    const words = argv.filter((word) => word !== undefined);
-    const { out, err } = await run(...words, ...(words[0] === 'export' ? [] : ['--json']));
+    const args = argv.filter((word) => word !== undefined);
+    const { out, err } = await run(...args, ...(args[0] === 'export' ? [] : ['--json']));
     expect(err).toContain(`Waiting: 127.0.0.1:${port} is not ready: It knows no leader\n`);
     expect(err.match(/Waiting/g)).toHaveLength(1);
     for (const line of out.split('\n').slice(0, -1)) JSON.parse(line);
   });
 
-test.concurrent.each(COMMANDS)('%s %s says after a second that there is no leader', expectWaitReport);
+test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no leader', expectWaitReport);
 
-// This test runs alone, because the command must hear from the node within its first second.
-test('status --wait says after a second that there is no leader', () =>
+// This test runs alone, because the command must get a response from the node within its first second.
+test('status --wait reports after a second that there is no leader', () =>
   expectWaitReport('status', '--wait', '10s'));
 
-test.concurrent('a membership change waits for the one in progress, and says so', () =>
+test.concurrent('a membership change waits for the one in progress, and reports that it is waiting', () =>
   withServer(async ({ service, run, hasWaited }) => {
-    const pending = createErrorReply(
+    const pendingError = createErrorReply(
       'change_pending',
       'The membership change at index 7 is not complete yet',
     );
-    service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pending : undefined);
-    const [added, promoted] = await Promise.all([
+    service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pendingError : undefined);
+    const [addResult, promoteResult] = await Promise.all([
       run('member', 'add', '3', '127.0.0.1:8003'),
       run('member', 'promote', '3', '--timeout', '300'),
     ]);
-    expect(added).toMatchObject({
+    expect(addResult).toMatchObject({
       code: 0,
       out: 'Node 3 is a member and becomes a voter once it has caught up\n',
       err: 'Waiting: The membership change at index 7 is not complete yet\n',
     });
-    expect(promoted).toMatchObject({
+    expect(promoteResult).toMatchObject({
       code: 1,
       err: 'oxide-kv: The membership change at index 7 is not complete yet\n',
     });

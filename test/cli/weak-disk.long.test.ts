@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { findFreePorts } from '../support/ports.ts';
-import { Cli, cli } from './processes.ts';
+import { CliProcess, runCli } from './processes.ts';
 import { requireLinux } from '../support/requirements.ts';
 
 const WARNING =
   /^Warning: The disk of "[^"]+" cannot sync directories, .* a power cut may lose new files, and acknowledged writes with them$/gm;
 
 /** This library is preloaded before the C library, and fails the calls that such a disk does not support. */
-const WEAK = `
+const WEAK_DISK_SOURCE = `
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -35,7 +35,7 @@ test(
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));
     onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-    writeFileSync(join(folder, 'weak.c'), WEAK);
+    writeFileSync(join(folder, 'weak.c'), WEAK_DISK_SOURCE);
     execFileSync('cc', ['-shared', '-fPIC', '-o', join(folder, 'weak.so'), join(folder, 'weak.c'), '-ldl']);
     const env = { LD_PRELOAD: join(folder, 'weak.so') };
     const data = join(folder, 'data');
@@ -46,19 +46,19 @@ test(
       ['node', ...addresses, '--data', join(folder, 'node')],
     ];
     for (const command of commands) {
-      const first = new Cli(command, { env });
-      onTestFinished(() => void first.child.kill('SIGKILL'));
-      await first.waitForOutput(/leader in term \d/);
-      // There is one warning for all nodes and syncs.
-      expect(first.err.match(WARNING), first.err).toHaveLength(1);
-      expect(first.out).not.toContain('cannot sync');
-      expect(await cli(command, { env })).toMatchObject({
-        end: 1,
+      const server = new CliProcess(command, { env });
+      onTestFinished(() => void server.child.kill('SIGKILL'));
+      await server.waitForOutput(/leader in term \d/);
+      // The warning appears once, however many nodes and failed syncs there are.
+      expect(server.err.match(WARNING), server.err).toHaveLength(1);
+      expect(server.out).not.toContain('cannot sync');
+      expect(await runCli(command, { env })).toMatchObject({
+        exitStatus: 1,
         err: expect.stringContaining(
-          `it was in use by process ${first.child.pid}, and this machine cannot see`,
+          `it was in use by process ${server.child.pid}, and this machine cannot see`,
         ),
       });
-      expect(await first.stop()).toMatchObject({ end: 0 });
+      expect(await server.stop()).toMatchObject({ exitStatus: 0 });
     }
     const locks = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) =>
       /LOCK/.test(name),

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
-import { Cli } from '../cli/processes.ts';
+import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
@@ -78,7 +78,7 @@ test('a killed `serve` can be restarted at once', async () => {
   const port = String(await findFreePorts(1));
   const args = ['serve', '--json', '--nodes', '1', '--data', temporaryDirectory(), '--client-port', port];
   for (let boot = 0; boot < 2; boot++) {
-    const child = new Cli(args);
+    const child = new CliProcess(args);
     onTestFinished(async () => void (await child.stop('SIGKILL')));
     await child.waitForOutput(/"ready"/);
     await child.stop('SIGKILL');

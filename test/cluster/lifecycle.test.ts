@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
-import { Cli } from '../cli/processes.ts';
+import { CliProcess } from '../cli/processes.ts';
 import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
 import {
@@ -104,7 +104,16 @@ describe('Cluster.start() rejects', () => {
   test('a directory that another process uses', LONG, async () => {
     const directory = temporaryDirectory();
     const port = String(await findFreePorts(1));
-    const other = new Cli(['serve', '--json', '--nodes', '1', '--data', directory, '--client-port', port]);
+    const other = new CliProcess([
+      'serve',
+      '--json',
+      '--nodes',
+      '1',
+      '--data',
+      directory,
+      '--client-port',
+      port,
+    ]);
     onTestFinished(async () => void (await other.stop('SIGKILL')));
     await other.waitForOutput(/"ready"/);
     await expect(Cluster.start({ nodes: 1, dataDir: directory })).rejects.toMatchObject({

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { connect } from '../../src/client/connect.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
-import { Cli } from '../cli/processes.ts';
+import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { type Link, Mesh } from './links.ts';
 import type { LinkState } from './proxy.ts';
@@ -30,7 +30,7 @@ export class NodeProcesses {
   readonly #basePort: number;
   readonly #mesh: Mesh;
   /** An element is undefined while its node is down. */
-  readonly #children: (Cli | undefined)[] = [];
+  readonly #children: (CliProcess | undefined)[] = [];
   readonly #stopped: Set<number> = new Set();
   readonly #faultCounter = new FaultCounter();
   readonly #pastLines: (readonly string[])[] = [];
@@ -165,7 +165,7 @@ export class NodeProcesses {
     );
   }
 
-  async #end(node: number, child: Cli, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
+  async #end(node: number, child: CliProcess, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
     this.#stopped.delete(node);
     await child.stop(signal);
     if (this.#children[node] !== child) return;
@@ -182,8 +182,8 @@ export class NodeProcesses {
     args.push('--client-addr', at(this.endpoints, node), '--data', join(this.#directory, String(node + 1)));
     args.push('--snapshot-entries', String(this.#snapshotEntries));
     if (peers.length > 0) args.push('--peers', ...peers);
-    this.#children[node] = new Cli(args, {
-      died: (reason) => this.deaths.push(`node ${node + 1} ${reason}`),
+    this.#children[node] = new CliProcess(args, {
+      onUnexpectedExit: (reason) => this.deaths.push(`node ${node + 1} ${reason}`),
     });
   }
 }

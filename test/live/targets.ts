@@ -5,7 +5,7 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at, defined, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
-import { Cli } from '../cli/processes.ts';
+import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { attack } from './nemesis.ts';
 import { NodeProcesses } from './nodes.ts';
@@ -47,7 +47,7 @@ class ServeTarget implements TortureTarget {
   readonly #options: TargetOptions;
   readonly #faultCounter = new FaultCounter();
   #basePort = 0;
-  #child: Cli | undefined;
+  #child: CliProcess | undefined;
 
   constructor(options: TargetOptions) {
     this.#options = options;
@@ -90,7 +90,9 @@ class ServeTarget implements TortureTarget {
     const { nodeCount, directory } = this.#options;
     const args = ['serve', '--json', '--events', '--strict-ports', '--data', directory];
     args.push('--nodes', String(nodeCount), '--client-port', String(this.#basePort));
-    this.#child = new Cli(args, { died: (reason) => this.deaths.push(`"serve" ${reason}`) });
+    this.#child = new CliProcess(args, {
+      onUnexpectedExit: (reason) => this.deaths.push(`"serve" ${reason}`),
+    });
     await this.#child.waitForOutput(/\n/);
   }
 

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, test } from 'vitest';
 import { type Cluster, type ClusterClient, connect } from '../../src/index.ts';
-import { Cli } from '../cli/processes.ts';
+import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from './ports.ts';
 import { requirePrograms } from './requirements.ts';
 
@@ -33,7 +33,7 @@ export function listTransports(getCluster: () => Cluster): readonly NamedTranspo
 function createEtcdTransport(): NamedTransport {
   let endpoint: Promise<string> | undefined;
   const directory = join(tmpdir(), `oxide-kv-etcd-${process.pid}-${Math.random()}`);
-  let running: Cli | undefined;
+  let running: CliProcess | undefined;
   const start = async (): Promise<string> => {
     const port = await findFreePorts(2);
     const [client, peer] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
@@ -46,7 +46,7 @@ function createEtcdTransport(): NamedTransport {
       'initial-advertise-peer-urls': peer,
       'initial-cluster': `default=${peer}`,
     };
-    running = new Cli(
+    running = new CliProcess(
       Object.entries(options).map(([name, value]) => `--${name}=${value}`),
       { program: 'etcd' },
     );

@@ -17,12 +17,12 @@ import { openKeyValues } from '../../../src/cli/offline/key-values.ts';
 import { readAllFiles, inspectDirectory } from './support.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-const FOLDER = new URL('../../fixtures/data/', import.meta.url);
+const FIXTURE_FOLDER = new URL('../../fixtures/data/', import.meta.url);
 const DIRECTORY = 'data';
 
-interface Frozen {
+interface Fixture {
   /** The keys and values as latin-1 strings, in key order. */
-  readonly rows: readonly (readonly [string, string])[];
+  readonly keyValues: readonly (readonly [string, string])[];
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
 
@@ -38,8 +38,8 @@ function decodeBytes(text: unknown, base64: unknown): Uint8Array {
     : encodeUtf8(String(text));
 }
 
-function loadFixture(name: string): Frozen {
-  const { rows, files } = toFields(JSON.parse(readFileSync(new URL(name, FOLDER), 'utf8')));
+function loadFixture(name: string): Fixture {
+  const { rows, files } = toFields(JSON.parse(readFileSync(new URL(name, FIXTURE_FOLDER), 'utf8')));
   const contents = Object.entries(toFields(files)).map(([path, content]) => {
     const { text, base64, gzip } = toFields(content);
     return [
@@ -49,7 +49,7 @@ function loadFixture(name: string): Frozen {
   });
   const list: readonly unknown[] = Array.isArray(rows) ? rows : [];
   return {
-    rows: list.map((row) => {
+    keyValues: list.map((row) => {
       const { key, keyBase64, value, valueBase64 } = toFields(row);
       return [toLatin1(decodeBytes(key, keyBase64)), toLatin1(decodeBytes(value, valueBase64))];
     }),
@@ -57,7 +57,7 @@ function loadFixture(name: string): Frozen {
   };
 }
 
-function createDisk({ files }: Frozen, directory: string): CrashFileSystem {
+function createDisk({ files }: Fixture, directory: string): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory(directory);
   for (const [path, bytes] of files) {
@@ -68,13 +68,13 @@ function createDisk({ files }: Frozen, directory: string): CrashFileSystem {
   return fs;
 }
 
-const NAMES = readdirSync(FOLDER).filter((name) => name.startsWith('versions-'));
+const FIXTURE_NAMES = readdirSync(FIXTURE_FOLDER).filter((name) => name.startsWith('versions-'));
 
 test('there is a fixture for each engine', () => {
-  expect(NAMES).toEqual(['versions-lsm.json', 'versions-memory.json']);
+  expect(FIXTURE_NAMES).toEqual(['versions-lsm.json', 'versions-memory.json']);
 });
 
-describe.each(NAMES)('the frozen directory %s', (name) => {
+describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
   const fixture = loadFixture(name);
 
   test('is valid, and reading it changes nothing', () => {
@@ -103,13 +103,13 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
     expect(stored.index).toBe(log?.lastIndex);
     expect(stored.commitIndex).toBe(log?.hardState?.commit);
     expect(stored.commitIndex).toBe(stored.index - 1);
-    expect(Array.from(stored.keyValues, ({ key, value }) => [key, value])).toEqual(fixture.rows);
+    expect(Array.from(stored.keyValues, ({ key, value }) => [key, value])).toEqual(fixture.keyValues);
     stored.close();
     expect(readAllFiles(fs)).toEqual(before);
     expect(fs.openFileCount).toBe(0);
   });
 
-  test('opens in a node, which has exactly the known keys before and after a restart', () => {
+  test("opens in a node, which has exactly the fixture's keys before and after a restart", () => {
     const fs = createDisk(fixture, DIRECTORY);
     const directory = openDataDirectory({
       fs,
@@ -131,22 +131,24 @@ describe.each(NAMES)('the frozen directory %s', (name) => {
       const replies = solo.ask(READ_ALL);
       solo.turn();
       const [reply] = replies;
-      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.rows);
-      const written = solo.ask(createWriteRequest(createPut('color', 'red')));
+      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
+        fixture.keyValues,
+      );
+      const writeReplies = solo.ask(createWriteRequest(createPut('color', 'red')));
       solo.turn();
-      expect(written).toMatchObject([{ kind: 'done' }]);
+      expect(writeReplies).toMatchObject([{ kind: 'done' }]);
     }
   });
 });
 
-function nest(create: (i: number) => Txn): Txn {
+function nestTenTxns(create: (i: number) => Txn): Txn {
   return createTxn(
     [],
     Array.from({ length: 10 }, (_, i) => create(i)),
   );
 }
 
-test('entries without a budget are replayed without a limit, and the same request is rejected now', () => {
+test('log entries from before the work budget existed are replayed without a limit, although the same request is now rejected', () => {
   const fixture = loadFixture('log-without-budget.json');
   const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({
@@ -160,27 +162,29 @@ test('entries without a budget are replayed without a limit, and the same reques
   solo.turn(10_000);
   const replies = solo.ask(READ_ALL);
   solo.turn();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
+    fixture.keyValues,
+  );
 
-  const puts = nest((i) =>
+  const puts = nestTenTxns((i) =>
     createTxn(
       [],
       Array.from({ length: 100 }, (_, j) => createPut(`k/${i}/${j}`, '')),
     ),
   );
-  const compares = nest(() =>
+  const compares = nestTenTxns(() =>
     createTxn(
       Array.from({ length: 60 }, () => compareUnchangedSince(createPrefixRange('k/'), 1000)),
       [],
     ),
   );
   solo.ask(createWriteRequest(puts));
-  const rejected = solo.ask(createWriteRequest(compares));
+  const compareReplies = solo.ask(createWriteRequest(compares));
   solo.turn();
-  expect(rejected).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
+  expect(compareReplies).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
 });
 
-test('a node recovers its vote, log and peers from the frozen directory of a member, and continues with them', () => {
+test('a node recovers its vote, log and peers from the fixture of a cluster member, and continues with them', () => {
   const fixture = loadFixture('member-memory.json');
   const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({
@@ -193,9 +197,14 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   const solo = new Solo({ fs, cluster: 'frozen', incarnation });
   const { raft } = solo.node.status();
   expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
-  // Node 2 is the peer that the directory knows, and node 3 has lost its own directory since.
-  const known = { ...createHello(2), cluster: 'frozen', incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4' };
-  solo.deliver(2, { ...known, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
+  // Node 2 presents the incarnation that the fixture has recorded. Node 3 presents a new one, as if it had lost its data
+  // directory.
+  const knownPeerHello = {
+    ...createHello(2),
+    cluster: 'frozen',
+    incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4',
+  };
+  solo.deliver(2, { ...knownPeerHello, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
   solo.deliver(3, { ...createHello(3), cluster: 'frozen' });
   solo.turn();
   expect([2, 3].map((id) => solo.node.isAccepted(id))).toEqual([true, false]);
@@ -204,5 +213,7 @@ test('a node recovers its vote, log and peers from the frozen directory of a mem
   solo.turn();
   const replies = solo.ask({ ...READ_ALL, serializable: true });
   solo.turn();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.rows);
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
+    fixture.keyValues,
+  );
 });

@@ -11,26 +11,26 @@ import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirecto
 
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;
 
-function flip(fs: CrashFileSystem, path: string, offset: number, mask = 0x01): void {
+function flipBits(fs: CrashFileSystem, path: string, offset: number, mask = 0x01): void {
   const bytes = new Uint8Array(fs.peekFile(path));
   bytes[offset] = (bytes[offset] ?? 0) ^ mask;
   fs.overwriteFile(path, bytes);
 }
 
-function refuse(): never {
-  throw new Error('Somebody writes');
+function rejectWrite(): never {
+  throw new Error('Unexpected write to a read-only file system');
 }
 
 /** Wraps a file system so that every attempt to change anything fails. */
-function readOnly(fs: FileSystem): FileSystem {
+function makeReadOnly(fs: FileSystem): FileSystem {
   return {
-    open: (path, mode) => (mode === 'read' ? fs.open(path, mode) : refuse()),
+    open: (path, mode) => (mode === 'read' ? fs.open(path, mode) : rejectWrite()),
     exists: (path) => fs.exists(path),
     list: (directory) => fs.list(directory),
-    makeDirectory: refuse,
-    rename: refuse,
-    remove: refuse,
-    syncDirectory: refuse,
+    makeDirectory: rejectWrite,
+    rename: rejectWrite,
+    remove: rejectWrite,
+    syncDirectory: rejectWrite,
     freeBytes: () => fs.freeBytes(DIRECTORY),
   };
 }
@@ -40,7 +40,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     const fs = createDataDirectory(kind);
     const before = readAllFiles(fs);
     for (const verify of [false, true]) {
-      const report = inspectDirectory(readOnly(fs), verify);
+      const report = inspectDirectory(makeReadOnly(fs), verify);
       expect(report).toMatchObject({
         path: DIRECTORY,
         format: 3,
@@ -69,42 +69,42 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
   });
 
   test('detects a changed byte at any position', () => {
-    const whole = createDataDirectory(kind);
-    const paths = listFiles(whole, DIRECTORY);
+    const fs = createDataDirectory(kind);
+    const paths = listFiles(fs, DIRECTORY);
     expect(paths.length).toBeGreaterThan(4);
     for (const path of paths) {
       // A manifest ends with a marker that no later record confirms, so damage there looks like a torn write.
-      const spare = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
-      const length = whole.peekFile(path).length - spare;
-      const unseen: number[] = [];
+      const skippedBytes = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
+      const length = fs.peekFile(path).length - skippedBytes;
+      const missedOffsets: number[] = [];
       for (let offset = 0; offset < length; offset += getStride()) {
-        flip(whole, path, offset);
-        const { findings, log } = inspectDirectory(whole, true);
-        flip(whole, path, offset);
+        flipBits(fs, path, offset);
+        const { findings, log } = inspectDirectory(fs, true);
+        flipBits(fs, path, offset);
         const isTorn = log?.segments.some(({ tornBytes }) => tornBytes > 0) === true;
-        if (findings.length === 0 && !isTorn) unseen.push(offset);
+        if (findings.length === 0 && !isTorn) missedOffsets.push(offset);
       }
-      expect(unseen, path).toEqual([]);
+      expect(missedOffsets, path).toEqual([]);
     }
   });
 
   test('detects every missing or truncated file', () => {
     const files = listFiles(createDataDirectory(kind), DIRECTORY);
     for (const path of files) {
-      const missing = createDataDirectory(kind);
-      missing.remove(path);
+      const fs = createDataDirectory(kind);
+      fs.remove(path);
       // Nothing else records that the last segment existed, or which initial members peers.json listed.
       if (path === SEGMENT_2 || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
-      const report = path.endsWith('node.json') ? undefined : inspectDirectory(missing, false);
-      if (report === undefined) expect(listNodeDirectories(DIRECTORY, missing)).toEqual([]);
+      const report = path.endsWith('node.json') ? undefined : inspectDirectory(fs, false);
+      if (report === undefined) expect(listNodeDirectories(DIRECTORY, fs)).toEqual([]);
       else expect(report.findings, path).not.toEqual([]);
     }
     for (const path of files) {
-      const cut = createDataDirectory(kind);
+      const fs = createDataDirectory(kind);
       // An edit without a marker after it may have been torn by a crash.
       if (path.includes('MANIFEST')) continue;
-      cut.overwriteFile(path, cut.peekFile(path).slice(0, -1));
-      const { findings, log } = inspectDirectory(cut, false);
+      fs.overwriteFile(path, fs.peekFile(path).slice(0, -1));
+      const { findings, log } = inspectDirectory(fs, false);
       const isTorn = log?.segments.some(({ tornBytes }) => tornBytes > 0) === true;
       expect(isTorn || findings.length > 0, path).toBe(true);
     }
@@ -112,16 +112,16 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
 
   test('reports damage in several files at once', () => {
     const fs = createDataDirectory(kind);
-    const [first = ''] = listFiles(fs, `${DIRECTORY}/wal`);
-    const last = listFiles(fs, DIRECTORY).find((path) => /\.(?:jsonl|sst)$/.test(path)) ?? '';
-    flip(fs, first, 60);
-    flip(fs, last, 20);
-    flip(fs, `${DIRECTORY}/peers.json`, 20);
+    const [firstSegment = ''] = listFiles(fs, `${DIRECTORY}/wal`);
+    const checkpointFile = listFiles(fs, DIRECTORY).find((path) => /\.(?:jsonl|sst)$/.test(path)) ?? '';
+    flipBits(fs, firstSegment, 60);
+    flipBits(fs, checkpointFile, 20);
+    flipBits(fs, `${DIRECTORY}/peers.json`, 20);
     const { findings } = inspectDirectory(fs, true);
     expect(findings.map(({ file }) => `${DIRECTORY}/${file}`)).toEqual([
       `${DIRECTORY}/peers.json`,
-      first,
-      last,
+      firstSegment,
+      checkpointFile,
     ]);
     expect(findings[1]?.message).toMatch(
       /^offset 24: checksum is [0-9a-f]{8}, expected [0-9a-f]{8}; more seg/,
@@ -130,7 +130,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
 });
 
 describe('inspect()', () => {
-  test('counts levels, versions and keys of a tree', () => {
+  test('counts the levels, versions and keys of an LSM tree', () => {
     const { tree } = inspectDirectory(createDataDirectory('lsm'), true);
     expect(tree?.levels).toMatchObject([
       {
@@ -181,7 +181,7 @@ describe('inspect()', () => {
     );
   });
 
-  test('a later format is unreadable, not damaged', () => {
+  test('reports a later format as unreadable, not as damaged', () => {
     const fs = createDataDirectory('memory');
     writeSealedJson(fs, DIRECTORY, 'node.json', { format: 99, nodeId: 1 });
     expect(inspectDirectory(fs, false).findings).toMatchObject([
@@ -189,7 +189,7 @@ describe('inspect()', () => {
     ]);
   });
 
-  test('a log that begins after the snapshot has a gap', () => {
+  test('reports a gap between the snapshot and the start of the log', () => {
     const fs = createDataDirectory('memory');
     fs.remove(`${DIRECTORY}/wal/000001.wal`);
     expect(inspectDirectory(fs, true).findings).toEqual([

@@ -55,29 +55,36 @@ export function openStore(fs: FileSystem, path: string, kind: 'memory' | 'lsm'):
 
 function writeLog(fs: FileSystem, path: string): void {
   const { wal } = Wal.open({ fs, directory: `${path}/wal` });
-  append(wal, { term: 1, vote: 1, commit: 0 }, 0, [1, 2, 3, 4, 5]);
+  appendEntries(wal, { term: 1, vote: 1, commit: 0 }, 0, [1, 2, 3, 4, 5]);
   wal.sync();
   // A new leader replaces entry 5.
-  append(wal, { term: 2, vote: 3, commit: 4 }, 4, [5, 6]);
+  appendEntries(wal, { term: 2, vote: 3, commit: 4 }, 4, [5, 6]);
   wal.sync();
   wal.roll();
   appendRestart(wal, { term: 2, vote: 3, commit: 4 });
-  append(wal, { term: 2, vote: 3, commit: 6 }, 6, [7, 8, 9, 10]);
+  appendEntries(wal, { term: 2, vote: 3, commit: 6 }, 6, [7, 8, 9, 10]);
   wal.close();
 }
 
 /** Appends entries as a node does. The second entry is a configuration, and all others are commands. */
-export function append(wal: Wal, hard: HardState, after: number, indexes: readonly number[]): void {
+export function appendEntries(
+  wal: Wal,
+  hardState: HardState,
+  after: number,
+  indexes: readonly number[],
+): void {
   const entries = indexes.map((index) => {
     const kind: EntryKind = index === 2 ? 'config' : 'command';
     const payload = kind === 'config' ? encodeConfig(CONFIG) : encodeUtf8(`command ${index}`);
-    return makeEntry({ term: hard.term, index, kind, payload });
+    return makeEntry({ term: hardState.term, index, kind, payload });
   });
-  wal.append(WRITE_RECORD, 0, encodeWrite(hard, { after, entries }));
+  wal.append(WRITE_RECORD, 0, encodeWrite(hardState, { after, entries }));
 }
 
-function appendRestart(wal: Wal, hard: HardState): void {
-  wal.append(RESTART_RECORD, 0, [encodeRestart({ hard, base: { index: 0, term: 0 }, keep: true })]);
+function appendRestart(wal: Wal, hardState: HardState): void {
+  wal.append(RESTART_RECORD, 0, [
+    encodeRestart({ hard: hardState, base: { index: 0, term: 0 }, keep: true }),
+  ]);
 }
 
 function writeCheckpoint(store: CheckpointStore): void {

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { join } from 'node:path';
-import { Cli } from '../../cli/processes.ts';
+import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { type Program, killLeader, until } from './program.ts';
 
@@ -45,7 +45,7 @@ export const KUBERNETES: Program = {
     };
     const port = await findFreePorts(1);
     const publicFile = file('accounts.pub', publicKey);
-    const server = new Cli(
+    const server = new CliProcess(
       [
         `--etcd-servers=${nodes.endpoints.map((endpoint) => `http://${endpoint}`).join(',')}`,
         '--service-account-issuer=https://kubernetes.default.svc',

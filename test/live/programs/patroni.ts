@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { chmodSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { at } from '../../../src/lib/assert.ts';
-import { Cli } from '../../cli/processes.ts';
+import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { type Program, killLeader, until } from './program.ts';
 
@@ -16,7 +16,7 @@ const MOVE_MS_MAX = 40_000;
 interface Server {
   readonly rest: number;
   readonly port: number;
-  readonly process: Cli;
+  readonly process: CliProcess;
 }
 
 export const PATRONI: Program = {
@@ -86,7 +86,11 @@ function startServer(directory: string, rest: number, endpoints: readonly string
   // PostgreSQL refuses to run as root.
   const isRoot = process.getuid?.() === 0;
   const args = isRoot ? ['-u', 'postgres', '--', 'patroni', file] : [file];
-  return { rest, port, process: new Cli(args, { program: isRoot ? 'runuser' : 'patroni', cwd: directory }) };
+  return {
+    rest,
+    port,
+    process: new CliProcess(args, { program: isRoot ? 'runuser' : 'patroni', cwd: directory }),
+  };
 }
 
 async function isPrimary({ rest }: Server): Promise<boolean> {

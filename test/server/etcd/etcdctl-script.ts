@@ -19,7 +19,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
-import { Cli, type ProcessResult } from '../../cli/processes.ts';
+import { CliProcess, type ProcessResult } from '../../cli/processes.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
 import { play } from '../../support/script-parsing.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -65,7 +65,7 @@ export class EtcdctlScript {
   readonly #ports: readonly number[];
   readonly #client: GrpcClient;
   readonly #marks = new Placeholders();
-  readonly #background: Map<string, Cli> = new Map();
+  readonly #background: Map<string, CliProcess> = new Map();
   /** These member ids are in hexadecimal, as `etcdctl` prints them. */
   #leader = '';
   #follower = '';
@@ -114,7 +114,7 @@ export class EtcdctlScript {
       default: {
         const finished = await this.#finish(command);
         const shown = this.#formatOutput(finished);
-        return finished.end === 0 ? shown : `${shown}\nexit ${finished.end}`;
+        return finished.exitStatus === 0 ? shown : `${shown}\nexit ${finished.exitStatus}`;
       }
     }
   }
@@ -149,17 +149,17 @@ export class EtcdctlScript {
     return await process.finished;
   }
 
-  #getCommand(name: string): Cli {
+  #getCommand(name: string): CliProcess {
     return defined(this.#background.get(name), `command called ${name}`);
   }
 
-  #start(words: string): Cli {
+  #start(words: string): CliProcess {
     const [, node = '1', command = words] = /^on (\d) (.*)$/s.exec(words) ?? [];
     const args = [...command.matchAll(WORDS)].map(([word]) =>
       this.#expandPlaceholders(word.startsWith('"') ? String(JSON.parse(word)) : word),
     );
     const place = args.includes('--endpoints') ? [] : ['--endpoints', this.#endpoint(node)];
-    return new Cli([...place, '--command-timeout=10s', ...args], {
+    return new CliProcess([...place, '--command-timeout=10s', ...args], {
       program: 'etcdctl',
       env: ENV,
     });

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { Cli } from '../../cli/processes.ts';
+import { CliProcess } from '../../cli/processes.ts';
 import { AUTHORITY, NODE } from '../../support/certificates.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
@@ -25,7 +25,7 @@ describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), (
     const ca = join(folder, 'ca.pem');
     writeFileSync(ca, AUTHORITY);
     const etcdctl = async (...words: readonly string[]): Promise<string> => {
-      const process = new Cli([`--endpoints=127.0.0.1:${server.port}`, ...words], {
+      const process = new CliProcess([`--endpoints=127.0.0.1:${server.port}`, ...words], {
         program: 'etcdctl',
         env: { ETCDCTL_API: '3' },
       });

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
-import { Cli } from '../../cli/processes.ts';
+import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { callMethod, base64 as b, asFields } from './placeholders.ts';
@@ -58,8 +58,11 @@ async function readContents(client: GrpcClient, newest: number): Promise<readonl
 }
 
 async function etcdctl(...args: readonly string[]): Promise<string> {
-  const { out, err, end } = await new Cli(args, { program: 'etcdctl', env: { ETCDCTL_API: '3' } }).finished;
-  return end === 0 ? out : expect.fail(out + err);
+  const { out, err, exitStatus } = await new CliProcess(args, {
+    program: 'etcdctl',
+    env: { ETCDCTL_API: '3' },
+  }).finished;
+  return exitStatus === 0 ? out : expect.fail(out + err);
 }
 
 test.each(['memory', 'lsm'] as const)(
@@ -86,7 +89,7 @@ test.each(['memory', 'lsm'] as const)(
       `--listen-peer-urls=${peerUrl}`,
     ];
     const words = ['--data-dir', data, '--logger=zap', '--log-outputs=stdout', ...urls];
-    const etcd = new Cli(words, { program: 'etcd' });
+    const etcd = new CliProcess(words, { program: 'etcd' });
     await etcd.waitForOutput(/serving client traffic/, 10_000);
     const restored = new GrpcClient(port);
     const expected = await readContents(client, newest);
@@ -108,7 +111,7 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
     `--listen-peer-urls=${peerUrl}`,
   ];
   const words = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
-  const etcd = new Cli(words, { program: 'etcd' });
+  const etcd = new CliProcess(words, { program: 'etcd' });
   await etcd.waitForOutput(/serving client traffic/, 10_000);
   const before = new GrpcClient(port);
   await write(before);

@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Cli } from '../../cli/processes.ts';
+import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { ROOT, findBlocks, readPage, run } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
@@ -30,7 +30,7 @@ const requirements = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'))
 
 let folder: string;
 let address: string;
-let server: Cli;
+let server: CliProcess;
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
@@ -40,7 +40,7 @@ beforeAll(async () => {
     `--listen-client-urls=http://${address}`,
     '--log-outputs=stdout',
   ];
-  server = new Cli(args, { program: process.execPath });
+  server = new CliProcess(args, { program: process.execPath });
   await server.waitForOutput(/ready to serve client requests/);
 }, 60_000);
 
@@ -81,11 +81,11 @@ function runProgram(name: string, version: string, index: number): Promise<strin
 describe("etcd's Go client", requirements, () => {
   beforeAll(async () => {
     const env = { GOPATH, GO111MODULE: 'off', GOGC: '400' };
-    const build = new Cli(['build', ...BUILD_FLAGS, '-o', folder, join(ROOT, SOURCE)], {
+    const build = new CliProcess(['build', ...BUILD_FLAGS, '-o', folder, join(ROOT, SOURCE)], {
       program: 'go',
       env,
     });
-    expect(await build.finished).toMatchObject({ end: 0, err: '' });
+    expect(await build.finished).toMatchObject({ exitStatus: 0, err: '' });
   }, 240_000);
 
   test.each([
