@@ -2,33 +2,33 @@
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { runAbortable } from '../../src/client/abort.ts';
-import { Outcome, fakeTimers, advanceTime, start } from './support.ts';
+import { Outcome, useFakeTimers, advanceTime, startClient } from './support.ts';
 
-fakeTimers();
+useFakeTimers();
 
-const never = (): Promise<never> => new Promise(() => {});
+const hangForever = (): Promise<never> => new Promise(() => {});
 
 test('all calls on a signal share one listener, which is removed when the last call ends', async () => {
   const { signal } = new AbortController();
-  const ends: (() => void)[] = [];
-  const work = (): Promise<void> => new Promise((resolve) => void ends.push(resolve));
-  const all = Array.from({ length: 20 }, () => runAbortable(signal, work));
+  const resolvers: (() => void)[] = [];
+  const work = (): Promise<void> => new Promise((resolve) => void resolvers.push(resolve));
+  const calls = Array.from({ length: 20 }, () => runAbortable(signal, work));
   expect(getEventListeners(signal, 'abort')).toHaveLength(1);
-  for (const end of ends) end();
-  await Promise.all(all);
+  for (const resolve of resolvers) resolve();
+  await Promise.all(calls);
   expect(getEventListeners(signal, 'abort')).toEqual([]);
 });
 
 test('a signal aborts every call that it was passed to', async () => {
   const controller = new AbortController();
-  const all = Promise.allSettled([1, 2, 3].map(() => runAbortable(controller.signal, never)));
+  const results = Promise.allSettled([1, 2, 3].map(() => runAbortable(controller.signal, hangForever)));
   controller.abort('enough');
-  expect(await all).toEqual(Array.from({ length: 3 }, () => ({ status: 'rejected', reason: 'enough' })));
-  await expect(runAbortable(controller.signal, never)).rejects.toBe('enough');
+  expect(await results).toEqual(Array.from({ length: 3 }, () => ({ status: 'rejected', reason: 'enough' })));
+  await expect(runAbortable(controller.signal, hangForever)).rejects.toBe('enough');
 });
 
 test('a signal aborts a watch that is waiting for an unreachable store', async () => {
-  const { client } = start();
+  const { client } = startClient();
   const controller = new AbortController();
   const next = new Outcome(client.watch('k', { signal: controller.signal })[Symbol.asyncIterator]().next());
   await advanceTime();

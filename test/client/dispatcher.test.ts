@@ -5,15 +5,15 @@ import { PortTransport } from '../../src/client/port-transport.ts';
 import { NEWEST_REVISION_QUERY } from '../../src/kv/operation.ts';
 
 test("abandoning an owner's requests does not visit other requests, so thousands of watches can end at once", async () => {
-  const OWNERS = 100;
+  const OWNER_COUNT = 100;
   const dispatcher = new Dispatcher(new PortTransport());
   onTestFinished(() => dispatcher.close());
-  let looks = 0;
-  const owners = Array.from({ length: OWNERS }, () => ({}));
-  const asked = owners.map((owner) => {
+  let ownerReadCount = 0;
+  const owners = Array.from({ length: OWNER_COUNT }, () => ({}));
+  const requests = owners.map((owner) => {
     const options = {
       get owner(): object {
-        looks += 1;
+        ownerReadCount += 1;
         return owner;
       },
     };
@@ -23,8 +23,8 @@ test("abandoning an owner's requests does not visit other requests, so thousands
       options,
     );
   });
-  const ended = Promise.allSettled(asked);
+  const results = Promise.allSettled(requests);
   for (const owner of owners) dispatcher.abandon(owner);
-  expect((await ended).map(({ status }) => status)).toEqual(owners.map(() => 'rejected'));
-  expect(looks).toBeLessThan(10 * OWNERS);
+  expect((await results).map(({ status }) => status)).toEqual(owners.map(() => 'rejected'));
+  expect(ownerReadCount).toBeLessThan(10 * OWNER_COUNT);
 });

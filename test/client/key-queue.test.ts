@@ -1,51 +1,51 @@
 /** Tests the per-key queues of transactions, with fake timers. */
 import { expect, test } from 'vitest';
 import { KeyQueues } from '../../src/client/key-queue.ts';
-import { FAKE_CLOCK, Outcome, fakeTimers, advanceTime } from './support.ts';
+import { FAKE_CLOCK, Outcome, useFakeTimers, advanceTime } from './support.ts';
 
-fakeTimers();
+useFakeTimers();
 
 /** Joins the queues of some keys. The result shows whether the wait is over, and lets the test leave the queues. */
-function take(
-  turns: KeyQueues,
+function enqueue(
+  queues: KeyQueues,
   ...keys: readonly string[]
 ): { readonly hasBegun: () => boolean; end: () => void } {
   const turn = { hasBegun: () => outcome.value !== undefined, end: () => {} };
-  const outcome = new Outcome(turns.acquire(keys, FAKE_CLOCK).then((end) => (turn.end = end)));
+  const outcome = new Outcome(queues.acquire(keys, FAKE_CLOCK).then((end) => (turn.end = end)));
   return turn;
 }
 
 test('transactions on the same keys run in call order, and those on other keys do not wait', async () => {
-  const turns = new KeyQueues();
+  const queues = new KeyQueues();
   const [first, second, third, other] = [
-    take(turns, 'a', 'b'),
-    take(turns, 'b', 'c'),
-    take(turns, 'c', 'a'),
-    take(turns, 'd'),
+    enqueue(queues, 'a', 'b'),
+    enqueue(queues, 'b', 'c'),
+    enqueue(queues, 'c', 'a'),
+    enqueue(queues, 'd'),
   ];
-  const begun = (): readonly boolean[] => [first, second, third, other].map((turn) => turn.hasBegun());
+  const listHasBegun = (): readonly boolean[] => [first, second, third, other].map((turn) => turn.hasBegun());
   await advanceTime();
-  expect(begun()).toEqual([true, false, false, true]);
+  expect(listHasBegun()).toEqual([true, false, false, true]);
   first.end();
   await advanceTime();
-  expect(begun()).toEqual([true, true, false, true]);
+  expect(listHasBegun()).toEqual([true, true, false, true]);
   second.end();
   await advanceTime();
-  expect(begun()).toEqual([true, true, true, true]);
+  expect(listHasBegun()).toEqual([true, true, true, true]);
 });
 
 test('the queue stops waiting for a transaction that takes too long', async () => {
-  const turns = new KeyQueues();
-  const slow = take(turns, 'a');
+  const queues = new KeyQueues();
+  const slow = enqueue(queues, 'a');
   await advanceTime();
-  const next = take(turns, 'a');
+  const next = enqueue(queues, 'a');
   await advanceTime(900);
   expect(next.hasBegun()).toBe(false);
   await advanceTime(200);
   expect(next.hasBegun()).toBe(true);
   slow.end();
   next.end();
-  const last = take(turns, 'a');
+  const last = enqueue(queues, 'a');
   await advanceTime();
   expect(last.hasBegun()).toBe(true);
 });

@@ -4,9 +4,9 @@ import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import { type KeyValue, type Txn, compareLockToken } from '../../src/kv/operation.ts';
 import { encodeUtf8, fromLatin1 } from '../../src/lib/bytes.ts';
-import { FAKE_CLOCK, FakePort, fakeTimers, openSession, advanceTime } from './support.ts';
+import { FAKE_CLOCK, FakePort, useFakeTimers, openSession, advanceTime } from './support.ts';
 
-fakeTimers();
+useFakeTimers();
 
 const TTL_MS = 9000;
 
@@ -18,42 +18,42 @@ class Holder {
   signal: AbortSignal | undefined;
   token = 0;
 
-  static async begun(): Promise<Holder> {
+  static async start(): Promise<Holder> {
     const holder = new Holder();
-    const link = new PortTransport();
+    const transport = new PortTransport();
     const clock = { ...FAKE_CLOCK, nowMs: () => FAKE_CLOCK.nowMs() + holder.pausedMs };
-    const client = new StoreClient(link, { clock, timeoutMs: 60_000 });
-    link.attach(1, holder.port);
-    link.setLeader(1);
-    const stay = (signal: AbortSignal, token: number): Promise<never> => {
+    const client = new StoreClient(transport, { clock, timeoutMs: 60_000 });
+    transport.attach(1, holder.port);
+    transport.setLeader(1);
+    const holdForever = (signal: AbortSignal, token: number): Promise<never> => {
       Object.assign(holder, { signal, token });
       return new Promise(() => {});
     };
-    void client.lock('job', stay, { ttlMs: TTL_MS });
+    void client.lock('job', holdForever, { ttlMs: TTL_MS });
     await openSession(holder.port);
     return holder;
   }
 
   /** The last transaction that the client sent. */
   get txn(): Txn {
-    const { request } = this.port.last;
+    const { request } = this.port.lastRequest;
     if (request.kind === 'operation' && request.operation.kind === 'txn') return request.operation;
-    throw new Error(`It asked for ${request.kind}`);
+    throw new Error(`Expected a transaction, got ${request.kind}`);
   }
 
   /** Responds that the client has acquired the lock, or with the key-values that were found instead. */
-  async respond(revision: number, found?: readonly KeyValue[]): Promise<void> {
-    const rows = found ?? [];
+  async respond(revision: number, foundKeyValues?: readonly KeyValue[]): Promise<void> {
+    const rows = foundKeyValues ?? [];
     const range = { kind: 'range', revision, rows, more: false, count: rows.length } as const;
-    const [succeeded, responses] = found === undefined ? [true, []] : [false, [range]];
+    const [succeeded, responses] = foundKeyValues === undefined ? [true, []] : [false, [range]];
     const result = { kind: 'txn', revision, succeeded, responses } as const;
-    this.port.reply(this.port.last.id, { kind: 'done', index: revision, result });
+    this.port.reply(this.port.lastRequest.id, { kind: 'done', index: revision, result });
     await advanceTime();
   }
 }
 
 test('the signal of an expired lock reads as aborted immediately after a pause', async () => {
-  const holder = await Holder.begun();
+  const holder = await Holder.start();
   await holder.respond(5);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
   holder.pausedMs = TTL_MS;
@@ -61,24 +61,24 @@ test('the signal of an expired lock reads as aborted immediately after a pause',
   expect(holder.signal?.aborted).toBe(true);
 });
 
-test('a lock is renewed after a third of its TTL, and its signal is aborted after two thirds', async () => {
-  const holder = await Holder.begun();
+test('a lock is renewed after a third of its TTL, and its signal is aborted two thirds of a TTL after the last renewal', async () => {
+  const holder = await Holder.start();
   await holder.respond(5);
-  let toldMs = Infinity;
-  holder.signal?.addEventListener('abort', () => (toldMs = performance.now()));
+  let abortedMs = Infinity;
+  holder.signal?.addEventListener('abort', () => (abortedMs = performance.now()));
   await advanceTime(TTL_MS / 2);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   const renewedMs = performance.now();
   await holder.respond(6);
   await advanceTime(TTL_MS / 2);
-  expect(toldMs).toBe(Infinity);
+  expect(abortedMs).toBe(Infinity);
   await advanceTime(TTL_MS);
-  expect(toldMs - renewedMs).toBeGreaterThan(TTL_MS / 3);
-  expect(toldMs - renewedMs).toBeLessThan(TTL_MS * 0.8);
+  expect(abortedMs - renewedMs).toBeGreaterThan(TTL_MS / 3);
+  expect(abortedMs - renewedMs).toBeLessThan(TTL_MS * 0.8);
 });
 
 test('a lock whose response came too late is renewed before it is used', async () => {
-  const holder = await Holder.begun();
+  const holder = await Holder.start();
   await advanceTime(TTL_MS);
   await holder.respond(5);
   expect(holder.signal).toBeUndefined();
@@ -88,15 +88,15 @@ test('a lock whose response came too late is renewed before it is used', async (
 });
 
 test('recognizes a lock that was acquired by an attempt whose response was lost', async () => {
-  const holder = await Holder.begun();
+  const holder = await Holder.start();
   const [put] = holder.txn.success;
   const value = put?.kind === 'put' ? fromLatin1(put.value) : new Uint8Array();
-  const asked = holder.port.frames.length;
+  const frameCount = holder.port.frames.length;
   await advanceTime(61_000);
-  expect(holder.port.frames.length).toBeGreaterThan(asked);
+  expect(holder.port.frames.length).toBeGreaterThan(frameCount);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 0)]);
-  const row = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
-  await holder.respond(8, [row]);
+  const keyValue = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
+  await holder.respond(8, [keyValue]);
   expect(holder.txn.compares).toEqual([compareLockToken('job', 5)]);
   // The lock has expired just before the renewal.
   await holder.respond(9, []);
@@ -105,17 +105,21 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   expect(holder.token).toBe(10);
 });
 
-test('waits for a lock that another client holds without polling', async () => {
-  const holder = await Holder.begun();
+test('waits, without polling, for a lock that another client holds', async () => {
+  const holder = await Holder.start();
   const { port } = holder;
   const value = encodeUtf8('another');
-  const row = { key: 'job', createRevision: 3, modRevision: 3, version: 1, lease: 1n, value };
-  await holder.respond(7, [row]);
-  const count = port.frames.length;
+  const keyValue = { key: 'job', createRevision: 3, modRevision: 3, version: 1, lease: 1n, value };
+  await holder.respond(7, [keyValue]);
+  const frameCount = port.frames.length;
   await advanceTime(60_000);
-  expect(port.frames).toHaveLength(count);
+  expect(port.frames).toHaveLength(frameCount);
   expect(port.watchItems).toMatchObject([{ kind: 'watch', id: 1, watch: { after: 7 } }]);
-  port.tell(1, { kind: 'changes', revision: 9, changes: [{ ...row, modRevision: 9, version: 0 }] });
+  port.sendWatchEvent(1, {
+    kind: 'changes',
+    revision: 9,
+    changes: [{ ...keyValue, modRevision: 9, version: 0 }],
+  });
   await advanceTime();
   expect(port.watchItems).toMatchObject([{ kind: 'watch' }, { kind: 'cancel', id: 1 }]);
   await holder.respond(10);

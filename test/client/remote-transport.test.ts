@@ -11,8 +11,8 @@ import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer
 afterEach(closeAll);
 
 test('close() stops refreshing the members, even while a status request is in flight', async () => {
-  const set = vi.spyOn(timers, 'setTimeout');
-  const clear = vi.spyOn(timers, 'clearTimeout');
+  const setTimeoutSpy = vi.spyOn(timers, 'setTimeout');
+  const clearTimeoutSpy = vi.spyOn(timers, 'clearTimeout');
   syncBuiltinESMExports();
   try {
     const node = new FakeService();
@@ -22,11 +22,11 @@ test('close() stops refreshing the members, even while a status request is in fl
     while (node.requests.length < 2) await new Promise(setImmediate);
     await kv.close();
     // The server runs in this process and sets timers too, so the refresh timer is recognized by its callback.
-    const lastRefresh = set.mock.calls.findLastIndex(([callback]) =>
+    const lastRefresh = setTimeoutSpy.mock.calls.findLastIndex(([callback]) =>
       String(callback).includes('scheduleRefresh'),
     );
     expect(lastRefresh).not.toBe(-1);
-    expect(clear.mock.calls.flat()).toContain(set.mock.results[lastRefresh]?.value);
+    expect(clearTimeoutSpy.mock.calls.flat()).toContain(setTimeoutSpy.mock.results[lastRefresh]?.value);
   } finally {
     vi.restoreAllMocks();
     syncBuiltinESMExports();
@@ -42,7 +42,7 @@ function createFakeNode(cluster: string, status: Partial<NodeStatus> = {}): Fake
 }
 
 /** Starts a server at an endpoint that is currently unused. */
-async function openAt(endpoint: string, service: FakeService): Promise<NodeServer> {
+async function openServerAt(endpoint: string, service: FakeService): Promise<NodeServer> {
   const port = Number(endpoint.split(':')[1]);
   const server = await NodeServer.listen({ host: '127.0.0.1', port, service, forward: false });
   closeLater(server);
@@ -68,16 +68,16 @@ describe('a client of one cluster', () => {
 
   test('writes nothing to another cluster while its own is down, and continues when it is back', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
-    const [server, later] = [await openServer(blue), await findUnusedEndpoint()];
-    const kv = await connect([getServerEndpoint(server), later], { timeoutMs: 1_000 });
+    const [server, spareEndpoint] = [await openServer(blue), await findUnusedEndpoint()];
+    const kv = await connect([getServerEndpoint(server), spareEndpoint], { timeoutMs: 1_000 });
     closeLater(kv);
     await kv.set('a', '1');
-    await openAt(later, green);
+    await openServerAt(spareEndpoint, green);
     await server.close();
-    const message = `No answer in time: ${getServerEndpoint(server)} and ${later} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
+    const message = `No answer in time: ${getServerEndpoint(server)} and ${spareEndpoint} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
     await expect(kv.set('a', '2')).rejects.toMatchObject({ code: 'unavailable', message });
     await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable', message });
-    await openAt(getServerEndpoint(server), blue);
+    await openServerAt(getServerEndpoint(server), blue);
     await kv.set('a', '3');
     expect([blue.writes, green.requests]).toEqual([2, []]);
   });
@@ -91,7 +91,7 @@ describe('a client of one cluster', () => {
     const next = changes.next();
     await expect.poll(() => blue.watches).toBe(1);
     await server.close();
-    await openAt(getServerEndpoint(server), green);
+    await openServerAt(getServerEndpoint(server), green);
     await expect(kv.set('a', '2')).rejects.toThrow(
       `${getServerEndpoint(server)} belongs to another cluster now`,
     );

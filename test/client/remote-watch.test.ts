@@ -11,24 +11,33 @@ function createNodeWithOneChange(): FakeService {
   const service = new FakeService();
   service.nextWatchEvent = ({ after = 0 }, count) => {
     const revision = after + 1;
-    const row = { key: 'k', createRevision: 1, modRevision: revision, version: 2, lease: 0n, value: VALUE };
-    return count === 0 ? { kind: 'changes', revision, changes: [{ ...row, previous: row }] } : undefined;
+    const keyValue = {
+      key: 'k',
+      createRevision: 1,
+      modRevision: revision,
+      version: 2,
+      lease: 0n,
+      value: VALUE,
+    };
+    return count === 0
+      ? { kind: 'changes', revision, changes: [{ ...keyValue, previous: keyValue }] }
+      : undefined;
   };
   return service;
 }
 
-test.each(['falls silent', 'stops'])('a watch resumes at another node when its own node %s', async (what) => {
+test.each(['hangs', 'stops'])('a watch resumes at another node when its own node %s', async (fault) => {
   const services = [createNodeWithOneChange(), createNodeWithOneChange()] as const;
   const [first, second] = await Promise.all(
     services.map((service) =>
       NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits: { lingerMs: 50 } }),
     ),
   );
-  if (first === undefined || second === undefined) throw new Error('Two servers');
+  if (first === undefined || second === undefined) throw new Error('Expected two servers');
   const client = await connect([`127.0.0.1:${first.port}`, `127.0.0.1:${second.port}`], { timeoutMs: 800 });
   const changes = client.watch('k', { after: 4, previous: true })[Symbol.asyncIterator]();
   expect(await changes.next()).toMatchObject({ value: { revision: 5, value: VALUE, previous: VALUE } });
-  if (what === 'stops') await first.close();
+  if (fault === 'stops') await first.close();
   else services[0].deliver = () => undefined;
   expect(await changes.next()).toMatchObject({ value: { revision: 6 } });
   await changes.return?.();

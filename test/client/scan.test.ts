@@ -5,22 +5,24 @@ import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 
-const FIELDS = { createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: new Uint8Array(1) };
+const COMMON_FIELDS = { createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: new Uint8Array(1) };
 
 /** A store with ten keys, which returns two per page and reports revision 9 for every page. */
 class TwoKeysPerPageStore {
-  readonly asked: PageQuery[] = [];
+  readonly queries: PageQuery[] = [];
 
-  readonly ask = async (query: Query): Promise<QueryResult> => {
-    if (query.kind !== 'page') throw new Error('Not asked for a page');
-    this.asked.push(query);
-    const left = Array.from({ length: 10 }, (_, i) => `k${i}`).filter((key) => key >= query.range.start);
-    const rows = left.slice(0, Math.min(2, query.limit)).map((key) => ({ key, ...FIELDS }));
-    return { kind: 'page', revision: 9, rows, more: left.length > rows.length };
+  readonly runQuery = async (query: Query): Promise<QueryResult> => {
+    if (query.kind !== 'page') throw new Error('Expected a page query');
+    this.queries.push(query);
+    const remainingKeys = Array.from({ length: 10 }, (_, i) => `k${i}`).filter(
+      (key) => key >= query.range.start,
+    );
+    const rows = remainingKeys.slice(0, Math.min(2, query.limit)).map((key) => ({ key, ...COMMON_FIELDS }));
+    return { kind: 'page', revision: 9, rows, more: remainingKeys.length > rows.length };
   };
 
   scan(limit?: number, after?: string): PagedScan {
-    return new PagedScan(() => readPages(this.ask, createPrefixRange('k', after), limit));
+    return new PagedScan(() => readPages(this.runQuery, createPrefixRange('k', after), limit));
   }
 }
 
@@ -29,7 +31,7 @@ test('continues after each page, at the revision of the first page', async () =>
   const keys: string[] = [];
   for await (const { key } of store.scan()) keys.push(toLatin1(key));
   expect(keys).toEqual(['k0', 'k1', 'k2', 'k3', 'k4', 'k5', 'k6', 'k7', 'k8', 'k9']);
-  expect(store.asked.map(({ range, revision }) => [range.start, range.end, revision])).toEqual([
+  expect(store.queries.map(({ range, revision }) => [range.start, range.end, revision])).toEqual([
     ['k', 'l', 0],
     ...['k1', 'k3', 'k5', 'k7'].map((key) => [`${key}\0`, 'l', 9]),
   ]);
@@ -38,7 +40,7 @@ test('continues after each page, at the revision of the first page', async () =>
 test.each([1, 2, 3, 5])('stops at a limit of %i', async (limit) => {
   const store = new TwoKeysPerPageStore();
   expect(await store.scan(limit)).toHaveLength(limit);
-  expect(store.asked).toHaveLength(Math.ceil(limit / 2));
+  expect(store.queries).toHaveLength(Math.ceil(limit / 2));
 });
 
 test('starts after a key, whether or not that key exists, and stays within the prefix', async () => {
@@ -49,30 +51,30 @@ test('starts after a key, whether or not that key exists, and stays within the p
     ['a', 'k0'],
     ['z', undefined],
   ] as const) {
-    const [row] = await store.scan(1, after);
-    expect(row && toLatin1(row.key)).toBe(first);
+    const [keyValue] = await store.scan(1, after);
+    expect(keyValue && toLatin1(keyValue.key)).toBe(first);
   }
 });
 
 test('fetches no more pages than the iteration consumes', async () => {
   const store = new TwoKeysPerPageStore();
   for await (const { key } of store.scan()) if (toLatin1(key) === 'k2') break;
-  expect(store.asked).toHaveLength(2);
+  expect(store.queries).toHaveLength(2);
 });
 
 test('sends nothing until it is awaited, and reads once however often it is awaited', async () => {
   const store = new TwoKeysPerPageStore();
   const scan = store.scan(2);
   await Promise.resolve();
-  expect(store.asked).toEqual([]);
+  expect(store.queries).toEqual([]);
   const [first, second] = await Promise.all([scan, scan]);
   expect(first).toBe(second);
-  expect(store.asked).toHaveLength(1);
+  expect(store.queries).toHaveLength(1);
 });
 
 test('fails with the reason when its revision has been compacted', async () => {
-  const refused = { kind: 'refused', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
-  const scan = new PagedScan(() => readPages(async () => refused, createPrefixRange('k')));
+  const rejection = { kind: 'refused', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
+  const scan = new PagedScan(() => readPages(async () => rejection, createPrefixRange('k')));
   await expect(scan).rejects.toMatchObject({
     code: 'unavailable',
     message: expect.stringContaining('revision 5'),

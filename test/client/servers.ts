@@ -9,44 +9,42 @@ interface Closable {
   readonly close: () => Promise<void>;
 }
 
-let open: Closable[] = [];
+let openResources: Closable[] = [];
 
 /** Registers a resource for {@link closeAll} to close. */
-export function closeLater(opened: Closable): void {
-  open.push(opened);
+export function closeLater(resource: Closable): void {
+  openResources.push(resource);
 }
 
 /** Closes everything that a test has opened, the newest first. */
 export async function closeAll(): Promise<void> {
-  for (const each of open.toReversed()) await each.close();
-  open = [];
+  for (const each of openResources.toReversed()) await each.close();
+  openResources = [];
 }
 
 /** A node that serves requests but no watches. */
-export type Unary = Pick<NodeService, 'submit'>;
+export type UnaryService = Pick<NodeService, 'submit'>;
 
-/** A node that hangs. */
-export const SILENT: Unary = { submit: () => undefined };
+export const HUNG_NODE: UnaryService = { submit: () => undefined };
 
 /** Starts a real server in front of a fake node. */
 export async function openServer(
-  behind: Unary | NodeService,
+  node: UnaryService | NodeService,
   limits: Partial<ServerLimits> = {},
 ): Promise<NodeServer> {
-  const service = 'watch' in behind ? behind : Object.assign(new FakeService(), { submit: behind.submit });
+  const service = 'watch' in node ? node : Object.assign(new FakeService(), { submit: node.submit });
   const options = { host: '127.0.0.1', port: 0, service, forward: false };
-  const opened = await NodeServer.listen({ ...options, limits: { lingerMs: 50, ...limits } });
-  closeLater(opened);
-  return opened;
+  const server = await NodeServer.listen({ ...options, limits: { lingerMs: 50, ...limits } });
+  closeLater(server);
+  return server;
 }
 
-/** Returns the endpoint of a server. */
 export const getServerEndpoint = (target: { readonly port: number }): string => `127.0.0.1:${target.port}`;
 
 /** Starts a TCP server that hands every connection to `serve`. */
-export async function openRaw(
+export async function openTcpServer(
   serve: (socket: Socket) => void,
-): Promise<{ readonly port: number; readonly cut: () => void }> {
+): Promise<{ readonly port: number; readonly closeConnections: () => void }> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
@@ -54,23 +52,23 @@ export async function openRaw(
     serve(socket);
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const cut = (): void => {
+  const closeConnections = (): void => {
     for (const socket of sockets) socket.destroy();
   };
   closeLater({
     close: async () => {
-      cut();
+      closeConnections();
       await new Promise((resolve) => server.close(resolve));
     },
   });
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a TCP server's address
-  return { port: (server.address() as AddressInfo).port, cut };
+  return { port: (server.address() as AddressInfo).port, closeConnections };
 }
 
 /** Returns an endpoint at which nothing is listening. */
 export async function findUnusedEndpoint(): Promise<string> {
   const service = new FakeService();
-  const gone = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: false });
-  await gone.close();
-  return getServerEndpoint(gone);
+  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: false });
+  await server.close();
+  return getServerEndpoint(server);
 }

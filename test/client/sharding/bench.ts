@@ -1,5 +1,5 @@
 /** Runs shards and their clients in one thread and in virtual time, in which only requests and pauses take time. */
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Clock } from '../../../src/client/clock.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
 import type { Operation, Query } from '../../../src/kv/operation.ts';
@@ -7,11 +7,11 @@ import { ModelShard } from './model-shard.ts';
 
 export class VirtualShards {
   readonly #shards: readonly ModelShard[];
-  readonly #requestMs: () => number;
+  readonly #getRequestMs: () => number;
   readonly #timers: { readonly dueMs: number; readonly run: () => void }[] = [];
   #nowMs = 0;
   /** The total number of log entries on all shards. */
-  entries = 0;
+  entryCount = 0;
 
   readonly clock: Clock = {
     nowMs: () => this.#nowMs,
@@ -22,20 +22,23 @@ export class VirtualShards {
     },
   };
 
-  /** @param requestMs returns how long the next request takes */
-  constructor(shards: number, requestMs: () => number) {
-    this.#shards = Array.from({ length: shards }, () => new ModelShard());
-    this.#requestMs = requestMs;
+  /** @param getRequestMs returns how long the next request takes */
+  constructor(shardCount: number, getRequestMs: () => number) {
+    this.#shards = Array.from({ length: shardCount }, () => new ModelShard());
+    this.#getRequestMs = getRequestMs;
   }
 
-  /** Returns the shards as one client sees them. @param writes the number of writes after which the client dies */
-  createHosts(writes = Infinity): readonly TransactionHost[] {
-    let writesLeft = writes;
+  /**
+   * Returns the shards as one client sees them.
+   * @param writesBeforeDeath the number of writes after which the client dies
+   */
+  createHosts(writesBeforeDeath = Infinity): readonly TransactionHost[] {
+    let writesLeft = writesBeforeDeath;
     return this.#shards.map((shard) => {
       const send = (request: Operation | Query): Promise<ReturnType<ModelShard['run']>> =>
         new Promise((resolve) => {
-          if (request.kind !== 'txn') throw new Error(`A shard is asked for ${request.kind}`);
-          this.clock.runEvery(this.#requestMs(), () => {
+          if (request.kind !== 'txn') throw new Error(`Expected a transaction, got ${request.kind}`);
+          this.clock.runEvery(this.#getRequestMs(), () => {
             const result = shard.run(request);
             if (writesLeft >= 0) resolve(result);
           });
@@ -45,7 +48,7 @@ export class VirtualShards {
         executeOperation: (operation) => {
           writesLeft -= 1;
           if (writesLeft < 0) return new Promise(() => {});
-          this.entries += 1;
+          this.entryCount += 1;
           return send(operation);
         },
       };
@@ -54,18 +57,18 @@ export class VirtualShards {
 
   /** Advances time until nothing is left to do. Returns how long `work` took, or Infinity if it never ended. */
   async run(work: () => Promise<unknown>): Promise<number> {
-    const beganMs = this.#nowMs;
-    let tookMs = Infinity;
+    const startMs = this.#nowMs;
+    let elapsedMs = Infinity;
     let failure: unknown;
     work().then(
-      () => (tookMs = this.#nowMs - beganMs),
+      () => (elapsedMs = this.#nowMs - startMs),
       (error: unknown) => (failure = error),
     );
     for (;;) {
-      await turn();
+      await yieldToEventLoop();
       const next = this.#timers.toSorted((a, b) => a.dueMs - b.dueMs)[0];
       if (failure !== undefined) throw failure;
-      if (next === undefined) return tookMs;
+      if (next === undefined) return elapsedMs;
       this.#timers.splice(this.#timers.indexOf(next), 1);
       this.#nowMs = Math.max(this.#nowMs, next.dueMs);
       next.run();

@@ -22,21 +22,21 @@ export function formatTxn({ compares, success }: Txn): string {
   return text.replaceAll('\0', '·').replaceAll('\n', '|');
 }
 
-const NAMES = new WeakMap<KeyValue, string>();
+const ID_CACHE = new WeakMap<KeyValue, string>();
 
 /** Returns a string that identifies a key-value, also across runs. */
 export function identifyKeyValue(keyValue: KeyValue): string {
-  const name = NAMES.get(keyValue) ?? `${keyValue.key}@${keyValue.modRevision}=${toLatin1(keyValue.value)}`;
-  NAMES.set(keyValue, name);
-  return name;
+  const id = ID_CACHE.get(keyValue) ?? `${keyValue.key}@${keyValue.modRevision}=${toLatin1(keyValue.value)}`;
+  ID_CACHE.set(keyValue, id);
+  return id;
 }
 
 /** Returns a string that identifies a response. */
 export function identifyResponse({ succeeded, revision, responses }: TxnResult): string {
-  const found = responses.map((response) =>
+  const parts = responses.map((response) =>
     response.kind === 'range' ? response.rows.map(identifyKeyValue).join() : response.kind,
   );
-  return `${succeeded}${revision}:${found.join('|')}`;
+  return `${succeeded}${revision}:${parts.join('|')}`;
 }
 
 /** Computes a 53-bit hash. */

@@ -10,7 +10,7 @@ import { scaleIterations } from '../../support/iterations.ts';
 import { VirtualShards } from './bench.ts';
 
 /** The lists of shards that clients use, as indexes into three clusters. */
-const LISTS: readonly (readonly number[])[] = [
+const SHARD_LISTS: readonly (readonly number[])[] = [
   [0, 1],
   [1, 0],
   [1, 2],
@@ -18,17 +18,17 @@ const LISTS: readonly (readonly number[])[] = [
   [2, 0, 1],
 ];
 
-let state = 1;
-function below(count: number): number {
-  state = (Math.imul(state, 1103515245) + 12345) >>> 0;
-  return (state >>> 8) % count;
+let randomState = 1;
+function randomBelow(count: number): number {
+  randomState = (Math.imul(randomState, 1103515245) + 12345) >>> 0;
+  return (randomState >>> 8) % count;
 }
 
 beforeEach(() => {
-  vi.spyOn(Math, 'random').mockImplementation(() => below(1000) / 1000);
-  vi.spyOn(crypto, 'getRandomValues').mockImplementation((into) => {
-    if (into instanceof Uint32Array) into.fill(1 + below(1_000_000));
-    return into;
+  vi.spyOn(Math, 'random').mockImplementation(() => randomBelow(1000) / 1000);
+  vi.spyOn(crypto, 'getRandomValues').mockImplementation((array) => {
+    if (array instanceof Uint32Array) array.fill(1 + randomBelow(1_000_000));
+    return array;
   });
 });
 afterEach(() => {
@@ -36,15 +36,15 @@ afterEach(() => {
 });
 
 /** Resolves with whether these clusters are shards of one store. It never resolves if the client dies. */
-async function use(
-  bench: VirtualShards,
+async function tryDiscoverShards(
+  simulation: VirtualShards,
   clusters: readonly TransactionHost[],
   list: readonly number[],
 ): Promise<boolean> {
   try {
     await discoverShards(
       list.map((i) => at(clusters, i)),
-      bench.clock,
+      simulation.clock,
     );
     return true;
   } catch (error) {
@@ -56,69 +56,78 @@ async function use(
 const formatList = (list: readonly number[]): string => list.toSorted((a, b) => a - b).join();
 
 test('at whichever step a client dies, the next client finishes marking the shards', async () => {
-  const outcomes: boolean[] = [];
+  const didFinish: boolean[] = [];
   for (let writes = 0; writes < 12; writes++) {
-    const bench = new VirtualShards(3, () => 5);
-    const tookMs = await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
-    outcomes.push(tookMs < Infinity);
-    expect(await bench.run(() => discoverShards(bench.createHosts().toReversed(), bench.clock))).toBeLessThan(
-      4000,
+    const simulation = new VirtualShards(3, () => 5);
+    const elapsedMs = await simulation.run(() =>
+      tryDiscoverShards(simulation, simulation.createHosts(writes), [0, 1, 2]),
     );
+    didFinish.push(elapsedMs < Infinity);
+    expect(
+      await simulation.run(() => discoverShards(simulation.createHosts().toReversed(), simulation.clock)),
+    ).toBeLessThan(4000);
   }
-  expect(outcomes.slice(0, 4)).toEqual([false, false, false, false]);
-  expect(outcomes.at(-1)).toBe(true);
+  expect(didFinish.slice(0, 4)).toEqual([false, false, false, false]);
+  expect(didFinish.at(-1)).toBe(true);
 });
 
-function away(): Promise<never> {
+function failAsUnavailable(): Promise<never> {
   return Promise.reject(new OxideError('unavailable', 'It is down'));
 }
 
 test('while one cluster is unreachable, either the others know its shard number or the call fails', async () => {
-  const known: boolean[] = [];
+  const didSucceed: boolean[] = [];
   for (let writes = 0; writes < 12; writes++)
-    for (const missing of [0, 1, 2]) {
-      const bench = new VirtualShards(3, () => 5);
-      await bench.run(() => use(bench, bench.createHosts(writes), [0, 1, 2]));
-      const all = bench.createHosts();
-      const some = all.with(missing, { query: away, executeOperation: away });
-      let found: readonly (readonly [number, unknown])[] | undefined;
-      const look = async (): Promise<void> => {
-        found = [...(await discoverShards(some, bench.clock))];
+    for (const downIndex of [0, 1, 2]) {
+      const simulation = new VirtualShards(3, () => 5);
+      await simulation.run(() => tryDiscoverShards(simulation, simulation.createHosts(writes), [0, 1, 2]));
+      const allHosts = simulation.createHosts();
+      const hostsWithOneDown = allHosts.with(downIndex, {
+        query: failAsUnavailable,
+        executeOperation: failAsUnavailable,
+      });
+      let discovered: readonly (readonly [number, unknown])[] | undefined;
+      const discoverWithOneDown = async (): Promise<void> => {
+        discovered = [...(await discoverShards(hostsWithOneDown, simulation.clock))];
       };
-      await bench.run(() => look().catch(ignoreExpectedError));
-      known.push(found !== undefined);
-      if (found === undefined) continue;
-      const whole = async (): Promise<void> => {
-        const shards = [...(await discoverShards(all, bench.clock))];
-        expect(found).toEqual(
-          shards.map(([number, host]) => [number, host === all[missing] ? expect.any(OxideError) : host]),
+      await simulation.run(() => discoverWithOneDown().catch(ignoreExpectedError));
+      didSucceed.push(discovered !== undefined);
+      if (discovered === undefined) continue;
+      const compareWithAllUp = async (): Promise<void> => {
+        const shards = [...(await discoverShards(allHosts, simulation.clock))];
+        expect(discovered).toEqual(
+          shards.map(([number, host]) => [
+            number,
+            host === allHosts[downIndex] ? expect.any(OxideError) : host,
+          ]),
         );
       };
-      await bench.run(whole);
+      await simulation.run(compareWithAllUp);
     }
-  expect(new Set(known)).toEqual(new Set([false, true]));
+  expect(new Set(didSucceed)).toEqual(new Set([false, true]));
 });
 
 test('concurrent clients agree on the shards, and wrong lists leave no cluster unusable', async () => {
   for (let seed = 1; seed <= scaleIterations(450); seed++) {
-    state = seed;
-    const bench = new VirtualShards(4, () => 1 + below(20));
-    const used: string[] = [];
-    const client = async (): Promise<void> => {
-      const list = at(LISTS, below(LISTS.length));
-      const writes = below(3) === 0 ? below(10) : Infinity;
-      if (await use(bench, bench.createHosts(writes), list)) used.push(formatList(list));
+    randomState = seed;
+    const simulation = new VirtualShards(4, () => 1 + randomBelow(20));
+    const acceptedLists: string[] = [];
+    const runClient = async (): Promise<void> => {
+      const list = at(SHARD_LISTS, randomBelow(SHARD_LISTS.length));
+      const writes = randomBelow(3) === 0 ? randomBelow(10) : Infinity;
+      if (await tryDiscoverShards(simulation, simulation.createHosts(writes), list))
+        acceptedLists.push(formatList(list));
     };
-    await bench.run(() => Promise.all([client(), client(), client()]));
+    await simulation.run(() => Promise.all([runClient(), runClient(), runClient()]));
     for (const cluster of [0, 1, 2]) {
-      const rescue = async (): Promise<void> => {
-        for (const list of [...LISTS, [cluster, 3]])
-          if (list.includes(cluster) && (await use(bench, bench.createHosts(), list)))
-            return void used.push(formatList(list));
+      const findAcceptedList = async (): Promise<void> => {
+        for (const list of [...SHARD_LISTS, [cluster, 3]])
+          if (list.includes(cluster) && (await tryDiscoverShards(simulation, simulation.createHosts(), list)))
+            return void acceptedLists.push(formatList(list));
       };
-      await bench.run(rescue);
-      const shardsWith = new Set(used.filter((name) => name.includes(String(cluster))));
-      expect([...shardsWith], `Cluster ${cluster} of seed ${seed}`).toHaveLength(1);
+      await simulation.run(findAcceptedList);
+      const listsWithCluster = new Set(acceptedLists.filter((name) => name.includes(String(cluster))));
+      expect([...listsWithCluster], `Cluster ${cluster} of seed ${seed}`).toHaveLength(1);
     }
   }
 });

@@ -17,70 +17,75 @@ import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts';
 import { contains, type KeyRange, getSingleKey } from '../../../src/lib/key-range.ts';
 
 /** A transaction whose branches have been chosen. All its compares see the state from before the transaction. */
-interface Path {
-  readonly kind: 'path';
+interface ResolvedTxn {
+  readonly kind: 'resolvedTxn';
   readonly succeeded: boolean;
-  readonly steps: readonly (Exclude<TxnStep, Txn> | Path)[];
+  readonly steps: readonly (Exclude<TxnStep, Txn> | ResolvedTxn)[];
 }
 
 export class ModelShard {
-  readonly rows = new Map<string, KeyValue>();
+  readonly keyValues = new Map<string, KeyValue>();
   revision = 1;
-  #isChanged = false;
+  #hasChanged = false;
 
   run(txn: Txn): TxnResult {
-    const path = this.#decide(txn);
-    this.#isChanged = false;
-    const result = this.#execute(path);
-    if (this.#isChanged) this.revision += 1;
+    const resolvedTxn = this.#resolveBranches(txn);
+    this.#hasChanged = false;
+    const result = this.#execute(resolvedTxn);
+    if (this.#hasChanged) this.revision += 1;
     return result;
   }
 
   /** Deletes a key as the expiry of its lease would. */
   expire(key: string): void {
-    if (this.rows.delete(key)) this.revision += 1;
+    if (this.keyValues.delete(key)) this.revision += 1;
   }
 
   getText(key: string): string | undefined {
-    const row = this.rows.get(key);
-    return row && toLatin1(row.value);
+    const keyValue = this.keyValues.get(key);
+    return keyValue && toLatin1(keyValue.value);
   }
 
-  #decide({ compares, success, failure }: Txn): Path {
-    const succeeded = compares.every((compare) => this.#holds(compare));
+  #resolveBranches({ compares, success, failure }: Txn): ResolvedTxn {
+    const succeeded = compares.every((compare) => this.#isCompareTrue(compare));
     const steps = succeeded ? success : failure;
-    return { kind: 'path', succeeded, steps: steps.map((of) => (of.kind === 'txn' ? this.#decide(of) : of)) };
+    return {
+      kind: 'resolvedTxn',
+      succeeded,
+      steps: steps.map((step) => (step.kind === 'txn' ? this.#resolveBranches(step) : step)),
+    };
   }
 
-  #holds(compare: Compare): boolean {
+  #isCompareTrue(compare: Compare): boolean {
     if (compare.kind !== 'version' && compare.kind !== 'modRevision')
-      throw new Error(`What is ${compare.kind}?`);
-    const rows = this.#in(compare.range);
-    const fields = rows.length === 0 ? [0] : rows.map((row) => row[compare.kind]);
+      throw new Error(`Unsupported compare: ${compare.kind}`);
+    const keyValues = this.#listRange(compare.range);
+    const fields = keyValues.length === 0 ? [0] : keyValues.map((keyValue) => keyValue[compare.kind]);
     return fields.every((field) =>
       compare.result === 'less' ? field < compare.operand : field === compare.operand,
     );
   }
 
-  #in(range: KeyRange): readonly KeyValue[] {
-    const only = getSingleKey(range);
-    if (only === undefined) return [...this.rows.values()].filter(({ key }) => contains(range, key));
-    const row = this.rows.get(only);
-    return row === undefined ? [] : [row];
+  #listRange(range: KeyRange): readonly KeyValue[] {
+    const singleKey = getSingleKey(range);
+    if (singleKey === undefined)
+      return [...this.keyValues.values()].filter(({ key }) => contains(range, key));
+    const keyValue = this.keyValues.get(singleKey);
+    return keyValue === undefined ? [] : [keyValue];
   }
 
-  #execute({ succeeded, steps }: Path): TxnResult {
+  #execute({ succeeded, steps }: ResolvedTxn): TxnResult {
     return {
       kind: 'txn',
       succeeded,
       revision: this.revision + 1,
-      responses: steps.map((step) => this.#step(step)),
+      responses: steps.map((step) => this.#executeStep(step)),
     };
   }
 
-  #step(step: Exclude<TxnStep, Txn> | Path): TxnStepResult {
+  #executeStep(step: Exclude<TxnStep, Txn> | ResolvedTxn): TxnStepResult {
     switch (step.kind) {
-      case 'path':
+      case 'resolvedTxn':
         return this.#execute(step);
       case 'range':
         return this.#read(step);
@@ -94,14 +99,14 @@ export class ModelShard {
   }
 
   #read({ range }: RangeQuery): TxnStepResult {
-    const rows = this.#in(range);
+    const rows = this.#listRange(range);
     return { kind: 'range', revision: this.revision, rows, more: false, count: rows.length };
   }
 
   #put({ key, value }: Put): TxnStepResult {
     const revision = this.revision + 1;
-    const { createRevision = revision, version = 0 } = this.rows.get(key) ?? {};
-    const row = {
+    const { createRevision = revision, version = 0 } = this.keyValues.get(key) ?? {};
+    const keyValue = {
       key,
       value: fromLatin1(value),
       createRevision,
@@ -109,15 +114,15 @@ export class ModelShard {
       version: version + 1,
       lease: 0n,
     };
-    this.rows.set(key, row);
-    this.#isChanged = true;
+    this.keyValues.set(key, keyValue);
+    this.#hasChanged = true;
     return { kind: 'put', revision, previous: undefined };
   }
 
   #delete({ range }: DeleteRange): TxnStepResult {
-    const rows = this.#in(range);
-    for (const { key } of rows) this.rows.delete(key);
-    this.#isChanged ||= rows.length > 0;
-    return { kind: 'deleteRange', revision: this.revision, deleted: rows.length, previous: [] };
+    const keyValues = this.#listRange(range);
+    for (const { key } of keyValues) this.keyValues.delete(key);
+    this.#hasChanged ||= keyValues.length > 0;
+    return { kind: 'deleteRange', revision: this.revision, deleted: keyValues.length, previous: [] };
   }
 }

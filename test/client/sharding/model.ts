@@ -26,24 +26,24 @@ export type Action =
     }
   | 'sweep';
 
-/** The protocol did something wrong. */
 export class ProtocolViolation extends Error {}
 
 interface Client {
   readonly name: string;
-  isOver: boolean;
-  ms: number;
-  coordinators: number;
+  isFinished: boolean;
+  clockMs: number;
+  coordinatorCount: number;
   /**
    * The sum of the hashes of all responses that the client has received. It identifies the client's state, whatever the order in
    * which concurrent responses arrived.
    */
   responseHash: number;
-  current: ObservedTransaction | undefined;
-  bug: unknown;
+  currentTransaction: ObservedTransaction | undefined;
+  unexpectedError: unknown;
 }
 
-type Waiting =
+/** A timer or a request that a client is waiting for. */
+type Pending =
   | { readonly kind: 'timer'; readonly client: Client; readonly resolve: () => void }
   | {
       readonly kind: 'read' | 'write';
@@ -53,21 +53,21 @@ type Waiting =
       readonly resolve: (result: ReturnType<ModelShard['run']>) => void;
       readonly reject: (error: OxideError) => void;
     };
-type Sent = Extract<Waiting, { readonly kind: 'read' | 'write' }>;
-type Late = Pick<Sent, 'shard' | 'txn'>;
+type PendingRequest = Extract<Pending, { readonly kind: 'read' | 'write' }>;
+type LateRequest = Pick<PendingRequest, 'shard' | 'txn'>;
 
-/** Something that could happen next. `isLate` means that the request is still in transit when its client gives up. */
+/** Something that could happen next. `isLate` means that the request is still in transit when its client times out or dies. */
 export type Move =
-  | { readonly kind: 'goes on'; readonly of: Waiting }
-  | { readonly kind: 'hears nothing' | 'dies'; readonly of: Sent; readonly isLate: boolean }
-  | { readonly kind: 'arrives'; readonly late: Late }
+  | { readonly kind: 'proceeds'; readonly pending: Pending }
+  | { readonly kind: 'times out' | 'dies'; readonly pending: PendingRequest; readonly isLate: boolean }
+  | { readonly kind: 'arrives'; readonly lateRequest: LateRequest }
   | { readonly kind: 'expires'; readonly key: string };
 
 export interface ModelOptions {
-  readonly shards?: number;
+  readonly shardCount?: number;
   /** The maximum number of lost responses and client deaths. */
-  readonly faults?: number;
-  readonly expiries?: number;
+  readonly faultsMax?: number;
+  readonly expiriesMax?: number;
   /**
    * Limits the attempts of a transaction. If it is set, a client aborts an undecided transaction at its first check instead of
    * its third.
@@ -75,8 +75,8 @@ export interface ModelOptions {
   readonly attemptsMax?: number;
   /** The protocol under test. */
   readonly Protocol?: typeof TwoPhaseCommit;
-  /** Called with each state before the next move is picked. */
-  readonly visit?: (state: () => number) => void;
+  /** Called before each move is picked, with a function that hashes the current state. */
+  readonly onState?: (hashState: () => number) => void;
 }
 
 export class Model {
@@ -87,36 +87,36 @@ export class Model {
   readonly #options: ModelOptions;
   readonly #pick: (moves: readonly Move[]) => Move;
   readonly #clients: Client[] = [];
-  #waiting: Waiting[] = [];
-  readonly #late: Late[] = [];
-  #faults: number;
-  #expiries: number;
+  #pending: Pending[] = [];
+  readonly #lateRequests: LateRequest[] = [];
+  #faultsLeft: number;
+  #expiriesLeft: number;
   #step = 0;
 
   /** @param pick chooses one of the possible moves, and so determines the whole run */
   constructor(pick: (moves: readonly Move[]) => Move, options: ModelOptions = {}) {
-    const { shards = 2, faults = 0, expiries = 0 } = options;
+    const { shardCount = 2, faultsMax = 0, expiriesMax = 0 } = options;
     this.#pick = pick;
     this.#options = options;
-    this.#faults = faults;
-    this.#expiries = expiries;
-    this.shards = Array.from({ length: shards }, () => new ModelShard());
+    this.#faultsLeft = faultsMax;
+    this.#expiriesLeft = expiriesMax;
+    this.shards = Array.from({ length: shardCount }, () => new ModelShard());
   }
 
   /**
    * Runs a program for each client.
    *
-   * @param before a program that runs to its end before the clients start
+   * @param setup a program that runs to its end before the clients start
    * @throws ProtocolViolation if the history is not strictly serializable
    */
-  async run(programs: readonly (readonly Action[])[], before: readonly Action[] = []): Promise<void> {
-    await this.#runWithoutFaults('before', before);
-    for (const [i, program] of programs.entries()) this.#start(`c${i + 1}`, program);
+  async run(programs: readonly (readonly Action[])[], setup: readonly Action[] = []): Promise<void> {
+    await this.#runWithoutFaults('setup', setup);
+    for (const [i, program] of programs.entries()) this.#startClient(`c${i + 1}`, program);
     await this.#runSteps(this.#pick);
-    await this.#readAllKeys('then');
-    if (this.#late.length > 0) {
-      for (const { shard, txn } of this.#late.splice(0)) this.#apply('much later', shard, txn);
-      await this.#readAllKeys('at last');
+    await this.#readAllKeys('final read');
+    if (this.#lateRequests.length > 0) {
+      for (const { shard, txn } of this.#lateRequests.splice(0)) this.#apply('much later', shard, txn);
+      await this.#readAllKeys('read after late writes');
     }
     if (!isSerializable(this.history)) throw new ProtocolViolation('Not strictly serializable');
   }
@@ -124,8 +124,8 @@ export class Model {
   /** Checks that only user data is left after three sweeps. The first sweep may have to abort a transaction. */
   async checkGarbage(): Promise<void> {
     await this.#runWithoutFaults('sweep', ['sweep', 'sweep', 'sweep']);
-    for (const { rows } of this.shards)
-      for (const key of rows.keys())
+    for (const { keyValues } of this.shards)
+      for (const key of keyValues.keys())
         if (key.startsWith('\0')) throw new ProtocolViolation(`Left over: ${formatJson(key)}`);
   }
 
@@ -133,22 +133,22 @@ export class Model {
     return KEYS.indexOf(key) % this.shards.length;
   }
 
-  #start(name: string, program: readonly Action[]): void {
+  #startClient(name: string, program: readonly Action[]): void {
     const client: Client = {
       name,
-      isOver: false,
-      ms: 0,
-      coordinators: 0,
+      isFinished: false,
+      clockMs: 0,
+      coordinatorCount: 0,
       responseHash: 0,
-      current: undefined,
-      bug: undefined,
+      currentTransaction: undefined,
+      unexpectedError: undefined,
     };
     const { Protocol = TwoPhaseCommit, attemptsMax } = this.#options;
     const clock: Clock = {
-      nowMs: () => (client.ms += attemptsMax === undefined ? 1200 : 3000),
+      nowMs: () => (client.clockMs += attemptsMax === undefined ? 1200 : 3000),
       runSoon: (run) => void setImmediate(run),
-      runEvery: (_ms, resolve, holds = true) => {
-        if (holds) this.#waiting.push({ kind: 'timer', client, resolve });
+      runEvery: (_ms, resolve, keepsProcessAlive = true) => {
+        if (keepsProcessAlive) this.#pending.push({ kind: 'timer', client, resolve });
         return () => undefined;
       },
     };
@@ -156,15 +156,15 @@ export class Model {
       new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])),
       {
         findShard: ({ start }) => this.#findShard(start),
-        generateName: () => `${name}.${++client.coordinators}`,
+        generateName: () => `${name}.${++client.coordinatorCount}`,
         clock,
         ...(attemptsMax && { attemptsMax }),
       },
     );
     this.#clients.push(client);
     void this.#runProgram(client, store, program)
-      .catch((error: unknown) => (client.bug = error))
-      .finally(() => (client.isOver = true));
+      .catch((error: unknown) => (client.unexpectedError = error))
+      .finally(() => (client.isFinished = true));
   }
 
   async #runProgram(client: Client, store: TwoPhaseCommit, program: readonly Action[]): Promise<void> {
@@ -173,20 +173,20 @@ export class Model {
         await store.sweep().catch(ignoreCodes('unavailable', 'unknown'));
         continue;
       }
-      const seen: ObservedTransaction = {
+      const observed: ObservedTransaction = {
         name: `${client.name}:${i + 1}`,
-        begun: Infinity,
-        ended: Infinity,
+        startStep: Infinity,
+        endStep: Infinity,
         reads: [],
         writes: [],
-        isCertain: false,
+        isCommitted: false,
       };
-      this.history.push(seen);
-      client.current = seen;
+      this.history.push(observed);
+      client.currentTransaction = observed;
       try {
         await store.transact(async (tx) => {
           const reads: [string, string | undefined][] = [];
-          Object.assign(seen, { reads, writes: action.writes });
+          Object.assign(observed, { reads, writes: action.writes });
           for (const key of action.reads) reads.push([key, await tx.getText(key)]);
           for (const [key, value] of action.writes) {
             if (value === undefined) tx.delete(key);
@@ -194,15 +194,19 @@ export class Model {
           }
         });
         this.#step += 1;
-        Object.assign(seen, { isCertain: true, begun: Math.min(seen.begun, this.#step), ended: this.#step });
+        Object.assign(observed, {
+          isCommitted: true,
+          startStep: Math.min(observed.startStep, this.#step),
+          endStep: this.#step,
+        });
       } catch (error) {
         ignoreCodes('unavailable', 'unknown', 'overloaded')(error);
-        const hasNotHappened = error instanceof OxideError && error.code !== 'unknown';
-        if (hasNotHappened) Object.assign(seen, { reads: [], writes: [] });
+        const hadNoEffect = error instanceof OxideError && error.code !== 'unknown';
+        if (hadNoEffect) Object.assign(observed, { reads: [], writes: [] });
       }
-      const words = (): string =>
-        `${seen.name} ${seen.isCertain ? 'done' : 'failed'}: read ${formatJson(seen.reads)} wrote ${formatJson(seen.writes)}`;
-      this.trace.push(words);
+      const describeOutcome = (): string =>
+        `${observed.name} ${observed.isCommitted ? 'done' : 'failed'}: read ${formatJson(observed.reads)} wrote ${formatJson(observed.writes)}`;
+      this.trace.push(describeOutcome);
     }
   }
 
@@ -211,9 +215,9 @@ export class Model {
       kind: 'read' | 'write',
       txn: { readonly kind: string },
     ): Promise<ReturnType<ModelShard['run']>> => {
-      if (!isTxn(txn)) throw new Error(`A shard is asked for ${txn.kind}`);
+      if (!isTxn(txn)) throw new Error(`Expected a transaction, got ${txn.kind}`);
       return new Promise((resolve, reject) =>
-        this.#waiting.push({ kind, client, shard, txn, resolve, reject }),
+        this.#pending.push({ kind, client, shard, txn, resolve, reject }),
       );
     };
     return { executeOperation: (txn) => send('write', txn), query: (txn) => send('read', txn) };
@@ -222,110 +226,112 @@ export class Model {
   async #runSteps(pick: (moves: readonly Move[]) => Move): Promise<void> {
     for (let step = 0; ; step++) {
       await new Promise((resolve) => void setImmediate(resolve));
-      const broken = this.#clients.find(({ bug }) => bug !== undefined);
-      if (broken !== undefined) throw broken.bug;
-      if (this.#waiting.length === 0) return;
-      if (step > STEPS_MAX) throw new ProtocolViolation('Does not end');
-      if (pick === this.#pick) this.#options.visit?.(() => this.#hashState());
-      this.#move(pick(this.#listMoves()));
+      const failedClient = this.#clients.find(({ unexpectedError }) => unexpectedError !== undefined);
+      if (failedClient !== undefined) throw failedClient.unexpectedError;
+      if (this.#pending.length === 0) return;
+      if (step > STEPS_MAX) throw new ProtocolViolation('The run does not terminate');
+      if (pick === this.#pick) this.#options.onState?.(() => this.#hashState());
+      this.#applyMove(pick(this.#listMoves()));
     }
   }
 
   /** Lists everything that could happen next. */
   #listMoves(): readonly Move[] {
-    const moves: Move[] = this.#waiting.map((of) => ({ kind: 'goes on', of }));
-    if (this.#faults > 0)
-      for (const of of this.#waiting) {
-        if (of.kind === 'timer') continue;
-        for (const kind of ['hears nothing', 'dies'] as const) {
-          moves.push({ kind, of, isLate: false });
-          if (of.kind === 'write') moves.push({ kind, of, isLate: true });
+    const moves: Move[] = this.#pending.map((pending) => ({ kind: 'proceeds', pending }));
+    if (this.#faultsLeft > 0)
+      for (const pending of this.#pending) {
+        if (pending.kind === 'timer') continue;
+        for (const kind of ['times out', 'dies'] as const) {
+          moves.push({ kind, pending, isLate: false });
+          if (pending.kind === 'write') moves.push({ kind, pending, isLate: true });
         }
       }
-    for (const late of this.#late) moves.push({ kind: 'arrives', late });
-    if (this.#expiries > 0)
+    for (const lateRequest of this.#lateRequests) moves.push({ kind: 'arrives', lateRequest });
+    if (this.#expiriesLeft > 0)
       for (const key of KEYS)
         if (at(this.shards, this.#findShard(key)).getText(key)?.startsWith('ttl') === true)
           moves.push({ kind: 'expires', key });
     return moves;
   }
 
-  #move(move: Move): void {
+  #applyMove(move: Move): void {
     if (move.kind === 'expires') return this.#expire(move.key);
     if (move.kind === 'arrives') {
-      this.#late.splice(this.#late.indexOf(move.late), 1);
-      return void this.#apply('late', move.late.shard, move.late.txn);
+      this.#lateRequests.splice(this.#lateRequests.indexOf(move.lateRequest), 1);
+      return void this.#apply('late', move.lateRequest.shard, move.lateRequest.txn);
     }
-    const { of } = move;
-    const { client } = of;
-    this.#waiting.splice(this.#waiting.indexOf(of), 1);
-    if (of.kind === 'timer') {
+    const { pending } = move;
+    const { client } = pending;
+    this.#pending.splice(this.#pending.indexOf(pending), 1);
+    if (pending.kind === 'timer') {
       this.#recordResponse(client, () => 'time');
-      return of.resolve();
+      return pending.resolve();
     }
-    if (client.current?.begun === Infinity) client.current.begun = ++this.#step;
-    if (move.kind === 'goes on') {
-      const result = this.#apply(client.name, of.shard, of.txn);
-      this.#recordResponse(client, () => `${of.shard}${of.kind}${identifyResponse(result)}`);
-      return of.resolve(result);
+    if (client.currentTransaction?.startStep === Infinity) client.currentTransaction.startStep = ++this.#step;
+    if (move.kind === 'proceeds') {
+      const result = this.#apply(client.name, pending.shard, pending.txn);
+      this.#recordResponse(client, () => `${pending.shard}${pending.kind}${identifyResponse(result)}`);
+      return pending.resolve(result);
     }
-    this.#faults -= 1;
-    if (move.isLate) this.#late.push(of);
-    else this.#apply(`${client.name} ${move.kind}`, of.shard, of.txn);
+    this.#faultsLeft -= 1;
+    if (move.isLate) this.#lateRequests.push(pending);
+    else this.#apply(`${client.name} ${move.kind}`, pending.shard, pending.txn);
     if (move.isLate)
-      this.trace.push(() => `${client.name} ${move.kind}, and this is on its way: ${formatTxn(of.txn)}`);
-    this.#recordResponse(client, () => `${of.shard}${of.kind}${move.kind}`);
+      this.trace.push(
+        () => `${client.name} ${move.kind}, and its request is still in transit: ${formatTxn(pending.txn)}`,
+      );
+    this.#recordResponse(client, () => `${pending.shard}${pending.kind}${move.kind}`);
     if (move.kind === 'dies') this.#kill(client);
-    else of.reject(new OxideError(of.kind === 'write' ? 'unknown' : 'unavailable', 'No answer'));
+    else pending.reject(new OxideError(pending.kind === 'write' ? 'unknown' : 'unavailable', 'No answer'));
   }
 
-  #recordResponse(client: Client, what: () => string): void {
-    if (this.#options.visit !== undefined)
-      client.responseHash = (client.responseHash + (hash(0, what()) % 2 ** 52)) % 2 ** 52;
+  #recordResponse(client: Client, getResponseId: () => string): void {
+    if (this.#options.onState !== undefined)
+      client.responseHash = (client.responseHash + (hash(0, getResponseId()) % 2 ** 52)) % 2 ** 52;
   }
 
   /** Kills a client. The writes that it has sent may still arrive. */
   #kill(client: Client): void {
-    client.isOver = true;
-    for (const other of this.#waiting)
-      if (other.client === client && other.kind === 'write') this.#late.push(other);
-    this.#waiting = this.#waiting.filter((other) => other.client !== client);
+    client.isFinished = true;
+    for (const other of this.#pending)
+      if (other.client === client && other.kind === 'write') this.#lateRequests.push(other);
+    this.#pending = this.#pending.filter((other) => other.client !== client);
   }
 
-  #apply(who: string, shard: number, txn: Txn): ReturnType<ModelShard['run']> {
+  #apply(actor: string, shard: number, txn: Txn): ReturnType<ModelShard['run']> {
     this.#step += 1;
     const result = at(this.shards, shard).run(txn);
-    this.trace.push(() => `${who}, shard ${shard} ${result.succeeded ? 'yes' : 'NO'}: ${formatTxn(txn)}`);
+    this.trace.push(() => `${actor}, shard ${shard} ${result.succeeded ? 'yes' : 'NO'}: ${formatTxn(txn)}`);
     return result;
   }
 
   /** Expires a key. In the history, the expiry may take effect at any time from now until a client observes it. */
   #expire(key: string): void {
     const shard = at(this.shards, this.#findShard(key));
-    this.#expiries -= 1;
+    this.#expiriesLeft -= 1;
     this.#step += 1;
-    const expires = [key, defined(shard.getText(key), 'An expiring key')] as const;
+    const expiry = [key, defined(shard.getText(key), 'An expiring key')] as const;
     const writes = [[key, undefined]] as const;
     this.history.push({
       name: `${key} expires`,
-      begun: this.#step,
-      ended: Infinity,
+      startStep: this.#step,
+      endStep: Infinity,
       reads: [],
       writes,
-      expires,
-      isCertain: false,
+      expiry,
+      isCommitted: false,
     });
     shard.expire(key);
     this.trace.push(() => `${key} expires`);
   }
 
   /** Lets a new client read all keys. */
-  #readAllKeys(when: string): Promise<void> {
-    return this.#runWithoutFaults(when, [{ reads: KEYS, writes: [] }]);
+  #readAllKeys(clientName: string): Promise<void> {
+    return this.#runWithoutFaults(clientName, [{ reads: KEYS, writes: [] }]);
   }
 
   async #runWithoutFaults(name: string, program: readonly Action[]): Promise<void> {
-    this.#start(name, program);
+    this.#startClient(name, program);
     await this.#runSteps((moves) => at(moves, 0));
   }
 
@@ -334,30 +340,30 @@ export class Model {
    * responses that it has received, and only the order of past transactions matters.
    */
   #hashState(): number {
-    const order = this.history.flatMap(({ name, ended }) =>
+    const order = this.history.flatMap(({ name, endStep }) =>
       this.history.flatMap((other) =>
-        ended < other.begun && other.begun < Infinity ? [`${name}<${other.name}`] : [],
+        endStep < other.startStep && other.startStep < Infinity ? [`${name}<${other.name}`] : [],
       ),
     );
     return hash(
       0,
       formatJson([
-        this.shards.map(({ rows, revision }) => [
+        this.shards.map(({ keyValues, revision }) => [
           revision,
-          [...rows.values()].map(identifyKeyValue).toSorted(),
+          [...keyValues.values()].map(identifyKeyValue).toSorted(),
         ]),
-        this.#clients.map(({ responseHash, isOver }) => [responseHash, isOver]),
-        this.#late.map(({ shard, txn }) => [shard, txn]),
-        this.#faults,
-        this.#expiries,
+        this.#clients.map(({ responseHash, isFinished }) => [responseHash, isFinished]),
+        this.#lateRequests.map(({ shard, txn }) => [shard, txn]),
+        this.#faultsLeft,
+        this.#expiriesLeft,
         order.toSorted(),
       ]),
     );
   }
 }
 
-function isTxn(asked: { readonly kind: string }): asked is Txn {
-  return asked.kind === 'txn';
+function isTxn(request: { readonly kind: string }): request is Txn {
+  return request.kind === 'txn';
 }
 
 function ignoreCodes(...codes: readonly ErrorCode[]): (error: unknown) => void {

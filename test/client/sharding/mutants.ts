@@ -6,113 +6,117 @@ import { pathToFileURL } from 'node:url';
 import type { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 
 export interface ProtocolMutant {
-  readonly does: string;
+  readonly description: string;
   readonly line: string;
-  readonly instead: string;
-  /** The small model that exposes the mutant. If this is empty, a random search finds it. */
-  readonly world: string;
+  readonly replacement: string;
+  /** The name of the small scenario that exposes the mutant. If this is empty, a random search finds the bug. */
+  readonly scenario: string;
 }
 
-const rule = (does: string, line: string, instead: string, world = ''): ProtocolMutant => ({
-  does,
+const mutant = (description: string, line: string, replacement: string, scenario = ''): ProtocolMutant => ({
+  description,
   line,
-  instead,
-  world,
+  replacement,
+  scenario,
 });
 
 export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
-  rule(
-    'reads without asking the record about a lock',
-    "return (lock.does !== 'read' || isExpired) && this.#endIfDecided(lock, isExpired);",
+  mutant(
+    'ignores a lock when it reads, instead of checking the coordinator record',
+    "return (lock.does !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);",
     'return false;',
-    'a reader beside a writer',
+    'a reader and a writer',
   ),
-  rule(
+  mutant(
     'compares only the keys that it writes: write skew',
     'part.compares.push(compareModRevision(key, revision));',
     'part.compares.push(...(writes.has(key) ? [compareModRevision(key, revision)] : []));',
     'write skew',
   ),
-  rule(
-    'decides although a shard has refused to prepare',
-    'if (no === undefined)',
+  mutant(
+    'commits although a shard has failed to prepare',
+    'if (rejectedVote === undefined)',
     'if (true)',
-    'both move money',
+    'two conflicting transfers',
   ),
-  rule(
-    'undoes the lock of somebody who is late, without writing "aborted"',
-    'await this.#operate(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abort]));',
+  mutant(
+    'rolls back an expired lock without writing "aborted" to the coordinator record',
+    'await this.#executeTxn(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abortPut]));',
     "return 'aborted';",
-    'both move money',
+    'two conflicting transfers',
   ),
-  rule(
-    'reads several keys without a second look',
+  mutant(
+    'reads several keys without validating the reads',
     'if (reads.size === 1)',
     'if (true)',
-    'a reader beside a writer',
+    'a reader and a writer',
   ),
-  rule(
-    'takes a key for absent all the time, because it was so twice',
-    'if (second !== undefined || attempt > 3)',
+  mutant(
+    'assumes that a key was absent all the time because it was absent in two reads',
+    'if (otherPartWithAbsentKeys !== undefined || attempt > 3)',
     'if (attempt > 3)',
-    'always one of the two',
+    'a or b always exists',
   ),
-  rule(
-    'does not see that a key has expired under its lock',
-    'lock.revision !== undefined && lock.revision !== findModRevision(rows, lock.key)',
+  mutant(
+    'does not notice that a locked key has expired',
+    'lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key)',
     'false',
     'a key that expires',
   ),
-  rule(
-    'gives the number of a transaction again after a refusal',
-    'this.#idle.push(id);',
-    'this.#idle.push({ ...id, number: id.number - 1 });',
+  mutant(
+    'reuses the number of a transaction after a rejection',
+    'this.#idleCoordinators.push(id);',
+    'this.#idleCoordinators.push({ ...id, number: id.number - 1 });',
   ),
-  rule(
-    'goes on with the record before the locks are carried out',
-    'await this.#end(locks, true);',
-    'void this.#end(locks, true).catch(() => undefined);',
-    'two in a row',
+  mutant(
+    'reuses the coordinator record before the locked writes are applied',
+    'await this.#releaseLocks(locks, true);',
+    'void this.#releaseLocks(locks, true).catch(() => undefined);',
+    'two consecutive commits',
   ),
-  rule(
-    'runs again after a write whose answer was lost',
-    'return (await this.#write(home)).revision;',
-    'return (await this.#write(home).catch(() => { throw new Conflict(); })).revision;',
+  mutant(
+    'retries a write whose response was lost',
+    'return (await this.#write(homePart)).revision;',
+    'return (await this.#write(homePart).catch(() => { throw new ConflictError(); })).revision;',
   ),
-  rule(
-    'takes a decision whose answer was lost for an abort',
-    'if (isLost && (await this.#isCommitted(id))) {',
+  mutant(
+    'treats a commit whose response was lost as an abort',
+    'if (isResponseLost && (await this.#isCommitted(id))) {',
     'if (false) {',
   ),
-  rule('sweeps records whose locks are still there', 'const locks = await all(LOCK);', 'const locks = [];'),
-  rule(
+  mutant(
+    'sweeps records whose locks still exist',
+    'const locks = await readFromAllShards(LOCK_PREFIX);',
+    'const locks = [];',
+  ),
+  mutant(
     'sweeps records that are in use',
     'createTxn([compareModRevision(key, revision)], [createDelete(key)])',
     'createTxn([], [createDelete(key)])',
-    'swept meanwhile',
+    'a concurrent sweep',
   ),
-  rule(
-    'locks keys before its record is there',
-    'const { revision } = await this.#operate(home, record).catch(rethrowAsUncommitted);',
+  mutant(
+    'locks keys before its coordinator record exists',
+    'const { revision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);',
     'const revision = 0;',
-    'both move money',
+    'two conflicting transfers',
   ),
 ];
 
 /** Loads a mutant of the protocol. @throws unless the line to replace occurs exactly once */
-export async function loadMutant({ line, instead }: ProtocolMutant): Promise<typeof TwoPhaseCommit> {
+export async function loadMutant({ line, replacement }: ProtocolMutant): Promise<typeof TwoPhaseCommit> {
   const folder = new URL('../../../dist/src/client/sharding/', import.meta.url);
   const source = readFileSync(new URL('two-phase.js', folder), 'utf8');
-  if (source.split(line).length !== 2) throw new Error(`Not there once: ${line}`);
+  if (source.split(line).length !== 2) throw new Error(`The line does not occur exactly once: ${line}`);
   const code = source
-    .replace(line, () => instead)
+    .replace(line, () => replacement)
     .replace(/^\/\/# sourceMappingURL.*$/m, '')
     .replaceAll(/from '(\.[^']+)'/g, (_, path: string) => `from '${new URL(path, folder).href}'`);
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-rule-'));
   try {
     const file = join(directory, 'broken.mjs');
     writeFileSync(file, code);
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the same module but for one line
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the module differs in only one line
     return ((await import(pathToFileURL(file).href)) as { readonly TwoPhaseCommit: typeof TwoPhaseCommit })
       .TwoPhaseCommit;
   } finally {

@@ -3,26 +3,27 @@ import { at } from '../../../src/lib/assert.ts';
 import { hash } from './format.ts';
 import { type Action, type Move, ProtocolViolation, Model, type ModelOptions } from './model.ts';
 
-/** Returns a number from 0 to `below - 1`. */
-type Choose = (below: number) => number;
+/** Returns a number from 0 to `bound - 1`. */
+type Choose = (bound: number) => number;
 type Writes = Exclude<Action, 'sweep'>['writes'];
 
 export interface SearchResult {
   readonly runs: number;
   /** The failure, or undefined if there was none. */
   readonly error?: unknown;
-  readonly world?: Model;
+  readonly model?: Model;
   readonly seed?: number;
 }
 
-export interface Scenario extends Pick<ModelOptions, 'expiries'> {
+export interface Scenario extends Pick<ModelOptions, 'expiriesMax'> {
   readonly clients: readonly (readonly Action[])[];
-  readonly before?: readonly Action[];
+  readonly setup?: readonly Action[];
 }
 
 const createAction = (reads: readonly string[], ...writes: Writes): Action => ({ reads, writes });
 
-const ONE_OF_TWO: readonly Action[] = (
+/** Writes and deletes a and b in turn, so that at least one of them always exists. */
+const ALTERNATING_WRITES: readonly Action[] = (
   [
     ['b', 'v1'],
     ['a'],
@@ -40,7 +41,7 @@ const ONE_OF_TWO: readonly Action[] = (
 /** Small scenarios that expose the known mistakes of such protocols. */
 export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Scenario>([
   [
-    'both move money',
+    'two conflicting transfers',
     {
       clients: [
         [createAction(['a', 'b'], ['a', 'v1'], ['b', 'v2'])],
@@ -53,7 +54,7 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
     { clients: [[createAction(['a', 'b'], ['a', 'v1'])], [createAction(['a', 'b'], ['b', 'v2'])]] },
   ],
   [
-    'a reader beside a writer',
+    'a reader and a writer',
     { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['a', 'b'])]] },
   ],
   [
@@ -75,11 +76,14 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
     },
   ],
   [
-    'always one of the two',
-    { before: ONE_OF_TWO.slice(0, 1), clients: [ONE_OF_TWO.slice(1), [createAction(['b', 'a'])]] },
+    'a or b always exists',
+    {
+      setup: ALTERNATING_WRITES.slice(0, 1),
+      clients: [ALTERNATING_WRITES.slice(1), [createAction(['b', 'a'])]],
+    },
   ],
   [
-    'two in a row',
+    'two consecutive commits',
     {
       clients: [
         [createAction([], ['a', 'v1'], ['b', 'v2']), createAction([], ['c', 'v3'], ['d', 'v4'])],
@@ -88,7 +92,7 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
     },
   ],
   [
-    'swept meanwhile',
+    'a concurrent sweep',
     {
       clients: [
         [createAction([], ['a', 'v1'], ['b', 'v2']), createAction([], ['a', 'v3'], ['b', 'v4'])],
@@ -99,137 +103,155 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
   [
     'a key that expires',
     {
-      before: [createAction([], ['b', 'ttl0'])],
+      setup: [createAction([], ['b', 'ttl0'])],
       clients: [[createAction(['b'], ['a', 'v1'])], [createAction(['b']), createAction(['a'])]],
-      expiries: 1,
+      expiriesMax: 1,
     },
   ],
 ]);
 
 /**
- * These scenarios have so many runs that only two-phase.long.test.ts searches them. For the `endless` ones, it limits how often
- * clients are interrupted.
+ * These scenarios have so many runs that only two-phase.long.test.ts searches them. The value says how long a complete search
+ * takes. The `endless` ones are searched only with a limit on preemptions.
  */
 export const LARGE_SCENARIOS: ReadonlyMap<string, 'seconds' | 'endless'> = new Map([
-  ['both move money', 'seconds'],
+  ['two conflicting transfers', 'seconds'],
   ['write skew', 'seconds'],
-  ['a reader beside a writer', 'seconds'],
-  ['always one of the two', 'endless'],
-  ['swept meanwhile', 'endless'],
+  ['a reader and a writer', 'seconds'],
+  ['a or b always exists', 'endless'],
+  ['a concurrent sweep', 'endless'],
 ]);
 
 export async function runSeed(seed: number, options: ModelOptions = {}): Promise<SearchResult> {
   const choose = createChooser(seed);
-  const world = new Model(createBiasedScheduler(choose), {
-    shards: 2 + choose(2),
-    faults: choose(4),
-    expiries: choose(3),
+  const model = new Model(createBiasedScheduler(choose), {
+    shardCount: 2 + choose(2),
+    faultsMax: choose(4),
+    expiriesMax: choose(3),
     ...options,
   });
   try {
-    const isKnown = choose(16) === 0;
-    const clients = isKnown
-      ? [ONE_OF_TWO, [createAction(['a', 'b']), createAction(['b', 'a'])]]
+    const isFixedScenario = choose(16) === 0;
+    const clients = isFixedScenario
+      ? [ALTERNATING_WRITES, [createAction(['a', 'b']), createAction(['b', 'a'])]]
       : generatePrograms(choose);
-    const before = [createAction([], ['a', 'ttl0']), createAction([], ['b', 'ttl00'])];
-    await world.run(clients, isKnown ? before.slice(0, 1) : choose(2) === 0 ? before : []);
-    if (choose(4) === 0) await world.checkGarbage();
+    const setup = [createAction([], ['a', 'ttl0']), createAction([], ['b', 'ttl00'])];
+    await model.run(clients, isFixedScenario ? setup.slice(0, 1) : choose(2) === 0 ? setup : []);
+    if (choose(4) === 0) await model.checkGarbage();
     return { runs: 1 };
   } catch (error) {
-    return { runs: 1, error, world, seed };
+    return { runs: 1, error, model, seed };
   }
 }
 
 /** Runs consecutive seeds until one fails, `count` seeds have run, or the time is up. */
 export async function searchRandomly(
-  { first = 1, count = Infinity, untilMs = Infinity }: { first?: number; count?: number; untilMs?: number },
+  {
+    first: firstSeed = 1,
+    count = Infinity,
+    untilMs: deadlineMs = Infinity,
+  }: { first?: number; count?: number; untilMs?: number },
   options?: ModelOptions,
 ): Promise<SearchResult> {
   let runs = 0;
-  while (runs < count && performance.now() < untilMs) {
-    const found = await runSeed(first + runs, options);
+  while (runs < count && performance.now() < deadlineMs) {
+    const result = await runSeed(firstSeed + runs, options);
     runs += 1;
-    if (found.error !== undefined) return { ...found, runs };
+    if (result.error !== undefined) return { ...result, runs };
   }
   return { runs };
 }
 
 /** Describes a failure step by step. The text is empty if there was no failure. */
-export function explainFailure({ error, world, seed }: SearchResult): string {
+export function explainFailure({ error, model, seed }: SearchResult): string {
   if (error === undefined) return '';
   if (!(error instanceof Error)) throw error;
-  const what = error instanceof ProtocolViolation ? error.message : (error.stack ?? '');
-  const steps = world?.trace.map((line) => `  ${line()}`) ?? [];
-  return [`${seed === undefined ? '' : `Seed ${seed}: `}${what}`, ...steps].join('\n');
+  const description = error instanceof ProtocolViolation ? error.message : (error.stack ?? '');
+  const steps = model?.trace.map((line) => `  ${line()}`) ?? [];
+  return [`${seed === undefined ? '' : `Seed ${seed}: `}${description}`, ...steps].join('\n');
 }
 
-const SEEN_BEFORE = new Error('Seen before');
+const ALREADY_VISITED = new Error('Seen before');
 
 /**
  * Explores every run of a small scenario by backtracking, and skips states that it has seen before.
  *
- * @param switchesMax how often a client that could continue may be preempted. Most bugs need few preemptions (Musuvathi and
+ * @param preemptionsMax how often a client that could continue may be preempted. Most bugs need few preemptions (Musuvathi and
  * Qadeer, 2007)
- * @returns a result in which `isWhole` is false if the search ended early
+ * @returns a result in which `isExhaustive` is false if the search ended early
  */
-export async function searchAll(
-  { clients, before, ...more }: Scenario,
+export async function searchExhaustively(
+  { clients, setup, ...scenarioOptions }: Scenario,
   options: ModelOptions,
-  { switchesMax = Infinity, untilMs = Infinity }: { switchesMax?: number; untilMs?: number } = {},
-): Promise<SearchResult & { readonly states: number; readonly isWhole: boolean }> {
-  const seen = new Set<number>();
-  const script: { taken: number; readonly of: number }[] = [];
+  {
+    switchesMax: preemptionsMax = Infinity,
+    untilMs: deadlineMs = Infinity,
+  }: { switchesMax?: number; untilMs?: number } = {},
+): Promise<SearchResult & { readonly stateCount: number; readonly isExhaustive: boolean }> {
+  const visited = new Set<number>();
+  const choices: { index: number; readonly count: number }[] = [];
   for (let runs = 1; ; runs++) {
-    if (performance.now() > untilMs) return { runs, states: seen.size, isWhole: false };
-    let [place, switches, last] = [0, switchesMax, ''];
+    if (performance.now() > deadlineMs) return { runs, stateCount: visited.size, isExhaustive: false };
+    let [depth, preemptionsLeft, lastClient] = [0, preemptionsMax, ''];
     const pick = (moves: readonly Move[]): Move => {
-      const isOther = (move: Move): boolean => 'of' in move && move.of.client.name !== last;
-      const canGoOn = moves.some((move) => 'of' in move && move.of.kind !== 'timer' && !isOther(move));
-      const possible = canGoOn && switches === 0 ? moves.filter((move) => !isOther(move)) : moves;
-      if (place === script.length) script.push({ taken: 0, of: possible.length });
-      const move = at(possible, at(script, place++).taken);
-      if (canGoOn && isOther(move)) switches -= 1;
-      if ('of' in move) last = move.of.client.name;
+      const isOtherClient = (move: Move): boolean =>
+        'pending' in move && move.pending.client.name !== lastClient;
+      const canContinue = moves.some(
+        (move) => 'pending' in move && move.pending.kind !== 'timer' && !isOtherClient(move),
+      );
+      const allowedMoves =
+        canContinue && preemptionsLeft === 0 ? moves.filter((move) => !isOtherClient(move)) : moves;
+      if (depth === choices.length) choices.push({ index: 0, count: allowedMoves.length });
+      const move = at(allowedMoves, at(choices, depth++).index);
+      if (canContinue && isOtherClient(move)) preemptionsLeft -= 1;
+      if ('pending' in move) lastClient = move.pending.client.name;
       return move;
     };
-    const visit = (state: () => number): void => {
-      if (place < script.length) return;
-      const name = switchesMax === Infinity ? state() : hash(state(), `${last} ${switches}`);
-      if (seen.has(name)) throw SEEN_BEFORE;
-      seen.add(name);
+    const onState = (hashState: () => number): void => {
+      if (depth < choices.length) return;
+      const stateHash =
+        preemptionsMax === Infinity ? hashState() : hash(hashState(), `${lastClient} ${preemptionsLeft}`);
+      if (visited.has(stateHash)) throw ALREADY_VISITED;
+      visited.add(stateHash);
     };
-    const world = new Model(pick, { ...more, ...options, visit });
+    const model = new Model(pick, { ...scenarioOptions, ...options, onState });
     try {
-      await world.run(clients, before);
+      await model.run(clients, setup);
     } catch (error) {
-      if (error !== SEEN_BEFORE) return { runs, states: seen.size, isWhole: false, error, world };
+      if (error !== ALREADY_VISITED)
+        return { runs, stateCount: visited.size, isExhaustive: false, error, model };
     }
-    while (script.length > 0 && at(script, script.length - 1).taken + 1 === at(script, script.length - 1).of)
-      script.pop();
-    if (script.length === 0) return { runs, states: seen.size, isWhole: true };
-    at(script, script.length - 1).taken += 1;
+    while (
+      choices.length > 0 &&
+      at(choices, choices.length - 1).index + 1 === at(choices, choices.length - 1).count
+    )
+      choices.pop();
+    if (choices.length === 0) return { runs, stateCount: visited.size, isExhaustive: true };
+    at(choices, choices.length - 1).index += 1;
   }
 }
 
 /** Explores the runs in which c1 takes some steps, then c2, and then c1 again until it dies. After that, c2 continues alone. */
 export async function searchDeaths({ clients }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
   let runs = 0;
-  for (let first = 0; first < 12; first++)
-    for (let second = first; second < first + 12; second++)
-      for (let death = second; death < second + 4; death++) {
+  for (let c2StartStep = 0; c2StartStep < 12; c2StartStep++)
+    for (let c1ResumeStep = c2StartStep; c1ResumeStep < c2StartStep + 12; c1ResumeStep++)
+      for (let deathStep = c1ResumeStep; deathStep < c1ResumeStep + 4; deathStep++) {
         let step = 0;
         const pick = (moves: readonly Move[]): Move => {
-          const name = step < first || (step >= second && step <= death) ? 'c1' : 'c2';
-          const kind = step === death ? 'dies' : 'goes on';
+          const name = step < c2StartStep || (step >= c1ResumeStep && step <= deathStep) ? 'c1' : 'c2';
+          const kind = step === deathStep ? 'dies' : 'proceeds';
           step += 1;
-          return moves.find((move) => move.kind === kind && move.of.client.name === name) ?? at(moves, 0);
+          return (
+            moves.find((move) => move.kind === kind && move.pending.client.name === name) ?? at(moves, 0)
+          );
         };
-        const world = new Model(pick, { ...options, faults: 1 });
+        const model = new Model(pick, { ...options, faultsMax: 1 });
         runs += 1;
         try {
-          await world.run(clients);
+          await model.run(clients);
         } catch (error) {
-          return { runs, error, world };
+          return { runs, error, model };
         }
       }
   return { runs };
@@ -237,11 +259,11 @@ export async function searchDeaths({ clients }: Scenario, options: ModelOptions 
 
 function createChooser(seed: number): Choose {
   let state = (seed * 0x9e3779b1) >>> 0;
-  return (below) => {
+  return (bound) => {
     state = (state + 0x6d2b79f5) >>> 0;
     let t = Math.imul(state ^ (state >>> 15), state | 1);
     t ^= t + Math.imul(t ^ (t >>> 7), t | 61);
-    return ((t ^ (t >>> 14)) >>> 0) % below;
+    return ((t ^ (t >>> 14)) >>> 0) % bound;
   };
 }
 
@@ -254,14 +276,16 @@ function createBiasedScheduler(choose: Choose): (moves: readonly Move[]) => Move
     return rank;
   };
   return (moves) => {
-    const troubles = moves.filter(({ kind }) => kind !== 'goes on');
-    if (troubles.length > 0 && choose(16) === 0) return at(troubles, choose(troubles.length));
-    const steps = moves.flatMap((move) => (move.kind === 'goes on' ? [move] : []));
+    const faults = moves.filter(({ kind }) => kind !== 'proceeds');
+    if (faults.length > 0 && choose(16) === 0) return at(faults, choose(faults.length));
+    const steps = moves.flatMap((move) => (move.kind === 'proceeds' ? [move] : []));
     if (choose(8) === 0) return at(steps, choose(steps.length));
-    const awake = steps.reduce((a, b) => (getRank(b.of.client) > getRank(a.of.client) ? b : a)).of.client;
-    if (choose(8) === 0) ranks.delete(awake);
-    const own = steps.filter(({ of }) => of.client === awake);
-    return at(own, choose(own.length));
+    const activeClient = steps.reduce((a, b) =>
+      getRank(b.pending.client) > getRank(a.pending.client) ? b : a,
+    ).pending.client;
+    if (choose(8) === 0) ranks.delete(activeClient);
+    const activeSteps = steps.filter(({ pending }) => pending.client === activeClient);
+    return at(activeSteps, choose(activeSteps.length));
   };
 }
 
@@ -270,15 +294,15 @@ function createBiasedScheduler(choose: Choose): (moves: readonly Move[]) => Move
  */
 function generatePrograms(choose: Choose): readonly (readonly Action[])[] {
   const keys = ['a', 'b', 'c'].slice(0, 2 + choose(2));
-  const some = (): readonly string[] => keys.filter(() => choose(3) > 0);
-  let count = 0;
+  const pickKeys = (): readonly string[] => keys.filter(() => choose(3) > 0);
+  let valueCount = 0;
   const generateValue = (): string | undefined =>
-    choose(4) === 0 ? undefined : `${choose(3) === 0 ? 'ttl' : 'v'}${++count}`;
+    choose(4) === 0 ? undefined : `${choose(3) === 0 ? 'ttl' : 'v'}${++valueCount}`;
   const generateAction = (): Action => {
-    const reads = some();
+    const reads = pickKeys();
     return createAction(
       reads,
-      ...(choose(4) === 0 ? [] : some().map((key) => [key, generateValue()] as const)),
+      ...(choose(4) === 0 ? [] : pickKeys().map((key) => [key, generateValue()] as const)),
     );
   };
   const clients = Array.from({ length: 2 + choose(2) }, () =>

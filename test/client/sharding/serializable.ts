@@ -7,36 +7,37 @@
 export interface ObservedTransaction {
   readonly name: string;
   /** The model's step numbers at the first request and at the response, or Infinity if there was none. */
-  begun: number;
-  ended: number;
+  startStep: number;
+  endStep: number;
   reads: readonly (readonly [key: string, value: string | undefined])[];
   writes: readonly (readonly [key: string, value: string | undefined])[];
   /** Whether the transaction is known to have committed. */
-  isCertain: boolean;
+  isCommitted: boolean;
   /**
    * If the transaction is the expiry of a lease, this is the key and the value that it deletes. An overwritten value is not
    * deleted.
    */
-  readonly expires?: readonly [key: string, value: string | undefined];
+  readonly expiry?: readonly [key: string, value: string | undefined];
 }
 
 type State = ReadonlyMap<string, string | undefined>;
 
 export function isSerializable(history: readonly ObservedTransaction[]): boolean {
-  const seen = new Set<string>();
-  const search = (remainingTransactions: readonly ObservedTransaction[], state: State): boolean => {
-    if (remainingTransactions.every(({ isCertain }) => !isCertain)) return true;
+  const visited = new Set<string>();
+  const search = (remaining: readonly ObservedTransaction[], state: State): boolean => {
+    if (remaining.every(({ isCommitted }) => !isCommitted)) return true;
     const keyValues = Array.from(state, ([key, value]) => `${key}=${value}`).toSorted();
-    const name = `${remainingTransactions.map((each) => history.indexOf(each)).join()};${keyValues.join()}`;
-    if (seen.has(name)) return false;
-    seen.add(name);
-    const firstEnd = Math.min(
-      ...remainingTransactions.filter(({ isCertain }) => isCertain).map(({ ended }) => ended),
+    const stateId = `${remaining.map((each) => history.indexOf(each)).join()};${keyValues.join()}`;
+    if (visited.has(stateId)) return false;
+    visited.add(stateId);
+    const firstEndStep = Math.min(
+      ...remaining.filter(({ isCommitted }) => isCommitted).map(({ endStep }) => endStep),
     );
-    return remainingTransactions.some((each) => {
-      if (each.begun > firstEnd || each.reads.some(([key, value]) => state.get(key) !== value)) return false;
+    return remaining.some((each) => {
+      if (each.startStep > firstEndStep || each.reads.some(([key, value]) => state.get(key) !== value))
+        return false;
       return search(
-        remainingTransactions.filter((other) => other !== each),
+        remaining.filter((other) => other !== each),
         applyTransaction(each, state),
       );
     });
@@ -44,8 +45,8 @@ export function isSerializable(history: readonly ObservedTransaction[]): boolean
   return search(history, new Map());
 }
 
-function applyTransaction({ writes, expires }: ObservedTransaction, state: State): State {
-  if (expires !== undefined && state.get(expires[0]) !== expires[1]) return state;
+function applyTransaction({ writes, expiry }: ObservedTransaction, state: State): State {
+  if (expiry !== undefined && state.get(expiry[0]) !== expiry[1]) return state;
   const next = new Map(state);
   for (const [key, value] of writes) {
     if (value === undefined) next.delete(key);

@@ -5,7 +5,7 @@ import {
   LARGE_SCENARIOS,
   SMALL_SCENARIOS,
   explainFailure,
-  searchAll,
+  searchExhaustively,
   searchRandomly,
   searchDeaths,
 } from './search.ts';
@@ -15,20 +15,20 @@ describe('two-phase commit is strictly serializable', () => {
   test.each([...SMALL_SCENARIOS])(
     'in every run of a small scenario with a lost response or a dead client, and at most one preemption: %s',
     { timeout: 300_000 },
-    async (_, world) => {
-      const found = await searchAll(world, { attemptsMax: 2, faults: 1 }, { switchesMax: 1 });
-      expect(explainFailure(found)).toBe('');
-      expect(found.isWhole).toBe(true);
+    async (_, scenario) => {
+      const result = await searchExhaustively(scenario, { attemptsMax: 2, faultsMax: 1 }, { switchesMax: 1 });
+      expect(explainFailure(result)).toBe('');
+      expect(result.isExhaustive).toBe(true);
     },
   );
 
   test.each([...SMALL_SCENARIOS].filter(([name]) => LARGE_SCENARIOS.get(name) !== 'endless'))(
     'in every run of a small scenario: %s',
     { timeout: 300_000 },
-    async (_, world) => {
-      const found = await searchAll(world, { attemptsMax: 2 });
-      expect(explainFailure(found)).toBe('');
-      expect(found.isWhole).toBe(true);
+    async (_, scenario) => {
+      const result = await searchExhaustively(scenario, { attemptsMax: 2 });
+      expect(explainFailure(result)).toBe('');
+      expect(result.isExhaustive).toBe(true);
     },
   );
 
@@ -39,19 +39,19 @@ describe('two-phase commit is strictly serializable', () => {
 });
 
 describe('the model detects a protocol that', () => {
-  test.each(PROTOCOL_MUTANTS.map((rule) => [rule.does, rule] as const))(
+  test.each(PROTOCOL_MUTANTS.map((mutant) => [mutant.description, mutant] as const))(
     '%s',
     { timeout: 300_000 },
-    async (_, rule) => {
-      const Protocol = await loadMutant(rule);
-      const world = SMALL_SCENARIOS.get(rule.world);
-      const found =
-        world === undefined
+    async (_, mutant) => {
+      const Protocol = await loadMutant(mutant);
+      const scenario = SMALL_SCENARIOS.get(mutant.scenario);
+      const result =
+        scenario === undefined
           ? await searchRandomly({ count: 10_000 }, { Protocol })
-          : rule.world === 'swept meanwhile'
-            ? await searchDeaths(world, { Protocol })
-            : await searchAll(world, { Protocol, attemptsMax: 2 });
-      expect(found.error).toBeInstanceOf(ProtocolViolation);
+          : mutant.scenario === 'a concurrent sweep'
+            ? await searchDeaths(scenario, { Protocol })
+            : await searchExhaustively(scenario, { Protocol, attemptsMax: 2 });
+      expect(result.error).toBeInstanceOf(ProtocolViolation);
     },
   );
 });

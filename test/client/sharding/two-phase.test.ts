@@ -10,8 +10,8 @@ import { SMALL_SCENARIOS, explainFailure, searchRandomly, searchDeaths } from '.
 
 describe('two-phase commit is strictly serializable', () => {
   test('at whichever step a client dies while another sweeps', LONG, async () => {
-    const world = SMALL_SCENARIOS.get('swept meanwhile');
-    expect(explainFailure(await searchDeaths(defined(world, 'world')))).toBe('');
+    const scenario = SMALL_SCENARIOS.get('a concurrent sweep');
+    expect(explainFailure(await searchDeaths(defined(scenario, 'The scenario')))).toBe('');
   });
 
   test(
