@@ -10,33 +10,32 @@ import { listFollowers, startCluster, until } from './support.ts';
 /** Sends JSON lines one after another on a persistent connection. */
 class LineClient {
   readonly #wire: Wire;
-  #count = 0;
+  #requestCount = 0;
 
   constructor(wire: Wire) {
     this.#wire = wire;
   }
 
-  async ask(request: unknown): Promise<unknown> {
+  async send(request: unknown): Promise<unknown> {
     this.#wire.socket.write(`${JSON.stringify(request)}\n`);
-    this.#count += 1;
-    const lines = await this.#wire.waitLines(this.#count);
-    return JSON.parse(at(lines, this.#count - 1));
+    this.#requestCount += 1;
+    const lines = await this.#wire.waitLines(this.#requestCount);
+    return JSON.parse(at(lines, this.#requestCount - 1));
   }
 }
 
 /** Returns the revision in the response to a successful write. */
-function getRevision(writeRevision: unknown): number {
-  const [, revision] =
-    /^{"status":"ok","index":\d+,"revision":(\d+)}$/.exec(JSON.stringify(writeRevision)) ?? [];
-  if (revision === undefined) throw new Error(`A write failed: ${JSON.stringify(writeRevision)}`);
+function getRevision(response: unknown): number {
+  const [, revision] = /^{"status":"ok","index":\d+,"revision":(\d+)}$/.exec(JSON.stringify(response)) ?? [];
+  if (revision === undefined) throw new Error(`A write failed: ${JSON.stringify(response)}`);
   return Number(revision);
 }
 
 test('no write fails or is lost if the leader is killed while 16 clients write through the followers', async () => {
   const cluster = await startCluster({ clientPorts: true });
   const leader = await cluster.leader();
-  const others = listFollowers(cluster);
-  const heard = others.map(({ id }) => {
+  const followers = listFollowers(cluster);
+  const watchedChanges = followers.map(({ id }) => {
     const changes: string[] = [];
     void (async () => {
       for await (const { key, value } of cluster.client({ node: id }).watch('w', { after: 0 }))
@@ -44,39 +43,41 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
     })().catch((error: unknown) => changes.push(String(error)));
     return changes;
   });
-  const written = Array.from({ length: 16 }, () => 0);
+  const writeCounts = Array.from({ length: 16 }, () => 0);
   const stopping = new AbortController();
-  const write = async (_: unknown, i: number): Promise<void> => {
-    const port = Number(at(others, i % 2).client.split(':')[1]);
-    const speaker = new LineClient(await open(port));
-    let last = 0;
+  const runWriter = async (_: unknown, i: number): Promise<void> => {
+    const port = Number(at(followers, i % 2).client.split(':')[1]);
+    const client = new LineClient(await open(port));
+    let lastRevision = 0;
     for (let count = 1; !stopping.signal.aborted; count++) {
       const [key, value] = [`w${i}`, String(count)];
-      const writeRevision = getRevision(await speaker.ask({ Set: { key, value } }));
-      expect(writeRevision).toBeGreaterThan(last);
-      last = writeRevision;
-      expect(await speaker.ask({ Get: { key, serializable: true } })).toEqual({ status: 'ok', data: value });
-      written[i] = count;
+      const writeRevision = getRevision(await client.send({ Set: { key, value } }));
+      expect(writeRevision).toBeGreaterThan(lastRevision);
+      lastRevision = writeRevision;
+      expect(await client.send({ Get: { key, serializable: true } })).toEqual({ status: 'ok', data: value });
+      writeCounts[i] = count;
     }
   };
-  const writers = Promise.all(written.map(write));
-  const moreFromAll = async (count: number): Promise<void> => {
-    const before = [...written];
-    const all = until('every client has written', () =>
-      written.every((now, i) => now >= at(before, i) + count),
+  const writers = Promise.all(writeCounts.map(runWriter));
+  const waitForMoreWrites = async (count: number): Promise<void> => {
+    const before = [...writeCounts];
+    const allHaveWritten = until('every client has written', () =>
+      writeCounts.every((current, i) => current >= at(before, i) + count),
     );
-    await Promise.race([all, writers]);
+    await Promise.race([allHaveWritten, writers]);
   };
-  await moreFromAll(10);
+  await waitForMoreWrites(10);
   await leader.crash();
-  await moreFromAll(10);
+  await waitForMoreWrites(10);
   stopping.abort();
   await writers;
-  const total = written.reduce((sum, count) => sum + count, 0);
-  await until('both watches have heard all', () => heard.every(({ length }) => length >= total));
-  expect(at(heard, 1)).toEqual(at(heard, 0));
-  for (const [i, count] of written.entries())
-    expect(at(heard, 0).filter((change) => change.startsWith(`w${i}=`))).toEqual(
+  const total = writeCounts.reduce((sum, count) => sum + count, 0);
+  await until('both watches have received all changes', () =>
+    watchedChanges.every(({ length }) => length >= total),
+  );
+  expect(at(watchedChanges, 1)).toEqual(at(watchedChanges, 0));
+  for (const [i, count] of writeCounts.entries())
+    expect(at(watchedChanges, 0).filter((change) => change.startsWith(`w${i}=`))).toEqual(
       Array.from({ length: count }, (_, k) => `w${i}=${k + 1}`),
     );
 });

@@ -13,15 +13,15 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { listFollowers, startCluster, createStoreClient } from './support.ts';
 
 /**
- * Long keys reach the limit in bytes with far fewer writes than short keys reach the limit in number. V8 hashes strings of more
+ * Long keys reach the byte limit with far fewer writes than short keys need to reach the count limit. V8 hashes strings of more
  * than 16,383 characters by their length alone, so still longer keys would make every Map of them slow.
  */
 const KEY_BYTES = 16_000;
 const KEYS_PER_TXN = 80;
-const KEYS = KEYS_PER_TXN * Math.ceil(BUDGET.bytesChangedMax / KEY_BYTES / KEYS_PER_TXN);
+const KEY_COUNT = KEYS_PER_TXN * Math.ceil(BUDGET.bytesChangedMax / KEY_BYTES / KEYS_PER_TXN);
 
-async function fill(client: StoreClient): Promise<void> {
-  for (let first = 0; first < KEYS; first += KEYS_PER_TXN) {
+async function fillOverBudget(client: StoreClient): Promise<void> {
+  for (let first = 0; first < KEY_COUNT; first += KEYS_PER_TXN) {
     const puts = Array.from({ length: KEYS_PER_TXN }, (_, i) =>
       createPut(`k/${first + i}/`.padEnd(KEY_BYTES, 'x'), ''),
     );
@@ -32,7 +32,7 @@ async function fill(client: StoreClient): Promise<void> {
 test('a forwarded deletion over the budget is rejected, and clear() deletes in batches', async () => {
   const cluster = await startCluster({ nodes: 2, clientPorts: true });
   const store = createStoreClient(cluster);
-  await fill(store);
+  await fillOverBudget(store);
   await store.set('other', '1');
   const { client: address } = at(listFollowers(cluster), 0);
   const body = JSON.stringify({ key: btoa('k/'), range_end: btoa('k0') });
@@ -45,13 +45,13 @@ test('a forwarded deletion over the budget is rejected, and clear() deletes in b
   expect(await store.executeOperation(deletion)).toMatchObject({ reason: 'tooManyChanges' });
   const client = await connect(address);
   onTestFinished(() => client.close());
-  expect(await client.clear('k/')).toBe(KEYS);
+  expect(await client.clear('k/')).toBe(KEY_COUNT);
   expect(await client.getText('other')).toBe('1');
 });
 
 test('reset() deletes in batches', async () => {
   const cluster = await startCluster({ nodes: 1 });
-  await fill(createStoreClient(cluster));
+  await fillOverBudget(createStoreClient(cluster));
   await cluster.reset();
   expect(await cluster.client().clear('')).toBe(0);
 });
@@ -63,8 +63,8 @@ test('a sharded client and a direct client both clear a shard in batches, and ke
   const client = sharded(stores);
   await client.get('a');
   for (const cleaner of [client, at(stores, 0)]) {
-    await fill(at(stores, 0));
-    expect(await cleaner.clear('')).toBe(KEYS);
+    await fillOverBudget(at(stores, 0));
+    expect(await cleaner.clear('')).toBe(KEY_COUNT);
   }
   expect(await sharded(stores).get('a')).toBeUndefined();
 });

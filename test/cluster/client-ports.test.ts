@@ -15,10 +15,10 @@ import {
 } from './support.ts';
 
 describe('Cluster servers', () => {
-  const healthy = sharedCluster({ clientPorts: true });
+  const getCluster = sharedCluster({ clientPorts: true });
 
   test('accept any request on every node, and forward it to the leader', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     for (const writer of cluster.nodes) {
       const value = `by ${writer.id}`;
       expect(await sendLine(writer.client, { Set: { key: 'a', value } })).toMatchObject({ status: 'ok' });
@@ -46,8 +46,8 @@ describe('Cluster servers', () => {
       const [follower] = listFollowers(cluster);
       const address = follower?.client ?? '';
       await until('the follower knows where the leader listens', async () => {
-        const answer = await sendLine(address, { Set: { key: 'a', value: '1' } });
-        return JSON.stringify(answer).includes(leader.client);
+        const response = await sendLine(address, { Set: { key: 'a', value: '1' } });
+        return JSON.stringify(response).includes(leader.client);
       });
       expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
         error: 'Not a leader. Please connect to the leader node.',
@@ -67,17 +67,20 @@ describe('Cluster servers', () => {
   test('serve probes at a separate address, with one port per node', async () => {
     const port = await findFreePorts(2);
     const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
-    const asked = async (i: number): Promise<string> =>
+    const fetchReadyz = async (i: number): Promise<string> =>
       fetch(`http://127.0.0.1:${port + i}/readyz`).then((response) => response.text());
-    await until('both are ready', async () => (await asked(0)) === 'ok\n' && (await asked(1)) === 'ok\n');
+    await until(
+      'both are ready',
+      async () => (await fetchReadyz(0)) === 'ok\n' && (await fetchReadyz(1)) === 'ok\n',
+    );
     await cluster.node(1).crash();
-    await expect(asked(0)).rejects.toThrow('fetch failed');
+    await expect(fetchReadyz(0)).rejects.toThrow('fetch failed');
     await cluster.node(1).restart();
-    expect(await asked(0)).toMatch(/^(?:ok|It .*)\n$/);
+    expect(await fetchReadyz(0)).toMatch(/^(?:ok|It .*)\n$/);
   });
 
   test('close with a crash and open again at the same address', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const [follower] = listFollowers(cluster);
     if (follower === undefined) throw new Error('There is no follower');
     const address = follower.client;
@@ -126,8 +129,8 @@ describe('startSingleNode()', () => {
     );
     await client.set('without', 'one');
     await start(leader);
-    const found = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
-    expect(found).toEqual({ status: 'ok', data: 'one' });
+    const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
+    expect(response).toEqual({ status: 'ok', data: 'one' });
     expect(await client.scan('k')).toHaveLength(3);
   });
 

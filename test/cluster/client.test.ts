@@ -14,13 +14,13 @@ import { makeLongWhere } from '../support/long.ts';
 import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sharedCluster, startCluster, createStoreClient } from './support.ts';
 
-const shared = sharedCluster({ clientPorts: true });
-let running: Cluster;
-const healthy = async (): Promise<Cluster> => (running = await shared());
+const getSharedCluster = sharedCluster({ clientPorts: true });
+let currentCluster: Cluster;
+const getCluster = async (): Promise<Cluster> => (currentCluster = await getSharedCluster());
 
 describe('watch faults', () => {
   test('lose no change, unless it is compacted while the watch is held', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     const after = await client.set('a', '0');
     const changes = client.watch('a', { after })[Symbol.asyncIterator]();
@@ -34,9 +34,9 @@ describe('watch faults', () => {
     await cluster.holdWatches();
     const failure = changes.next().catch((error: unknown) => error);
     await client.set('a', '2');
-    const last = await client.set('a', '3');
-    expect(await cluster.compactHistory()).toBe(last);
-    await expect(cluster.compactHistory(last)).rejects.toMatchObject({ code: 'bad_request' });
+    const lastRevision = await client.set('a', '3');
+    expect(await cluster.compactHistory()).toBe(lastRevision);
+    await expect(cluster.compactHistory(lastRevision)).rejects.toMatchObject({ code: 'bad_request' });
     await cluster.reset();
     expect(String(await failure)).toMatch(/compacted/);
   });
@@ -44,20 +44,20 @@ describe('watch faults', () => {
 
 describe('Cluster.reset()', () => {
   test('deletes all keys and leases, using only a few log entries for 1,000 keys', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = createStoreClient(cluster);
     const keys = ['', '\u{10ffff}', ...Array.from({ length: 1000 }, (_, i) => `k${i}`)];
     await Promise.all(keys.map((key) => client.set(key, 'v')));
     await client.executeOperation({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
-    const before = await client.write('index', '1');
+    const firstWrite = await client.write('index', '1');
     await cluster.reset();
     expect(await client.scan('')).toEqual([]);
     expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
-    expect((await client.write('index', '2')).index).toBeLessThan(before.index + 10);
+    expect((await client.write('index', '2')).index).toBeLessThan(firstWrite.index + 10);
   });
 
   test('repairs the faults that a failed test has left behind', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     cluster.isolate(1);
     await cluster.node(2).crash();
     cluster.node(3).freeze();
@@ -88,16 +88,16 @@ describe('Cluster.reset()', () => {
 });
 
 /** Opens a client over one transport, with an empty store. */
-async function openEmpty(open: () => Promise<ClusterClient>): Promise<ClusterClient> {
-  await healthy();
+async function openEmptyStore(open: () => Promise<ClusterClient>): Promise<ClusterClient> {
+  await getCluster();
   const client = await open();
   await client.clear('');
   return client;
 }
 
-describe.each(listTransports(() => running))('a client over %s', (_link, open) => {
+describe.each(listTransports(() => currentCluster))('a client over %s', (_transport, open) => {
   test('sets, gets, deletes, scans and compares text and bytes', async () => {
-    await using client = await openEmpty(open);
+    await using client = await openEmptyStore(open);
     const first = await client.set('a', '1');
     expect(await client.set('a', '2')).toBe(first + 1);
     expect(await client.getText('a')).toBe('2');
@@ -124,36 +124,36 @@ describe.each(listTransports(() => running))('a client over %s', (_link, open) =
   });
 
   test('scans a prefix in byte order, up to the limit', async () => {
-    await using client = await openEmpty(open);
+    await using client = await openEmptyStore(open);
     const names = ['p/ä', 'p/a', 'p/b', 'p/é', 'p/\u{1f600}', 'p/\uffff', 'p', 'q'];
     await Promise.all(names.map((name) => client.set(name, name)));
     const inOrder = names
       .filter((name) => name.startsWith('p/'))
       .toSorted((a, b) => Buffer.compare(encodeUtf8(a), encodeUtf8(b)));
-    const rows = await client.scan('p/');
-    expect(rows.map((row) => Buffer.from(row.key).toString())).toEqual(inOrder);
-    expect(rows.map((row) => Buffer.from(row.value).toString())).toEqual(inOrder);
+    const keyValues = await client.scan('p/');
+    expect(keyValues.map((keyValue) => Buffer.from(keyValue.key).toString())).toEqual(inOrder);
+    expect(keyValues.map((keyValue) => Buffer.from(keyValue.value).toString())).toEqual(inOrder);
     expect(await client.scan('p/', { limit: 2 })).toHaveLength(2);
     expect(await client.scan('none')).toEqual([]);
   });
 
   test('clears a prefix, and no neighbouring key', async () => {
-    await using client = await openEmpty(open);
+    await using client = await openEmptyStore(open);
     const names = ['p', 'p.', 'p/', 'p/a', 'p/\u{10ffff}', 'p0'];
     await Promise.all(names.map((name) => client.set(name, '')));
     expect(await client.clear('p/')).toBe(3);
-    const rows = await client.scan('');
-    expect(rows.map((row) => Buffer.from(row.key).toString())).toEqual(['p', 'p.', 'p0']);
+    const keyValues = await client.scan('');
+    expect(keyValues.map((keyValue) => Buffer.from(keyValue.key).toString())).toEqual(['p', 'p.', 'p0']);
     expect(await client.clear('p/')).toBe(0);
     await client.set('\0', 'bytes');
     expect(await client.clear('')).toBe(4);
     await client.set('a', '1');
-    expect(await client.lock('name', (_signal, _token, held) => held.clear(''))).toBe(2);
+    expect(await client.lock('name', (_signal, _token, lockedClient) => lockedClient.clear(''))).toBe(2);
   });
 
   test('treats the names of built-in JavaScript properties as ordinary keys', async () => {
-    await using client = await openEmpty(open);
-    const hostile = [
+    await using client = await openEmptyStore(open);
+    const hostileKeys = [
       '__proto__',
       'constructor',
       'hasOwnProperty',
@@ -163,17 +163,17 @@ describe.each(listTransports(() => running))('a client over %s', (_link, open) =
       '\u202e',
       "'; --",
     ];
-    for (const key of hostile) expect(await client.get(key)).toBeUndefined();
-    for (const key of hostile) await client.set(key, `value of ${key}`);
-    for (const key of hostile) expect(await client.getText(key)).toBe(`value of ${key}`);
-    expect(await client.scan('')).toHaveLength(hostile.length);
-    for (const key of hostile) expect(await client.delete(key)).toBe(true);
+    for (const key of hostileKeys) expect(await client.get(key)).toBeUndefined();
+    for (const key of hostileKeys) await client.set(key, `value of ${key}`);
+    for (const key of hostileKeys) expect(await client.getText(key)).toBe(`value of ${key}`);
+    expect(await client.scan('')).toHaveLength(hostileKeys.length);
+    for (const key of hostileKeys) expect(await client.delete(key)).toBe(true);
     expect(await client.scan('')).toEqual([]);
   });
 });
 
 test('a remote client can neither choose a session id nor set the lease clock', async () => {
-  const address = tryParseAddress((await healthy()).node(1).client) ?? expect.fail();
+  const address = tryParseAddress((await getCluster()).node(1).client) ?? expect.fail();
   const commands: readonly Command[] = [
     { kind: 'openSession', id: 77 },
     {
@@ -182,10 +182,10 @@ test('a remote client can neither choose a session id nor set the lease clock', 
       session: undefined,
     },
   ];
-  const endings = await new Promise<readonly AttemptOutcome[]>((resolve) => {
+  const allOutcomes = await new Promise<readonly AttemptOutcome[]>((resolve) => {
     const outcomes: AttemptOutcome[] = [];
-    const onOutcome = (id: number, ending: AttemptOutcome): void => {
-      outcomes[id] = ending;
+    const onOutcome = (id: number, outcome: AttemptOutcome): void => {
+      outcomes[id] = outcome;
       if (Object.keys(outcomes).length === commands.length) resolve(outcomes);
     };
     const options = {
@@ -200,7 +200,7 @@ test('a remote client can neither choose a session id nor set the lease clock', 
       commands.map((command, id) => ({ id, request: { kind: 'write', command: encodeCommand(command) } })),
     );
   });
-  expect(endings).toMatchObject([
+  expect(allOutcomes).toMatchObject([
     { kind: 'responded', response: { kind: 'session', id: expect.toSatisfy((id) => id !== 77) } },
     { kind: 'responded', response: { kind: 'error', code: 'bad_request' } },
   ]);
@@ -208,13 +208,13 @@ test('a remote client can neither choose a session id nor set the lease clock', 
 
 describe('Cluster.client()', () => {
   test('supports the empty key, unlike etcd', async () => {
-    const client = (await healthy()).client();
+    const client = (await getCluster()).client();
     await client.set('', 'the empty key');
     expect(await client.getText('')).toBe('the empty key');
   });
 
   test('set returns a revision to watch from, also with a time to live or within a lock', async () => {
-    const client = (await healthy()).client();
+    const client = (await getCluster()).client();
     const revisions = [
       await client.set('w', '1'),
       await client.set('w', '2', { ttlMs: 60_000 }),
@@ -229,19 +229,19 @@ describe('Cluster.client()', () => {
   });
 
   test('sees every write at once from every node', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const clients = cluster.nodes.map(({ id }) => cluster.client({ node: id }));
     for (let i = 0; i < 30; i++) {
       const writer = clients[i % clients.length];
       const value = `write ${i}`;
       await writer?.set('shared', value);
-      const seen = await Promise.all(clients.map((client) => client.getText('shared')));
-      expect(seen).toEqual(clients.map(() => value));
+      const values = await Promise.all(clients.map((client) => client.getText('shared')));
+      expect(values).toEqual(clients.map(() => value));
     }
   });
 
   test('matches each of many concurrent requests with its own response', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     const keys = Array.from({ length: 3000 }, (_, i) => `k${i}`);
     await Promise.all(keys.map((key) => client.set(key, `v-${key}`)));

@@ -7,28 +7,28 @@ function peer(id: number, failureReason = ''): PeerReachability {
   return { id, address: `h${id}:1`, failureReason };
 }
 
-/** Returns the texts that are reported at each second, starting at 0. */
+/** Feeds the monitor one update per second, starting at 0, and returns its reports, each prefixed with its second. */
 function collectReports(
   seconds: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],
 ): readonly string[] {
-  const reach = new ReachabilityMonitor(1);
+  const monitor = new ReachabilityMonitor(1);
   return seconds.flatMap(([peers, hasLeader], second) =>
-    reach.update(peers, hasLeader, second * 1000).map(({ node, text }) => `${second} n${node} ${text}`),
+    monitor.update(peers, hasLeader, second * 1000).map(({ node, text }) => `${second} n${node} ${text}`),
   );
 }
 
 test('ReachabilityMonitor reports a lost peer and its return, but ignores a quick restart and a removed node', () => {
-  const well = [peer(2), peer(3)];
+  const healthyPeers = [peer(2), peer(3)];
   const peersWithOneDown = [peer(2), peer(3, 'connection refused')];
   expect(
     collectReports([
-      [well, true],
+      [healthyPeers, true],
       [peersWithOneDown, true],
-      [well, true],
+      [healthyPeers, true],
       [peersWithOneDown, true],
       [peersWithOneDown, true],
       [peersWithOneDown, true],
-      [well, true],
+      [healthyPeers, true],
       [peersWithOneDown, true],
       [peersWithOneDown, true],
       [[peer(2)], true],
@@ -41,9 +41,9 @@ test('ReachabilityMonitor reports a lost peer and its return, but ignores a quic
 });
 
 test('ReachabilityMonitor reports why there is no majority, once and then every minute', () => {
-  const alone = [peer(2, 'no such host'), peer(3, 'no answer')];
+  const unreachablePeers = [peer(2, 'no such host'), peer(3, 'no answer')];
   const reports = collectReports([
-    ...Array.from({ length: 70 }, () => [alone, false] as const),
+    ...Array.from({ length: 70 }, () => [unreachablePeers, false] as const),
     [[peer(2), peer(3)], false],
     [[peer(2), peer(3)], true],
   ]);

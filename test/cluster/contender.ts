@@ -23,7 +23,7 @@ const PROGRAM = `
   }
 `;
 
-/** The process runs until its test ends. */
+/** A process that competes for directory locks. It runs until its test ends. */
 export class Contender {
   readonly #process: ChildProcess;
   #lines: readonly string[] = [];
@@ -33,10 +33,10 @@ export class Contender {
     const program = [process.execPath, '--input-type=module', '--eval', PROGRAM];
     const [command = '', ...args] = wrapper.concat(program);
     this.#process = spawn(command, args, { stdio: ['pipe', 'pipe', 'inherit'] });
-    let rest = '';
+    let partialLine = '';
     this.#process.stdout?.setEncoding('utf8').on('data', (text: string) => {
-      const lines = (rest + text).split('\n');
-      rest = lines.pop() ?? '';
+      const lines = (partialLine + text).split('\n');
+      partialLine = lines.pop() ?? '';
       this.#lines = [...this.#lines, ...lines];
     });
     onTestFinished(() => this.kill());
@@ -45,13 +45,13 @@ export class Contender {
   /** Starts the process, and returns it with its process id as the process itself sees it. */
   static async start(wrapper: readonly string[] = []): Promise<{ contender: Contender; pid: number }> {
     const contender = new Contender(wrapper);
-    return { contender, pid: Number(await contender.#next()) };
+    return { contender, pid: Number(await contender.#readLine()) };
   }
 
   /** Releases the current lock, and tries to lock a directory. Returns `taken` or the error message. */
   async take(directory: string): Promise<string> {
     this.#process.stdin?.write(`${directory}\n`);
-    return await this.#next();
+    return await this.#readLine();
   }
 
   /** Kills the spawned process, which is the wrapper if there is one. */
@@ -59,7 +59,7 @@ export class Contender {
     this.#process.kill('SIGKILL');
   }
 
-  async #next(): Promise<string> {
+  async #readLine(): Promise<string> {
     await until('the next line of a contender', () => this.#lines.length > 0);
     const [line = '', ...rest] = this.#lines;
     this.#lines = rest;

@@ -19,12 +19,12 @@ export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Pro
   let crashes = 0;
   while (crashes < crashesMin) {
     await sleep(random.int(0, 80));
-    const first = random.int(0, 2);
-    const count = random.chance(0.4) ? 3 : random.chance(0.5) ? 2 : 1;
-    const victims = cluster.nodes.filter((_, i) => (i - first + 3) % 3 < count);
+    const firstIndex = random.int(0, 2);
+    const victimCount = random.chance(0.4) ? 3 : random.chance(0.5) ? 2 : 1;
+    const victims = cluster.nodes.filter((_, i) => (i - firstIndex + 3) % 3 < victimCount);
     await Promise.all(victims.map((node) => node.crash()));
     await Promise.all(victims.map((node) => node.restart()));
-    crashes += count;
+    crashes += victimCount;
   }
   await writers.nextAcknowledgement();
   await writers.stop();

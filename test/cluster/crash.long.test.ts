@@ -14,13 +14,13 @@ describe('ClusterNode.crash()', () => {
     for (let i = 0; i < 1000; i += 50)
       await Promise.all(Array.from({ length: 50 }, (_, k) => client.set(`key/${(i + k) % 100}`, `${i + k}`)));
     // A snapshot transfer may have begun before the crash was noticed. It delays log compaction by a few snapshots at most.
-    await until('the leader forgets the beginning of its log', async () => {
+    await until('the leader has compacted its log', async () => {
       await Promise.all(Array.from({ length: 50 }, () => client.set('key/0', 'again')));
       return (getStatus(cluster, cluster.view().leader)?.raft.first ?? 0) > 400;
     });
     await follower.restart();
     await awaitConvergence(cluster);
-    await until('the snapshot is told', () =>
+    await until('the snapshot transfer is reported', () =>
       events.some(({ kind, text }) => kind === 'snapshot' && text.startsWith(`sends n${follower.id}`)),
     );
     const status = getStatus(cluster, follower.id);

@@ -16,29 +16,29 @@ import {
   until,
 } from './support.ts';
 
-const healthy = sharedCluster();
+const getCluster = sharedCluster();
 
 describe('ClusterNode.crash()', () => {
   test('of the leader does not stop writes, and the node catches up after a restart', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('before', '1');
-    const old = await cluster.leader();
-    await old.crash();
-    expect(old.state).toBe('crashed');
-    expect(cluster.view().nodes[old.id - 1]?.reason).toBe('crashed on purpose');
+    const oldLeader = await cluster.leader();
+    await oldLeader.crash();
+    expect(oldLeader.state).toBe('crashed');
+    expect(cluster.view().nodes[oldLeader.id - 1]?.reason).toBe('crashed on purpose');
     for (let i = 0; i < 20; i++) await client.set(`after/${i}`, String(i));
-    expect((await cluster.leader()).id).not.toBe(old.id);
-    await old.restart();
+    expect((await cluster.leader()).id).not.toBe(oldLeader.id);
+    await oldLeader.restart();
     await awaitConvergence(cluster);
-    expect(getStatus(cluster, old.id)?.keys).toBe(21);
-    const reader = cluster.client({ node: old.id });
+    expect(getStatus(cluster, oldLeader.id)?.keys).toBe(21);
+    const reader = cluster.client({ node: oldLeader.id });
     expect(await reader.getText('before')).toBe('1');
     expect(await reader.scan('after/')).toHaveLength(20);
   });
 
   test('of all nodes loses no acknowledged write', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', lanes: 4 });
@@ -56,21 +56,21 @@ describe('ClusterNode.crash()', () => {
   });
 
   test('never makes a retried write happen twice', LONG, async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 30_000 });
     await client.set('counter', '0');
     let count = 0;
     const stopping = new AbortController();
     const counting = (async () => {
       while (!stopping.signal.aborted) {
-        // Nobody else writes, so a comparison can fail only because of its own first attempt.
+        // Nobody else writes, so a compare-and-set can fail only if a retry sees the effect of its own first attempt.
         expect(await client.cas('counter', String(count), String(count + 1))).toBe(true);
         count += 1;
       }
     })();
     for (let round = 0; round < 3; round++) {
       const before = count;
-      await until('the counter moves', () => count >= before + 20);
+      await until('the counter has advanced', () => count >= before + 20);
       const leader = await cluster.leader();
       await leader.crash();
       await leader.restart();
@@ -84,7 +84,7 @@ describe('ClusterNode.crash()', () => {
     const cluster = await startCluster({ nodes: 1, autoRestart: true });
     const victim = await cluster.leader();
     await victim.crash();
-    await until('it runs again', () => victim.state === 'running');
+    await until('the node runs again', () => victim.state === 'running');
     await cluster.client().set('a', 'b');
     await awaitConvergence(cluster);
   });
@@ -98,13 +98,14 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '1');
     const [victim] = listFollowers(cluster);
     if (victim === undefined) throw new Error('There is no follower');
-    // The others detect the wipe only if they have met the node, and so far a majority may have worked without it.
+    // The other nodes detect the wipe only if they have connected to the node before, and so far a majority may have worked
+    // without it.
     await awaitConvergence(cluster);
     await victim.wipe();
     expect(victim.state).toBe('crashed');
     await client.set('a', '2');
     await victim.restart();
-    await until('every other node refuses it', () => {
+    await until('every other node rejects the wiped node', () => {
       const rejections = events.filter(
         ({ kind, text }) => kind === 'rejectPeer' && text.includes(`n${victim.id}`),
       );
@@ -117,8 +118,8 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '3');
     expect(await client.getText('a')).toBe('3');
     // The wiped node has no data, and must not respond as if the keys did not exist.
-    const alone = cluster.client({ node: victim.id, timeoutMs: 500 });
-    await expect(alone.get('a')).rejects.toMatchObject({ code: 'unavailable' });
+    const victimClient = cluster.client({ node: victim.id, timeoutMs: 500 });
+    await expect(victimClient.get('a')).rejects.toMatchObject({ code: 'unavailable' });
     expect(getStatus(cluster, victim.id)?.keys).toBe(0);
   });
 });

@@ -9,23 +9,31 @@ import { temporaryDirectory, collectEvents, startCluster, until } from './suppor
 import { requireKernel } from '../support/requirements.ts';
 
 /** Runs a command in separate process and network namespaces, like a container. It needs root or user namespaces. */
-const [UNSHARE, ...APART] = ['unshare', '-p', '-n', '-u', '-f', '--mount-proc', '--kill-child'] as const;
+const [UNSHARE, ...UNSHARE_ARGS] = [
+  'unshare',
+  '-p',
+  '-n',
+  '-u',
+  '-f',
+  '--mount-proc',
+  '--kill-child',
+] as const;
 const needsContainers = requireKernel([UNSHARE], () =>
-  execFileSync(UNSHARE, [...APART, 'true'], { stdio: 'pipe' }),
+  execFileSync(UNSHARE, [...UNSHARE_ARGS, 'true'], { stdio: 'pipe' }),
 );
 
 describe('DirectoryLock.take()', () => {
   test('admits exactly one of several processes that start at once, despite stale lock files', async () => {
-    const all = await Promise.all(Array.from({ length: 4 }, () => Contender.start()));
+    const contenders = await Promise.all(Array.from({ length: 4 }, () => Contender.start()));
     const root = temporaryDirectory();
     for (let round = 0; round < 60; round++) {
       const directory = `${root}/${round}`;
       mkdirSync(directory);
       for (let i = 0; i < round % 3; i++) writeFileSync(`${directory}/LOCK.${i}.local.0a1b2c3d.host`, '');
       if (round % 2 === 1) writeFileSync(`${directory}/LOCK.0a1b2c3d.tmp`, '');
-      const responses = await Promise.all(all.map(({ contender }) => contender.take(directory)));
+      const responses = await Promise.all(contenders.map(({ contender }) => contender.take(directory)));
       const rejections = responses.filter((response) => response !== 'taken');
-      expect(rejections, responses.join('\n')).toHaveLength(all.length - 1);
+      expect(rejections, responses.join('\n')).toHaveLength(contenders.length - 1);
       for (const rejection of rejections)
         expect(rejection).toMatch(/: it is in use by process \d+; stop that first/);
       expect(listLocks(directory)).toHaveLength(1);
@@ -46,9 +54,9 @@ describe('DirectoryLock.take()', () => {
 
   test('distinguishes live from dead holders across containers', needsContainers, async () => {
     const directory = temporaryDirectory();
-    const inside = [UNSHARE, ...APART, 'sh', '-c', 'hostname "$0"; exec "$@"'];
-    const first = await Contender.start([...inside, 'first']);
-    const second = await Contender.start([...inside, 'second']);
+    const containerCommand = [UNSHARE, ...UNSHARE_ARGS, 'sh', '-c', 'hostname "$0"; exec "$@"'];
+    const first = await Contender.start([...containerCommand, 'first']);
+    const second = await Contender.start([...containerCommand, 'second']);
     // Both processes have the same process id.
     expect([first.pid, second.pid]).toEqual([1, 1]);
     expect(await first.contender.take(directory)).toBe('taken');
@@ -62,7 +70,7 @@ describe('DirectoryLock.take()', () => {
   });
 });
 
-function isLacking(cluster: Cluster, id: number): boolean {
+function isOutOfResources(cluster: Cluster, id: number): boolean {
   return cluster.view().nodes.some((node) => node.id === id && node.status?.storage === 'short');
 }
 
@@ -70,14 +78,14 @@ describe('a cluster in one process', () => {
   test('fails to start as a whole when another process uses one of its nodes’ directories', async () => {
     const dataDir = temporaryDirectory();
     await (await startCluster({ nodes: 2, dataDir })).stop();
-    const contents = (): readonly string[] =>
+    const listContents = (): readonly string[] =>
       readdirSync(dataDir, { recursive: true, encoding: 'utf8' }).toSorted();
     const { contender, pid } = await Contender.start();
     expect(await contender.take(`${dataDir}/node-2`)).toBe('taken');
-    const before = contents();
+    const before = listContents();
     const peers = readFileSync(`${dataDir}/node-1/peers.json`);
     await expect(Cluster.start({ dataDir })).rejects.toThrow(`node-2": it is in use by process ${pid}`);
-    expect(contents()).toEqual(before);
+    expect(listContents()).toEqual(before);
     expect(readFileSync(`${dataDir}/node-1/peers.json`)).toEqual(peers);
     contender.kill();
     await startCluster({ dataDir });
@@ -106,7 +114,9 @@ describe('a cluster in one process', () => {
       await expect(Cluster.start({ dataDir })).rejects.toThrow(`in use by process ${process.pid}`);
       await client.set('a', '2');
       rmSync(dataDir, { recursive: true });
-      await until('all nodes know', () => cluster.nodes.every(({ id }) => isLacking(cluster, id)));
+      await until('all nodes have noticed the deletion', () =>
+        cluster.nodes.every(({ id }) => isOutOfResources(cluster, id)),
+      );
       await expect(client.set('a', '3')).rejects.toMatchObject({
         code: 'storage_full',
         message: expect.stringContaining('its data directory was deleted'),
@@ -124,8 +134,8 @@ describe('a cluster in one process', () => {
     const node = cluster.node(1);
     await node.crash();
     renameSync(`${dataDir}/node-1`, `${dataDir}/aside`);
-    const other = await DirectoryLock.take(`${dataDir}/node-1`);
+    const otherLock = await DirectoryLock.take(`${dataDir}/node-1`);
     await expect(node.restart()).rejects.toThrow('its lock was removed while it was in use');
-    other.release();
+    otherLock.release();
   });
 });

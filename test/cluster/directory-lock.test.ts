@@ -12,8 +12,8 @@ describe('DirectoryLock.take()', () => {
   test('takes over from a killed process at once, even if it is a zombie', async () => {
     const directory = temporaryDirectory();
     // The shell replaces itself with a program that never reaps its child.
-    const careless = ['sh', '-c', 'exec 3<&0; "$@" <&3 & exec sleep 600', 'sh'];
-    const { contender, pid } = await Contender.start(careless);
+    const nonReapingParent = ['sh', '-c', 'exec 3<&0; "$@" <&3 & exec sleep 600', 'sh'];
+    const { contender, pid } = await Contender.start(nonReapingParent);
     expect(await contender.take(directory)).toBe('taken');
     process.kill(pid, 'SIGKILL');
     expect(await tryLock(directory)).toBe('taken');
@@ -32,19 +32,26 @@ describe('DirectoryLock.take()', () => {
   });
 
   test('restores a deleted lock file, and still rejects other processes', async () => {
-    const [directory, emptied, deleted] = [temporaryDirectory(), temporaryDirectory(), temporaryDirectory()];
-    const returns: string[] = [];
+    const [directory, emptiedDirectory, deletedDirectory] = [
+      temporaryDirectory(),
+      temporaryDirectory(),
+      temporaryDirectory(),
+    ];
+    const restoredDirectories: string[] = [];
     const locks = await Promise.all(
-      [directory, emptied, deleted].map((each) => DirectoryLock.take(each, () => returns.push(each))),
+      [directory, emptiedDirectory, deletedDirectory].map((each) =>
+        DirectoryLock.take(each, () => restoredDirectories.push(each)),
+      ),
     );
     onTestFinished(() => locks.forEach((lock) => lock.release()));
     writeFileSync(`${directory}/data`, '');
-    rmSync(deleted, { recursive: true });
-    for (const each of [emptied, directory]) for (const name of listLocks(each)) rmSync(`${each}/${name}`);
-    await until('the lock is back', () => returns.length > 0);
+    rmSync(deletedDirectory, { recursive: true });
+    for (const each of [emptiedDirectory, directory])
+      for (const name of listLocks(each)) rmSync(`${each}/${name}`);
+    await until('the lock is back', () => restoredDirectories.length > 0);
     expect(await tryLock(directory)).toContain(`in use by process ${process.pid}`);
-    expect(returns).toEqual([directory]);
-    expect([existsSync(deleted), listLocks(emptied)]).toEqual([false, []]);
+    expect(restoredDirectories).toEqual([directory]);
+    expect([existsSync(deletedDirectory), listLocks(emptiedDirectory)]).toEqual([false, []]);
     locks[0]?.release();
     expect(listLocks(directory)).toEqual([]);
     expect(await tryLock(directory)).toBe('taken');

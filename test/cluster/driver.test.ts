@@ -1,5 +1,5 @@
 /** Tests how a node's turns are scheduled on a real thread. */
-import { setImmediate as nextRound } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
 import { Driver } from '../../src/cluster/driver.ts';
@@ -22,10 +22,10 @@ test('a node that always has work gets one turn per event loop iteration, even a
     stop: () => undefined,
   };
   const { port1: reportPort } = new MessageChannel();
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a node has far more than a driver asks for here
-  const given = node as unknown as Node;
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fake has only the members that the driver uses
+  const fakeNode = node as unknown as Node;
   const options = {
-    node: given,
+    node: fakeNode,
     network: { reachability: [] },
     freezeFlag: new Int32Array(1),
     clock: new NodeClock(),
@@ -38,7 +38,7 @@ test('a node that always has work gets one turn per event loop iteration, even a
     reportPort.close();
   });
   const ROUNDS = 50;
-  for (let round = 0; round < ROUNDS; round++) await nextRound();
+  for (let round = 0; round < ROUNDS; round++) await yieldToEventLoop();
   expect(turns).toBeGreaterThan(ROUNDS / 5);
   expect(turns).toBeLessThanOrEqual(ROUNDS + 1);
 });

@@ -30,6 +30,6 @@ test('a data directory of the memory engine cannot be opened with the LSM engine
   await expect(Cluster.start({ nodes: 1, dataDir, engine: 'lsm' })).rejects.toThrow(
     'its data were written by the engine "memory", not "lsm"',
   );
-  const again = await startCluster({ dataDir, engine: 'memory' });
-  expect(again.nodes).toHaveLength(1);
+  const reopened = await startCluster({ dataDir, engine: 'memory' });
+  expect(reopened.nodes).toHaveLength(1);
 });

@@ -18,7 +18,7 @@ import {
 import { LONG } from '../support/long.ts';
 import { awaitConvergence, collectEvents, startCluster, temporaryDirectory, until } from './support.ts';
 
-const TINY: LsmOptions = {
+const TINY_OPTIONS: LsmOptions = {
   ...DEFAULT_LSM_OPTIONS,
   memtableBytesMax: 8 * 1024,
   tableBytesMax: 4 * 1024,
@@ -43,14 +43,14 @@ describe('Cluster.start({ engine })', () => {
         ),
     );
     await first.stop();
-    const why = `Cannot open "${dataDir}": its data were written by the engine "lsm", not "memory"; omit the engine option, or choose another directory`;
-    await expect(Cluster.start({ dataDir, engine: 'memory' })).rejects.toThrow(why);
-    const again = await startCluster({ dataDir });
-    expect(await again.client().getText('key 7')).toBe('value 7');
-    expect(await again.client().scan('key', { limit: 100 })).toHaveLength(50);
+    const message = `Cannot open "${dataDir}": its data were written by the engine "lsm", not "memory"; omit the engine option, or choose another directory`;
+    await expect(Cluster.start({ dataDir, engine: 'memory' })).rejects.toThrow(message);
+    const reopened = await startCluster({ dataDir });
+    expect(await reopened.client().getText('key 7')).toBe('value 7');
+    expect(await reopened.client().scan('key', { limit: 100 })).toHaveLength(50);
     expect(readdirSync(`${dataDir}/node-1/lsm`)).toContain('CURRENT');
     // A node that is added later gets the same engine, since no other engine could read the snapshots.
-    const node = await again.addNode();
+    const node = await reopened.addNode();
     expect(readdirSync(`${dataDir}/node-${node.id}/lsm`)).toContain('CURRENT');
   });
 });
@@ -81,12 +81,14 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   expect(await client.getText('key 7')).toBe('value 7');
   const hasEvent = (text: string): boolean =>
     events.some((event) => event.node === leader && event.text.includes(text));
-  await until('it votes again', () => hasEvent('votes again: the lost entries are restored'));
+  await until('the node votes again', () => hasEvent('votes again: the lost entries are restored'));
   expect(hasEvent('starts again without its data, which its peers will restore')).toBe(true);
   expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
   await client.set('after', 'all');
   await awaitConvergence(cluster);
-  await until('all have all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));
+  await until('every node has all keys', () =>
+    cluster.view().nodes.every(({ status }) => status?.keys === 51),
+  );
   expect(readdirSync(`${dataDir}/node-${leader}/damaged-data`).join()).toMatch(/\.sst/);
   // The node is a full member again.
   await cluster.transferLeader(leader);
@@ -94,28 +96,28 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
 });
 
 /** An LSM tree on the real disk that compacts on a separate thread. */
-class Rig {
+class CompactionFixture {
   readonly directory = `${temporaryDirectory()}/lsm`;
   readonly jobs: CompactionJob[] = [];
-  answers = 0;
+  resultCount = 0;
   readonly hardware = new SharedHardware();
   readonly compactor = new ThreadCompactor(() => {
-    this.answers += 1;
+    this.resultCount += 1;
   }, this.hardware.buffer);
   readonly store: LsmStore;
   #revision = 0;
 
-  /** @param isIdle whether jobs are only recorded, and never run */
-  constructor({ isIdle = false } = {}) {
+  /** @param shouldOnlyRecord whether jobs are only recorded, and never run */
+  constructor({ isIdle: shouldOnlyRecord = false } = {}) {
     onTestFinished(() => this.compactor.close());
     this.store = new LsmStore({
       fs: new NodeFileSystem(),
       directory: this.directory,
-      options: TINY,
+      options: TINY_OPTIONS,
       compactor: {
         run: (job: CompactionJob, done: (result: CompactionResult) => void) => {
           this.jobs.push(job);
-          if (!isIdle) this.compactor.run(job, done);
+          if (!shouldOnlyRecord) this.compactor.run(job, done);
         },
       },
     });
@@ -141,47 +143,47 @@ class Rig {
 
 describe('ThreadCompactor', () => {
   test('merges tables on another thread, and notifies the node', async () => {
-    const rig = new Rig();
+    const fixture = new CompactionFixture();
     for (let round = 0; round < 6; round++) {
-      rig.fill(200);
-      while (rig.store.engine.doBackgroundWork());
-      await until('the merge is done', () => rig.answers === rig.jobs.length);
-      while (rig.store.engine.doBackgroundWork());
+      fixture.fill(200);
+      while (fixture.store.engine.doBackgroundWork());
+      await until('the merge is done', () => fixture.resultCount === fixture.jobs.length);
+      while (fixture.store.engine.doBackgroundWork());
     }
     await until('all merges are done', () => {
-      while (rig.store.engine.doBackgroundWork());
-      return rig.answers === rig.jobs.length;
+      while (fixture.store.engine.doBackgroundWork());
+      return fixture.resultCount === fixture.jobs.length;
     });
-    expect(rig.jobs.length).toBeGreaterThan(0);
-    expect(rig.compactionsDone).toBeGreaterThanOrEqual(rig.jobs.length);
-    const rows = [...rig.store.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)];
-    expect(rows).toHaveLength(100);
-    expect(rows.every(({ revision }) => revision > 1100)).toBe(true);
-    rig.store.close();
+    expect(fixture.jobs.length).toBeGreaterThan(0);
+    expect(fixture.compactionsDone).toBeGreaterThanOrEqual(fixture.jobs.length);
+    const versions = [...fixture.store.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)];
+    expect(versions).toHaveLength(100);
+    expect(versions.every(({ revision }) => revision > 1100)).toBe(true);
+    fixture.store.close();
   });
 
   test.each([
     ['full', 'space', /ENOSPC/],
     ['failing', undefined, /EIO/],
   ] as const)('cannot merge on a disk that is %s', async (disk, shortage, message) => {
-    const rig = new Rig({ isIdle: true });
-    rig.fill(200);
-    rig.fill(200);
-    while (rig.store.engine.doBackgroundWork());
-    rig.store.close();
-    rig.hardware.disk = disk;
-    const result = await new Promise((resolve) => rig.compactor.run(at(rig.jobs, 0), resolve));
+    const fixture = new CompactionFixture({ isIdle: true });
+    fixture.fill(200);
+    fixture.fill(200);
+    while (fixture.store.engine.doBackgroundWork());
+    fixture.store.close();
+    fixture.hardware.disk = disk;
+    const result = await new Promise((resolve) => fixture.compactor.run(at(fixture.jobs, 0), resolve));
     expect(result).toMatchObject({ kind: 'failed', shortage, message: expect.stringMatching(message) });
   });
 
   test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {
-    const rig = new Rig({ isIdle: true });
-    rig.fill(100_000);
-    rig.fill(100_000);
-    while (rig.store.engine.doBackgroundWork());
-    rig.store.close();
-    const [job] = rig.jobs;
-    expect(rig.jobs).toHaveLength(1);
+    const fixture = new CompactionFixture({ isIdle: true });
+    fixture.fill(100_000);
+    fixture.fill(100_000);
+    while (fixture.store.engine.doBackgroundWork());
+    fixture.store.close();
+    const [job] = fixture.jobs;
+    expect(fixture.jobs).toHaveLength(1);
     const program = `
       const { workerData } = require('node:worker_threads');
       import(workerData.module).then(({ ThreadCompactor }) =>
@@ -189,27 +191,35 @@ describe('ThreadCompactor', () => {
       setInterval(() => undefined, 1000);`;
     const module = new URL('../../dist/src/cluster/thread-compactor.js', import.meta.url).href;
     const node = new Worker(program, { eval: true, workerData: { module, job } });
-    const tables = (): readonly string[] => readdirSync(rig.directory).toSorted();
-    const before = tables();
-    await until('the merge has begun', () => tables().length > before.length + 2);
+    const listTables = (): readonly string[] => readdirSync(fixture.directory).toSorted();
+    const tablesBefore = listTables();
+    await until('the merge has begun', () => listTables().length > tablesBefore.length + 2);
     await node.terminate();
-    const left = tables();
-    expect(left.length).toBeLessThan(before.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
+    const tablesAfter = listTables();
+    expect(tablesAfter.length).toBeLessThan(
+      tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0),
+    );
     await new Promise((resolve) => setTimeout(resolve, 200));
-    expect(tables()).toEqual(left);
-    const again = new LsmStore({ fs: new NodeFileSystem(), directory: rig.directory, options: TINY });
-    again.removeOrphans();
-    expect([...again.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(100);
-    again.close();
+    expect(listTables()).toEqual(tablesAfter);
+    const reopened = new LsmStore({
+      fs: new NodeFileSystem(),
+      directory: fixture.directory,
+      options: TINY_OPTIONS,
+    });
+    reopened.removeOrphans();
+    expect([...reopened.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(
+      100,
+    );
+    reopened.close();
   });
 
   test('reports a result for a merge that was aborted', async () => {
-    const rig = new Rig();
-    for (let round = 0; round < 4; round++) rig.fill(500);
-    while (rig.store.engine.doBackgroundWork());
-    await rig.compactor.close();
-    await until('it has answered', () => rig.answers === 1);
-    expect(() => rig.store.engine.doBackgroundWork()).toThrow('Cannot compact: Cannot merge tables: ');
-    rig.store.close();
+    const fixture = new CompactionFixture();
+    for (let round = 0; round < 4; round++) fixture.fill(500);
+    while (fixture.store.engine.doBackgroundWork());
+    await fixture.compactor.close();
+    await until('the compactor has reported a result', () => fixture.resultCount === 1);
+    expect(() => fixture.store.engine.doBackgroundWork()).toThrow('Cannot compact: Cannot merge tables: ');
+    fixture.store.close();
   });
 });

@@ -10,47 +10,47 @@ function createStream(): { readonly stream: EventStream; readonly emitted: Clust
   return { stream, emitted };
 }
 
-function add(stream: EventStream, node: number, atMs: number, text: string, kind = 'commit'): void {
+function addEvent(stream: EventStream, node: number, atMs: number, text: string, kind = 'commit'): void {
   stream.add(node, { epochMs: 1000 + atMs, level: 1, kind, text });
 }
 
-const texts = (events: readonly ClusterEvent[]): readonly string[] => events.map(formatEvent);
+const formatEvents = (events: readonly ClusterEvent[]): readonly string[] => events.map(formatEvent);
 
 describe('EventStream', () => {
   it('emits events in time order, whatever the order in which threads report them', () => {
     const { stream, emitted } = createStream();
-    add(stream, 3, 50, 'leads');
+    addEvent(stream, 3, 50, 'leads');
     stream.emit([{ reportedUntilMs: 1020 }, { reportedUntilMs: 1060 }], 1060);
     expect(emitted).toEqual([]);
-    add(stream, 1, 30, 'votes');
+    addEvent(stream, 1, 30, 'votes');
     stream.emit([{ reportedUntilMs: 1090 }, { reportedUntilMs: 1060 }], 1090);
-    expect(texts(emitted)).toEqual(['votes', 'leads']);
+    expect(formatEvents(emitted)).toEqual(['votes', 'leads']);
   });
 
   it('does not wait for a thread that has ended or stalled', () => {
     const { stream, emitted } = createStream();
-    add(stream, 3, 50, 'leads');
+    addEvent(stream, 3, 50, 'leads');
     const reporters = [{ reportedUntilMs: 1000 }, { reportedUntilMs: Infinity }];
     for (let i = 0; i < 10; i++) stream.checkStalls(reporters);
-    // Much time has passed, but this thread may have been busy itself.
+    // Much time has passed, but a stall is measured in checks, because the thread that checks may have been busy itself.
     stream.emit(reporters, 9000);
     expect(emitted).toEqual([]);
     stream.checkStalls(reporters);
     stream.emit(reporters, 9000);
-    expect(texts(emitted)).toEqual(['leads']);
+    expect(formatEvents(emitted)).toEqual(['leads']);
   });
 
   it('counts the repeated events of a group without a majority, until a role in it changes', () => {
     const { stream, emitted } = createStream();
     const text = 'n1 n2 cannot elect a leader: 2 votes, 3 needed';
-    for (let i = 0; i < 37; i++) add(stream, 1 + (i % 2), i, text, 'noQuorum');
-    add(stream, 4, 40, 'follower ⇒ candidate', 'role');
-    add(stream, 1, 41, text, 'noQuorum');
-    add(stream, 2, 42, 'pre-vote ⇒ follower', 'role');
-    add(stream, 2, 43, text, 'noQuorum');
+    for (let i = 0; i < 37; i++) addEvent(stream, 1 + (i % 2), i, text, 'noQuorum');
+    addEvent(stream, 4, 40, 'follower ⇒ candidate', 'role');
+    addEvent(stream, 1, 41, text, 'noQuorum');
+    addEvent(stream, 2, 42, 'pre-vote ⇒ follower', 'role');
+    addEvent(stream, 2, 43, text, 'noQuorum');
     stream.end();
     expect(emitted.slice(0, 37).every(({ node }) => node === 0)).toBe(true);
-    expect(texts(emitted).slice(36)).toEqual([
+    expect(formatEvents(emitted).slice(36)).toEqual([
       `${text} (asked 37 times)`,
       'follower ⇒ candidate',
       `${text} (asked 38 times)`,

@@ -16,27 +16,30 @@ import {
 
 const HEALTHY = { disk: 'healthy', clock: 'normal' };
 
-function hardware(cluster: Cluster): readonly unknown[] {
+function listHardware(cluster: Cluster): readonly unknown[] {
   return cluster.view().nodes.map((node) => node.hardware);
 }
 
 describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/lsm/), (engine) => {
-  const healthy = sharedCluster({ engine });
+  const getCluster = sharedCluster({ engine });
 
   test('a follower with a full disk stores nothing, and catches up after the repair', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const node = at(listFollowers(cluster), 0);
     node.setDisk('full');
     const { index } = await cluster.client().write('color', 'red');
     await until('the disk is full', () => getStatus(cluster, node.id)?.storage === 'full');
     expect(getStatus(cluster, node.id)?.raft.durable).toBeLessThan(index);
     node.setDisk('healthy');
-    await until('it has the write', () => (getStatus(cluster, node.id)?.raft.applied ?? 0) >= index);
-    await until('it has room', () => getStatus(cluster, node.id)?.storage === 'ok');
+    await until(
+      'the follower has applied the write',
+      () => (getStatus(cluster, node.id)?.raft.applied ?? 0) >= index,
+    );
+    await until('the follower has free space', () => getStatus(cluster, node.id)?.storage === 'ok');
   });
 
   test('full disks acknowledge no write, and serve reads', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('color', 'red');
     for (const node of cluster.nodes) node.setDisk('full');
@@ -47,14 +50,14 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
   });
 
   test('failing disks stop their nodes, which restart with every acknowledged write', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('color', 'red');
     const leader = await cluster.leader();
     leader.setDisk('failing');
     await client.set('size', 'big');
-    await until('it has stopped', () => getStatus(cluster, leader.id)?.storage === 'failed');
-    expect(hardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
+    await until('the old leader has stopped', () => getStatus(cluster, leader.id)?.storage === 'failed');
+    expect(listHardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
     await leader.restart();
     await awaitConvergence(cluster);
     await cluster.transferLeader(leader.id);
@@ -62,7 +65,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
   });
 
   test('faults survive a crash, and reset() ends them', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const node = cluster.node(1);
     node.setDisk('full');
     node.setClock('losing');
@@ -71,11 +74,11 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     const { index } = await cluster.client().write('color', 'blue');
     await until('the disk is still full', () => getStatus(cluster, 1)?.storage === 'full');
     expect(getStatus(cluster, 1)?.raft.durable).toBeLessThan(index);
-    expect(hardware(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
+    expect(listHardware(cluster)[0]).toEqual({ disk: 'full', clock: 'losing' });
     cluster.node(2).setDisk('failing');
     cluster.node(3).setDisk('slow');
     await cluster.reset();
-    expect(hardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
+    expect(listHardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
     await cluster.client().set('color', 'red');
     await awaitConvergence(cluster);
   });
@@ -104,22 +107,27 @@ test('a slow disk delays the acknowledgement', async () => {
 });
 
 describe('clocks', () => {
-  const healthy = sharedCluster();
+  const getCluster = sharedCluster();
 
   test('a leader with a slow clock is replaced, and its events keep their true times', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const leader = await cluster.leader();
     const events = collectEvents(cluster);
     leader.setClock('slow');
-    const since = (): typeof events => events.slice(events.findLastIndex(({ kind }) => kind === 'clock'));
+    const listEventsSinceFault = (): typeof events =>
+      events.slice(events.findLastIndex(({ kind }) => kind === 'clock'));
     await until('another node leads', () => ![0, leader.id].includes(cluster.view().leader));
-    await until('it steps down', () =>
-      since().some(({ node, kind }) => node === leader.id && kind === 'role'),
+    await until('the old leader steps down', () =>
+      listEventsSinceFault().some(({ node, kind }) => node === leader.id && kind === 'role'),
     );
-    const own = since().find(({ node, kind }) => node === leader.id && kind === 'role');
-    const first = since().find(({ node, kind }) => node !== leader.id && kind === 'role');
-    expect(own?.atMs).toBeGreaterThan(first?.atMs ?? Infinity);
-    expect(at(since(), 0)).toMatchObject({ node: leader.id, kind: 'clock' });
+    const leaderRoleEvent = listEventsSinceFault().find(
+      ({ node, kind }) => node === leader.id && kind === 'role',
+    );
+    const peerRoleEvent = listEventsSinceFault().find(
+      ({ node, kind }) => node !== leader.id && kind === 'role',
+    );
+    expect(leaderRoleEvent?.atMs).toBeGreaterThan(peerRoleEvent?.atMs ?? Infinity);
+    expect(at(listEventsSinceFault(), 0)).toMatchObject({ node: leader.id, kind: 'clock' });
   });
 
   test('a fast clock shortens timers that are already set', async () => {
@@ -132,11 +140,11 @@ describe('clocks', () => {
   });
 
   test('invalid states are rejected, and change nothing', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     // @ts-expect-error -- JavaScript can pass anything
     expect(() => cluster.node(1).setDisk('fast')).toThrow('"healthy", "slow", "full" or "failing"');
     // @ts-expect-error -- JavaScript can pass anything
     expect(() => cluster.node(1).setClock(10)).toThrow('"normal"');
-    expect(hardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
+    expect(listHardware(cluster)).toEqual([HEALTHY, HEALTHY, HEALTHY]);
   });
 });

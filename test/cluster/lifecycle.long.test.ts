@@ -14,11 +14,11 @@ import {
   until,
 } from './support.ts';
 
-const healthy = sharedCluster();
+const getCluster = sharedCluster();
 
-/** Runs a program that never stops its cluster, whose data is under `directory`. The program ends by running the code `then`. */
-function runWithoutStop(directory: string, then: string): ReturnType<typeof runProgram> {
-  const before = `
+/** Runs a program that never stops its cluster, whose data is under `directory`. The program ends by running `finalCode`. */
+function runWithoutStop(directory: string, finalCode: string): ReturnType<typeof runProgram> {
+  const prelude = `
     import { readdirSync } from 'node:fs';
     import { tmpdir } from 'node:os';
     process.env.TMPDIR = ${JSON.stringify(directory)};
@@ -28,20 +28,20 @@ function runWithoutStop(directory: string, then: string): ReturnType<typeof runP
     await cluster.client().set('a', '1');
     console.log(await cluster.client().getText('a'));
     void cluster.client().watch('a')[Symbol.asyncIterator]().next();
-    ${then}
+    ${finalCode}
   `;
-  return runProgram(program, before);
+  return runProgram(program, prelude);
 }
 
 describe('Cluster.start() and stop()', () => {
   test('without stop(), a cluster does not keep the program alive, and leaves no files however it exits', async () => {
-    const ends = ['', "process.kill(process.pid, 'SIGTERM');", "process.kill(process.pid, 'SIGINT');"];
+    const endings = ['', "process.kill(process.pid, 'SIGTERM');", "process.kill(process.pid, 'SIGINT');"];
     await Promise.all(
-      ends.map(async (end) => {
+      endings.map(async (finalCode) => {
         const directory = temporaryDirectory();
-        const { out } = await runWithoutStop(directory, end);
+        const { out } = await runWithoutStop(directory, finalCode);
         expect(out).toBe('1\n');
-        expect(readdirSync(directory), end).toEqual([]);
+        expect(readdirSync(directory), finalCode).toEqual([]);
       }),
     );
   });
@@ -61,7 +61,7 @@ describe('Cluster.start() and stop()', () => {
     expect(out.trim()).toBe('of the event,of the view');
   });
 
-  test('keep their temporary directory when the program changes directory, and need a data directory if there is none', async () => {
+  test('keep their temporary directory when the program changes directory, and need dataDir if TMPDIR does not exist', async () => {
     const [directory, dataDir] = [temporaryDirectory(), temporaryDirectory()];
     const { out } = await runProgram(`
       process.chdir(${JSON.stringify(directory)});
@@ -84,14 +84,14 @@ describe('Cluster.start() and stop()', () => {
   test('remove the leftovers of a killed process, and nothing that is in use', async () => {
     const directory = temporaryDirectory();
     await runWithoutStop(directory, "process.kill(process.pid, 'SIGKILL');");
-    const [left = ''] = readdirSync(directory);
-    expect(left).toMatch(/^oxide-kv-tmp-/);
-    const second = `
+    const [leftover = ''] = readdirSync(directory);
+    expect(leftover).toMatch(/^oxide-kv-tmp-/);
+    const startSecondCluster = `
       await Cluster.start({ nodes: 1 });
-      while (readdirSync(tmpdir()).includes('${left}')) await new Promise((resolve) => setTimeout(resolve, 10));
+      while (readdirSync(tmpdir()).includes('${leftover}')) await new Promise((resolve) => setTimeout(resolve, 10));
       console.log(readdirSync(tmpdir()).length);
     `;
-    expect((await runWithoutStop(directory, second)).out).toBe('1\n2\n');
+    expect((await runWithoutStop(directory, startSecondCluster)).out).toBe('1\n2\n');
   });
 });
 
@@ -101,11 +101,11 @@ describe('Cluster.start() repeated with the same seed', () => {
     await (await startCluster({ nodes: 1, dataDir: original, seed: 7 })).stop();
     cpSync(original, copy, { recursive: true });
     await Promise.all([original, copy].map((dataDir) => startCluster({ dataDir, seed: 7 })));
-    const [one, other] = [original, copy].map((dataDir) =>
+    const [originalIds, copyIds] = [original, copy].map((dataDir) =>
       readBootIds(new NodeFileSystem(), `${dataDir}/node-1`),
     );
-    expect(one?.[0]).toEqual(other?.[0]);
-    expect(one?.[1]?.run).not.toBe(other?.[1]?.run);
+    expect(originalIds?.[0]).toEqual(copyIds?.[0]);
+    expect(originalIds?.[1]?.run).not.toBe(copyIds?.[1]?.run);
   });
 });
 
@@ -126,16 +126,16 @@ describe('Cluster.start() rejects', () => {
   });
 });
 
-describe('everything that is pending settles', () => {
+describe('pending calls settle:', () => {
   test('calls to a thread that dies', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const node = cluster.node(2);
     const restarts = [node.restart(), node.restart()];
     const crash = node.crash();
     const results = await Promise.allSettled([...restarts, crash]);
     expect(results.at(-1)?.status).toBe('fulfilled');
     await node.crash();
-    await until('it is down', () => node.state === 'crashed');
+    await until('the node is down', () => node.state === 'crashed');
     await node.restart();
     node.freeze();
     // Neither call reaches the thread, but both must settle.
@@ -161,7 +161,7 @@ describe('everything that is pending settles', () => {
   });
 
   test('a restart of a frozen node', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     cluster.node(3).freeze();
     await cluster.node(3).restart();
     expect(cluster.node(3).state).toBe('running');

@@ -19,10 +19,9 @@ import {
   until,
 } from './support.ts';
 
-const healthy = sharedCluster();
+const getCluster = sharedCluster();
 
-/** Flips one bit of a file. */
-function damage(path: string, offset: number): void {
+function flipBit(path: string, offset: number): void {
   const bytes = readFileSync(path);
   bytes[offset] = at(bytes, offset) ^ 1;
   writeFileSync(path, bytes);
@@ -104,7 +103,7 @@ describe('Cluster.start() rejects', () => {
   test('a directory that another process uses', LONG, async () => {
     const directory = temporaryDirectory();
     const port = String(await findFreePorts(1));
-    const other = new CliProcess([
+    const otherProcess = new CliProcess([
       'serve',
       '--json',
       '--nodes',
@@ -114,8 +113,8 @@ describe('Cluster.start() rejects', () => {
       '--client-port',
       port,
     ]);
-    onTestFinished(async () => void (await other.stop('SIGKILL')));
-    await other.waitForOutput(/"ready"/);
+    onTestFinished(async () => void (await otherProcess.stop('SIGKILL')));
+    await otherProcess.waitForOutput(/"ready"/);
     await expect(Cluster.start({ nodes: 1, dataDir: directory })).rejects.toMatchObject({
       name: 'StartError',
       message: expect.stringMatching(/^Cannot open data directory ".*": it is in use by process \d+/),
@@ -130,22 +129,22 @@ describe('Cluster.start() rejects', () => {
     expect(await first.client().getText('a')).toBe('undisturbed');
   });
 
-  test('a log damaged in the middle, and names file and offset', async () => {
+  test('a log that is damaged in the middle, and names the file and the offset', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await startCluster({ nodes: 1, dataDir });
     const client = cluster.client();
     for (let i = 0; i < 18; i++) await client.set(`k${i}`, 'x'.repeat(1000));
     await cluster.stop();
     const segment = `${dataDir}/node-1/wal/000001.wal`;
-    damage(segment, Math.floor(statSync(segment).size / 2));
+    flipBit(segment, Math.floor(statSync(segment).size / 2));
     const error: unknown = await Cluster.start({ nodes: 1, dataDir }).catch((reason: unknown) => reason);
     expect(error).toMatchObject({ name: 'StartError', code: 'CorruptionError' });
     expect(String(error)).toMatch(
       /Cannot open segment ".*\/000001\.wal": damaged at offset \d+: checksum is/,
     );
-    damage(segment, Math.floor(statSync(segment).size / 2));
-    const again = await startCluster({ nodes: 1, dataDir });
-    expect(await again.client().scan('k', { limit: 1 })).toHaveLength(1);
+    flipBit(segment, Math.floor(statSync(segment).size / 2));
+    const reopened = await startCluster({ nodes: 1, dataDir });
+    expect(await reopened.client().scan('k', { limit: 1 })).toHaveLength(1);
   });
 
   test('a taken port if ports are strict, and otherwise uses the next block and reports that', async () => {
@@ -153,8 +152,10 @@ describe('Cluster.start() rejects', () => {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(basePort + 1, '127.0.0.1', resolve));
     onTestFinished(() => void server.close());
-    const strict = Cluster.start({ nodes: 2, clientPorts: { basePort, strict: true } });
-    await expect(strict).rejects.toThrow(`Cannot listen on 127.0.0.1:${basePort + 1}: the port is taken`);
+    const strictStart = Cluster.start({ nodes: 2, clientPorts: { basePort, strict: true } });
+    await expect(strictStart).rejects.toThrow(
+      `Cannot listen on 127.0.0.1:${basePort + 1}: the port is taken`,
+    );
     const cluster = await startCluster({ nodes: 2, clientPorts: { basePort } });
     expect(cluster.nodes.map((node) => node.client)).toEqual(
       [2, 3].map((offset) => `127.0.0.1:${basePort + offset}`),
@@ -175,14 +176,14 @@ describe('a torn tail of a log', () => {
     const segment = `${dataDir}/node-1/wal/000001.wal`;
     // A crash in the middle of a write leaves the beginning of a record.
     writeFileSync(segment, Buffer.concat([readFileSync(segment), Buffer.from('40000000deadbeef01', 'hex')]));
-    const again = await startCluster({ dataDir });
-    const events = collectEvents(again);
-    await until('the cut is told', () =>
+    const reopened = await startCluster({ dataDir });
+    const events = collectEvents(reopened);
+    await until('the truncation is reported', () =>
       events.some(({ node, kind, text }) => {
         return node === 1 && kind === 'recover' && text.endsWith('an unfinished write of 9 bytes was cut');
       }),
     );
-    expect(await again.client().scan('k')).toHaveLength(20);
+    expect(await reopened.client().scan('k')).toHaveLength(20);
   });
 });
 
@@ -200,7 +201,7 @@ test('damaged data that no peer can restore is reported with a remedy', async ()
   );
 });
 
-describe('everything that is pending settles', () => {
+describe('pending calls settle:', () => {
   test('requests of clients, when the cluster stops', async () => {
     const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
@@ -216,7 +217,7 @@ describe('everything that is pending settles', () => {
   });
 
   test('requests of clients, when they time out', LONG, async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
     for (const node of cluster.nodes) node.freeze();
@@ -227,11 +228,11 @@ describe('everything that is pending settles', () => {
     expect(codes).toEqual(['unknown', 'unavailable']);
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(1_490);
     for (const node of cluster.nodes) node.thaw();
-    await until('it answers again', async () => (await catchErrorCode(client.get('a'))) === 'none');
+    await until('the cluster responds again', async () => (await catchErrorCode(client.get('a'))) === 'none');
   });
 
   test('leader(), when there is none', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     await Promise.all(cluster.nodes.map((node) => node.crash()));
     await expect(cluster.leader({ timeoutMs: 100 })).rejects.toMatchObject({ code: 'unavailable' });
   });
@@ -239,23 +240,23 @@ describe('everything that is pending settles', () => {
 
 describe('Cluster.onView()', () => {
   test('calls back about ten times a second, with a fresh status of every node', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     await sleep(200);
-    const atMs: number[] = [];
-    const told = new Set<unknown>();
-    const stop = cluster.onView((view) => {
-      atMs.push(view.atMs);
-      for (const node of view.nodes) told.add(node.status);
+    const viewTimesMs: number[] = [];
+    const statuses = new Set<unknown>();
+    const unsubscribe = cluster.onView((view) => {
+      viewTimesMs.push(view.atMs);
+      for (const node of view.nodes) statuses.add(node.status);
     });
     await sleep(1000);
-    stop();
-    const count = atMs.length;
+    unsubscribe();
+    const count = viewTimesMs.length;
     await sleep(250);
-    expect(atMs).toHaveLength(count);
-    process.stdout.write(`${count} views and ${told.size} statuses of three nodes in a second\n`);
+    expect(viewTimesMs).toHaveLength(count);
+    process.stdout.write(`${count} views and ${statuses.size} statuses of three nodes in a second\n`);
     expect(count).toBeGreaterThanOrEqual(4);
     expect(count).toBeLessThanOrEqual(20);
-    expect(told.size).toBeGreaterThanOrEqual(10);
-    expect(told.size).toBeLessThanOrEqual(40);
+    expect(statuses.size).toBeGreaterThanOrEqual(10);
+    expect(statuses.size).toBeLessThanOrEqual(40);
   });
 });

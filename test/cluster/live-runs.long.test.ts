@@ -15,12 +15,12 @@ const seed = new Random(`${process.pid}/${Date.now()}`).uint32();
 /** Runs a short torture test, and expects it to find no problem. */
 async function runTorture(
   mode: Mode,
-  length: { readonly seconds: number; readonly cycles: number },
+  duration: { readonly seconds: number; readonly cycles: number },
 ): Promise<TortureResult> {
   print(`torture ${mode}, seed ${seed}`);
-  const shape = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', history: '' };
+  const config = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', history: '' };
   const listener = { log: print, status: () => undefined };
-  const result = await torture({ mode, seed, ...shape, ...length }, listener);
+  const result = await torture({ mode, seed, ...config, ...duration }, listener);
   print(JSON.stringify(result));
   expect(result.violations).toEqual([]);
   expect(result.ledgerWrites).toBeGreaterThan(0);
@@ -55,8 +55,8 @@ describe('short runs of the live tests', () => {
   }, 60_000);
 
   test('members: nodes are added, removed and replaced under load, and nothing is lost', async () => {
-    const shape = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
-    const result = await measureMemberChanges({ ...shape, seed }, print);
+    const config = { rounds: 1, nodes: 3, inflight: 16, snapshotEntries: 500 };
+    const result = await measureMemberChanges({ ...config, seed }, print);
     print(`members, seed ${seed}: longest gaps ${JSON.stringify(result.gapMs)}`);
     expect(result.violations).toEqual([]);
     expect(result.nodes).toHaveLength(3);

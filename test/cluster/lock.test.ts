@@ -9,7 +9,7 @@ import { listTransports } from '../support/transports.ts';
 import { catchErrorCode, sendLine, sleep } from './support.ts';
 
 /** This time to live is far longer than any test waits. */
-const LONG = { ttlMs: 600_000 };
+const LONG_TTL = { ttlMs: 600_000 };
 
 let cluster: Cluster;
 
@@ -22,11 +22,11 @@ afterAll(() => cluster.stop());
 /** Takes a lock and keeps it. */
 function holdLock(client: ClusterClient, name: string): Promise<AbortSignal> {
   return new Promise((resolve, reject) => {
-    const stay = (signal: AbortSignal): Promise<never> => {
+    const holdForever = (signal: AbortSignal): Promise<never> => {
       resolve(signal);
       return new Promise(() => {});
     };
-    client.lock(name, stay, LONG).catch(reject);
+    client.lock(name, holdForever, LONG_TTL).catch(reject);
   });
 }
 
@@ -45,17 +45,17 @@ async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
   ];
 }
 
-describe.each(listTransports(() => cluster))('a lock over %s', (_link, open) => {
+describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open) => {
   test('provides a full client, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     await client.lock('fenced', async (signal, _token, store) => {
-      const outside = await writeAll(client);
+      const unfencedResults = await writeAll(client);
       await client.clear('job/');
-      expect(await writeAll(store)).toEqual(outside);
-      expect(outside).toEqual([true, true, true, false, true, true, false, undefined, 1]);
+      expect(await writeAll(store)).toEqual(unfencedResults);
+      expect(unfencedResults).toEqual([true, true, true, false, true, true, false, undefined, 1]);
       await other.delete('fenced');
       await other.lock('fenced', async () => {
-        const late: readonly (() => Promise<unknown>)[] = [
+        const lateWrites: readonly (() => Promise<unknown>)[] = [
           () => store.set('job/a', 'late'),
           () => store.set('job/a', 'late', { ttlMs: 60_000 }),
           () => store.cas('job/a', '2', 'late'),
@@ -63,7 +63,7 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_link, open) => 
           () => store.clear('job/'),
           () => store.transaction((tx) => tx.set('job/a', 'late')),
         ];
-        for (const run of late) expect(await catchErrorCode(run())).toBe('compare_failed');
+        for (const run of lateWrites) expect(await catchErrorCode(run())).toBe('compare_failed');
         expect(signal.aborted).toBe(true);
         expect(await store.getText('job/a')).toBe('2');
         expect((await store.scan('job/')).length).toBe(2);
@@ -75,10 +75,10 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_link, open) => 
   test('is released when its client is closed, and its holder is notified', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     const signal = await holdLock(client, 'closed');
-    const again = client.lock('closed', () => 'mine');
+    const secondLock = client.lock('closed', () => 'mine');
     const codes = Promise.all([
-      catchErrorCode(again),
-      catchErrorCode(other.lock('closed', () => undefined, LONG)),
+      catchErrorCode(secondLock),
+      catchErrorCode(other.lock('closed', () => undefined, LONG_TTL)),
     ]);
     await client.close();
     expect(signal.aborted).toBe(true);
@@ -119,19 +119,19 @@ class ForeignSignal extends EventTarget implements AbortSignal {
 describe('lock()', () => {
   test('reports re-entry from its own callback, and only then', async () => {
     const client = cluster.client();
-    const later: (() => void)[] = [];
-    let after: Promise<string> | undefined;
+    const resolvers: (() => void)[] = [];
+    let laterLock: Promise<string> | undefined;
     await client.lock('a', async () => {
       await sleep(1);
       await client.lock('b', async () => {
         await expect(client.lock('a', () => undefined)).rejects.toThrow('its caller already holds this lock');
       });
-      after = new Promise<void>((resolve) => void later.push(resolve)).then(() =>
+      laterLock = new Promise<void>((resolve) => void resolvers.push(resolve)).then(() =>
         client.lock('a', () => 'again'),
       );
     });
-    for (const goOn of later) goOn();
-    expect(await after).toBe('again');
+    for (const resolve of resolvers) resolve();
+    expect(await laterLock).toBe('again');
   });
 
   test('acquires the lock of a dead holder when its time to live has expired', async () => {
@@ -149,15 +149,15 @@ describe('lock()', () => {
 
   test('rejects a signal that is not an AbortSignal', async () => {
     const options: object = { signal: 'stop' };
-    const refused = cluster.client().lock('a', () => undefined, options);
-    await expect(refused).rejects.toThrow('lock(): signal is "stop", expected an AbortSignal');
+    const locking = cluster.client().lock('a', () => undefined, options);
+    await expect(locking).rejects.toThrow('lock(): signal is "stop", expected an AbortSignal');
   });
 });
 
 test('a compare-and-set through a lock keeps the key’s time to live, like any other', async () => {
-  const virtual = await VirtualCluster.start({ nodes: 1, seed: 7 });
-  onTestFinished(() => virtual.stop());
-  const client = virtual.client();
+  const virtualCluster = await VirtualCluster.start({ nodes: 1, seed: 7 });
+  onTestFinished(() => virtualCluster.stop());
+  const client = virtualCluster.client();
   const values: unknown[] = [];
   const write = async (): Promise<void> => {
     await client.lock('job', async (_signal, _token, store) => {
@@ -165,27 +165,27 @@ test('a compare-and-set through a lock keeps the key’s time to live, like any 
       await store.cas('a', '1', '2');
       values.push(await store.getText('a'));
     });
-    await sleepFor(virtual.time, 20_000);
+    await sleepFor(virtualCluster.time, 20_000);
     values.push(await client.getText('a'));
   };
   void write().catch((error: unknown) => values.push(error));
-  await virtual.time.runFor(60_000, () => values.length === 2);
+  await virtualCluster.time.runFor(60_000, () => values.length === 2);
   expect(values).toEqual(['2', undefined]);
 });
 
 test('servers that elect a leader with a lock continue after a long outage of the store', async () => {
-  const virtual = await VirtualCluster.start({ nodes: 3, seed: 7 });
-  onTestFinished(() => virtual.stop());
-  const { time } = virtual;
-  const leads: string[] = [];
+  const virtualCluster = await VirtualCluster.start({ nodes: 3, seed: 7 });
+  onTestFinished(() => virtualCluster.stop());
+  const { time } = virtualCluster;
+  const electedNames: string[] = [];
   const failures: unknown[] = [];
-  let leading = 0;
+  let leaderCount = 0;
   const serve = async (name: string): Promise<never> => {
-    const client = virtual.client({ timeoutMs: 1000 });
-    const lead = async (signal: AbortSignal, _token: number, store: FencedClient): Promise<void> => {
-      leads.push(name);
-      leading += 1;
-      if (leading > 1) failures.push(`${name} leads beside another`);
+    const client = virtualCluster.client({ timeoutMs: 1000 });
+    const runAsLeader = async (signal: AbortSignal, _token: number, store: FencedClient): Promise<void> => {
+      electedNames.push(name);
+      leaderCount += 1;
+      if (leaderCount > 1) failures.push(`${name} leads at the same time as another server`);
       try {
         while (!signal.aborted) {
           await store.set('seen', name);
@@ -194,28 +194,33 @@ test('servers that elect a leader with a lock continue after a long outage of th
       } catch (error) {
         expect(error).toMatchObject({ name: 'OxideError' });
       }
-      leading -= 1;
+      leaderCount -= 1;
     };
-    for (;;) await client.lock('leader', lead);
+    for (;;) await client.lock('leader', runAsLeader);
   };
   for (const name of ['anna', 'ben']) void serve(name).catch((error: unknown) => failures.push(error));
-  expect(await time.runFor(60_000, () => leads.length === 1)).toBe(true);
-  await Promise.all(virtual.nodes.map((node) => node.crash()));
+  expect(await time.runFor(60_000, () => electedNames.length === 1)).toBe(true);
+  await Promise.all(virtualCluster.nodes.map((node) => node.crash()));
   await time.runFor(30_000, () => false);
-  expect({ leads: leads.length, leading }).toEqual({ leads: 1, leading: 0 });
-  for (const node of virtual.nodes) void node.restart();
-  expect(await time.runFor(60_000, () => leads.length === 2)).toBe(true);
+  expect({ electionCount: electedNames.length, leading: leaderCount }).toEqual({
+    electionCount: 1,
+    leading: 0,
+  });
+  for (const node of virtualCluster.nodes) void node.restart();
+  expect(await time.runFor(60_000, () => electedNames.length === 2)).toBe(true);
   expect(failures).toEqual([]);
 });
 
 describe.each([
   ['one cluster', 1],
   ['shards', 2],
-])('work that outlives its lock, over %s', (_, count) => {
+])('work that outlives its lock, over %s', (_, clusterCount) => {
   const open = async (): Promise<ClusterClient> => {
-    const clusters = await Promise.all(Array.from({ length: count }, () => Cluster.start({ nodes: 1 })));
+    const clusters = await Promise.all(
+      Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })),
+    );
     const clients = clusters.map((each) => each.client());
-    const client = count === 1 ? at(clients, 0) : sharded(clients);
+    const client = clusterCount === 1 ? at(clients, 0) : sharded(clients);
     onTestFinished(async () => {
       await client.close();
       await Promise.all(clusters.map((each) => each.stop()));
@@ -236,14 +241,14 @@ describe.each([
       clear: () => client.clear('a'),
     };
     for (const [name, call] of Object.entries(calls)) {
-      const warnings = await captureWarnings(() => runLate(client, name, call));
+      const warnings = await captureWarnings(() => runAfterRelease(client, name, call));
       expect(warnings).toMatch(new RegExp(`^The lock .?${name}.? was released.*must await all its calls$`));
     }
   });
 
   test('gets an error that explains why its write is rejected', async () => {
     const client = await open();
-    await expect(runLate(client, 'late', (store) => store.set('a', '1'))).rejects.toThrow(
+    await expect(runAfterRelease(client, 'late', (store) => store.set('a', '1'))).rejects.toThrow(
       'it was released when its function ended',
     );
   });
@@ -251,7 +256,7 @@ describe.each([
   test('causes no warning if it takes the lock again, and neither does work that is awaited', async () => {
     const client = await open();
     const warnings = await captureWarnings(async () => {
-      await runLate(client, 'job', () => client.lock('job', () => client.increment('n')));
+      await runAfterRelease(client, 'job', () => client.lock('job', () => client.increment('n')));
       await client.lock('outer', async () => {
         await client.lock('inner', () =>
           client.transaction((tx) => ['a', 'b', 'c', 'd'].map((key) => tx.set(key, '1'))),
@@ -264,8 +269,8 @@ describe.each([
   });
 });
 
-/** Starts work in the function of a lock, and lets it continue after the lock is released. */
-async function runLate(
+/** Starts work in the callback of a lock, and lets the work continue only after the lock is released. */
+async function runAfterRelease(
   client: ClusterClient,
   name: string,
   work: (store: FencedClient) => PromiseLike<unknown>,

@@ -23,24 +23,24 @@ describe('Cluster.addNode()', () => {
     const cluster = await startCluster({ nodes: 3, dataDir, clientPorts: true });
     const client = cluster.client();
     await client.set('before', '1');
-    const added = await cluster.addNode();
-    expect(added.id).toBe(4);
+    const addedNode = await cluster.addNode();
+    expect(addedNode.id).toBe(4);
     await awaitVoters(cluster, [1, 2, 3, 4]);
     expect(cluster.view()).toMatchObject({ quorum: 3, isJoint: false });
-    expect(await sendLine(added.client, { Get: { key: 'before' } })).toEqual({ status: 'ok', data: '1' });
-    const own = cluster.client({ node: 4 });
-    expect(await own.getText('before')).toBe('1');
+    expect(await sendLine(addedNode.client, { Get: { key: 'before' } })).toEqual({ status: 'ok', data: '1' });
+    const addedNodeClient = cluster.client({ node: 4 });
+    expect(await addedNodeClient.getText('before')).toBe('1');
     // The new node counts towards the quorum, so two of four nodes are not a majority.
     await cluster.node(1).crash();
     await client.set('with three', '1');
     await cluster.stop();
 
     // `nodes` may still be the initial size of the cluster.
-    const again = await startCluster({ dataDir, nodes: 3 });
-    expect(again.nodes.map((node) => node.id)).toEqual([1, 2, 3, 4]);
-    await awaitVoters(again, [1, 2, 3, 4]);
-    expect(await again.client().getText('with three')).toBe('1');
-    await again.stop();
+    const reopened = await startCluster({ dataDir, nodes: 3 });
+    expect(reopened.nodes.map((node) => node.id)).toEqual([1, 2, 3, 4]);
+    await awaitVoters(reopened, [1, 2, 3, 4]);
+    expect(await reopened.client().getText('with three')).toBe('1');
+    await reopened.stop();
     await expect(Cluster.start({ dataDir, nodes: 5 })).rejects.toThrow(
       `Cannot open "${dataDir}": it holds a cluster of 4 nodes, which began with 3, not 5`,
     );
@@ -53,7 +53,7 @@ describe('Cluster.addNode()', () => {
     const learner = await cluster.addNode({ learner: true });
     await until('the view shows the learner', () => listMemberRoles(cluster)[1]?.[1] === 'learner');
     expect(cluster.view().quorum).toBe(1);
-    await until('it holds everything', () => cluster.view().nodes[1]?.status?.keys === 1);
+    await until('the learner has the key', () => cluster.view().nodes[1]?.status?.keys === 1);
     await learner.crash();
     await client.set('a', '2');
     await learner.restart();
@@ -82,21 +82,23 @@ describe('Cluster.removeNode()', () => {
     const client = cluster.client();
     await client.set('a', '1');
     const leader = await cluster.leader();
-    const [dead = 0, ...rest] = cluster.nodes.filter((node) => node.id !== leader.id).map(({ id }) => id);
-    await cluster.node(dead).crash();
-    await cluster.removeNode(dead, { keepData: false });
-    expect(existsSync(join(dataDir, `node-${dead}`))).toBe(false);
+    const [deadId = 0, ...remainingIds] = cluster.nodes
+      .filter((node) => node.id !== leader.id)
+      .map(({ id }) => id);
+    await cluster.node(deadId).crash();
+    await cluster.removeNode(deadId, { keepData: false });
+    expect(existsSync(join(dataDir, `node-${deadId}`))).toBe(false);
     await cluster.removeNode(leader.id);
     expect(existsSync(join(dataDir, `node-${leader.id}`))).toBe(true);
-    expect(cluster.nodes.map((node) => node.id)).toEqual(rest);
+    expect(cluster.nodes.map((node) => node.id)).toEqual(remainingIds);
     expect(() => cluster.node(leader.id)).toThrow(`There is no node ${leader.id}`);
-    await awaitVoters(cluster, rest);
+    await awaitVoters(cluster, remainingIds);
     expect(await client.getText('a')).toBe('1');
     expect((await cluster.addNode()).id).toBe(6);
     await cluster.stop();
-    const again = await startCluster({ dataDir });
-    expect(again.nodes.map((node) => node.id)).toEqual([...rest, 6]);
-    expect(await again.client().getText('a')).toBe('1');
+    const reopened = await startCluster({ dataDir });
+    expect(reopened.nodes.map((node) => node.id)).toEqual([...remainingIds, 6]);
+    expect(await reopened.client().getText('a')).toBe('1');
   });
 
   test('refuses to remove the last voter', async () => {
@@ -109,64 +111,74 @@ describe('Cluster.removeNode()', () => {
   test('forgets a node that somebody else removed', LONG, async () => {
     const cluster = await startCluster({ nodes: 3, clientPorts: true });
     const leader = await cluster.leader();
-    const other = cluster.nodes.find((node) => node.id !== leader.id)?.id ?? 0;
+    const followerId = cluster.nodes.find((node) => node.id !== leader.id)?.id ?? 0;
     // A newly elected leader rejects the removal until it has heard from the remaining nodes.
-    await until('the leader removes it', async () => {
-      const reply = await sendLine(leader.client, { RemoveNode: { node_id: other } });
+    await until('the leader removes the follower', async () => {
+      const reply = await sendLine(leader.client, { RemoveNode: { node_id: followerId } });
       return JSON.stringify(reply).startsWith('{"status":"ok"');
     });
-    await until('the view shows it', () => cluster.view().nodes[other - 1]?.memberRole === 'none');
+    await until(
+      'the view shows the removal',
+      () => cluster.view().nodes[followerId - 1]?.memberRole === 'none',
+    );
     expect(cluster.view().quorum).toBe(2);
-    await cluster.removeNode(other);
+    await cluster.removeNode(followerId);
     expect(cluster.nodes).toHaveLength(2);
   });
 });
 
 describe('Cluster.replaceNode()', () => {
-  test('replaces a wiped node during a partition that does not list the new node', async () => {
+  test('replaces a wiped node, and link faults apply to the new node', async () => {
     const cluster = await startCluster({ nodes: 3 });
     const events = collectEvents(cluster);
     await cluster.client().set('a', '1');
     const leader = await cluster.leader();
-    const lost = cluster.nodes.find((node) => node.id !== leader.id);
-    // The others detect the wipe only if they have met the node, and so far a majority may have worked without it.
+    const wipedNode = cluster.nodes.find((node) => node.id !== leader.id);
+    // The other nodes detect the wipe only if they have connected to the node before, and so far a majority may have worked
+    // without it.
     await awaitConvergence(cluster);
-    await lost?.wipe();
-    await lost?.restart();
-    await until('it is refused', () =>
+    await wipedNode?.wipe();
+    await wipedNode?.restart();
+    await until('the wiped node is rejected', () =>
       events.some(
-        ({ node, text }) => node === lost?.id && /^is refused by n\d: n\d is on a new data/.test(text),
+        ({ node, text }) => node === wipedNode?.id && /^is refused by n\d: n\d is on a new data/.test(text),
       ),
     );
-    const added = await cluster.replaceNode(lost?.id ?? 0, { keepData: false });
-    expect(added.id).toBe(4);
-    const rest = [1, 2, 3, 4].filter((id) => id !== lost?.id);
-    await awaitVoters(cluster, rest);
+    const addedNode = await cluster.replaceNode(wipedNode?.id ?? 0, { keepData: false });
+    expect(addedNode.id).toBe(4);
+    const remainingIds = [1, 2, 3, 4].filter((id) => id !== wipedNode?.id);
+    await awaitVoters(cluster, remainingIds);
     // Link faults apply to the new node as they do to the old ones.
     cluster.isolate(4);
     await cluster.client().set('a', '2');
     cluster.rejoin(4);
-    await until('it follows', () =>
+    await until('every node has applied its committed entries', () =>
       cluster.view().nodes.every(({ status }) => status?.raft.applied === status?.raft.commit),
     );
   });
 });
 
 describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
-  const healthy = sharedCluster();
+  const getCluster = sharedCluster();
 
   test('transfer leadership and save a snapshot', async () => {
-    const cluster = await healthy();
-    const before = await cluster.leader();
-    const to = cluster.nodes.find((node) => node.id !== before.id);
-    expect(await cluster.transferLeader(to?.id)).toBe(to);
-    await until('it leads', () => cluster.view().leader === to?.id);
-    expect((await cluster.transferLeader()).id).not.toBe(to?.id);
+    const cluster = await getCluster();
+    const oldLeader = await cluster.leader();
+    const target = cluster.nodes.find((node) => node.id !== oldLeader.id);
+    expect(await cluster.transferLeader(target?.id)).toBe(target);
+    await until('the target leads', () => cluster.view().leader === target?.id);
+    expect((await cluster.transferLeader()).id).not.toBe(target?.id);
     const { index } = await cluster.client().write('a', '1');
-    await until('node 1 has it', () => (cluster.view().nodes[0]?.status?.raft.applied ?? 0) >= index);
-    const held = await cluster.node(1).compact();
-    expect(held).toBeGreaterThanOrEqual(index);
-    await until('the log is gone', () => cluster.view().nodes[0]?.status?.raft.first === held + 1);
+    await until(
+      'node 1 has applied the write',
+      () => (cluster.view().nodes[0]?.status?.raft.applied ?? 0) >= index,
+    );
+    const snapshotIndex = await cluster.node(1).compact();
+    expect(snapshotIndex).toBeGreaterThanOrEqual(index);
+    await until(
+      'the log is compacted',
+      () => cluster.view().nodes[0]?.status?.raft.first === snapshotIndex + 1,
+    );
     const record: unknown = JSON.parse(readFileSync(join(cluster.dataDir, 'cluster.json'), 'utf8'));
     expect(record).toMatchObject({ format: 2, nodes: 3, nextId: 4, removed: [], engine: 'memory' });
   });

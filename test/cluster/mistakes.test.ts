@@ -31,7 +31,7 @@ const CLIENTS: readonly [string, () => ClusterClient | Promise<ClusterClient>][]
 ];
 
 describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_name, open) => {
-  const FORGOTTEN: Readonly<Record<string, (tx: Transaction) => unknown>> = {
+  const MISSING_AWAITS: Readonly<Record<string, (tx: Transaction) => unknown>> = {
     'a read is pending': (tx) => {
       const stock = tx.getText('stock');
       tx.set('stock', String(Number(stock) - 1));
@@ -42,19 +42,19 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
       await tx.get('price');
       tx.set('stock', String(Number(stock) - 1));
     },
-    'a scan was forgotten': async (tx) => {
-      const rows = tx.scan('{a}');
+    'a scan is not awaited': async (tx) => {
+      const scan = tx.scan('{a}');
       await tx.scan('{a}');
-      tx.set('stock', String(Reflect.get(rows, 'length')));
+      tx.set('stock', String(Reflect.get(scan, 'length')));
     },
-    'a function of its own is at work': async (tx) => {
+    'an async helper is still running': async (tx) => {
       const sell = async (): Promise<void> => tx.set('stock', String(Number(await tx.getText('stock')) - 1));
       void sell().catch(() => undefined);
       tx.set('sold', 'yes');
     },
   };
 
-  test.each(Object.entries(FORGOTTEN))('writes nothing if %s', async (_what, run) => {
+  test.each(Object.entries(MISSING_AWAITS))('writes nothing if %s', async (_description, run) => {
     await using client = await open();
     await client.set('stock', '10');
     await expect(client.transaction(run)).rejects.toMatchObject({
@@ -77,7 +77,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     await expect(failed).rejects.toThrow('sold out');
   });
 
-  const PAST_IT: Readonly<Record<string, (client: ClusterClient) => Promise<unknown>>> = {
+  const DIRECT_WRITES: Readonly<Record<string, (client: ClusterClient) => Promise<unknown>>> = {
     'set()': (client) => client.set('n', '1'),
     'delete()': (client) => client.delete('n'),
     'cas()': (client) => client.cas('n', '0', '1'),
@@ -87,13 +87,13 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     'set() within a lock': (client) => client.lock('lock', (_signal, _token, store) => store.set('n', '1')),
   };
 
-  test.each(Object.entries(PAST_IT))(
+  test.each(Object.entries(DIRECT_WRITES))(
     'fails when its own client changes what it reads: %s',
     async (_call, change) => {
       await using client = await open();
-      let rounds = 0;
+      let attempts = 0;
       const run = async (tx: Transaction): Promise<void> => {
-        rounds += 1;
+        attempts += 1;
         await client.set('n', '0').catch(() => undefined);
         await tx.getText('n');
         await change(client);
@@ -103,7 +103,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
         code: 'bad_request',
         message: expect.stringContaining('"n"'),
       });
-      expect(rounds).toBeLessThan(4);
+      expect(attempts).toBeLessThan(4);
     },
   );
 
@@ -123,17 +123,17 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
   test('may use its client to change other keys, and keys that it has not read yet', async () => {
     await using client = await open();
     await client.set('n', '0');
-    let rounds = 0;
+    let attempts = 0;
     await client.transaction(async (tx) => {
-      rounds += 1;
+      attempts += 1;
       await client.increment('rounds');
       const n = Number(await tx.getText('n'));
       // Another client causes one conflict.
-      if (rounds === 1) await (await open()).set('n', '5');
+      if (attempts === 1) await (await open()).set('n', '5');
       await client.set(`seen/${n}`, 'yes');
       tx.set('n', String(n + 1));
     });
-    expect([await client.getText('n'), rounds]).toEqual(['6', 2]);
+    expect([await client.getText('n'), attempts]).toEqual(['6', 2]);
   });
 });
 
@@ -143,12 +143,15 @@ describe.each(CLIENTS)('A watch over %s', (_name, open) => {
     async (options) => {
       const client = await open();
       await client.get('a');
-      const begun = client.watch('{a}', options)[Symbol.asyncIterator]();
-      const ended = begun.next();
+      const openWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
+      const next = openWatch.next();
       await client.close();
-      expect((await ended).done, 'The program closes it while it watches').toBe(true);
-      const late = client.watch('{a}', options)[Symbol.asyncIterator]();
-      await expect(late.next()).rejects.toMatchObject({ code: 'closed', message: 'The client was closed' });
+      expect((await next).done, 'Closing the client ends an open watch').toBe(true);
+      const lateWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
+      await expect(lateWatch.next()).rejects.toMatchObject({
+        code: 'closed',
+        message: 'The client was closed',
+      });
     },
   );
 });
@@ -156,7 +159,7 @@ describe.each(CLIENTS)('A watch over %s', (_name, open) => {
 /** A method name and invalid arguments that untyped JavaScript may pass. */
 type Call = readonly [string, ...unknown[]];
 
-const OF_CLIENTS: readonly Call[] = [
+const INVALID_CLIENT_CALLS: readonly Call[] = [
   ['set', 'a', 'b', { ttl: 5 }],
   ['set', 'a', 'b', { ttlMs: 0 }],
   ['set', 5, 'b'],
@@ -182,7 +185,7 @@ const OF_CLIENTS: readonly Call[] = [
   ['lock', 'a', 5],
   ['lock', 'a', () => undefined, { ttlMs: 5 }],
 ];
-const OF_TRANSACTIONS = OF_CLIENTS.filter(([method]) =>
+const INVALID_TRANSACTION_CALLS = INVALID_CLIENT_CALLS.filter(([method]) =>
   ['set', 'get', 'getText', 'delete', 'scan'].includes(method),
 );
 
@@ -192,9 +195,9 @@ function addTitles(calls: readonly Call[]): readonly [string, Call][] {
 
 async function callWrongly(
   target: object,
-  [method, ...given]: readonly [string, ...unknown[]],
+  [method, ...args]: readonly [string, ...unknown[]],
 ): Promise<void> {
-  const result: unknown = Reflect.apply(Reflect.get(target, method), target, given);
+  const result: unknown = Reflect.apply(Reflect.get(target, method), target, args);
   await (method === 'watch' ? Reflect.get(Object(result), 'next').call(result) : result);
 }
 
@@ -210,14 +213,14 @@ describe.each(CLIENTS)(
   'An invalid argument’s error names the calling line, over %s',
   makeLongWhere(/etcd|shard/),
   (_name, open) => {
-    test.each(addTitles(OF_CLIENTS))('%s', async (_title, call) => {
+    test.each(addTitles(INVALID_CLIENT_CALLS))('%s', async (_title, call) => {
       await using client = await open();
       await expectCallerInStack(client, call);
       if (call[0] !== 'lock')
         await client.lock('lock', (_signal, _token, store) => expectCallerInStack(store, call));
     });
 
-    test.each(addTitles(OF_TRANSACTIONS))('in a transaction: %s', async (_title, call) => {
+    test.each(addTitles(INVALID_TRANSACTION_CALLS))('in a transaction: %s', async (_title, call) => {
       await using client = await open();
       await client.transaction((tx) => expectCallerInStack(tx, call));
     });

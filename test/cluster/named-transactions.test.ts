@@ -3,27 +3,27 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { sendLine, sharedCluster } from './support.ts';
 
-const cluster = sharedCluster({ nodes: 1, clientPorts: true });
+const getCluster = sharedCluster({ nodes: 1, clientPorts: true });
 let address: string;
 
 beforeEach(async () => {
-  address = at((await cluster()).nodes, 0).client;
+  address = at((await getCluster()).nodes, 0).client;
 });
 
-async function ask(request: unknown): Promise<Readonly<Record<string, unknown>>> {
+async function send(request: unknown): Promise<Readonly<Record<string, unknown>>> {
   return Object(await sendLine(address, request));
 }
 
-const begin = (id: string, ...ops: readonly object[]): unknown => ({ BeginTx: { tx_id: id, ops } });
-const decide = (id: string, decision: object): unknown => ({ DecideTx: { tx_id: id, decision } });
+const beginTx = (id: string, ...ops: readonly object[]): unknown => ({ BeginTx: { tx_id: id, ops } });
+const decideTx = (id: string, decision: object): unknown => ({ DecideTx: { tx_id: id, decision } });
 const put = (key: string, value: string): object => ({ Put: { key, value } });
 
 describe('a named transaction', () => {
   test('commits once, in one log entry, and the last write of a key wins', async () => {
-    const before = await ask({ Set: { key: 'b', value: '1' } });
+    const earlierWrite = await send({ Set: { key: 'b', value: '1' } });
     const ops = [put('a', '0'), put('a', '1'), put('b', '2'), { Delete: { key: 'b' } }];
-    const committed = await ask(begin('t1', ...ops));
-    const revision = Number(before['revision']) + 1;
+    const committed = await send(beginTx('t1', ...ops));
+    const revision = Number(earlierWrite['revision']) + 1;
     const response = {
       status: 'ok',
       tx_id: 't1',
@@ -32,43 +32,43 @@ describe('a named transaction', () => {
       decide_index: revision,
     };
     expect(committed).toEqual(response);
-    expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
-    expect(await ask({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
-    const after = await ask({ Set: { key: 'a', value: 'later' } });
+    expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
+    expect(await send({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
+    const laterWrite = await send({ Set: { key: 'a', value: 'later' } });
     // The transaction's record expires by itself, so entries for the lease clock may have been appended meanwhile.
-    expect(Number(after['index'])).toBeLessThanOrEqual(Number(before['index']) + 3);
-    expect(await ask(begin('t1', put('a', '9')))).toEqual(response);
-    expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });
-    expect(await ask({ Scan: { prefix: '\0tx\0' } })).toMatchObject({
+    expect(Number(laterWrite['index'])).toBeLessThanOrEqual(Number(earlierWrite['index']) + 3);
+    expect(await send(beginTx('t1', put('a', '9')))).toEqual(response);
+    expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });
+    expect(await send({ Scan: { prefix: '\0tx\0' } })).toMatchObject({
       data: [{ key: '\0tx\0t1', value: 'committed' }],
     });
   });
 
   test('can be aborted before it commits, and not after', async () => {
-    expect(await ask({ AbortTx: { tx_id: 't9' } })).toMatchObject({
+    expect(await send({ AbortTx: { tx_id: 't9' } })).toMatchObject({
       status: 'error',
       code: 'tx_not_found',
       tx_id: 't9',
     });
-    expect(await ask(decide('t9', { Commit: null }))).toMatchObject({
+    expect(await send(decideTx('t9', { Commit: null }))).toMatchObject({
       status: 'error',
       code: 'tx_not_found',
     });
-    const aborted = await ask(decide('t9', { Abort: null }));
+    const aborted = await send(decideTx('t9', { Abort: null }));
     expect(aborted).toEqual({ status: 'ok', index: expect.any(Number) });
-    expect(await ask(decide('t9', { Abort: null }))).toEqual(aborted);
+    expect(await send(decideTx('t9', { Abort: null }))).toEqual(aborted);
     const abortResponse = { status: 'ok', tx_id: 't9', decision: 'abort', decide_index: aborted['index'] };
-    expect(await ask({ AbortTx: { tx_id: 't9' } })).toEqual(abortResponse);
-    expect(await ask(begin('t9', put('a', '1')))).toEqual({
+    expect(await send({ AbortTx: { tx_id: 't9' } })).toEqual(abortResponse);
+    expect(await send(beginTx('t9', put('a', '1')))).toEqual({
       status: 'aborted',
       tx_id: 't9',
       reason: expect.any(String),
     });
-    expect(await ask({ Get: { key: 'a' } })).toEqual({ status: 'not_found' });
-    await ask(begin('t1', put('a', '1')));
-    expect(await ask(decide('t1', { Commit: null }))).toMatchObject({ status: 'ok' });
-    for (const lateRequest of [decide('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }])
-      expect(await ask(lateRequest)).toMatchObject({
+    expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'not_found' });
+    await send(beginTx('t1', put('a', '1')));
+    expect(await send(decideTx('t1', { Commit: null }))).toMatchObject({ status: 'ok' });
+    for (const lateRequest of [decideTx('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }])
+      expect(await send(lateRequest)).toMatchObject({
         status: 'error',
         message: 'The transaction is committed',
       });

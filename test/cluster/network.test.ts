@@ -19,9 +19,9 @@ import {
   until,
 } from './support.ts';
 
-const healthy = sharedCluster();
+const getCluster = sharedCluster();
 
-function twoFollowers(cluster: Cluster): readonly [number, number] {
+function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
   const [a, b] = listFollowers(cluster).map((node) => node.id);
   if (a === undefined || b === undefined) throw new Error('Two followers were expected');
   return [a, b];
@@ -29,35 +29,35 @@ function twoFollowers(cluster: Cluster): readonly [number, number] {
 
 describe('ClusterNode.freeze()', () => {
   test('of the leader causes an election, and the old leader steps down when it thaws', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', lanes: 2 });
     await writers.nextAcknowledgement();
-    const old = await cluster.leader();
+    const oldLeader = await cluster.leader();
     const { term } = cluster.view();
-    old.freeze();
-    expect(old.state).toBe('frozen');
-    await until('another node leads', () => ![0, old.id].includes(cluster.view().leader));
+    oldLeader.freeze();
+    expect(oldLeader.state).toBe('frozen');
+    await until('another node leads', () => ![0, oldLeader.id].includes(cluster.view().leader));
     await writers.nextAcknowledgement();
     expect(cluster.view().term).toBeGreaterThan(term);
     // The old leader gets a read before it knows that it is deposed, and must not serve it from its stale state.
-    const stale = cluster.client({ node: old.id });
-    const reading = checkLedger(stale, ledger);
-    old.thaw();
+    const oldLeaderClient = cluster.client({ node: oldLeader.id });
+    const reading = checkLedger(oldLeaderClient, ledger);
+    oldLeader.thaw();
     expect(await reading).toEqual([]);
-    await until('the old leader follows', () => getStatus(cluster, old.id)?.raft.role === 'follower');
-    expect(await checkLedger(stale, ledger)).toEqual([]);
+    await until('the old leader follows', () => getStatus(cluster, oldLeader.id)?.raft.role === 'follower');
+    expect(await checkLedger(oldLeaderClient, ledger)).toEqual([]);
     await writers.stop();
     expect(writers.violations).toEqual([]);
     expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
   });
 
   test('of a follower causes no election', LONG, async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
     const before = cluster.view();
-    const [id] = twoFollowers(cluster);
+    const [id] = getTwoFollowerIds(cluster);
     const follower = cluster.node(id);
     follower.freeze();
     await sleep(600);
@@ -72,19 +72,19 @@ describe('ClusterNode.freeze()', () => {
 
 describe('Cluster.partition()', () => {
   test('lets the majority continue and the minority serve no read, and both converge after heal()', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', 'before');
-    const { leader: old } = cluster.view();
-    cluster.partition([[old]]);
-    const alone = cluster.client({ node: old, timeoutMs: 1500 });
-    const reading = catchErrorCode(alone.get('a'));
-    const writing = catchErrorCode(alone.set('a', 'of the minority'));
-    await until('the majority elects', () => ![0, old].includes(cluster.view().leader));
+    const { leader: oldLeaderId } = cluster.view();
+    cluster.partition([[oldLeaderId]]);
+    const minorityClient = cluster.client({ node: oldLeaderId, timeoutMs: 1500 });
+    const reading = catchErrorCode(minorityClient.get('a'));
+    const writing = catchErrorCode(minorityClient.set('a', 'of the minority'));
+    await until('the majority elects a leader', () => ![0, oldLeaderId].includes(cluster.view().leader));
     await client.set('a', 'after');
     expect(await reading).toBe('unavailable');
     expect(['unavailable', 'unknown']).toContain(await writing);
-    await until('the old leader steps down', () => getStatus(cluster, old)?.raft.role !== 'leader');
+    await until('the old leader steps down', () => getStatus(cluster, oldLeaderId)?.raft.role !== 'leader');
     expect(cluster.view().nodes.map((node) => node.group)).toContain('B');
     cluster.heal();
     await awaitConvergence(cluster);
@@ -97,7 +97,7 @@ describe('Cluster.partition()', () => {
   });
 
   test('without a majority blocks all requests, and everything works after heal()', LONG, async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
     cluster.partition([[1], [2], [3]]);
@@ -115,7 +115,7 @@ describe('Cluster.partition()', () => {
   });
 
   test('rejects malformed groups', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     expect(() => cluster.partition([[1, 2], [2]])).toThrow('Node 2 is in two groups');
     expect(() => cluster.partition([[4]])).toThrow('There is no node 4');
   });
@@ -123,11 +123,11 @@ describe('Cluster.partition()', () => {
 
 describe('Cluster.link()', () => {
   test('blocked from the leader to a follower keeps the term, and the follower catches up after heal()', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     const before = cluster.view();
-    const [deaf] = twoFollowers(cluster);
-    cluster.link(before.leader, deaf, { blocked: true });
+    const [followerId] = getTwoFollowerIds(cluster);
+    cluster.link(before.leader, followerId, { blocked: true });
     await sleep(900);
     for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
     expect(cluster.view().term).toBe(before.term);
@@ -138,11 +138,11 @@ describe('Cluster.link()', () => {
   });
 
   test('blocked from a follower to the leader keeps the term, and writes continue', LONG, async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     const before = cluster.view();
-    const [mute] = twoFollowers(cluster);
-    cluster.link(mute, before.leader, { blocked: true });
+    const [followerId] = getTwoFollowerIds(cluster);
+    cluster.link(followerId, before.leader, { blocked: true });
     await sleep(900);
     for (let i = 0; i < 20; i++) await client.set(`a/${i}`, '1');
     expect(cluster.view().term).toBe(before.term);
@@ -152,7 +152,7 @@ describe('Cluster.link()', () => {
   });
 
   test('with 30 % loss everywhere lets writes continue, and keeps the term from growing rapidly', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const { term } = cluster.view();
     for (const from of [1, 2, 3])
       for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { loss: 0.3 });
@@ -174,9 +174,9 @@ describe('Cluster.link()', () => {
     'with 20 % loss between a follower and the leader still completes forwarded requests in time',
     LONG,
     async () => {
-      const cluster = await healthy();
+      const cluster = await getCluster();
       const { leader } = cluster.view();
-      const [id] = twoFollowers(cluster);
+      const [id] = getTwoFollowerIds(cluster);
       const client = cluster.client({ node: id, timeoutMs: 9000 });
       await client.set('a', '0');
       cluster.link(id, leader, { loss: 0.2 });
@@ -193,31 +193,31 @@ describe('Cluster.link()', () => {
   // test/node/node.test.ts shows in virtual time that such a delay causes no election. Here a loaded machine may stall a thread
   // for longer than an election timeout, and then an election is correct.
   test('with 20 ms delay everywhere lets writes continue, each taking at least one round trip', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
     const { term } = cluster.view();
     for (const from of [1, 2, 3])
       for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 20 });
     const ledger = new Ledger();
-    const beganMs = performance.now();
+    const startMs = performance.now();
     await client.set('a', '2');
-    const tookMs = performance.now() - beganMs;
+    const elapsedMs = performance.now() - startMs;
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'slow', lanes: 16 });
-    await until('a hundred writes', () => ledger.totals.acknowledged > 100);
+    await until('a hundred writes are acknowledged', () => ledger.totals.acknowledged > 100);
     await writers.stop();
     process.stdout.write(
-      `20 ms delay: a write took ${tookMs.toFixed(1)} ms, ${cluster.view().term - term} elections\n`,
+      `20 ms delay: a write took ${elapsedMs.toFixed(1)} ms, ${cluster.view().term - term} elections\n`,
     );
     // A write takes a round trip to a follower. The bound allows for timers that count whole milliseconds.
-    expect(tookMs).toBeGreaterThanOrEqual(38);
+    expect(elapsedMs).toBeGreaterThanOrEqual(38);
     expect(writers.violations).toEqual([]);
     cluster.heal();
     expect(await checkLedger(client, ledger)).toEqual([]);
   });
 
   test('rejects faults that are out of range', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     expect(() => cluster.link(1, 2, { loss: 1.5 })).toThrow('loss is 1.5, expected a number from 0 to 1');
     expect(() => cluster.link(1, 2, { delayMs: -1 })).toThrow(
       'delayMs is -1, expected a number from 0 to 60000',
@@ -238,15 +238,15 @@ describe('Cluster.isolate()', () => {
     const client = cluster.client();
     const before = cluster.view();
     const events = collectEvents(cluster);
-    const [id] = twoFollowers(cluster);
+    const [id] = getTwoFollowerIds(cluster);
     cluster.isolate(id);
     expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(true);
-    await until('it asks for votes', () =>
+    await until('the follower asks for pre-votes', () =>
       events.some(({ node, kind, text }) => node === id && kind === 'role' && text.includes('⇒ pre-vote')),
     );
     // The repeated attempts are reported as one event with a count.
     const text = `n${id} cannot elect a leader: 1 vote, 2 needed`;
-    await until('it has asked three times', () =>
+    await until('the follower has asked three times', () =>
       events.some((event) => event.text === text && event.times === 3),
     );
     await client.set('a', '1');
@@ -259,18 +259,18 @@ describe('Cluster.isolate()', () => {
   });
 
   test('of the leader makes it step down, and follow the new leader after rejoin()', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
-    const { leader: old } = cluster.view();
-    cluster.isolate(old);
-    await until('another node leads', () => ![0, old].includes(cluster.view().leader));
-    await until('the old leader steps down', () => getStatus(cluster, old)?.raft.role !== 'leader');
+    const { leader: oldLeaderId } = cluster.view();
+    cluster.isolate(oldLeaderId);
+    await until('another node leads', () => ![0, oldLeaderId].includes(cluster.view().leader));
+    await until('the old leader steps down', () => getStatus(cluster, oldLeaderId)?.raft.role !== 'leader');
     await client.set('a', '2');
-    cluster.rejoin(old);
+    cluster.rejoin(oldLeaderId);
     await awaitConvergence(cluster);
-    expect(cluster.view().leader).not.toBe(old);
-    expect(await cluster.client({ node: old }).getText('a')).toBe('2');
+    expect(cluster.view().leader).not.toBe(oldLeaderId);
+    expect(await cluster.client({ node: oldLeaderId }).getText('a')).toBe('2');
   });
 });
 
@@ -285,7 +285,7 @@ describe('Cluster.onEvent()', () => {
     // A busy machine may need several elections.
     const electionText = `⇒ leader in term ${cluster.view().term}`;
     await cluster.node(leader).restart();
-    await until('the election is told', () => events.some(({ text }) => text.includes(electionText)));
+    await until('the election is reported', () => events.some(({ text }) => text.includes(electionText)));
     expect(events.map(({ atMs }) => atMs)).toEqual(events.map(({ atMs }) => atMs).toSorted((a, b) => a - b));
     expect(events.filter(({ kind }) => kind === 'recover').length).toBeGreaterThanOrEqual(3);
   });

@@ -59,7 +59,7 @@ test.each([
   await expect(connecting).rejects.toMatchObject({ code: 'bad_request', message });
 });
 
-test('options are read only once, even from a class instance', () => {
+test('options are read only once, and may be inherited', () => {
   let reads = 0;
   const options = {
     get nodes() {
@@ -81,11 +81,13 @@ test('the other methods validate their options too', () => {
   expect(() => checkOptions('addNode()', JSON.parse('{"learner":1}'), ADD_VALIDATORS)).toThrow(
     'addNode(): learner is 1, expected true or false',
   );
-  const parsed: object = { node: 1n };
-  expect(() => checkOptions('client()', parsed, CLIENT_VALIDATORS)).toThrow(
+  const withBigint: object = { node: 1n };
+  expect(() => checkOptions('client()', withBigint, CLIENT_VALIDATORS)).toThrow(
     'node is 1n, expected a whole number',
   );
-  const program: object = { node: () => 1 };
-  expect(() => checkOptions('client()', program, CLIENT_VALIDATORS)).toThrow('node is a function, expected');
+  const withFunction: object = { node: () => 1 };
+  expect(() => checkOptions('client()', withFunction, CLIENT_VALIDATORS)).toThrow(
+    'node is a function, expected',
+  );
   expect(() => checkOptions('link()', { loss: 0.2, delayMs: 5 }, LINK_VALIDATORS)).not.toThrow();
 });

@@ -13,49 +13,49 @@ async function reserve(...request: Parameters<typeof ClientPorts.reserve>): Prom
 
 test('ClientPorts.reserve() gives each of many clusters a block of its own', async () => {
   const basePort = await findFreePorts(12);
-  const all = await Promise.all([1, 2, 3, 4].map(() => reserve({ basePort }, 3)));
-  const blocks = all.map((ports) => [1, 2, 3].map((id) => (ports.get(id)?.port ?? 0) - basePort));
+  const reservations = await Promise.all([1, 2, 3, 4].map(() => reserve({ basePort }, 3)));
+  const blocks = reservations.map((ports) => [1, 2, 3].map((id) => (ports.get(id)?.port ?? 0) - basePort));
   expect(blocks.toSorted(([a = 0], [b = 0]) => a - b)).toEqual([
     [0, 1, 2],
     [3, 4, 5],
     [6, 7, 8],
     [9, 10, 11],
   ]);
-  expect(all.filter(({ notice }) => notice === '')).toHaveLength(1);
+  expect(reservations.filter(({ notice }) => notice === '')).toHaveLength(1);
 });
 
 test('ClientPorts.reserve() without a base port reserves distinct free ports', async () => {
-  const all = await Promise.all([1, 2, 3].map(() => reserve(true, 3)));
-  const ports = all.flatMap((each) => [1, 2, 3].map((id) => each.get(id)?.port));
+  const reservations = await Promise.all([1, 2, 3].map(() => reserve(true, 3)));
+  const ports = reservations.flatMap((each) => [1, 2, 3].map((id) => each.get(id)?.port));
   expect(new Set(ports).size).toBe(9);
 });
 
 test('a port stays reserved until its server opens', async () => {
   const ports = await reserve({ connectionsPerAddress: 200 }, 1);
   expect(ports.get(1)).toMatchObject({ connectionsPerAddress: 200 });
-  const place = ports.get(1) ?? { host: '', port: 0 };
-  await expect(ClientPorts.reserve({ basePort: place.port, strict: true }, 1)).rejects.toThrow(/is taken/);
+  const address = ports.get(1) ?? { host: '', port: 0 };
+  await expect(ClientPorts.reserve({ basePort: address.port, strict: true }, 1)).rejects.toThrow(/is taken/);
   ports.release(1);
-  const refused = new Promise((resolve) => connect(place).on('error', resolve));
-  expect(await refused).toMatchObject({ code: 'ECONNREFUSED' });
+  const connectError = new Promise((resolve) => connect(address).on('error', resolve));
+  expect(await connectError).toMatchObject({ code: 'ECONNREFUSED' });
 });
 
 test('ClientPorts.add() gives a later node the port of its id, or any if that is taken', async () => {
   const basePort = await findFreePorts(3);
   const ports = await reserve({ basePort }, 1);
-  const other = await reserve({ basePort: basePort + 2 }, 1);
+  const otherPorts = await reserve({ basePort: basePort + 2 }, 1);
   expect(await ports.add(2)).toBeUndefined();
   expect(ports.get(2)?.port).toBe(basePort + 1);
   expect(await ports.add(3)).toMatch(/the port is taken; its clients connect to another port/);
-  expect(ports.get(3)?.port).not.toBe(other.get(1)?.port);
+  expect(ports.get(3)?.port).not.toBe(otherPorts.get(1)?.port);
 });
 
 test.each(['127.0.0.1', '0.0.0.0', 'localhost'])(
   'a reserved port on %s accepts no connection before its server does, and a port in use cannot be reserved',
   async (host) => {
-    const any = await reserve({ host }, 1);
-    const port = any.get(1)?.port ?? 0;
-    any.close();
+    const probe = await reserve({ host }, 1);
+    const port = probe.get(1)?.port ?? 0;
+    probe.close();
     const ports = await reserve({ host, basePort: port, strict: true }, 1);
     await expect(once(connect(port, host), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
     await expect(reserve({ host, basePort: port, strict: true }, 1)).rejects.toThrow(/is taken/);

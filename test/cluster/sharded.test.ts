@@ -8,14 +8,14 @@ import { OxideError } from '../../src/lib/errors.ts';
 import { LONG, makeLongWhere } from '../support/long.ts';
 import { sharedCluster, createStoreClient } from './support.ts';
 
-const CLUSTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
+const CLUSTER_GETTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
 
-/** Returns two empty clusters, a client of each, and a sharded client of both. */
+/** Empties two clusters, and returns a sharded client of both and a direct client of each. */
 async function openShards(): Promise<{
   readonly store: ClusterClient;
   readonly clients: readonly StoreClient[];
 }> {
-  const clusters = await Promise.all(CLUSTERS.map((cluster) => cluster()));
+  const clusters = await Promise.all(CLUSTER_GETTERS.map((getCluster) => getCluster()));
   const clients = clusters.map(createStoreClient);
   const store = sharded(clusters.map((cluster) => cluster.client()));
   onTestFinished(async () => {
@@ -38,9 +38,9 @@ describe('sharded()', () => {
   test('puts each key on one shard, and reads, changes and deletes it there', async () => {
     const { store, clients } = await openShards();
     for (const key of KEYS) expect(await store.set(key, key)).toBeGreaterThan(1);
-    const found = (await listKeys(clients)).map((keys) => keys.filter((key) => !key.startsWith('\0')));
-    expect(found.map((keys) => keys.length > 0)).toEqual([true, true]);
-    expect(found.flat().toSorted()).toEqual(KEYS.toSorted());
+    const keysByShard = (await listKeys(clients)).map((keys) => keys.filter((key) => !key.startsWith('\0')));
+    expect(keysByShard.map((keys) => keys.length > 0)).toEqual([true, true]);
+    expect(keysByShard.flat().toSorted()).toEqual(KEYS.toSorted());
     expect(await store.getText('key/3')).toBe('key/3');
     expect(await store.get('nothing')).toBeUndefined();
     expect(await store.cas('key/3', 'other', 'new')).toBe(false);
@@ -58,14 +58,14 @@ describe('sharded()', () => {
   test('scans all shards in byte order, page by page, and hides the keys of the commit protocol', async () => {
     const { store } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'v')));
-    const all = KEYS.toSorted();
-    expect((await store.scan('')).map(({ key }) => String(key))).toEqual(all);
+    const sortedKeys = KEYS.toSorted();
+    expect((await store.scan('')).map(({ key }) => String(key))).toEqual(sortedKeys);
     expect((await store.scan('key/1', { limit: 2 })).map(({ key }) => String(key))).toEqual([
       'key/1',
       'key/10',
     ]);
-    const next = await store.scan('', { after: all[3] ?? '', limit: 3 });
-    expect(next.map(({ key }) => String(key))).toEqual(all.slice(4, 7));
+    const nextPage = await store.scan('', { after: sortedKeys[3] ?? '', limit: 3 });
+    expect(nextPage.map(({ key }) => String(key))).toEqual(sortedKeys.slice(4, 7));
     expect(await store.clear('key/1')).toBe(3);
     expect(await store.clear('')).toBe(KEYS.length - 3);
     expect(await store.scan('')).toEqual([]);
@@ -74,19 +74,19 @@ describe('sharded()', () => {
   test('commits a transaction on both shards, or on none', async () => {
     const { store } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
-    const sum = (): Promise<number> =>
+    const readSum = (): Promise<number> =>
       store.transaction(async (tx) => {
-        let found = 0;
-        for (const key of KEYS) found += Number(await tx.getText(key));
-        return found;
+        let total = 0;
+        for (const key of KEYS) total += Number(await tx.getText(key));
+        return total;
       });
-    expect(await sum()).toBe(KEYS.length);
+    expect(await readSum()).toBe(KEYS.length);
     const failed = store.transaction((tx) => {
       KEYS.forEach((key) => tx.set(key, '2'));
       throw new Error('Not like this');
     });
     await expect(failed).rejects.toThrow('Not like this');
-    expect(await sum()).toBe(KEYS.length);
+    expect(await readSum()).toBe(KEYS.length);
     await store.transaction((tx) => KEYS.forEach((key) => tx.delete(key)));
     expect(await store.scan('')).toEqual([]);
   });
@@ -96,7 +96,7 @@ describe('sharded()', () => {
     const keys = KEYS.map((key) => `user/{ann}/${key}`);
     await store.transaction((tx) => keys.forEach((key) => tx.set(key, 'v')));
     expect(
-      (await listKeys(clients)).map((all) => all.filter((key) => key.includes('{ann}')).length),
+      (await listKeys(clients)).map((shardKeys) => shardKeys.filter((key) => key.includes('{ann}')).length),
     ).toContain(12);
     const count = await store.transaction(async (tx) => {
       const { length } = await tx.scan('user/{ann}/');
@@ -105,11 +105,11 @@ describe('sharded()', () => {
     });
     expect(count).toBe(12);
     await expect(store.transaction((tx) => tx.scan('user/'))).rejects.toMatchObject({ code: 'bad_request' });
-    const across = store.transaction(async (tx) => {
+    const crossShard = store.transaction(async (tx) => {
       await tx.scan('user/{ann}/');
       KEYS.forEach((key) => tx.set(key, 'v'));
     });
-    await expect(across).rejects.toMatchObject({ code: 'bad_request' });
+    await expect(crossShard).rejects.toMatchObject({ code: 'bad_request' });
   });
 
   test('starts the time to live of a new value when it is applied, and counters keep theirs', async () => {
@@ -117,23 +117,23 @@ describe('sharded()', () => {
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1', { ttlMs: 600_000 })));
     for (const key of KEYS) await store.increment(key);
     await store.close();
-    const rows = (await Promise.all(clients.map((client) => client.scan('key/')))).flat();
-    expect(rows.map(({ value }) => String(value))).toEqual(KEYS.map(() => '2'));
-    expect(rows.every(({ lease }) => lease !== undefined)).toBe(true);
-    const left = (await listKeys(clients)).flat().filter((key) => key.startsWith('\0'));
-    expect(left.map((key) => key.split('\0')[1])).toEqual(['shard', 'shard']);
+    const keyValues = (await Promise.all(clients.map((client) => client.scan('key/')))).flat();
+    expect(keyValues.map(({ value }) => String(value))).toEqual(KEYS.map(() => '2'));
+    expect(keyValues.every(({ lease }) => lease !== undefined)).toBe(true);
+    const internalKeys = (await listKeys(clients)).flat().filter((key) => key.startsWith('\0'));
+    expect(internalKeys.map((key) => key.split('\0')[1])).toEqual(['shard', 'shard']);
   });
 
   test('watches all shards, each change once', async () => {
     const { store } = await openShards();
-    const seen: string[] = [];
+    const received: string[] = [];
     const changes = store.watch('', { after: 0 });
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new')));
     for await (const { key, value } of changes) {
-      seen.push(`${String(key)}=${String(value)}`);
-      if (seen.length === KEYS.length) break;
+      received.push(`${String(key)}=${String(value)}`);
+      if (received.length === KEYS.length) break;
     }
-    expect(seen.toSorted()).toEqual(KEYS.map((key) => `${key}=new`).toSorted());
+    expect(received.toSorted()).toEqual(KEYS.map((key) => `${key}=new`).toSorted());
     await expect(store.watch('key/', { after: 7 })[Symbol.asyncIterator]().next()).rejects.toMatchObject({
       code: 'bad_request',
     });
@@ -150,13 +150,13 @@ describe('sharded()', () => {
   });
 
   test.each([
-    { does: 'sets', begins: 'before' },
-    { does: 'deletes', begins: 'before' },
-    { does: 'sets', begins: 'after' },
+    { action: 'sets', watchStart: 'before' },
+    { action: 'deletes', watchStart: 'before' },
+    { action: 'sets', watchStart: 'after' },
   ])(
-    'a watch sees all changes of a commit that $does keys, if it begins $begins the commit and the writer dies',
+    'a watch sees all changes of a commit that $action keys, if it begins $watchStart the commit and the writer dies',
     makeLongWhere(/deletes|after/),
-    async ({ does, begins }) => {
+    async ({ action, watchStart }) => {
       const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');
       let isDead = false;
@@ -170,42 +170,42 @@ describe('sharded()', () => {
           return result;
         };
       }
-      const early = begins === 'before' ? store.watch('key/') : undefined;
+      const earlyWatch = watchStart === 'before' ? store.watch('key/') : undefined;
       await store.scan('key/');
       await sharded(clients).transaction((tx) => {
         for (const key of KEYS)
-          if (does === 'sets') tx.set(key, 'new');
+          if (action === 'sets') tx.set(key, 'new');
           else tx.delete(key);
       });
       expect(isDead).toBe(true);
-      const changed: string[] = [];
-      for await (const { key, value } of early ?? store.watch('key/', { after: 0 })) {
-        if (String(value) !== 'old' && changed.push(String(key)) === KEYS.length) break;
+      const changedKeys: string[] = [];
+      for await (const { key, value } of earlyWatch ?? store.watch('key/', { after: 0 })) {
+        if (String(value) !== 'old' && changedKeys.push(String(key)) === KEYS.length) break;
       }
-      expect(changed.toSorted()).toEqual(KEYS.toSorted());
+      expect(changedKeys.toSorted()).toEqual(KEYS.toSorted());
     },
   );
 
   test('locks, and rejects writes through a lost lock on every shard', async () => {
     const { store, clients } = await openShards();
-    await store.lock('job', async (signal, token, held) => {
+    await store.lock('job', async (signal, token, lockedClient) => {
       expect(token).toBeGreaterThan(0);
-      for (const key of KEYS) await held.set(key, 'mine');
-      expect(await held.getText('key/1')).toBe('mine');
+      for (const key of KEYS) await lockedClient.set(key, 'mine');
+      expect(await lockedClient.getText('key/1')).toBe('mine');
       for (const client of clients) await client.delete('job');
       for (const key of KEYS)
-        await expect(held.set(key, 'late')).rejects.toMatchObject({ code: 'compare_failed' });
+        await expect(lockedClient.set(key, 'late')).rejects.toMatchObject({ code: 'compare_failed' });
       expect(signal.aborted).toBe(true);
-      expect(await held.getText('key/1')).toBe('mine');
+      expect(await lockedClient.getText('key/1')).toBe('mine');
     });
   });
 
   test('copies its arguments at the call, even if it has to retry', async () => {
     const { store } = await openShards();
     const buffers = Array.from({ length: 8 }, () => Buffer.from('k'));
-    const tried = buffers.map((key) => store.cas(key, undefined, key));
+    const attempts = buffers.map((key) => store.cas(key, undefined, key));
     for (const buffer of buffers) buffer.write('z');
-    expect((await Promise.all(tried)).filter((isSet) => isSet)).toHaveLength(1);
+    expect((await Promise.all(attempts)).filter((isSet) => isSet)).toHaveLength(1);
     expect((await store.scan('')).map(({ key, value }) => `${String(key)}=${String(value)}`)).toEqual([
       'k=k',
     ]);
@@ -259,8 +259,8 @@ describe('Expiring keys, written across shards by a client that dies after the c
     await sleep(committedMs + TTL_MS / 2 - performance.now());
     expect(await readAll(store)).toEqual(KEYS.map(() => 'new'));
     while ((await readAll(store)).some((value) => value !== undefined)) await sleep(20);
-    const livedMs = performance.now() - committedMs;
-    expect(livedMs).toBeGreaterThan(TTL_MS * 0.9);
-    expect(livedMs).toBeLessThan(TTL_MS * 1.45);
+    const lifetimeMs = performance.now() - committedMs;
+    expect(lifetimeMs).toBeGreaterThan(TTL_MS * 0.9);
+    expect(lifetimeMs).toBeLessThan(TTL_MS * 1.45);
   });
 });

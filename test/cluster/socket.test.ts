@@ -7,25 +7,25 @@ import { findFreePorts } from '../support/ports.ts';
 import { sleep } from './support.ts';
 
 const HOST = '127.0.0.1';
-/** No two processes claim the same node id in this test. */
-const refused = (): Envelope => HELLO;
+/** This is never called, because no two processes claim the same node id in this test. */
+const createRejection = (): Envelope => HELLO;
 
 test('SocketTransport dials a peer at once when the peer has dialled it', async () => {
   const basePort = await findFreePorts(2);
   const listen = async (
     self: number,
-    hear: { readonly onConnected: (peer: number) => void; readonly onReceive: () => void },
+    callbacks: { readonly onConnected: (peer: number) => void; readonly onReceive: () => void },
   ): Promise<SocketTransport> => {
     const peers = [{ id: 3 - self, address: { host: HOST, port: basePort + 2 - self } }];
     const options = {
       self,
       runId: self,
       isAccepted: () => true,
-      createDuplicateRejection: refused,
+      createDuplicateRejection: createRejection,
       host: HOST,
       port: basePort + self - 1,
       peers,
-      ...hear,
+      ...callbacks,
     };
     const transport = await SocketTransport.listen(options);
     onTestFinished(() => transport.close());
@@ -35,11 +35,11 @@ test('SocketTransport dials a peer at once when the peer has dialled it', async 
     onConnected: () => first.send(2, [HELLO]),
     onReceive: () => undefined,
   });
-  // By now it has been refused at 0, 50, 150, 350 and 750 ms, and would wait until 1550 ms.
+  // By now the first transport has dialled in vain at 0, 50, 150, 350 and 750 ms, and would not dial again until 1550 ms.
   await sleep(900);
   const startedMs = performance.now();
-  await new Promise<void>((heard) => {
-    listen(2, { onConnected: () => undefined, onReceive: heard }).catch(() => undefined);
+  await new Promise<void>((resolve) => {
+    listen(2, { onConnected: () => undefined, onReceive: resolve }).catch(() => undefined);
   });
   expect(performance.now() - startedMs).toBeLessThan(500);
 });

@@ -7,47 +7,48 @@ type Call = (client: ClusterClient) => Promise<unknown>;
 
 const { signal } = new AbortController();
 
-const loop = (open: (client: ClusterClient) => AsyncIterable<unknown>): Call =>
-  async function waitingLine(client) {
+/** These two helpers await a call in a named function, whose name the test looks for in the stack trace. */
+const createLoop = (open: (client: ClusterClient) => AsyncIterable<unknown>): Call =>
+  async function awaitingCaller(client) {
     for await (const item of open(client)) void item;
   };
-const call = (begin: (client: ClusterClient) => PromiseLike<unknown>): Call =>
-  async function waitingLine(client) {
+const createCall = (begin: (client: ClusterClient) => PromiseLike<unknown>): Call =>
+  async function awaitingCaller(client) {
     await begin(client);
   };
 
 const CALLS: Readonly<Record<string, Call>> = {
-  get: call((client) => client.get('a')),
-  set: call((client) => client.set('a', '1')),
-  cas: call((client) => client.cas('a', '1', '2')),
-  clear: call((client) => client.clear('a')),
-  increment: call((client) => client.increment('a')),
-  transaction: call((client) => client.transaction((tx) => tx.get('a'))),
-  'transaction that only writes': call((client) => client.transaction((tx) => tx.set('b', '1'))),
-  scan: call((client) => client.scan('a')),
-  'loop over scan': loop((client) => client.scan('a')),
-  watch: loop((client) => client.watch('a')),
-  'watch of the present keys': loop((client) => client.watch('a', { after: 0 })),
-  'watch with a signal': loop((client) => client.watch('a', { signal })),
-  'watch with a wrong option': loop((client) => client.watch('a', { after: -1 })),
+  get: createCall((client) => client.get('a')),
+  set: createCall((client) => client.set('a', '1')),
+  cas: createCall((client) => client.cas('a', '1', '2')),
+  clear: createCall((client) => client.clear('a')),
+  increment: createCall((client) => client.increment('a')),
+  transaction: createCall((client) => client.transaction((tx) => tx.get('a'))),
+  'transaction that only writes': createCall((client) => client.transaction((tx) => tx.set('b', '1'))),
+  scan: createCall((client) => client.scan('a')),
+  'loop over scan': createLoop((client) => client.scan('a')),
+  watch: createLoop((client) => client.watch('a')),
+  'watch of the present keys': createLoop((client) => client.watch('a', { after: 0 })),
+  'watch with a signal': createLoop((client) => client.watch('a', { signal })),
+  'watch with a wrong option': createLoop((client) => client.watch('a', { after: -1 })),
 };
 
 describe.each([
   ['one cluster', 1, true],
   ['shards', 2, true],
   ['shards that were never reached', 2, false],
-])('a client of %s', makeLongWhere(/shards/), (_, count, isOpened) => {
+])('a client of %s', makeLongWhere(/shards/), (_, clusterCount, hasReachedStore) => {
   let client: ClusterClient;
 
   beforeAll(async () => {
     const clusters = await Promise.all(
-      Array.from({ length: count }, () => Cluster.start({ nodes: 1, clientPorts: true })),
+      Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1, clientPorts: true })),
     );
     const endpoint = clusters.map((cluster) => cluster.node(1).client).join('+');
     const stop = (): Promise<unknown> => Promise.all(clusters.map((cluster) => cluster.stop()));
     // This client waits as long as the clusters need to start.
     await (await connect(endpoint)).close();
-    client = isOpened
+    client = hasReachedStore
       ? await connect(endpoint, { timeoutMs: 1000 })
       : sharded(await Promise.all(endpoint.split('+').map((each) => connect(each, { timeoutMs: 1000 }))));
     await stop();
@@ -62,6 +63,6 @@ describe.each([
         return { name, stack: error instanceof Error ? (error.stack ?? '') : 'no error' };
       }),
     );
-    expect(stacks.filter(({ stack }) => !stack.includes('waitingLine'))).toEqual([]);
+    expect(stacks.filter(({ stack }) => !stack.includes('awaitingCaller'))).toEqual([]);
   });
 });

@@ -13,7 +13,7 @@ test('the supervisor does not retain the result of a call while the thread lives
   await cluster.client().set('x', '1');
   const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };
   const pageRef = await cluster.readKeyspace(1, query).then((page) => new WeakRef(defined(page, 'a page')));
-  await until('the answer is collected', () => {
+  await until('the result is garbage-collected', () => {
     collectGarbage();
     return pageRef.deref() === undefined;
   });

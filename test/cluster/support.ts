@@ -30,12 +30,12 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
 export function createStoreClient(cluster: Cluster): StoreClient {
   const client = cluster.client();
   if (client instanceof StoreClient) return client;
-  throw new Error('The client of a cluster is no StoreClient');
+  throw new Error('The client of a cluster is not a StoreClient');
 }
 
 /**
- * Shares one cluster of three nodes among the tests of a file, which is much faster than one per test. Every test that asks for
- * the cluster finds all nodes running, connected, converged and empty.
+ * Shares one cluster among the tests of a file, which is much faster than one per test. The returned function resets the cluster,
+ * so every test finds all nodes running, connected, converged and empty.
  */
 export function sharedCluster(options: ClusterOptions = {}): () => Promise<Cluster> {
   let cluster: Cluster | undefined;
@@ -56,10 +56,10 @@ export function temporaryDirectory(): string {
 }
 
 /** Waits for a condition. Rejects with its description if it does not become true in time. */
-export async function until(what: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
-  const untilMs = performance.now() + DEADLINE_MS;
+export async function until(description: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
+  const deadlineMs = performance.now() + DEADLINE_MS;
   while (!(await isTrue())) {
-    if (performance.now() > untilMs) throw new Error(`Not within ${DEADLINE_MS} ms: ${what}`);
+    if (performance.now() > deadlineMs) throw new Error(`Not within ${DEADLINE_MS} ms: ${description}`);
     await sleep(POLL_MS);
   }
 }
@@ -78,11 +78,11 @@ export function collectEvents(cluster: Cluster): readonly ClusterEvent[] {
 
 /** Waits until every running node has applied as much as the leader has committed. */
 export async function awaitConvergence(cluster: Cluster): Promise<void> {
-  await until('all nodes have applied the same', () => {
-    const cores = cluster.view().nodes.map((node) => node.status?.raft);
-    const applied = new Set(cores.map((raft) => raft?.applied));
-    const isLed = cluster.view().leader !== 0;
-    return isLed && applied.size === 1 && cores.every((raft) => raft?.applied === raft?.commit);
+  await until('all nodes have applied the same entries', () => {
+    const raftStatuses = cluster.view().nodes.map((node) => node.status?.raft);
+    const applied = new Set(raftStatuses.map((raft) => raft?.applied));
+    const hasLeader = cluster.view().leader !== 0;
+    return hasLeader && applied.size === 1 && raftStatuses.every((raft) => raft?.applied === raft?.commit);
   });
 }
 
@@ -126,7 +126,7 @@ export function sendLine(address: string, request: unknown): Promise<unknown> {
       resolve(JSON.parse(text.slice(0, end)));
     });
     socket.on('error', reject);
-    socket.on('close', () => reject(new Error('The server closed without an answer')));
+    socket.on('close', () => reject(new Error('The server closed without a response')));
     socket.write(`${JSON.stringify(request)}\n`);
   });
 }
@@ -136,17 +136,17 @@ const PACKAGE = new URL('../../dist/src/index.js', import.meta.url).href;
 /**
  * Runs a program that uses the built package, in its own process.
  *
- * @param before code that runs before the package is imported
+ * @param prelude code that runs before the package is imported
  * @returns the program's output, once it has exited by itself
  */
 export function runProgram(
   program: string,
-  before = '',
+  prelude = '',
 ): Promise<{ readonly code: number; readonly out: string }> {
-  const text = `${before}\nconst { Cluster, connect } = await import(${JSON.stringify(PACKAGE)});\n${program}`;
-  const words = ['--input-type=module', '--eval', text];
+  const text = `${prelude}\nconst { Cluster, connect } = await import(${JSON.stringify(PACKAGE)});\n${program}`;
+  const args = ['--input-type=module', '--eval', text];
   return new Promise((resolve) => {
-    execFile(process.execPath, words, { timeout: 25_000 }, (error, out, err) => {
+    execFile(process.execPath, args, { timeout: 25_000 }, (error, out, err) => {
       resolve({ code: error === null ? 0 : 1, out: `${out}${err}` });
     });
   });
@@ -159,6 +159,6 @@ export function listMemberRoles(cluster: Cluster): readonly (readonly [number, N
 
 /** Waits until the view shows exactly these voters. */
 export async function awaitVoters(cluster: Cluster, ids: readonly number[]): Promise<void> {
-  const wanted = JSON.stringify(ids.map((id) => [id, 'voter']));
-  await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(listMemberRoles(cluster)) === wanted);
+  const expected = JSON.stringify(ids.map((id) => [id, 'voter']));
+  await until(`the voters are ${ids.join(' ')}`, () => JSON.stringify(listMemberRoles(cluster)) === expected);
 }

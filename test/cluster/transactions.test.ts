@@ -15,66 +15,70 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop());
 
-const LINKS = listTransports(() => cluster);
+const TRANSPORTS = listTransports(() => cluster);
 
-describe.each(LINKS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real etcd/), (_link, open) => {
-  test('expires a key after its time to live and not before, unless it is set again', async () => {
-    const client = await open();
-    const beginMs = performance.now();
-    const first = await client.set('brief', '1', { ttlMs: 400 });
-    await client.set('renewed', '1', { ttlMs: 400 });
-    await client.set('kept', '1', { ttlMs: 400 });
-    expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(first);
-    await client.set('kept', '2');
-    while ((await client.get('brief')) !== undefined) await sleep(5);
-    expect(performance.now() - beginMs).toBeGreaterThan(400);
-    await sleep(100);
-    expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
-    await client.close();
-  });
-
-  test('cas() takes ttlMs too, and keeps the key’s time to live without it', async () => {
-    const client = await open();
-    expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
-    expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
-    expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 1000 })).toBe(true);
-    expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
-    while ((await client.get('swapped')) !== undefined) await sleep(5);
-    await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
-    await client.close();
-  });
-
-  test.each<[unknown, string]>([
-    [{ ttlMs: 0 }, 'set(): ttlMs is 0, expected a number from 1 to 9000000000000'],
-    [{ ttlMs: -5 }, 'ttlMs is -5'],
-    [{ ttlMs: Number.NaN }, 'ttlMs is NaN'],
-    [{ ttlMs: 1e13 }, 'ttlMs is 10000000000000'],
-    [{ ttlMs: '30s' }, 'ttlMs is "30s"'],
-    [{ ttl: 30 }, 'set() has no option ttl: did you mean ttlMs?'],
-    [30, 'set() takes its options as an object, and got 30'],
-  ])('rejects %o', async (options, message) => {
-    const client = await open();
-    const set = (...given: [string, string]): Promise<number> => client.set(...given);
-    await expect(Reflect.apply(set, undefined, ['k', 'v', options])).rejects.toMatchObject({
-      code: 'bad_request',
-      message: expect.stringContaining(message),
+describe.each(TRANSPORTS)(
+  'set() with ttlMs, over %s',
+  makeLongWhere(/TCP|a real etcd/),
+  (_transport, open) => {
+    test('expires a key after its time to live and not before, unless it is set again', async () => {
+      const client = await open();
+      const beginMs = performance.now();
+      const first = await client.set('brief', '1', { ttlMs: 400 });
+      await client.set('renewed', '1', { ttlMs: 400 });
+      await client.set('kept', '1', { ttlMs: 400 });
+      expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(first);
+      await client.set('kept', '2');
+      while ((await client.get('brief')) !== undefined) await sleep(5);
+      expect(performance.now() - beginMs).toBeGreaterThan(400);
+      await sleep(100);
+      expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
+      await client.close();
     });
-    await client.close();
-  });
 
-  test('has the same limits as a plain set and as a set in a transaction', async () => {
-    const client = await open();
-    const long = 'x'.repeat(LIMITS.requestBytesMax);
-    const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
-    await expect(client.set('k', long, { ttlMs: 1000 })).rejects.toMatchObject(rejection);
-    await expect(client.transaction((tx) => tx.set('k', long))).rejects.toMatchObject(rejection);
-    const many = client.transaction((tx) => {
-      for (const key of ['a', 'b']) tx.set(key, long.slice(1), { ttlMs: 1000 });
+    test('cas() takes ttlMs too, and keeps the key’s time to live without it', async () => {
+      const client = await open();
+      expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
+      expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
+      expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 1000 })).toBe(true);
+      expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
+      while ((await client.get('swapped')) !== undefined) await sleep(5);
+      await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
+      await client.close();
     });
-    await expect(many).rejects.toMatchObject({ code: 'too_large' });
-    await client.close();
-  });
-});
+
+    test.each<[unknown, string]>([
+      [{ ttlMs: 0 }, 'set(): ttlMs is 0, expected a number from 1 to 9000000000000'],
+      [{ ttlMs: -5 }, 'ttlMs is -5'],
+      [{ ttlMs: Number.NaN }, 'ttlMs is NaN'],
+      [{ ttlMs: 1e13 }, 'ttlMs is 10000000000000'],
+      [{ ttlMs: '30s' }, 'ttlMs is "30s"'],
+      [{ ttl: 30 }, 'set() has no option ttl: did you mean ttlMs?'],
+      [30, 'set() takes its options as an object, and got 30'],
+    ])('rejects %o', async (options, message) => {
+      const client = await open();
+      const set = (...args: [string, string]): Promise<number> => client.set(...args);
+      await expect(Reflect.apply(set, undefined, ['k', 'v', options])).rejects.toMatchObject({
+        code: 'bad_request',
+        message: expect.stringContaining(message),
+      });
+      await client.close();
+    });
+
+    test('has the same limits as a plain set and as a set in a transaction', async () => {
+      const client = await open();
+      const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
+      const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
+      await expect(client.set('k', largeValue, { ttlMs: 1000 })).rejects.toMatchObject(rejection);
+      await expect(client.transaction((tx) => tx.set('k', largeValue))).rejects.toMatchObject(rejection);
+      const oversized = client.transaction((tx) => {
+        for (const key of ['a', 'b']) tx.set(key, largeValue.slice(1), { ttlMs: 1000 });
+      });
+      await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
+      await client.close();
+    });
+  },
+);
 
 test('deleting or overwriting a key removes its time to live', async () => {
   const client = createStoreClient(cluster);
@@ -87,18 +91,18 @@ test('deleting or overwriting a key removes its time to live', async () => {
 test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', LONG, async () => {
   const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), createStoreClient(cluster)];
   await store.revokeAllLeases();
-  const leases = async (): Promise<number> => {
+  const countLeases = async (): Promise<number> => {
     const result = await store.query({ kind: 'leases' });
     return result.kind === 'leases' ? result.ids.length : -1;
   };
   for (let i = 0; i < 5; i++) await client.set('session', String(i), { ttlMs: 60_000 });
   expect(await client.cas('session', 'other', '5', { ttlMs: 60_000 })).toBe(false);
   await client.lock('renewed', () => client.transaction((tx) => tx.set('other', '1', { ttlMs: 60_000 })));
-  await until('one lease for each key', async () => (await leases()) === 2);
+  await until('one lease for each key', async () => (await countLeases()) === 2);
   await client.close();
 });
 
-describe.each(LINKS)('bytes that a client returns, over %s', (_link, open) => {
+describe.each(TRANSPORTS)('bytes that a client returns, over %s', (_transport, open) => {
   test.each([10, 100, 100_000])(
     'convert to text on request, and have their own memory: %d',
     async (length) => {
@@ -106,31 +110,31 @@ describe.each(LINKS)('bytes that a client returns, over %s', (_link, open) => {
       const json = JSON.stringify({ text: 'é'.repeat(length) });
       await client.clear('json/');
       await client.set('json/a', json);
-      const found: Buffer[] = [];
-      const take = (...bytes: readonly (Buffer | undefined)[]): void => {
-        for (const each of bytes) found.push(each ?? Buffer.from('absent'));
+      const buffers: Buffer[] = [];
+      const collect = (...bytes: readonly (Buffer | undefined)[]): void => {
+        for (const each of bytes) buffers.push(each ?? Buffer.from('absent'));
       };
-      take(await client.get('json/a'));
-      for await (const { key, value } of client.scan('json/')) take(value, key);
+      collect(await client.get('json/a'));
+      for await (const { key, value } of client.scan('json/')) collect(value, key);
       for await (const { key, value } of client.watch('json/', { after: 0 })) {
-        take(value, key);
+        collect(value, key);
         break;
       }
-      const written = await client.transaction(async (tx) => {
+      const returnedBytes = await client.transaction(async (tx) => {
         tx.set('json/b', json);
-        take(await tx.get('json/a'), await tx.get('json/b'));
-        for (const { key, value } of await tx.scan('json/')) take(value, key);
+        collect(await tx.get('json/a'), await tx.get('json/b'));
+        for (const { key, value } of await tx.scan('json/')) collect(value, key);
         return tx.get('json/b');
       });
-      take(written);
-      const texts = found.map(String);
+      collect(returnedBytes);
+      const texts = buffers.map(String);
       expect(texts.filter((text) => text === json)).toHaveLength(8);
       expect(texts.filter((text) => text !== json)).toEqual(['json/a', 'json/a', 'json/a', 'json/b']);
-      expect(found.every((bytes) => Buffer.isBuffer(bytes) && bytes.buffer.byteLength === bytes.length)).toBe(
-        true,
-      );
+      expect(
+        buffers.every((bytes) => Buffer.isBuffer(bytes) && bytes.buffer.byteLength === bytes.length),
+      ).toBe(true);
       // Modifying the returned bytes must affect nothing else.
-      written?.fill(0);
+      returnedBytes?.fill(0);
       expect(await client.getText('json/b')).toBe(json);
       await client.close();
     },
@@ -138,13 +142,13 @@ describe.each(LINKS)('bytes that a client returns, over %s', (_link, open) => {
 });
 
 /** Calls a method with arbitrary arguments, as untyped JavaScript may. */
-function call(of: object, method: string, ...given: readonly unknown[]): unknown {
-  const found: unknown = Reflect.get(of, method);
-  if (typeof found !== 'function') throw new Error(`There is no ${method}()`);
-  return Reflect.apply(found, of, given);
+function callMethod(target: object, method: string, ...args: readonly unknown[]): unknown {
+  const fn: unknown = Reflect.get(target, method);
+  if (typeof fn !== 'function') throw new Error(`There is no ${method}()`);
+  return Reflect.apply(fn, target, args);
 }
 
-describe.each(LINKS)('an option that a method does not know, over %s', (_link, open) => {
+describe.each(TRANSPORTS)('an option that a method does not know, over %s', (_transport, open) => {
   const methods: readonly [string, readonly unknown[]][] = [
     ['set', ['k', 'v']],
     ['get', ['k']],
@@ -157,10 +161,10 @@ describe.each(LINKS)('an option that a method does not know, over %s', (_link, o
     ['lock', ['k', () => undefined]],
   ];
 
-  test.each(methods)('is rejected by %s()', async (method, given) => {
+  test.each(methods)('is rejected by %s()', async (method, args) => {
     const client = await open();
     await client.set('k', 'untouched');
-    await expect(call(client, method, ...given, { tll: 5 })).rejects.toMatchObject({
+    await expect(callMethod(client, method, ...args, { tll: 5 })).rejects.toMatchObject({
       code: 'bad_request',
       message: expect.stringContaining(`${method}() has no option tll: `),
     });
@@ -168,10 +172,10 @@ describe.each(LINKS)('an option that a method does not know, over %s', (_link, o
     await client.close();
   });
 
-  test.each(methods.slice(0, 5))('is rejected by %s() of a transaction', async (method, given) => {
+  test.each(methods.slice(0, 5))('is rejected by %s() of a transaction', async (method, args) => {
     const client = await open();
-    const refused = client.transaction((tx) => call(tx, method, ...given, { tll: 5 }));
-    await expect(refused).rejects.toThrow(`${method}() has no option tll: `);
+    const transaction = client.transaction((tx) => callMethod(tx, method, ...args, { tll: 5 }));
+    await expect(transaction).rejects.toThrow(`${method}() has no option tll: `);
     await client.close();
   });
 });
@@ -181,25 +185,25 @@ test.each([
   ['addNode', [9, 'localhost:1']],
   ['promoteNode', [9]],
   ['removeNode', [9]],
-])('%s() of a remote client rejects unknown options', async (method, given) => {
+])('%s() of a remote client rejects unknown options', async (method, args) => {
   const client = await connect([cluster.node(1).client]);
-  await expect(call(client, method, ...given, { keep: true })).rejects.toThrow(
+  await expect(callMethod(client, method, ...args, { keep: true })).rejects.toThrow(
     `${method}() has no option keep: `,
   );
   await client.close();
 });
 
-describe.each(LINKS)('increment(), over %s', makeLongWhere(/TCP|a real etcd/), (_link, open) => {
+describe.each(TRANSPORTS)('increment(), over %s', makeLongWhere(/TCP|a real etcd/), (_transport, open) => {
   test('counts every concurrent call, including those of other clients', async () => {
-    const [one, other] = [await open(), await open()];
-    await one.delete('visits');
+    const [first, second] = [await open(), await open()];
+    await first.delete('visits');
     const sums = await Promise.all(
-      Array.from({ length: 60 }, (_, i) => (i % 3 === 0 ? other : one).increment('visits')),
+      Array.from({ length: 60 }, (_, i) => (i % 3 === 0 ? second : first).increment('visits')),
     );
     expect(new Set(sums)).toEqual(new Set(Array.from({ length: 60 }, (_, i) => i + 1)));
-    expect(await one.increment('visits', -61)).toBe(-1);
-    expect(await one.getText('visits')).toBe('-1');
-    await Promise.all([one.close(), other.close()]);
+    expect(await first.increment('visits', -61)).toBe(-1);
+    expect(await first.getText('visits')).toBe('-1');
+    await Promise.all([first.close(), second.close()]);
   });
 
   test('keeps the key’s time to live', async () => {
@@ -216,10 +220,10 @@ describe.each(LINKS)('increment(), over %s', makeLongWhere(/TCP|a real etcd/), (
     ['1.5', 1, 'Cannot add 1 to "1.5"'],
     [String(Number.MAX_SAFE_INTEGER), 1, 'Cannot add 1 to "9007199254740991"'],
     ['1', 0.5, 'increment(): by is 0.5, expected a whole number'],
-  ])('refuses to increment %j by %d', async (value, by, message) => {
+  ])('refuses to increment %j by %d', async (value, delta, message) => {
     const client = await open();
     await client.set('odd', value);
-    await expect(client.increment('odd', by)).rejects.toMatchObject({
+    await expect(client.increment('odd', delta)).rejects.toMatchObject({
       code: 'bad_request',
       message: expect.stringContaining(message),
     });
@@ -251,21 +255,21 @@ describe('transaction()', () => {
     const client = cluster.client();
     const accounts = ['ann', 'bob', 'eve'].map((name) => `account/${name}`);
     for (const account of accounts) await client.set(account, '100');
-    const move = (from: string, to: string): Promise<void> =>
+    const transfer = (from: string, to: string): Promise<void> =>
       client.transaction(async (tx) => {
-        const [left, right] = [Number(await tx.getText(from)), Number(await tx.getText(to))];
-        tx.set(from, String(left - 1));
-        tx.set(to, String(right + 1));
+        const [fromBalance, toBalance] = [Number(await tx.getText(from)), Number(await tx.getText(to))];
+        tx.set(from, String(fromBalance - 1));
+        tx.set(to, String(toBalance + 1));
       });
-    const moves = Array.from({ length: 30 }, (_, i) =>
-      move(accounts[i % 3] ?? '', accounts[(i + 1) % 3] ?? ''),
+    const transfers = Array.from({ length: 30 }, (_, i) =>
+      transfer(accounts[i % 3] ?? '', accounts[(i + 1) % 3] ?? ''),
     );
-    const seen = client.transaction(async (tx) => {
-      const rows = await tx.scan('account/');
-      return rows.reduce((sum, { value }) => sum + Number(Buffer.from(value).toString()), 0);
+    const total = client.transaction(async (tx) => {
+      const keyValues = await tx.scan('account/');
+      return keyValues.reduce((sum, { value }) => sum + Number(Buffer.from(value).toString()), 0);
     });
-    await Promise.all(moves);
-    expect(await seen).toBe(300);
+    await Promise.all(transfers);
+    expect(await total).toBe(300);
     expect(await Promise.all(accounts.map((account) => client.getText(account)))).toEqual([
       '100',
       '100',
@@ -278,7 +282,7 @@ describe('transaction()', () => {
     ['a key that was not there', () => cluster.client().set('seen/absent', '2')],
     ['one more key in a range', () => cluster.client().set('seen/c', '2')],
     ['one key less in a range', () => cluster.client().delete('seen/b')],
-  ])('runs again when somebody changes what it read: %s', async (_what, interfere) => {
+  ])('runs again when somebody changes what it read: %s', async (_description, interfere) => {
     const client = cluster.client();
     for (const key of ['seen/absent', 'seen/c', 'seen/result']) await client.delete(key);
     for (const key of ['seen/a', 'seen/b']) await client.set(key, '1');
@@ -287,9 +291,9 @@ describe('transaction()', () => {
       runs += 1;
       await tx.get('seen/a');
       await tx.get('seen/absent');
-      const rows = await tx.scan('seen/');
+      const keyValues = await tx.scan('seen/');
       if (runs === 1) await interfere();
-      tx.set('result', String(rows.length));
+      tx.set('result', String(keyValues.length));
     });
     expect(runs).toBe(2);
   });
@@ -312,32 +316,32 @@ describe('transaction()', () => {
 
   test('rejects a call that comes after its function has returned, which would be lost', async () => {
     const client = cluster.client();
-    let late: Promise<void> | undefined;
+    let lateCall: Promise<void> | undefined;
     await client.transaction((tx) => {
-      late = sleep(50).then(() => tx.set('late', '1'));
-      late.catch(() => undefined);
+      lateCall = sleep(50).then(() => tx.set('late', '1'));
+      lateCall.catch(() => undefined);
     });
-    await expect(late).rejects.toThrow('its function must await all its calls');
+    await expect(lateCall).rejects.toThrow('its function must await all its calls');
   });
 
   test('reports when it is too large', async () => {
-    const many = cluster.client().transaction((tx) => {
+    const oversized = cluster.client().transaction((tx) => {
       for (let i = 0; i < 129; i++) tx.set(`many/${i}`, 'x');
     });
-    await expect(many).rejects.toMatchObject({ code: 'too_large' });
+    await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
   });
 });
 
 describe('lock()', () => {
   test('admits one holder at a time, each with a higher token', async () => {
     const tokens: number[] = [];
-    let inside = 0;
+    let holderCount = 0;
     const work = async (_signal: AbortSignal, token: number): Promise<void> => {
-      inside += 1;
-      expect(inside).toBe(1);
+      holderCount += 1;
+      expect(holderCount).toBe(1);
       await sleep(5);
       tokens.push(token);
-      inside -= 1;
+      holderCount -= 1;
     };
     await Promise.all(Array.from({ length: 4 }, () => cluster.client().lock('nightly', work)));
     expect(tokens).toEqual(tokens.toSorted((a, b) => a - b));
@@ -356,18 +360,18 @@ describe('lock()', () => {
 
   test('causes no writes while waiting, and is acquired as soon as it is free', async () => {
     const client = cluster.client();
-    const ends: (() => void)[] = [];
-    const held = client.lock('long', () => new Promise<void>((resolve) => void ends.push(resolve)));
+    const resolvers: (() => void)[] = [];
+    const holding = client.lock('long', () => new Promise<void>((resolve) => void resolvers.push(resolve)));
     await sleep(50);
     const next = client.lock('long', () => performance.now());
     await sleep(50);
-    const before = await client.write('index', '1');
+    const firstWrite = await client.write('index', '1');
     await sleep(300);
     // One entry for the lease clock may have been appended.
-    expect((await client.write('index', '2')).index).toBeLessThanOrEqual(before.index + 2);
+    expect((await client.write('index', '2')).index).toBeLessThanOrEqual(firstWrite.index + 2);
     const freedMs = performance.now();
-    for (const end of ends) end();
-    await held;
+    for (const resolve of resolvers) resolve();
+    await holding;
     expect((await next) - freedMs).toBeLessThan(2000);
   });
 
@@ -383,29 +387,29 @@ describe('lock() that is not free', () => {
   test('can be awaited by a client with a short request timeout', async () => {
     const holder = cluster.client();
     const client = cluster.client({ timeoutMs: 100 });
-    const held = holder.lock('busy', () => sleep(400));
+    const holding = holder.lock('busy', () => sleep(400));
     await sleep(50);
     expect(await client.lock('busy', () => 'mine')).toBe('mine');
-    await held;
+    await holding;
   });
 
   test('is rejected when nobody will ever release it', async () => {
     const client = cluster.client();
     await client.set('plain', '1');
-    const never = client.lock('plain', () => undefined);
-    await expect(never).rejects.toThrow('an ordinary key of the store: choose another');
+    const locking = client.lock('plain', () => undefined);
+    await expect(locking).rejects.toThrow('an ordinary key of the store: choose another');
   });
 });
 
 describe('watch()', () => {
   test('delivers every change once and in order, even across the crash of a node', async () => {
     const client = cluster.client();
-    const seen: (readonly [string, string | undefined])[] = [];
+    const received: (readonly [string, string | undefined])[] = [];
     const revisions: number[] = [];
     await client.set('live/before', '0');
     const watching = (async () => {
       for await (const { key, value, revision } of client.watch('live/')) {
-        seen.push([
+        received.push([
           Buffer.from(key).toString(),
           value === undefined ? undefined : Buffer.from(value).toString(),
         ]);
@@ -423,51 +427,51 @@ describe('watch()', () => {
     }
     await writer.delete('live/3');
     await watching;
-    expect(seen).toEqual([
+    expect(received).toEqual([
       ...Array.from({ length: 20 }, (_, i) => [`live/${i}`, String(i)]),
       ['live/3', undefined],
     ]);
     expect(revisions).toEqual(revisions.toSorted((a, b) => a - b));
-    const again: number[] = [];
+    const replayedRevisions: number[] = [];
     for await (const { revision } of client.watch('live/', { after: revisions[4] ?? 1 })) {
-      again.push(revision);
-      if (again.length === 16) break;
+      replayedRevisions.push(revision);
+      if (replayedRevisions.length === 16) break;
     }
-    expect(again).toEqual(revisions.slice(5));
+    expect(replayedRevisions).toEqual(revisions.slice(5));
   });
 
   test('begins with the existing keys, and misses no later change', async () => {
     const client = cluster.client();
-    const seen: string[] = [];
-    for (const name of ['b', 'a', 'gone', 'b']) await client.set(`now/${name}`, `${name}${seen.length}`);
+    const received: string[] = [];
+    for (const name of ['b', 'a', 'gone', 'b']) await client.set(`now/${name}`, `${name}${received.length}`);
     await client.delete('now/gone');
     for await (const { key, value } of client.watch('now/', { after: 0 })) {
-      seen.push(`${Buffer.from(key).toString()} ${Buffer.from(value ?? []).toString()}`);
-      if (seen.length === 2) await client.set('now/c', 'later');
-      if (seen.length === 3) break;
+      received.push(`${Buffer.from(key).toString()} ${Buffer.from(value ?? []).toString()}`);
+      if (received.length === 2) await client.set('now/c', 'later');
+      if (received.length === 3) break;
     }
-    expect(seen).toEqual(['now/a a0', 'now/b b0', 'now/c later']);
+    expect(received).toEqual(['now/a a0', 'now/b b0', 'now/c later']);
   });
 
-  test.each(['in this process', 'elsewhere'])(
+  test.each(['in this process', 'over TCP'])(
     'does not block other requests of a client %s',
     async (where) => {
       const addresses = cluster.nodes.map((node) => node.client);
-      const client = where === 'elsewhere' ? await connect(addresses) : cluster.client();
-      const idle = client.watch('never/')[Symbol.asyncIterator]();
-      const nothing = idle.next();
+      const client = where === 'over TCP' ? await connect(addresses) : cluster.client();
+      const idleWatch = client.watch('never/')[Symbol.asyncIterator]();
+      const idleResult = idleWatch.next();
       const changes = client.watch('soon/');
       for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, where);
-      const seen: string[] = [];
-      for await (const { key } of changes) if (seen.push(Buffer.from(key).toString()) === 3) break;
-      expect(seen).toEqual(['soon/0', 'soon/1', 'soon/2']);
-      await idle.return?.();
-      expect(await nothing).toEqual({ done: true, value: undefined });
+      const receivedKeys: string[] = [];
+      for await (const { key } of changes) if (receivedKeys.push(Buffer.from(key).toString()) === 3) break;
+      expect(receivedKeys).toEqual(['soon/0', 'soon/1', 'soon/2']);
+      await idleWatch.return?.();
+      expect(await idleResult).toEqual({ done: true, value: undefined });
       await client.close();
     },
   );
 
-  test.each(LINKS)('ends with its signal, over %s, and throws its reason', async (_link, open) => {
+  test.each(TRANSPORTS)('ends with its signal, over %s, and throws its reason', async (_transport, open) => {
     const client = await open();
     const controller = new AbortController();
     const { signal } = controller;

@@ -24,14 +24,14 @@ test.each(['memory', 'lsm'] as const)(
       );
       expect(await cluster.client({ node: id }).getText('z')).toHaveLength(700_000);
     };
-    const lagging = defined(listFollowers(cluster)[0], 'follower');
-    await lagging.crash();
+    const laggingNode = defined(listFollowers(cluster)[0], 'follower');
+    await laggingNode.crash();
     for (const key of ['x', 'y', 'z']) await cluster.client().set(key, key.repeat(700_000));
-    for (const node of cluster.nodes.filter((each) => each !== lagging)) {
+    for (const node of cluster.nodes.filter((each) => each !== laggingNode)) {
       await node.compact();
     }
-    await lagging.restart();
-    await expectSnapshot(lagging.id);
+    await laggingNode.restart();
+    await expectSnapshot(laggingNode.id);
     await expectSnapshot((await cluster.addNode()).id);
     await cluster.node(1).wipe();
     await expectSnapshot((await cluster.replaceNode(1)).id);
@@ -43,23 +43,23 @@ test.each(['memory', 'lsm'] as const)(
 
 test('a data directory is reopened on other ports, and with the other transport', async () => {
   const dataDir = temporaryDirectory();
-  let written: string | undefined;
+  let lastValue: string | undefined;
   for (const [run, kind] of (['tcp', 'tcp', 'channel', 'tcp'] as const).entries()) {
     const cluster = await startCluster({ transport: kind, dataDir, ...(run === 0 ? { nodes: 1 } : {}) });
-    expect(await cluster.client().getText('a')).toBe(written);
+    expect(await cluster.client().getText('a')).toBe(lastValue);
     if (run % 2 === 0) await cluster.addNode();
-    written = String(run);
-    await expectReplication(cluster, written);
+    lastValue = String(run);
+    await expectReplication(cluster, lastValue);
     await awaitConvergence(cluster);
     await cluster.stop();
   }
 });
 
 test('a cluster without client ports does not keep the process alive', async () => {
-  const ended = await runProgram(`
+  const result = await runProgram(`
     const cluster = await Cluster.start({ transport: 'tcp' });
     await cluster.node(1).restart();
     await cluster.client().set('a', '1');
     console.log('done');`);
-  expect(ended).toEqual({ code: 0, out: 'done\n' });
+  expect(result).toEqual({ code: 0, out: 'done\n' });
 });

@@ -30,15 +30,15 @@ async function listen(server: Server, port: number): Promise<number> {
   return await listenOn(server, { host: HOST, port });
 }
 
-async function awaitOtherLeader(cluster: Cluster, old: number): Promise<void> {
-  await until('another node leads', () => ![0, old].includes(cluster.view().leader));
+async function awaitOtherLeader(cluster: Cluster, oldLeaderId: number): Promise<void> {
+  await until('another node leads', () => ![0, oldLeaderId].includes(cluster.view().leader));
 }
 
 describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), (transport) => {
-  const healthy = sharedCluster({ transport });
+  const getCluster = sharedCluster({ transport });
 
   test('the view names the transport', async () => {
-    expect((await healthy()).view().transport).toBe(transport);
+    expect((await getCluster()).view().transport).toBe(transport);
   });
 
   test.each<readonly [string, (cluster: Cluster, id: number, other: number) => void]>([
@@ -49,7 +49,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
     ['total loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
     ['a long delay', (cluster, id, other) => cluster.link(id, other, { delayMs: 60_000 })],
   ])('the leader is deposed by %s, and catches up after heal()', async (name, inject) => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     const { id } = await cluster.leader();
     for (const other of cluster.nodes) if (other.id !== id) inject(cluster, id, other.id);
     await awaitOtherLeader(cluster, id);
@@ -59,7 +59,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
   });
 
   test('large values cross slow and lossy links, also to a node that restarts', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     for (const from of [1, 2, 3])
       for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
     await cluster.node(1).restart();
@@ -67,7 +67,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
   });
 
   test('a node that restarts while another is frozen reaches it after the thaw', async () => {
-    const cluster = await healthy();
+    const cluster = await getCluster();
     cluster.node(1).freeze();
     await cluster.node(2).crash();
     await cluster.node(2).restart();
@@ -89,11 +89,11 @@ describe('over tcp', () => {
     const chunks: Buffer[] = [];
     let isOpen = true;
     for (const id of [1, 2, 3]) {
-      const proxy = createServer((near) => {
-        const far = connect(defined(targets.get(id), 'target'));
+      const proxy = createServer((downstream) => {
+        const upstream = connect(defined(targets.get(id), 'target'));
         for (const [from, to] of [
-          [near, far],
-          [far, near],
+          [downstream, upstream],
+          [upstream, downstream],
         ] as const) {
           sockets.push(from.setNoDelay(true));
           from.on('data', (chunk: Buffer) => void (isOpen && chunks.push(chunk) && to.write(chunk)));
@@ -104,16 +104,16 @@ describe('over tcp', () => {
     }
     // oxlint-disable-next-line typescript/unbound-method -- It is called with its receiver below.
     const { setPeers } = SupervisedNode.prototype;
-    const connectPort = vi.spyOn(SupervisedNode.prototype, 'connect');
-    const redirect = vi.spyOn(SupervisedNode.prototype, 'setPeers');
-    redirect.mockImplementation(function (this: SupervisedNode, peers) {
+    const connectSpy = vi.spyOn(SupervisedNode.prototype, 'connect');
+    const setPeersSpy = vi.spyOn(SupervisedNode.prototype, 'setPeers');
+    setPeersSpy.mockImplementation(function (this: SupervisedNode, peers) {
       for (const { id, address } of peers) targets.set(id, defined(address, 'address'));
       const proxied = peers.map(({ id }) => ({ id, address: { host: HOST, port: proxyPorts.get(id) ?? 0 } }));
       setPeers.call(this, proxied);
     });
     onTestFinished(() => {
-      connectPort.mockRestore();
-      redirect.mockRestore();
+      connectSpy.mockRestore();
+      setPeersSpy.mockRestore();
       for (const socket of sockets) socket.destroy();
     });
 
@@ -122,7 +122,7 @@ describe('over tcp', () => {
     await cluster.client().set('a', value);
     await until('both followers were sent the value', () => Buffer.concat(chunks).length > 2 * value.length);
     expect(Buffer.concat(chunks).includes('readable')).toBe(false);
-    expect(connectPort).not.toHaveBeenCalled();
+    expect(connectSpy).not.toHaveBeenCalled();
     isOpen = false;
     await until('the leader steps down', () => cluster.view().leader === 0);
     expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
@@ -134,7 +134,7 @@ describe('over tcp', () => {
     const socket = connect(getPeerAddress(cluster, 1)).on('error', () => undefined);
     socket.resume().write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
     await until(
-      'it is refused',
+      'the connection is rejected',
       () => socket.destroyed && events.some(({ text }) => text.includes('no secret')),
     );
   });

@@ -12,7 +12,7 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { startCluster, temporaryDirectory } from './support.ts';
 
 /** Writes the files of a fixture into a new directory. */
-function unpack(name: string): string {
+function unpackFixture(name: string): string {
   const packed = readFileSync(new URL(`../fixtures/data/witness-${name}.json.gz`, import.meta.url));
   const files = expectList(expectPair(expectText(), expectText()))(
     JSON.parse(gunzipSync(packed).toString()),
@@ -39,14 +39,14 @@ function readTree(directory: string): readonly (readonly string[])[] {
 
 describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name) => {
   test('is rejected by each of its nodes, with the remedy', () => {
-    const directory = unpack(name);
+    const directory = unpackFixture(name);
     const check = (id: number) => () => rejectWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
     for (const id of [1, 2]) expect(check(id)).toThrow(/node 3 of its cluster is a witness.*member remove 3/);
     expect(check(3)).toThrow(/it belongs to a witness.*remove node 3/);
   });
 
   test('does not start, and no file changes', async () => {
-    const dataDir = unpack(name);
+    const dataDir = unpackFixture(name);
     const before = readTree(dataDir);
     await expect(Cluster.start({ dataDir })).rejects.toThrow('witnesses are no longer supported');
     const inVirtualTime = ClusterDirectory.open(dataDir, {
@@ -59,8 +59,8 @@ describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name
   });
 });
 
-test('inspect() does not call the log of a witness damaged', () => {
-  const work = inspect({ path: join(unpack('log'), 'node-3'), verify: true });
+test('inspect() does not report the log of a witness as damaged', () => {
+  const work = inspect({ path: join(unpackFixture('log'), 'node-3'), verify: true });
   let step = work.next();
   while (step.done !== true) step = work.next();
   expect(JSON.stringify(step.value.findings)).toContain('it belongs to a witness');
@@ -68,7 +68,7 @@ test('inspect() does not call the log of a witness damaged', () => {
 });
 
 test('a cluster whose witness was removed starts with its data', async () => {
-  const client = (await startCluster({ dataDir: unpack('removed') })).client();
+  const client = (await startCluster({ dataDir: unpackFixture('removed') })).client();
   expect(await client.getText('a')).toBe('1');
   await client.set('b', '2');
 });
