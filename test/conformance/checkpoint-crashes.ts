@@ -45,19 +45,19 @@ function canInjectFault(fault: Fault, kind: string): boolean {
   return fault.kind === 'dropPages' ? kind === 'sync' : true;
 }
 
-export function describeCheckpointCrashes(name: string, make: StoreFactory): void {
-  const open = (fs: CrashFileSystem): CheckpointStore => make(fs, DIRECTORY, new Random('crash'));
+export function describeCheckpointCrashes(name: string, createStore: StoreFactory): void {
+  const open = (fs: CrashFileSystem): CheckpointStore => createStore(fs, DIRECTORY, new Random('crash'));
 
   /** Creates a store with a checkpoint at index 5 on disk, and further writes that are only in memory. */
-  const prepareStore = (): { fs: CrashFileSystem; store: CheckpointStore; old: Contents } => {
+  const prepareStore = (): { fs: CrashFileSystem; store: CheckpointStore; oldContents: Contents } => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
     writeRandomVersions(writer, new Random('old'), 40);
     save(store, { index: 5, term: 1 }, ['old']);
-    const old = readContents(store);
+    const oldContents = readContents(store);
     writeRandomVersions(writer, new Random('new'), 40);
-    return { fs, store, old };
+    return { fs, store, oldContents };
   };
 
   const sender = open(newDisk());
@@ -85,32 +85,32 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
   ];
 
   describe(`Interrupted checkpoints: ${name}`, () => {
-    for (const { name: what, run } of scenarios) {
+    for (const { name: scenarioName, run } of scenarios) {
       test.each(FAULTS.map((fault) => [fault.kind, fault] as const))(
-        `${what}, with %s at each call in turn, leaves the old state or the new one`,
+        `${scenarioName}, with %s at each call in turn, leaves the old state or the new one`,
         (_kind, fault) => {
           let failures = 0;
-          for (let n = 1, isThrough = false; !isThrough; n++) {
-            for (let seed = 0; seed < scaleIterations(SEEDS_PER_CALL_MAX) && !isThrough; seed++) {
-              const { fs, store, old } = prepareStore();
-              let left = n;
+          for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
+            for (let seed = 0; seed < scaleIterations(SEEDS_PER_CALL_MAX) && !isPastLastCall; seed++) {
+              const { fs, store, oldContents } = prepareStore();
+              let callsLeft = n;
               fs.intercept = (call) => {
-                if (canInjectFault(fault, call.kind)) left -= 1;
-                return left === 0 && canInjectFault(fault, call.kind) ? fault : undefined;
+                if (canInjectFault(fault, call.kind)) callsLeft -= 1;
+                return callsLeft === 0 && canInjectFault(fault, call.kind) ? fault : undefined;
               };
               let isDone = false;
               try {
                 run(store);
                 isDone = true;
-                isThrough = left > 0;
+                isPastLastCall = callsLeft > 0;
               } catch (error) {
                 if (!(error instanceof StorageError || error instanceof PowerCut)) throw error;
                 failures += 1;
               }
               fs.intercept = undefined;
-              checkRecovery(fs, { old, isDone, seed: `${what}/${n}/${seed}` });
+              checkRecovery(fs, { oldContents, isDone, seed: `${scenarioName}/${n}/${seed}` });
             }
-            if (n > 5000) expect.fail('It never gets through');
+            if (n > 5000) expect.fail('The operation never completes');
           }
           expect(failures).toBeGreaterThan(0);
         },
@@ -118,24 +118,26 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
     }
 
     test.each([
-      ['stays', false],
-      ['is followed by the next', true],
+      ['is durable', false],
+      ['can be followed by another checkpoint', true],
     ])(
       'a checkpoint whose installation is retried after ENOSPC at each call in turn %s',
-      (_what, isFollowed) => {
+      (_description, hasNextCheckpoint) => {
         let failures = 0;
-        for (let n = 1, isThrough = false; !isThrough; n++) {
-          const { fs, store, old } = prepareStore();
+        for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
+          const { fs, store, oldContents } = prepareStore();
           const incoming = store.receive(identity);
           deliver(incoming, parts, new Random('way'));
           while (incoming.verify().kind === 'inProgress');
-          let left = n;
+          let callsLeft = n;
           fs.intercept = ({ kind }) => {
-            left -= 1;
-            return left > 0 ? undefined : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
+            callsLeft -= 1;
+            return callsLeft > 0
+              ? undefined
+              : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
           };
           const failure = catchStorageError(() => store.install(incoming));
-          isThrough = failure === undefined;
+          isPastLastCall = failure === undefined;
           const isFinal = failure instanceof InterruptedError || failure?.isResourceExhausted === false;
           if (failure !== undefined && !isFinal) {
             failures += 1;
@@ -144,46 +146,46 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
           fs.intercept = undefined;
           if (isFinal) {
             // The installation cannot be retried, because a directory sync has failed or the engine has already installed a part.
-            checkRecovery(fs, { old, isDone: false, seed: `final/${n}` });
+            checkRecovery(fs, { oldContents, isDone: false, seed: `final/${n}` });
             continue;
           }
           if (failure !== undefined) store.install(incoming);
           const installed = readContents(store);
           expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
           while (store.engine.doBackgroundWork());
-          if (isFollowed) {
+          if (hasNextCheckpoint) {
             save(store, { index: 20, term: 3 }, ['next']);
             const next = open(fs.crash(new Random(n), 'worst'));
             expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
             expect(collectResults(next.engine)).toEqual(installed.answers);
-          } else checkRecovery(fs, { old: installed, isDone: true, seed: `room/${n}` });
+          } else checkRecovery(fs, { oldContents: installed, isDone: true, seed: `room/${n}` });
         }
         expect(failures).toBeGreaterThan(0);
       },
     );
 
     test('a power cut while the store is being opened does not change what the next open finds', () => {
-      for (let n = 1, isThrough = false; !isThrough; n++) {
-        const { fs, store, old } = prepareStore();
+      for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
+        const { fs, store, oldContents } = prepareStore();
         const random = new Random(`open/${n}`);
-        const steps = store.beginCheckpoint({ index: 9, term: 2 }, ['new']);
-        for (let i = random.int(0, 3); i > 0; i--) if (steps.advance()) break;
+        const writer = store.beginCheckpoint({ index: 9, term: 2 }, ['new']);
+        for (let i = random.int(0, 3); i > 0; i--) if (writer.advance()) break;
         store.receive({ index: 12, term: 2, totalBytes: 1000, crc32: 1 }).write(0, new Uint8Array(10));
-        const first = fs.crash(random);
-        first.intercept = nthCall(n, { kind: 'powerCut' });
+        const crashedFs = fs.crash(random);
+        crashedFs.intercept = nthCall(n, { kind: 'powerCut' });
         try {
-          readContents(open(first));
-          isThrough = first.callCount < n;
+          readContents(open(crashedFs));
+          isPastLastCall = crashedFs.callCount < n;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
         }
-        first.intercept = undefined;
-        checkRecovery(first, { old, isDone: false, seed: `again/${n}` });
+        crashedFs.intercept = undefined;
+        checkRecovery(crashedFs, { oldContents, isDone: false, seed: `again/${n}` });
       }
     });
 
     test('random scenarios with power cuts recover their last checkpoint', () => {
-      for (let i = 1; i <= scaleIterations(50); i++) runRandomScenario(make, `life/${i}`);
+      for (let i = 1; i <= scaleIterations(50); i++) runRandomScenario(createStore, `life/${i}`);
     });
   });
 
@@ -199,20 +201,23 @@ export function describeCheckpointCrashes(name: string, make: StoreFactory): voi
    */
   function checkRecovery(
     fs: CrashFileSystem,
-    what: { readonly old: Contents; readonly isDone: boolean; readonly seed: string },
+    options: { readonly oldContents: Contents; readonly isDone: boolean; readonly seed: string },
   ): void {
-    const after = fs.crash(new Random(what.seed));
-    const found = readContents(open(after));
-    const isNew = newStates.some((state) => isEqual(state, found));
-    if (!isNew && (what.isDone || !isEqual(found, what.old)))
-      expect.fail(`${what.seed}: found ${String(found.newest?.meta.index)}, ${found.answers.length} answers`);
-    const last = after.crash(new Random(0), 'worst');
-    const store = open(last);
-    if (!isEqual(readContents(store), found)) expect.fail(`${what.seed}: what was found did not stay`);
+    const crashedFs = fs.crash(new Random(options.seed));
+    const contents = readContents(open(crashedFs));
+    const isNew = newStates.some((state) => isEqual(state, contents));
+    if (!isNew && (options.isDone || !isEqual(contents, options.oldContents)))
+      expect.fail(
+        `${options.seed}: found ${String(contents.newest?.meta.index)}, ${contents.answers.length} results`,
+      );
+    const crashedAgainFs = crashedFs.crash(new Random(0), 'worst');
+    const store = open(crashedAgainFs);
+    if (!isEqual(readContents(store), contents))
+      expect.fail(`${options.seed}: the recovered state was not durable`);
     save(store, { index: 20, term: 3 }, ['next']);
-    const next = open(last.crash(new Random(0), 'worst'));
+    const next = open(crashedAgainFs.crash(new Random(0), 'worst'));
     expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-    if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(found.answers);
+    if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(contents.answers);
   }
 }
 
@@ -239,66 +244,67 @@ interface DurableState {
 }
 
 /** Runs a replica that writes, saves and aborts checkpoints, compacts, sends snapshots and loses power, in random order. */
-function runRandomScenario(make: StoreFactory, name: string): void {
+function runRandomScenario(createStore: StoreFactory, name: string): void {
   const random = new Random(name);
-  const open = (on: CrashFileSystem): CheckpointStore => make(on, DIRECTORY, random.fork('open'));
+  const open = (disk: CrashFileSystem): CheckpointStore => createStore(disk, DIRECTORY, random.fork('open'));
   let fs = newDisk();
   let store = open(fs);
   let writer = new VersionWriter([store.engine]);
   let horizon = 0;
   let index = 0;
   let durableState: DurableState = { contents: readContents(store), horizon, revision: 0 };
-  let writing:
-    | { readonly steps: ReturnType<CheckpointStore['beginCheckpoint']>; readonly promise: DurableState }
+  let pendingCheckpoint:
+    | { readonly writer: ReturnType<CheckpointStore['beginCheckpoint']>; readonly nextState: DurableState }
     | undefined;
 
-  const begin = (): void => {
+  const beginCheckpoint = (): void => {
     index += 1;
     const newest = { meta: { index, term: 1, horizon }, state: [`at ${writer.revision}`] };
-    const promise = {
+    const nextState = {
       contents: { newest, answers: collectResults(store.engine, horizon) },
       horizon,
       revision: writer.revision,
     };
-    writing = { steps: store.beginCheckpoint(newest.meta, newest.state), promise };
+    pendingCheckpoint = { writer: store.beginCheckpoint(newest.meta, newest.state), nextState };
   };
-  const advance = (slices: number): void => {
-    for (let i = 0; i < slices && writing !== undefined; i++) {
-      if (!writing.steps.advance()) continue;
-      durableState = writing.promise;
-      writing = undefined;
+  const advanceCheckpoint = (stepCount: number): void => {
+    for (let i = 0; i < stepCount && pendingCheckpoint !== undefined; i++) {
+      if (!pendingCheckpoint.writer.advance()) continue;
+      durableState = pendingCheckpoint.nextState;
+      pendingCheckpoint = undefined;
     }
   };
-  const compare = (what: string): void => {
-    const found = readContents(store, durableState.horizon);
-    if (!isEqual(found, durableState.contents))
-      expect(found, `${name}: ${what}`).toEqual(durableState.contents);
+  const checkContents = (event: string): void => {
+    const contents = readContents(store, durableState.horizon);
+    if (!isEqual(contents, durableState.contents))
+      expect(contents, `${name}: ${event}`).toEqual(durableState.contents);
   };
   const restart = (): void => {
     fs = fs.crash(random);
     store = open(fs);
     // The checkpoint may be complete on disk even if the power was cut before its last step.
-    if (writing !== undefined && store.newestCheckpoint?.meta.index === index) durableState = writing.promise;
-    writing = undefined;
-    compare('restart');
+    if (pendingCheckpoint !== undefined && store.newestCheckpoint?.meta.index === index)
+      durableState = pendingCheckpoint.nextState;
+    pendingCheckpoint = undefined;
+    checkContents('restart');
     horizon = durableState.horizon;
     store.engine.compact(horizon);
     writer = new VersionWriter([store.engine], durableState.revision);
   };
-  const move = (): void => {
-    advance(Infinity);
+  const moveToNewStore = (): void => {
+    advanceCheckpoint(Infinity);
     if (store.newestCheckpoint === undefined) return;
     const disk = newDisk();
-    const other = open(disk);
-    writeRandomVersions(new VersionWriter([other.engine]), random, random.int(0, 20));
+    const target = open(disk);
+    writeRandomVersions(new VersionWriter([target.engine]), random, random.int(0, 20));
     const source = openSource(store);
-    const incoming = other.receive(getSourceIdentity(store, source));
+    const incoming = target.receive(getSourceIdentity(store, source));
     deliver(incoming, readParts(source), random);
     source.close();
     while (incoming.verify().kind === 'inProgress');
-    other.install(incoming);
-    [fs, store] = [disk, other];
-    compare('move');
+    target.install(incoming);
+    [fs, store] = [disk, target];
+    checkContents('move');
     horizon = durableState.horizon;
     store.engine.compact(horizon);
     writer = new VersionWriter([store.engine], durableState.revision);
@@ -308,19 +314,19 @@ function runRandomScenario(make: StoreFactory, name: string): void {
     const choice = random.int(0, 9);
     if (choice <= 2) writeRandomVersions(writer, random, random.int(1, 60));
     else if (choice <= 4) {
-      if (writing === undefined) begin();
-      else advance(random.int(1, 4));
+      if (pendingCheckpoint === undefined) beginCheckpoint();
+      else advanceCheckpoint(random.int(1, 4));
     } else if (choice === 5) {
       horizon = Math.max(horizon, writer.revision - random.int(0, 100));
       store.engine.compact(horizon);
     } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.doBackgroundWork();
-    else if (choice === 7 && writing !== undefined && random.chance(0.3)) {
+    else if (choice === 7 && pendingCheckpoint !== undefined && random.chance(0.3)) {
       // A put that had to wait for the checkpoint may have completed it.
-      if (store.newestCheckpoint?.meta.index === index) durableState = writing.promise;
-      writing.steps.abort();
-      writing = undefined;
+      if (store.newestCheckpoint?.meta.index === index) durableState = pendingCheckpoint.nextState;
+      pendingCheckpoint.writer.abort();
+      pendingCheckpoint = undefined;
     } else if (choice === 8 && random.chance(0.5)) restart();
-    else if (choice === 9 && random.chance(0.4)) move();
+    else if (choice === 9 && random.chance(0.4)) moveToNewStore();
   }
   restart();
 }

@@ -34,9 +34,9 @@ import { nthCall } from '../support/disk-faults.ts';
 
 const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 
-export function checkpointStoreConformance(name: string, make: StoreFactory): void {
+export function checkpointStoreConformance(name: string, createStore: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore =>
-    make(fs, DIRECTORY, new Random(seed));
+    createStore(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
   const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
   /** Creates a store with some history and a checkpoint at index 5. */
@@ -82,36 +82,37 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
     });
 
     test('writes after begin() are not in that checkpoint, but are in the engine and in the next checkpoint', () => {
-      for (const last of [6, 7]) {
+      for (const lastIndex of [6, 7]) {
         const { fs, store, writer } = createStoreWithCheckpoint();
         let expected = collectResults(store.engine);
         const random = new Random('meanwhile');
-        const steps = store.beginCheckpoint({ index: 6, term: 1 }, ['six']);
+        const checkpoint = store.beginCheckpoint({ index: 6, term: 1 }, ['six']);
         // Continue the current revision, and then write both existing and new keys.
         writer.put('later', encodeUtf8('x'));
         writeRandomVersions(writer, random, 100);
-        for (let isDone = false; !isDone; isDone = steps.advance()) writeRandomVersions(writer, random, 3);
+        for (let isDone = false; !isDone; isDone = checkpoint.advance())
+          writeRandomVersions(writer, random, 3);
         expect(store.engine.get('later', NOW)?.value).toBe('x');
-        if (last === 7) {
+        if (lastIndex === 7) {
           expected = collectResults(store.engine);
           save(store, { index: 7, term: 1 }, ['six']);
         }
-        const newest = { meta: { index: last, term: 1 }, state: ['six'] };
+        const newest = { meta: { index: lastIndex, term: 1 }, state: ['six'] };
         expect(readContents(reopenAfterCrash(fs))).toEqual({ newest, answers: expected });
       }
     });
 
     test('a compaction after begin() removes nothing from the checkpoint', () => {
       const { fs, store, writer } = createStoreWithCheckpoint();
-      const kept = 120;
-      store.engine.compact(kept);
-      const before = collectResults(store.engine, kept);
-      const steps = store.beginCheckpoint({ index: 6, term: 1 }, []);
+      const horizon = 120;
+      store.engine.compact(horizon);
+      const before = collectResults(store.engine, horizon);
+      const checkpoint = store.beginCheckpoint({ index: 6, term: 1 }, []);
       store.engine.compact(writer.revision);
       finishWork(store.engine);
-      while (!steps.advance()) finishWork(store.engine);
+      while (!checkpoint.advance()) finishWork(store.engine);
       finishWork(store.engine);
-      expect(collectResults(reopenAfterCrash(fs).engine, kept)).toEqual(before);
+      expect(collectResults(reopenAfterCrash(fs).engine, horizon)).toEqual(before);
     });
 
     test('a large checkpoint is written in many bounded steps', () => {
@@ -122,33 +123,34 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         writer.next();
         writer.put(`key ${String(i).padStart(8, '0')}`, new Uint8Array(100).fill(i));
       }
-      const steps = store.beginCheckpoint({ index: 9, term: 1 }, []);
-      let largest = 0;
-      let count = 1;
-      for (let used = fs.usedBytes; !steps.advance(); used = fs.usedBytes, count++)
-        largest = Math.max(largest, fs.usedBytes - used);
-      expect(count).toBeGreaterThan(10);
-      expect(largest).toBeLessThan(3 * 2 ** 20);
+      const checkpoint = store.beginCheckpoint({ index: 9, term: 1 }, []);
+      let largestStepBytes = 0;
+      let stepCount = 1;
+      for (let bytesBefore = fs.usedBytes; !checkpoint.advance(); bytesBefore = fs.usedBytes, stepCount++)
+        largestStepBytes = Math.max(largestStepBytes, fs.usedBytes - bytesBefore);
+      expect(stepCount).toBeGreaterThan(10);
+      expect(largestStepBytes).toBeLessThan(3 * 2 ** 20);
       expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, NOW)).length).toBe(15_000);
     });
 
     test('abort() keeps the previous checkpoint and all versions in the engine', () => {
       const { fs, store, writer } = createStoreWithCheckpoint();
-      const first = readContents(store);
+      const firstContents = readContents(store);
       writeRandomVersions(writer, new Random('more'), 100);
       for (const advances of [0, 1, 2]) {
-        const steps = store.beginCheckpoint({ index: 6, term: 1 }, ['never']);
+        const checkpoint = store.beginCheckpoint({ index: 6, term: 1 }, ['never']);
         writeRandomVersions(writer, new Random(advances), 10);
         let isDone = false;
-        for (let i = 0; i < advances && !isDone; i++) isDone = steps.advance();
+        for (let i = 0; i < advances && !isDone; i++) isDone = checkpoint.advance();
         if (isDone) break;
-        steps.abort();
+        checkpoint.abort();
       }
-      if (store.newestCheckpoint?.meta.index === 5) expect(store.newestCheckpoint).toEqual(first.newest);
-      const now = collectResults(store.engine);
+      if (store.newestCheckpoint?.meta.index === 5)
+        expect(store.newestCheckpoint).toEqual(firstContents.newest);
+      const currentResults = collectResults(store.engine);
       save(store, { index: 7, term: 1 }, ['seven']);
-      expect(collectResults(store.engine)).toEqual(now);
-      expect(readContents(reopenAfterCrash(fs)).answers).toEqual(now);
+      expect(collectResults(store.engine)).toEqual(currentResults);
+      expect(readContents(reopenAfterCrash(fs)).answers).toEqual(currentResults);
     });
 
     test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
@@ -169,15 +171,15 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('a restart discards the versions that were written after the newest checkpoint', () => {
       const { fs, store, writer } = createStoreWithCheckpoint();
-      const first = readContents(store);
+      const firstContents = readContents(store);
       writeRandomVersions(writer, new Random('lost'), 50);
       store.beginCheckpoint({ index: 6, term: 1 }, ['never']).advance();
       const reopenedStore = reopenAfterCrash(fs);
       if (reopenedStore.newestCheckpoint?.meta.index === 5)
-        expect(readContents(reopenedStore)).toEqual(first);
+        expect(readContents(reopenedStore)).toEqual(firstContents);
       // Replaying the log writes the same versions again.
       writeRandomVersions(new VersionWriter([reopenedStore.engine], 200), new Random('lost'), 50);
-      expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(first.answers.length);
+      expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(firstContents.answers.length);
     });
 
     test('a source returns the same bytes on every read, each time in a new buffer', () => {
@@ -204,10 +206,10 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
 
     test('a source stays readable until it is closed, despite later checkpoints', () => {
       const { store, writer } = createStoreWithCheckpoint();
-      const first = readContents(store);
-      const identity = { ...store.newestCheckpoint?.meta };
+      const firstContents = readContents(store);
+      const meta = { ...store.newestCheckpoint?.meta };
       const source = openSource(store);
-      const checked = store.openSource();
+      const secondSource = store.openSource();
       for (let index = 6; index < 10; index++) {
         writeRandomVersions(writer, new Random(index), 100);
         store.engine.compact(writer.revision - 20);
@@ -216,19 +218,19 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
       const target = open(newDisk());
       const incoming = target.receive({
-        index: identity.index ?? 0,
-        term: identity.term ?? 0,
+        index: meta.index ?? 0,
+        term: meta.term ?? 0,
         totalBytes: source.totalBytes,
         crc32: source.crc32,
       });
       deliver(incoming, readParts(source), new Random('old'));
-      expect(verifyIncoming(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('valid');
       target.install(incoming);
-      expect(readContents(target)).toEqual(first);
-      while (!checked.verifyNext());
-      expect(checked.crc32).toBe(source.crc32);
+      expect(readContents(target)).toEqual(firstContents);
+      while (!secondSource.verifyNext());
+      expect(secondSource.crc32).toBe(source.crc32);
       source.close();
-      checked.close();
+      secondSource.close();
     });
 
     test('a checkpoint whose parts are lost and duplicated in transit is installed durably and unchanged', () => {
@@ -253,7 +255,7 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       }
     });
 
-    test('an engine accepts writes after an installation, and its checkpoint can be sent on', () => {
+    test('an engine accepts writes after an installation, and its checkpoint can be sent to another store', () => {
       const { store } = createStoreWithCheckpoint();
       const { fs, store: target } = createStoreWithCheckpoint('another');
       save(store, { index: 9, term: 2 });
@@ -280,24 +282,24 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       // The last UNSYNCED_BYTES_MAX bytes are not trusted after a crash, so the transfer must be longer than that.
       expect(source.totalBytes).toBeGreaterThan(1.1 * UNSYNCED_BYTES_MAX);
       let { fs, store: target } = createStoreWithCheckpoint('another');
-      const first = readContents(target);
+      const firstContents = readContents(target);
       const random = new Random('receiving');
-      for (const end of ['restart', 'cut'] as const) {
+      for (const interruption of ['restart', 'cut'] as const) {
         const incoming = target.receive(identity);
         deliver(incoming, parts, random, 0.97 * identity.totalBytes);
         expect(incoming.isComplete).toBe(false);
-        if (end === 'restart') incoming.close();
+        if (interruption === 'restart') incoming.close();
         target.close();
-        if (end === 'cut') fs = fs.crash(random);
+        if (interruption === 'cut') fs = fs.crash(random);
         target = open(fs);
-        expect(readContents(target)).toEqual(first);
+        expect(readContents(target)).toEqual(firstContents);
         const resumed = target.receive(identity);
-        expect(resumed.receivedBytes, end).toBeGreaterThan(0);
+        expect(resumed.receivedBytes, interruption).toBeGreaterThan(0);
         resumed.close();
       }
       const incoming = target.receive(identity);
       deliver(incoming, parts, random);
-      expect(verifyIncoming(incoming)).toBe('whole');
+      expect(verifyIncoming(incoming)).toBe('valid');
       expect(target.install(incoming)).toEqual(store.newestCheckpoint);
       expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
       source.close();
@@ -326,8 +328,8 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         expect(() => target.install(incoming)).toThrow();
         incoming.discard();
       }
-      for (const wrong of [{ crc32: 1 }, { index: 10 }, { term: 3 }]) {
-        const incoming = target.receive({ ...identity, ...wrong });
+      for (const mismatch of [{ crc32: 1 }, { index: 10 }, { term: 3 }]) {
+        const incoming = target.receive({ ...identity, ...mismatch });
         deliver(incoming, parts, random);
         expect(verifyIncoming(incoming)).toBe('damaged');
         incoming.discard();
@@ -344,19 +346,19 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const parts = readParts(source);
       const fs = newDisk();
       const target = open(fs);
-      const empty = fs.usedBytes;
+      const emptyBytes = fs.usedBytes;
       const first = target.receive(identity);
       deliver(first, parts, new Random('others'));
-      expect(verifyIncoming(first)).toBe('whole');
+      expect(verifyIncoming(first)).toBe('valid');
       first.close();
-      expect(fs.usedBytes).toBeGreaterThan(empty);
+      expect(fs.usedBytes).toBeGreaterThan(emptyBytes);
       const second = target.receive({ ...identity, crc32: 7 });
-      expect(fs.usedBytes).toBe(empty);
+      expect(fs.usedBytes).toBe(emptyBytes);
       deliver(second, parts, new Random('others'));
       expect(verifyIncoming(second)).toBe('damaged');
       second.discard();
       second.discard();
-      expect(fs.usedBytes).toBe(empty);
+      expect(fs.usedBytes).toBe(emptyBytes);
       source.close();
     });
 
@@ -364,9 +366,9 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
       const random = new Random('rot');
       const { fs, store } = createStoreWithCheckpoint();
       save(store, { index: 6, term: 1 }, ['six']);
-      const right = readContents(store);
+      const expected = readContents(store);
       store.close();
-      let found = 0;
+      let errorCount = 0;
       for (let i = 0; i < 60; i++) {
         const files = listFiles(fs);
         const path = files[random.int(0, files.length - 1)] ?? expect.fail('no files');
@@ -378,16 +380,16 @@ export function checkpointStoreConformance(name: string, make: StoreFactory): vo
         fs.overwriteFile(path, damaged);
         try {
           const reopenedStore = open(copyDisk(fs));
-          expect(readContents(reopenedStore), `${path}, byte ${damageOffset}`).toEqual(right);
+          expect(readContents(reopenedStore), `${path}, byte ${damageOffset}`).toEqual(expected);
         } catch (error) {
           if (!(error instanceof CorruptionError || error instanceof StorageError)) throw error;
-          found += 1;
+          errorCount += 1;
         }
         fs.overwriteFile(path, originalBytes);
       }
-      expect(found).toBeGreaterThan(10);
+      expect(errorCount).toBeGreaterThan(10);
     });
   });
 
-  describeCheckpointCrashes(name, make);
+  describeCheckpointCrashes(name, createStore);
 }

@@ -5,15 +5,15 @@ import { Random } from '../../src/lib/random.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { type EngineFactory, RandomScenario } from '../support/version-model.ts';
 
-/** @param size.stories the maximum number of random sequences. A failure names the seed that reproduces it */
+/** @param size.sequences the maximum number of random sequences. A failure names the seed that reproduces it */
 export function describeEngineEquivalence(
   name: string,
   factories: { readonly a: EngineFactory; readonly b: EngineFactory },
-  size: { readonly stories: number; readonly steps: number } = { stories: 100, steps: 400 },
+  size: { readonly sequences: number; readonly steps: number } = { sequences: 100, steps: 400 },
 ): void {
   describe(`Engine equivalence: ${name}`, () => {
     test('both engines return the same results for random operations', () => {
-      for (let i = 1; i <= scaleIterations(size.stories); i++) {
+      for (let i = 1; i <= scaleIterations(size.sequences); i++) {
         const seed = `answers/${i}`;
         const random = new Random(seed);
         const a = factories.a(random.fork('a'));
@@ -21,7 +21,7 @@ export function describeEngineEquivalence(
         try {
           expect(new RandomScenario(a, b, random).run(size.steps)).toBeGreaterThan(0);
         } catch (error) {
-          throw new Error(`In story ${seed}`, { cause: error });
+          throw new Error(`In the sequence with seed ${seed}`, { cause: error });
         }
         a.close();
         b.close();

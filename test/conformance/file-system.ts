@@ -10,21 +10,21 @@ export interface FileSystemSubject {
   readonly fs: FileSystem;
   readonly root: string;
   /** A directory whose sync fails with EINVAL. */
-  readonly unsyncable: string;
+  readonly unsyncableDirectory: string;
   readonly dispose: () => void;
 }
 
-export function fileSystemConformance(name: string, make: () => FileSystemSubject): void {
+export function fileSystemConformance(name: string, createSubject: () => FileSystemSubject): void {
   describe(`FileSystem conformance: ${name}`, () => {
     let subject: FileSystemSubject;
     let fs: FileSystem;
     const resolvePath = (path: string): string => `${subject.root}/${path}`;
-    const put = (path: string, text: string): void => {
+    const writeFile = (path: string, text: string): void => {
       const file = fs.open(resolvePath(path), 'create');
       file.write(encodeUtf8(text), 0);
       file.close();
     };
-    const text = (path: string): string => {
+    const readFile = (path: string): string => {
       const file = fs.open(resolvePath(path), 'read');
       const bytes = file.read(0, file.size());
       file.close();
@@ -32,7 +32,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     };
 
     beforeEach(() => {
-      subject = make();
+      subject = createSubject();
       fs = subject.fs;
     });
     afterEach(() => subject.dispose());
@@ -57,7 +57,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('errors are StorageErrors with the cause', () => {
-      const error = capture(() => fs.open(resolvePath('missing'), 'read'));
+      const error = captureError(() => fs.open(resolvePath('missing'), 'read'));
       expect(error).toBeInstanceOf(StorageError);
       expect(error).toMatchObject({ cause: { code: 'ENOENT' } });
     });
@@ -82,7 +82,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('read() is short only at the end of the file', () => {
-      put('a', 'hello');
+      writeFile('a', 'hello');
       const file = fs.open(resolvePath('a'), 'read');
       expect(Buffer.from(file.read(1, 3)).toString()).toBe('ell');
       expect(Buffer.from(file.read(3, 100)).toString()).toBe('lo');
@@ -92,17 +92,17 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('a file opened for reading rejects writes', () => {
-      put('a', 'hello');
+      writeFile('a', 'hello');
       const file = fs.open(resolvePath('a'), 'read');
       expect(() => file.write(encodeUtf8('x'), 0)).toThrow(StorageError);
       expect(() => file.truncate(0)).toThrow(StorageError);
       file.sync();
       file.close();
-      expect(text('a')).toBe('hello');
+      expect(readFile('a')).toBe('hello');
     });
 
     test('truncate() shortens, and lengthens with zeros', () => {
-      put('a', 'hello');
+      writeFile('a', 'hello');
       const file = fs.open(resolvePath('a'), 'readWrite');
       file.truncate(2);
       file.truncate(4);
@@ -123,7 +123,7 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('list() sorts names, and rejects a path that is not a directory', () => {
-      for (const each of ['b', 'a10', 'a9', 'C', '__proto__']) put(each, '');
+      for (const each of ['b', 'a10', 'a9', 'C', '__proto__']) writeFile(each, '');
       fs.makeDirectory(resolvePath('dir'));
       expect(fs.list(subject.root)).toEqual(['C', '__proto__', 'a10', 'a9', 'b', 'dir']);
       expect(fs.list(resolvePath('dir'))).toEqual([]);
@@ -135,21 +135,21 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
       fs.makeDirectory(resolvePath('x/y/z'));
       fs.makeDirectory(resolvePath('x/y/z'));
       expect(fs.exists(resolvePath('x/y/z'))).toBe(true);
-      put('file', '');
+      writeFile('file', '');
       expect(() => fs.makeDirectory(resolvePath('file'))).toThrow(StorageError);
     });
 
     test('rename() replaces an existing target', () => {
-      put('a', 'new');
-      put('b', 'old');
+      writeFile('a', 'new');
+      writeFile('b', 'old');
       fs.rename(resolvePath('a'), resolvePath('b'));
       expect(fs.list(subject.root)).toEqual(['b']);
-      expect(text('b')).toBe('new');
+      expect(readFile('b')).toBe('new');
       expect(() => fs.rename(resolvePath('a'), resolvePath('c'))).toThrow(StorageError);
     });
 
     test('remove() removes files only', () => {
-      put('a', '');
+      writeFile('a', '');
       fs.makeDirectory(resolvePath('d'));
       fs.remove(resolvePath('a'));
       expect(fs.exists(resolvePath('a'))).toBe(false);
@@ -159,19 +159,19 @@ export function fileSystemConformance(name: string, make: () => FileSystemSubjec
     });
 
     test('syncDirectory() syncs a directory, and rejects a missing one', () => {
-      put('a', '');
+      writeFile('a', '');
       fs.syncDirectory(subject.root);
       expect(() => fs.syncDirectory(resolvePath('missing'))).toThrow(/ENOENT/);
     });
 
     test('syncDirectory() accepts a disk that cannot sync directories', () => {
-      expect(fs.list(subject.unsyncable).length).toBeGreaterThan(0);
-      fs.syncDirectory(subject.unsyncable);
+      expect(fs.list(subject.unsyncableDirectory).length).toBeGreaterThan(0);
+      fs.syncDirectory(subject.unsyncableDirectory);
     });
   });
 }
 
-function capture(call: () => unknown): unknown {
+function captureError(call: () => unknown): unknown {
   try {
     call();
   } catch (error) {

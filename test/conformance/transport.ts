@@ -6,7 +6,7 @@ import type { Envelope, Transport } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 /** Two connected nodes. */
-export interface TransportRig {
+export interface TransportFixture {
   transport(id: 1 | 2): Transport;
   /** Returns what a node has received since it last started, in order. */
   received(id: 1 | 2): readonly { readonly from: number; readonly envelope: Envelope }[];
@@ -33,17 +33,17 @@ export const HELLO: Envelope = {
   yours: 0,
 };
 
-/** Resolves when `check` does not throw any more. */
+/** Resolves as soon as `check` no longer throws. */
 export async function eventually(check: () => void): Promise<void> {
   await vi.waitFor(check, { timeout: 20_000, interval: 5 });
 }
 
 /** Creates an envelope that carries the number `id` and a payload of the given size. */
-export function createNumberedEnvelope(id: number, bytes = 1): Envelope {
+export function createNumberedEnvelope(id: number, payloadBytes = 1): Envelope {
   return {
     kind: 'forward',
     id,
-    request: createWriteRequest(createPut('k', String.fromCharCode(id % 256).repeat(bytes))),
+    request: createWriteRequest(createPut('k', String.fromCharCode(id % 256).repeat(payloadBytes))),
   };
 }
 
@@ -52,46 +52,51 @@ export function readEnvelopeNumber(envelope: Envelope): number {
   return envelope.kind === 'forward' ? envelope.id : -1;
 }
 
-export function describeTransport(name: string, open: () => Promise<TransportRig>): void {
+export function describeTransport(name: string, createFixture: () => Promise<TransportFixture>): void {
   describe(`${name} is a transport`, () => {
-    let rig: TransportRig;
-    const numbers = (id: 1 | 2): readonly number[] =>
-      rig.received(id).map(({ envelope }) => readEnvelopeNumber(envelope));
+    let fixture: TransportFixture;
+    const receivedNumbers = (id: 1 | 2): readonly number[] =>
+      fixture.received(id).map(({ envelope }) => readEnvelopeNumber(envelope));
 
     beforeEach(async () => {
-      rig = await open();
+      fixture = await createFixture();
     });
 
-    afterEach(() => rig.close());
+    afterEach(() => fixture.close());
 
     test('delivers everything once and in order on a healthy link, both ways', async () => {
       for (let i = 0; i < 500; i++) {
-        rig.transport(1).send(2, [createNumberedEnvelope(i)]);
-        rig.transport(2).send(1, [createNumberedEnvelope(1000 + i)]);
+        fixture.transport(1).send(2, [createNumberedEnvelope(i)]);
+        fixture.transport(2).send(1, [createNumberedEnvelope(1000 + i)]);
       }
-      await eventually(() => expect([numbers(1).length, numbers(2).length]).toEqual([500, 500]));
-      expect(numbers(2)).toEqual(Array.from({ length: 500 }, (_, i) => i));
-      expect(numbers(1)).toEqual(Array.from({ length: 500 }, (_, i) => 1000 + i));
-      expect(new Set(rig.received(2).map(({ from }) => from))).toEqual(new Set([1]));
+      await eventually(() =>
+        expect([receivedNumbers(1).length, receivedNumbers(2).length]).toEqual([500, 500]),
+      );
+      expect(receivedNumbers(2)).toEqual(Array.from({ length: 500 }, (_, i) => i));
+      expect(receivedNumbers(1)).toEqual(Array.from({ length: 500 }, (_, i) => 1000 + i));
+      expect(new Set(fixture.received(2).map(({ from }) => from))).toEqual(new Set([1]));
     });
 
-    test('keeps the envelopes of one call together', async () => {
-      rig
+    test('delivers the envelopes of consecutive send() calls in order', async () => {
+      fixture
         .transport(1)
         .send(2, [createNumberedEnvelope(1), createNumberedEnvelope(2), createNumberedEnvelope(3)]);
-      rig.transport(1).send(2, [createNumberedEnvelope(4)]);
-      await eventually(() => expect(numbers(2)).toEqual([1, 2, 3, 4]));
+      fixture.transport(1).send(2, [createNumberedEnvelope(4)]);
+      await eventually(() => expect(receivedNumbers(2)).toEqual([1, 2, 3, 4]));
     });
 
     test('carries frames of many megabytes unchanged', async () => {
       const sizes = [1_048_576, 3, 1_000_000, 1_048_575];
-      for (const [i, size] of sizes.entries()) rig.transport(1).send(2, [createNumberedEnvelope(i, size)]);
-      const large = Array.from({ length: 9 }, (_, i) => createNumberedEnvelope(10 + i, 1_048_576));
-      rig.transport(1).send(2, large);
-      await eventually(() => expect(numbers(2)).toHaveLength(sizes.length + large.length));
-      const sent = [...sizes.entries()].map(([i, size]) => createNumberedEnvelope(i, size)).concat(large);
-      for (const [i, { envelope }] of rig.received(2).entries()) {
-        const expected = sent[i];
+      for (const [i, size] of sizes.entries())
+        fixture.transport(1).send(2, [createNumberedEnvelope(i, size)]);
+      const largeEnvelopes = Array.from({ length: 9 }, (_, i) => createNumberedEnvelope(10 + i, 1_048_576));
+      fixture.transport(1).send(2, largeEnvelopes);
+      await eventually(() => expect(receivedNumbers(2)).toHaveLength(sizes.length + largeEnvelopes.length));
+      const sentEnvelopes = [...sizes.entries()]
+        .map(([i, size]) => createNumberedEnvelope(i, size))
+        .concat(largeEnvelopes);
+      for (const [i, { envelope }] of fixture.received(2).entries()) {
+        const expected = sentEnvelopes[i];
         if (envelope.kind !== 'forward' || envelope.request.kind !== 'write')
           throw new Error('Not what was sent');
         if (expected?.kind !== 'forward' || expected.request.kind !== 'write')
@@ -101,63 +106,65 @@ export function describeTransport(name: string, open: () => Promise<TransportRig
       }
     });
 
-    test('counts the traffic with a peer, and what it cannot send', async () => {
+    test('counts the bytes exchanged with a peer, and the sends that fail', async () => {
       const bytes = 100_000;
-      const failedCount = (): number => rig.transport(1).traffic?.get(2)?.failedCount ?? 0;
-      const before = failedCount();
-      for (let i = 0; i < 3; i++) rig.transport(1).send(2, [createNumberedEnvelope(i, bytes)]);
-      await eventually(() => expect(numbers(2)).toHaveLength(3));
-      const sent = rig.transport(1).traffic?.get(2);
-      const received = rig.transport(2).traffic?.get(1);
-      for (const count of [sent?.sentBytes, received?.receivedBytes]) {
+      const failedCount = (): number => fixture.transport(1).traffic?.get(2)?.failedCount ?? 0;
+      const failedCountBefore = failedCount();
+      for (let i = 0; i < 3; i++) fixture.transport(1).send(2, [createNumberedEnvelope(i, bytes)]);
+      await eventually(() => expect(receivedNumbers(2)).toHaveLength(3));
+      const senderTraffic = fixture.transport(1).traffic?.get(2);
+      const receiverTraffic = fixture.transport(2).traffic?.get(1);
+      for (const count of [senderTraffic?.sentBytes, receiverTraffic?.receivedBytes]) {
         expect(count).toBeGreaterThan(3 * bytes);
         expect(count).toBeLessThan(4 * bytes);
       }
-      expect(failedCount()).toBe(before);
-      await rig.stop(2);
+      expect(failedCount()).toBe(failedCountBefore);
+      await fixture.stop(2);
       await eventually(() => {
-        rig.transport(1).send(2, [createNumberedEnvelope(4)]);
-        expect(failedCount()).toBeGreaterThan(before);
+        fixture.transport(1).send(2, [createNumberedEnvelope(4)]);
+        expect(failedCount()).toBeGreaterThan(failedCountBefore);
       });
     });
 
     test('is not affected by changes to its arguments after send() returns', async () => {
       const command = encodeUtf8('before');
       const envelopes: Envelope[] = [{ kind: 'forward', id: 1, request: { kind: 'write', command } }];
-      rig.transport(1).send(2, envelopes);
+      fixture.transport(1).send(2, envelopes);
       command.set(encodeUtf8('after!'));
       envelopes.push(createNumberedEnvelope(2));
-      await eventually(() => expect(numbers(2)).toHaveLength(1));
-      expect(rig.received(2)[0]?.envelope).toMatchObject({ request: { command: encodeUtf8('before') } });
+      await eventually(() => expect(receivedNumbers(2)).toHaveLength(1));
+      expect(fixture.received(2)[0]?.envelope).toMatchObject({ request: { command: encodeUtf8('before') } });
     });
 
     test('silently drops envelopes that it cannot deliver', async () => {
-      rig.transport(1).send(9, [createNumberedEnvelope(1)]);
-      rig.transport(1).send(1, [createNumberedEnvelope(2)]);
-      rig.transport(1).send(2, []);
-      await rig.stop(2);
-      for (let i = 0; i < 100; i++) rig.transport(1).send(2, [createNumberedEnvelope(i)]);
-      expect(numbers(1)).toEqual([]);
+      fixture.transport(1).send(9, [createNumberedEnvelope(1)]);
+      fixture.transport(1).send(1, [createNumberedEnvelope(2)]);
+      fixture.transport(1).send(2, []);
+      await fixture.stop(2);
+      for (let i = 0; i < 100; i++) fixture.transport(1).send(2, [createNumberedEnvelope(i)]);
+      expect(receivedNumbers(1)).toEqual([]);
     });
 
     test('reconnects to a restarted peer, and delivers nothing from before the restart', async () => {
-      rig.transport(1).send(2, [createNumberedEnvelope(1)]);
-      await eventually(() => expect(numbers(2)).toEqual([1]));
+      fixture.transport(1).send(2, [createNumberedEnvelope(1)]);
+      await eventually(() => expect(receivedNumbers(2)).toEqual([1]));
       for (const bootNumber of [2, 3]) {
-        await rig.restart(2);
-        rig.transport(1).send(2, [createNumberedEnvelope(bootNumber)]);
-        rig.transport(2).send(1, [createNumberedEnvelope(bootNumber)]);
-        await eventually(() => expect([numbers(1).at(-1), numbers(2)]).toEqual([bootNumber, [bootNumber]]));
+        await fixture.restart(2);
+        fixture.transport(1).send(2, [createNumberedEnvelope(bootNumber)]);
+        fixture.transport(2).send(1, [createNumberedEnvelope(bootNumber)]);
+        await eventually(() =>
+          expect([receivedNumbers(1).at(-1), receivedNumbers(2)]).toEqual([bootNumber, [bootNumber]]),
+        );
       }
     });
 
     test('neither sends nor receives after it was closed', async () => {
-      await rig.stop(1);
-      const before = rig.received(2).length;
-      rig.transport(1).send(2, [createNumberedEnvelope(7)]);
-      rig.transport(2).send(1, [createNumberedEnvelope(8)]);
+      await fixture.stop(1);
+      const receivedCountBefore = fixture.received(2).length;
+      fixture.transport(1).send(2, [createNumberedEnvelope(7)]);
+      fixture.transport(2).send(1, [createNumberedEnvelope(8)]);
       await new Promise((resolve) => setImmediate(resolve));
-      expect([rig.received(1), rig.received(2).length]).toEqual([[], before]);
+      expect([fixture.received(1), fixture.received(2).length]).toEqual([[], receivedCountBefore]);
     });
   });
 }

@@ -18,8 +18,8 @@ import {
 } from '../support/version-model.ts';
 import { describeEngineEquivalence } from './engine-equivalence.ts';
 
-const NONE = new Uint8Array(0);
-const ODD_KEYS = [
+const EMPTY_VALUE = new Uint8Array(0);
+const UNUSUAL_KEYS = [
   '\0',
   '\0\0',
   '\0\xff',
@@ -40,13 +40,13 @@ const ODD_KEYS = [
   '\xff\xff',
 ];
 
-const model: EngineFactory = () => ({
+const createModelEngine: EngineFactory = () => ({
   engine: new ModelEngine(),
   doBackgroundWork: () => {},
   close: () => {},
 });
 
-function keys(versions: Iterable<Version>): readonly string[] {
+function listKeys(versions: Iterable<Version>): readonly string[] {
   return Array.from(versions, (version) => version.key);
 }
 
@@ -54,11 +54,11 @@ function formatChanges(engine: VersionEngine, after: number, upTo: number): stri
   return Array.from(engine.changes(ALL_KEYS, after, upTo), ({ key, revision }) => key + revision).join(' ');
 }
 
-/** @param make creates a new, empty engine */
-export function versionEngineConformance(
+/** Declares the conformance tests for the engine that `createEngine` creates. Each call of it must return a new, empty engine. */
+export function describeVersionEngine(
   name: string,
-  make: EngineFactory,
-  size?: { readonly stories: number; readonly steps: number },
+  createEngine: EngineFactory,
+  size?: { readonly sequences: number; readonly steps: number },
 ): void {
   describe(`VersionEngine conformance: ${name}`, () => {
     let subject: EngineSubject;
@@ -66,7 +66,7 @@ export function versionEngineConformance(
     let writer: VersionWriter;
 
     beforeEach(() => {
-      subject = make(new Random(name));
+      subject = createEngine(new Random(name));
       engine = subject.engine;
       writer = new VersionWriter([engine]);
     });
@@ -105,13 +105,13 @@ export function versionEngineConformance(
       writer.put('other', encodeUtf8('x'));
       const first = writer.put('a', encodeUtf8('1'), -(2n ** 63n));
       writer.next(3);
-      const second = writer.put('a', NONE, 2n ** 63n - 1n);
+      const second = writer.put('a', EMPTY_VALUE, 2n ** 63n - 1n);
       writer.next(2);
       const tombstone = writer.delete('a');
       writer.next(NOW - writer.revision);
       const last = writer.put('a', encodeUtf8('again'));
       expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, NOW]);
-      const seen: readonly (readonly [number, Version | undefined])[] = [
+      const expectedByRevision: readonly (readonly [number, Version | undefined])[] = [
         [0, undefined],
         [3, undefined],
         [4, first],
@@ -124,7 +124,7 @@ export function versionEngineConformance(
         [NOW, last],
       ];
       checkBeforeAndAfterFlush(() => {
-        for (const [revision, version] of seen)
+        for (const [revision, version] of expectedByRevision)
           expect(describeVersion(engine.get('a', revision)), `at ${revision}`).toBe(describeVersion(version));
         expect(engine.get('b', NOW)).toBeUndefined();
         expect(engine.get('', NOW)).toBeUndefined();
@@ -133,28 +133,28 @@ export function versionEngineConformance(
     });
 
     test('keys are ordered by bytes and may be any bytes', () => {
-      for (const key of ODD_KEYS.toReversed()) put(key);
-      const ordered = ODD_KEYS.toSorted((a, b) => Buffer.compare(fromLatin1(a), fromLatin1(b)));
+      for (const key of UNUSUAL_KEYS.toReversed()) put(key);
+      const sortedKeys = UNUSUAL_KEYS.toSorted((a, b) => Buffer.compare(fromLatin1(a), fromLatin1(b)));
       checkBeforeAndAfterFlush(() => {
-        expect(keys(engine.scan(ALL_KEYS, NOW))).toEqual(ordered);
-        expect(keys(engine.changes(ALL_KEYS, 0, NOW))).toEqual(ordered);
-        for (const key of ODD_KEYS) expect(engine.get(key, NOW)?.value).toBe(textToLatin1(key));
+        expect(listKeys(engine.scan(ALL_KEYS, NOW))).toEqual(sortedKeys);
+        expect(listKeys(engine.changes(ALL_KEYS, 0, NOW))).toEqual(sortedKeys);
+        for (const key of UNUSUAL_KEYS) expect(engine.get(key, NOW)?.value).toBe(textToLatin1(key));
         expect(engine.get('toString', NOW)).toBeUndefined();
       });
     });
 
     test('every range includes its start and excludes its end', () => {
-      for (const key of ODD_KEYS) put(key);
+      for (const key of UNUSUAL_KEYS) put(key);
       const bounds = ['', '\0', '\0\0\0', 'a', 'a\0', 'b', '\x80', '\xff', '\xff\xff', '\xff\xff\xff'];
-      const all = new ModelEngine();
-      for (const version of engine.changes(ALL_KEYS, 0, NOW)) all.put(version);
+      const model = new ModelEngine();
+      for (const version of engine.changes(ALL_KEYS, 0, NOW)) model.put(version);
       checkBeforeAndAfterFlush(() => {
         for (const start of bounds) {
           for (const end of [...bounds, undefined]) {
             const range: KeyRange = { start, end };
-            const expected = keys(all.scan(range, NOW));
-            expect(keys(engine.scan(range, NOW))).toEqual(expected);
-            expect(keys(engine.changes(range, 0, NOW))).toEqual(expected);
+            const expected = listKeys(model.scan(range, NOW));
+            expect(listKeys(engine.scan(range, NOW))).toEqual(expected);
+            expect(listKeys(engine.changes(range, 0, NOW))).toEqual(expected);
           }
         }
       });
@@ -170,7 +170,7 @@ export function versionEngineConformance(
       remove('never'); // 7
       checkBeforeAndAfterFlush(() => {
         expect(
-          [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => keys(engine.scan(ALL_KEYS, revision)).join('')),
+          [0, 1, 2, 3, 4, 5, 6, 7, NOW].map((revision) => listKeys(engine.scan(ALL_KEYS, revision)).join('')),
         ).toEqual(['', 'a', 'ab', 'b', 'bc', 'abc', 'ab', 'ab', 'ab']);
         expect(Array.from(engine.scan(ALL_KEYS, 5), describeVersion)).toEqual(
           ['a', 'b', 'c'].map((key) => describeVersion(engine.get(key, 5))),
@@ -199,66 +199,66 @@ export function versionEngineConformance(
 
     test('keys and values may be empty or large', () => {
       const random = new Random('large');
-      const large = Uint8Array.from({ length: 2 ** 20 }, () => random.int(0, 255));
+      const largeValue = Uint8Array.from({ length: 2 ** 20 }, () => random.int(0, 255));
       const longKey = '\xff'.repeat(65_536);
       writer.next();
-      writer.put('empty', NONE);
-      writer.put('large', large);
-      writer.put(longKey, large.subarray(5, 100_000));
+      writer.put('empty', EMPTY_VALUE);
+      writer.put('large', largeValue);
+      writer.put(longKey, largeValue.subarray(5, 100_000));
       checkBeforeAndAfterFlush(() => {
         expect(engine.get('empty', NOW)?.value.length).toBe(0);
-        expect(engine.get('large', NOW)?.value === toLatin1(large)).toBe(true);
+        expect(engine.get('large', NOW)?.value === toLatin1(largeValue)).toBe(true);
         expect(engine.get(longKey, NOW)?.value.length).toBe(99_995);
-        expect(keys(engine.scan(ALL_KEYS, NOW))).toEqual(['empty', 'large', longKey]);
+        expect(listKeys(engine.scan(ALL_KEYS, NOW))).toEqual(['empty', 'large', longKey]);
       });
     });
 
     test('an iterator keeps reading its revision while the engine is written, flushed and compacted', () => {
-      const all = new ModelEngine();
-      writer = new VersionWriter([engine, all]);
+      const model = new ModelEngine();
+      writer = new VersionWriter([engine, model]);
       const random = new Random('held');
-      const key = (): string => String(random.int(0, 999)).padStart(4, '0');
-      const write = (count: number): void => {
+      const randomKey = (): string => String(random.int(0, 999)).padStart(4, '0');
+      const writeVersions = (count: number): void => {
         for (let i = 0; i < count; i++) {
           writer.next();
-          if (random.chance(0.3)) writer.delete(key());
-          else writer.put(key(), encodeUtf8(String(writer.revision)));
+          if (random.chance(0.3)) writer.delete(randomKey());
+          else writer.put(randomKey(), encodeUtf8(String(writer.revision)));
         }
       };
-      write(1000);
+      writeVersions(1000);
       engine.compact(700);
       const { revision } = writer;
       const range: KeyRange = { start: '0050', end: '0950' };
-      const open = (from: VersionEngine): readonly IterableIterator<Version>[] => [
-        from.scan(range, revision),
-        from.scan(range, 700),
-        from.changes(range, 700, revision),
+      const openIterators = (source: VersionEngine): readonly IterableIterator<Version>[] => [
+        source.scan(range, revision),
+        source.scan(range, 700),
+        source.changes(range, 700, revision),
       ];
-      const expected = open(all).map((versions) => Array.from(versions, describeVersion));
-      const found: string[][] = expected.map(() => []);
-      const held = open(engine);
-      for (let isOpen = true; isOpen;) {
-        isOpen = false;
-        write(5);
+      const expected = openIterators(model).map((versions) => Array.from(versions, describeVersion));
+      const actual: string[][] = expected.map(() => []);
+      const iterators = openIterators(engine);
+      for (let hasMore = true; hasMore;) {
+        hasMore = false;
+        writeVersions(5);
         if (random.chance(0.1)) engine.compact(writer.revision);
         if (random.chance(0.1)) subject.doBackgroundWork();
         engine.doBackgroundWork();
-        for (const [i, iterator] of held.entries()) {
+        for (const [i, iterator] of iterators.entries()) {
           const next = iterator.next();
           if (next.done === true) continue;
-          found[i]?.push(describeVersion(next.value));
-          isOpen = true;
+          actual[i]?.push(describeVersion(next.value));
+          hasMore = true;
         }
       }
-      expect(found).toEqual(expected);
-      expect(held.map((iterator) => iterator.next().done)).toEqual([true, true, true]);
+      expect(actual).toEqual(expected);
+      expect(iterators.map((iterator) => iterator.next().done)).toEqual([true, true, true]);
     });
 
     test('history() returns the versions that existed when it began, in the order in which they were written', () => {
-      const all = new ModelEngine();
-      writer = new VersionWriter([engine, all]);
+      const model = new ModelEngine();
+      writer = new VersionWriter([engine, model]);
       const random = new Random('history');
-      const write = (count: number): void => {
+      const writeVersions = (count: number): void => {
         for (let i = 0; i < count; i++) {
           if (random.chance(0.8)) writer.next();
           const key = `${writer.revision}/${random.int(0, 9)}/${i}`;
@@ -271,9 +271,9 @@ export function versionEngineConformance(
           writer.put(`often ${i % 7}`, encodeUtf8(String(i)));
         }
       };
-      write(1500);
+      writeVersions(1500);
       engine.compact(700);
-      const expected = readHistory(all, 800);
+      const expected = readHistory(model, 800);
       const steps = engine.collectHistory(800);
       for (let step = steps.next(); ; step = steps.next()) {
         if (step.done === true) {
@@ -288,7 +288,7 @@ export function versionEngineConformance(
           history.close();
           break;
         }
-        write(1);
+        writeVersions(1);
         engine.compact(writer.revision - 3);
         subject.doBackgroundWork();
         engine.doBackgroundWork();
@@ -297,15 +297,15 @@ export function versionEngineConformance(
 
     test('history() ends early when the engine is closed, and leaks nothing when it is abandoned', () => {
       for (let i = 0; i < 5000; i++) put(`key ${i}`);
-      const ended = engine.collectHistory(0);
-      ended.next();
+      const historySteps = engine.collectHistory(0);
+      historySteps.next();
       for (const _ of engine.collectHistory(0)) break;
       subject.close();
-      let step = ended.next();
-      while (step.done !== true) step = ended.next();
+      let step = historySteps.next();
+      while (step.done !== true) step = historySteps.next();
       expect(step.value.keyCount).toBeLessThan(5000);
       step.value.close();
-      subject = make(new Random('another'));
+      subject = createEngine(new Random('another'));
     });
 
     test('an iterator retains its versions from when it is created, even before the first next()', () => {
@@ -320,24 +320,24 @@ export function versionEngineConformance(
 
     test('an iterator ends on return(), whether started or not, and when the engine is closed', () => {
       for (const key of ['a', 'b', 'c']) put(key);
-      const begun = engine.scan(ALL_KEYS, NOW);
-      begun.next();
-      const fresh = engine.changes(ALL_KEYS, 0, NOW);
-      for (const iterator of [begun, fresh]) {
+      const startedIterator = engine.scan(ALL_KEYS, NOW);
+      startedIterator.next();
+      const unstartedIterator = engine.changes(ALL_KEYS, 0, NOW);
+      for (const iterator of [startedIterator, unstartedIterator]) {
         iterator.return?.();
         iterator.return?.();
         expect(iterator.next()).toEqual({ done: true, value: undefined });
       }
-      const left = [engine.scan(ALL_KEYS, 3), engine.changes(ALL_KEYS, 0, 3)];
-      left[0]?.next();
+      const openIterators = [engine.scan(ALL_KEYS, 3), engine.changes(ALL_KEYS, 0, 3)];
+      openIterators[0]?.next();
       subject.close();
-      for (const iterator of left) expect(iterator.next().done).toBe(true);
-      subject = make(new Random('another'));
+      for (const iterator of openIterators) expect(iterator.next().done).toBe(true);
+      subject = createEngine(new Random('another'));
     });
 
     test('compact() keeps what reads at or after its revision need, and ignores a lower revision', () => {
-      const all = new ModelEngine();
-      writer = new VersionWriter([engine, all]);
+      const model = new ModelEngine();
+      writer = new VersionWriter([engine, model]);
       const random = new Random('compact');
       for (let i = 0; i < 1000; i++) {
         writer.next();
@@ -347,9 +347,9 @@ export function versionEngineConformance(
       }
       for (const revision of [700, 300, 701, 999, 1000, 1000]) {
         engine.compact(revision);
-        const horizon = Math.max(701, revision);
-        const expected = collectResults(all, horizon);
-        checkBeforeAndAfterFlush(() => expect(collectResults(engine, horizon)).toEqual(expected));
+        const oldestReadRevision = Math.max(701, revision);
+        const expected = collectResults(model, oldestReadRevision);
+        checkBeforeAndAfterFlush(() => expect(collectResults(engine, oldestReadRevision)).toEqual(expected));
       }
       put('later');
       remove('later');
@@ -358,18 +358,18 @@ export function versionEngineConformance(
 
     test('many keys written in ascending, descending and random order can all be read', () => {
       const random = new Random('many');
-      const orders: readonly ((i: number) => string)[] = [
+      const keyGenerators: readonly ((i: number) => string)[] = [
         (i) => `a${String(i).padStart(6, '0')}`,
         (i) => `d${String(999_999 - i)}`,
         () => `r${random.uint32()}`,
       ];
-      for (const createKey of orders) for (let i = 0; i < 3000; i++) put(createKey(i), '');
+      for (const createKey of keyGenerators) for (let i = 0; i < 3000; i++) put(createKey(i), '');
       checkBeforeAndAfterFlush(() => {
-        const found = keys(engine.scan(ALL_KEYS, NOW));
-        expect(found.length).toBe(new Set(found).size);
-        expect(found.length).toBe(9000);
-        for (let i = 1; i < found.length; i++)
-          if ((found[i - 1] ?? '') >= (found[i] ?? '')) expect.fail(`unordered at ${i}`);
+        const scannedKeys = listKeys(engine.scan(ALL_KEYS, NOW));
+        expect(scannedKeys.length).toBe(new Set(scannedKeys).size);
+        expect(scannedKeys.length).toBe(9000);
+        for (let i = 1; i < scannedKeys.length; i++)
+          if ((scannedKeys[i - 1] ?? '') >= (scannedKeys[i] ?? '')) expect.fail(`unordered at ${i}`);
       });
     });
 
@@ -386,5 +386,9 @@ export function versionEngineConformance(
     });
   });
 
-  describeEngineEquivalence(`${name} and a list of all versions`, { a: make, b: model }, size);
+  describeEngineEquivalence(
+    `${name} and a list of all versions`,
+    { a: createEngine, b: createModelEngine },
+    size,
+  );
 }

@@ -5,7 +5,7 @@ import type { FramePort } from '../../src/net/frame-port.ts';
 import { packFrame } from '../../src/net/msgpack.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import {
-  type TransportRig,
+  type TransportFixture,
   describeTransport,
   readEnvelopeNumber,
   createNumberedEnvelope,
@@ -25,7 +25,7 @@ class TestNode {
   }
 }
 
-async function openRig(): Promise<TransportRig> {
+async function openRig(): Promise<TransportFixture> {
   const nodes = { 1: new TestNode(), 2: new TestNode() };
   const connect = (): void => {
     const { port1, port2 } = new MessageChannel();

@@ -4,7 +4,7 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/socket.ts';
 import {
   HELLO,
-  type TransportRig,
+  type TransportFixture,
   eventually,
   readEnvelopeNumber,
   createNumberedEnvelope,
@@ -95,7 +95,7 @@ function isProbe({ envelope }: { readonly envelope: Envelope }): boolean {
 }
 
 /** Starts two nodes and connects them. */
-export async function openRig(secret?: Uint8Array): Promise<TransportRig> {
+export async function openRig(secret?: Uint8Array): Promise<TransportFixture> {
   const ports = { 1: await findFreePorts(1), 2: await findFreePorts(1) };
   const open = (id: 1 | 2): Promise<TestNode> => {
     const peer = id === 1 ? 2 : 1;

@@ -4,15 +4,15 @@
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { checkpointStoreConformance } from '../conformance/checkpoint-store.ts';
-import { versionEngineConformance } from '../conformance/version-engine.ts';
+import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { useMoreIterations } from '../support/iterations.ts';
 import { createSubject } from './lsm/lsm-subject.ts';
 import { randomOptions } from './lsm/lsm-support.ts';
 
 useMoreIterations();
 
-versionEngineConformance('LsmEngine with compactions elsewhere', (random) => createSubject(random, true), {
-  stories: 60,
+describeVersionEngine('LsmEngine with compactions elsewhere', (random) => createSubject(random, true), {
+  sequences: 60,
   steps: 300,
 });
 checkpointStoreConformance('MemoryStore', (fs, directory) => new MemoryStore({ fs, directory }));

@@ -32,7 +32,7 @@ function createTemporaryDirectory(): { readonly root: string; readonly dispose: 
 fileSystemConformance('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
   // Other systems have no well-known directory that cannot be synced.
-  unsyncable: process.platform === 'linux' ? '/proc/self' : '.',
+  unsyncableDirectory: process.platform === 'linux' ? '/proc/self' : '.',
   ...createTemporaryDirectory(),
 }));
 fileSystemConformance('CrashFileSystem', () => {
@@ -41,7 +41,12 @@ fileSystemConformance('CrashFileSystem', () => {
   fs.makeDirectory('/share/data');
   fs.intercept = ({ kind, path }) =>
     kind === 'syncDirectory' && path === '/share' ? { kind: 'error', errno: 'EINVAL' } : undefined;
-  return { fs, root: '/disk/root', unsyncable: '/share', dispose: () => expect(fs.openFileCount).toBe(0) };
+  return {
+    fs,
+    root: '/disk/root',
+    unsyncableDirectory: '/share',
+    dispose: () => expect(fs.openFileCount).toBe(0),
+  };
 });
 
 describe.skipIf(process.platform === 'win32')('NodeFileSystem', () => {

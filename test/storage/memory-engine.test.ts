@@ -8,7 +8,7 @@ import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
 import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
-import { versionEngineConformance } from '../conformance/version-engine.ts';
+import { describeVersionEngine } from '../conformance/version-engine.ts';
 import {
   type EngineSubject,
   ModelEngine,
@@ -59,7 +59,7 @@ function createReloadingSubject(random: Random): EngineSubject {
   };
 }
 
-versionEngineConformance('MemoryEngine', newEngine, { stories: 200, steps: 400 });
+describeVersionEngine('MemoryEngine', newEngine, { sequences: 200, steps: 400 });
 describeEngineEquivalence('MemoryEngine and one that is reloaded', {
   a: newEngine,
   b: createReloadingSubject,

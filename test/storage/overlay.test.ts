@@ -13,7 +13,7 @@ fileSystemConformance('OverlayFileSystem', () => {
   return {
     fs: new OverlayFileSystem(base),
     root: '/disk/root',
-    unsyncable: '/share',
+    unsyncableDirectory: '/share',
     dispose: () => expect(base.openFileCount).toBe(0),
   };
 });
