@@ -7,7 +7,7 @@ import { BUGS, DEVIATIONS } from '../demo/lab/bugs.ts';
 import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
 import { createMutants } from '../demo/lab/mutants.ts';
 import { SURVIVORS } from '../demo/lab/survivors.ts';
-import { checkFixture, isFound, isNoted, summarize } from '../demo/lab/verdicts.ts';
+import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../demo/lab/verdicts.ts';
 
 const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [options]
 
@@ -66,14 +66,14 @@ async function measureBug(fixture: Fixture, isAsExpected: (result: LabResult) =>
     `${results.filter(isAsExpected).length} of ${results.length}`,
     `${(findMedian(cpuTimesMs) / 1000).toFixed(1)} s`,
     `${findMedian(stepCounts)} steps`,
-    [...new Set(results.map(summarize))].join(', '),
+    [...new Set(results.map(summarizeResult))].join(', '),
   );
 }
 
 async function measureBugs(): Promise<void> {
-  for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isFound(bug, result));
+  for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isBugFound(bug, result));
   for (const deviation of DEVIATIONS.filter(isChosen))
-    await measureBug(deviation, (result) => isNoted(deviation, result));
+    await measureBug(deviation, (result) => hasExpectedNote(deviation, result));
 }
 
 async function measureSolutions(): Promise<void> {
@@ -90,7 +90,7 @@ async function measureSolutions(): Promise<void> {
       solution.name,
       `${runs} runs`,
       `seeds 1 to ${seed}`,
-      summarize(result),
+      summarizeResult(result),
     );
   }
 }
@@ -102,7 +102,7 @@ async function measureMutants(): Promise<void> {
     // A mutant listed in `SURVIVORS` is a correct solution. If it fails, either the lab has raised a false alarm or the entry is
     // wrong.
     const isAsExpected = (result.outcome.kind === 'passed') === (verdict !== undefined);
-    printRow(isAsExpected, mutant.name, summarize(result), verdict ?? 'must fail');
+    printRow(isAsExpected, mutant.name, summarizeResult(result), verdict ?? 'must fail');
   }
 }
 

@@ -5,8 +5,8 @@ import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
 export interface Bug extends Fixture {
   /** The lab must find the bug in this stage, or in an earlier one. */
   readonly stage: Stage;
-  /** The kind of error that the report must show, if the bug is not about Raft. */
-  readonly error?: CodeError['kind'];
+  /** The kind of code error that the report must show, if the bug is a programming error and not a Raft mistake. */
+  readonly errorKind?: CodeError['kind'];
 }
 
 const ELECTION_BUGS: readonly Bug[] = [
@@ -251,13 +251,13 @@ const PERSISTENCE_BUGS: readonly Bug[] = [
 const CODE_BUGS: readonly Bug[] = [
   {
     name: 'endless loop',
-    error: 'limit',
+    errorKind: 'limit',
     stage: 2,
     edits: [['n <= this.lastIndex; n++', 'n <= this.lastIndex; ']],
   },
   {
     name: 'exception',
-    error: 'exception',
+    errorKind: 'exception',
     stage: 2,
     edits: [['this.log[m.prevLogIndex]?.term', 'this.log[m.prevLogIndex].term']],
   },
@@ -271,37 +271,37 @@ const CODE_BUGS: readonly Bug[] = [
 export const BUGS: readonly Bug[] = [...ELECTION_BUGS, ...LOG_BUGS, ...PERSISTENCE_BUGS, ...CODE_BUGS];
 
 export interface Deviation extends Fixture {
-  readonly note: RegExp;
+  readonly expectedNote: RegExp;
 }
 
 /** These nodes deviate from Figure 2, but are safe, and make progress under fair timeouts. They pass with a note. */
 export const DEVIATIONS: readonly Deviation[] = [
   {
     name: 'candidate ignores the leader of its term',
-    note: /stays a candidate/,
+    expectedNote: /stays a candidate/,
     edits: [["this.role = 'follower'; this.resetTimer();", 'this.resetTimer();']],
   },
   {
     name: 'no step-down on a reply',
-    note: /stays in its term/,
+    expectedNote: /stays in its term/,
     edits: [
       ['if (m.term > this.currentTerm)', "if (m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
     ],
   },
   {
     name: 'timer reset by every RequestVote',
-    note: /refuses a vote/,
+    expectedNote: /refuses a vote/,
     edits: [['if (voteGranted) {', "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {"]],
   },
   {
     name: 'hurried: timer reset by a refused vote',
-    note: /refuses a vote/,
+    expectedNote: /refuses a vote/,
     file: 'hurried.ts',
     edits: [['if (ok) {', "if (this.role !== 'leader') this.resetTimer(); if (ok) {"]],
   },
   {
     name: 'callbacks: timer reset at every step-down',
-    note: /learns of a later term/,
+    expectedNote: /learns of a later term/,
     file: 'callbacks.ts',
     edits: [
       [

@@ -1,10 +1,16 @@
-/** The lab's verdicts on bugs and on correct solutions. Without `EVERYTHING=1`, only a sample of the slow ones is tried. */
+/**
+ * Checks the lab's verdicts on buggy and on correct solutions. Because the checks are slow, only a sample runs unless
+ * `EVERYTHING=1` is set.
+ */
 import { expect, test } from 'vitest';
 import { BUGS, DEVIATIONS } from './bugs.ts';
 import { type Fixture, SOLUTIONS } from './fixtures.ts';
-import { checkFixture, isFound, isNoted, summarize } from './verdicts.ts';
+import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from './verdicts.ts';
 
-/** The bugs that are hardest to find, one for each check of the lab, and solutions in the most different styles. */
+/**
+ * The sample has the bugs that are hardest to find, one bug for each check of the lab, and the solutions whose styles differ
+ * most.
+ */
 const SAMPLE: ReadonlySet<string> = new Set([
   'repeated vote counted',
   'deposed leader has no timer',
@@ -35,12 +41,12 @@ test('the sample names only fixtures that exist', () => {
 
 test.for(BUGS.filter(isSelected))('the bug $name is found by stage $stage', async (bug) => {
   const result = await checkFixture(bug, 1);
-  expect(isFound(bug, result), summarize(result)).toBe(true);
+  expect(isBugFound(bug, result), summarizeResult(result)).toBe(true);
 });
 
 test.for(DEVIATIONS.filter(isSelected))('$name passes with a note', async (deviation) => {
   const result = await checkFixture(deviation, 1);
-  expect(isNoted(deviation, result), summarize(result)).toBe(true);
+  expect(hasExpectedNote(deviation, result), summarizeResult(result)).toBe(true);
 });
 
 test.for(SOLUTIONS.filter(isSelected))('the solution $name passes all four stages', async (solution) => {

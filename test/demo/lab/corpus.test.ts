@@ -5,7 +5,7 @@ import { BUGS, DEVIATIONS, UNCONVENTIONAL_NODES } from './bugs.ts';
 import { SOLUTIONS, applyEdit, readSource, withFixture } from './fixtures.ts';
 import { createMutants } from './mutants.ts';
 import { SURVIVORS } from './survivors.ts';
-import { checkFixture, findCodeError, isFound, summarize } from './verdicts.ts';
+import { checkFixture, findCodeError, isBugFound, summarizeResult } from './verdicts.ts';
 
 test('an edit must apply in exactly one place', () => {
   expect(applyEdit('a(1);\n  b();', ['(1); b', '$&'])).toBe('a$&();');
@@ -18,7 +18,7 @@ test('the edits of every fixture apply, and no two fixtures have the same source
   expect(new Set(fixtures.map(readSource)).size).toBe(fixtures.length);
 });
 
-test('every name in the list of surviving mutants is that of a mutant', () => {
+test('every name in the list of surviving mutants refers to an existing mutant', () => {
   const names = new Set(createMutants().map(({ name }) => name));
   expect(SURVIVORS.flatMap(({ mutants }) => mutants).filter((name) => !names.has(name))).toEqual([]);
 });
@@ -29,8 +29,8 @@ test.for([
 ])('the bug "%s" is reported as %s', async ([name, summary]) => {
   const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
   const result = await withFixture(bug, (path) => runLab(path, { seed: 1 }));
-  expect(summarize(result)).toBe(summary);
-  expect(isFound(bug, result)).toBe(true);
+  expect(summarizeResult(result)).toBe(summary);
+  expect(isBugFound(bug, result)).toBe(true);
 });
 
 test.for(UNCONVENTIONAL_NODES)(

@@ -13,23 +13,23 @@ import { LabSimulation } from '../../../src/demo/lab/world.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
 
-const TIMEOUT = '150 + 150 * this.io.random()';
-const FOLLOW = "this.role = 'follower'; this.resetTimer();";
+const TIMEOUT_CODE = '150 + 150 * this.io.random()';
+const BECOME_FOLLOWER_CODE = "this.role = 'follower'; this.resetTimer();";
 const RESET_ON_REJECTION: Edit = [
   'if (voteGranted) {',
   "if (this.role !== 'leader') this.resetTimer(); if (voteGranted) {",
 ];
 
-function createWorld(path: string): LabSimulation {
-  const world = new LabSimulation(loadProgram(path), 3, 3);
-  world.start(new Random(1));
-  return world;
+function startSimulation(path: string): LabSimulation {
+  const simulation = new LabSimulation(loadProgram(path), 3, 3);
+  simulation.start(new Random(1));
+  return simulation;
 }
 
 test.for<[string, Edit, RegExp, string]>([
   ['no timer', ['saved); this.resetTimer();', 'saved);'], /without a running timer/, RULES.electionTimer],
   [
-    'an equal log is refused',
+    'an equally up-to-date log is rejected',
     ['m.lastLogIndex >=', 'm.lastLogIndex >'],
     /as up-to-date as its own/,
     RULES.upToDate,
@@ -41,20 +41,25 @@ test.for<[string, Edit, RegExp, string]>([
     /2 of 3 nodes .* stays a candidate/,
     RULES.majority,
   ],
-  ['the timeout is fixed', [TIMEOUT, '200'], /together, every 200 ms/, RULES.splitVote],
-  ['the timeout is too short', [TIMEOUT, '2 + 3 * this.io.random()'], /take 10 ms/, RULES.timing],
-  ['heartbeats end', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
-  ['heartbeats reset no timer', [FOLLOW, "this.role = 'follower';"], /did not postpone/, RULES.electionTimer],
+  ['the timeout is fixed', [TIMEOUT_CODE, '200'], /together, every 200 ms/, RULES.splitVote],
+  ['the timeout is too short', [TIMEOUT_CODE, '2 + 3 * this.io.random()'], /take 10 ms/, RULES.timing],
+  ['heartbeats stop', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
+  [
+    'heartbeats reset no timer',
+    [BECOME_FOLLOWER_CODE, "this.role = 'follower';"],
+    /did not postpone/,
+    RULES.electionTimer,
+  ],
 ])('names the cause if %s', async ([, edit, text, rule]) => {
   const diagnosis = await withFixture({ name: '', edits: [edit] }, (path) => {
-    const world = createWorld(path);
+    const simulation = startSimulation(path);
     // The fault-free phase begins with a split vote, so that every node has voted and a second election is needed.
-    for (const { id } of world.nodes)
-      world.execute({ id, node: id, move: { kind: 'timer' }, randomValue: id / 4 });
+    for (const { id } of simulation.nodes)
+      simulation.execute({ id, node: id, move: { kind: 'timer' }, randomValue: id / 4 });
     try {
-      checkLiveness(world, { seed: 1, downNodeIds: [] });
+      checkLiveness(simulation, { seed: 1, downNodeIds: [] });
     } catch (error) {
-      if (error instanceof Violation) return diagnose(world, error);
+      if (error instanceof Violation) return diagnose(simulation, error);
       throw error;
     }
     return undefined;
@@ -67,14 +72,14 @@ test('waits longer for a node with slow timers', async () => {
     {
       name: '',
       edits: [
-        [TIMEOUT, '16_000 + 4000 * this.io.random()'],
+        [TIMEOUT_CODE, '16_000 + 4000 * this.io.random()'],
         ["'heartbeat', 50", "'heartbeat', 2000"],
       ],
     },
     (path) => {
-      const world = createWorld(path);
-      checkLiveness(world, { seed: 1, downNodeIds: [] });
-      expect(world.nodes.map(({ appliedCount }) => appliedCount)).toEqual([1, 1, 1]);
+      const simulation = startSimulation(path);
+      checkLiveness(simulation, { seed: 1, downNodeIds: [] });
+      expect(simulation.nodes.map(({ appliedCount }) => appliedCount)).toEqual([1, 1, 1]);
     },
   );
 });
@@ -103,7 +108,7 @@ test.for<[RegExp, string, Edit]>([
 });
 
 test.for(SOLUTIONS.filter(({ name }) => ['reference', 'ticking', 'batching', 'zero-based'].includes(name)))(
-  'has no note on the solution $name',
+  'reports no note for the solution $name',
   async (solution) => {
     expect(await withFixture(solution, (path) => findNotes(loadProgram(path)))).toEqual([]);
   },

@@ -1,10 +1,10 @@
-/** Nodes as students write them. Each is a file in `solutions/`, or such a file with a few edits. */
+/** Raft nodes as students might write them. Each fixture is a file in `solutions/`, optionally with a few edits. */
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The solutions are not compiled, so the compiled tool reads them from the sources too. */
+/** The solutions are not compiled, so the compiled tool also has to read them from the source tree. */
 const SOLUTIONS_FOLDER = fileURLToPath(
   new URL(`${import.meta.url.endsWith('.js') ? '../' : ''}../../../test/demo/lab/solutions`, import.meta.url),
 );
@@ -46,7 +46,8 @@ export async function withFixture<T>(fixture: Fixture, use: (path: string) => T 
 }
 
 /**
- * These edits are correct in themselves. They expose bugs that are harmless as long as every message carries all missing entries.
+ * These edits make the leader send heartbeats without entries, which is correct. They expose bugs that stay harmless as long as
+ * every message carries all missing entries.
  */
 export const EMPTY_HEARTBEATS: readonly Edit[] = [
   ['replicate(peer: number) {', 'replicate(peer: number, hasEntries = false) {'],

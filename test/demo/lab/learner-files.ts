@@ -1,11 +1,11 @@
-/** Writes small nodes for the tests of loading. */
+/** Helpers that write the source files of small Raft nodes, for the tests that load a student's code. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { onTestFinished } from 'vitest';
 
-/** Returns a node whose `onTimer` has the given body in line 7. `top` is line 1, and `members` is line 5. */
-export function createNode(body: string, { top = '', members = '' } = {}): string {
+/** Returns the source of a node whose `onTimer` has the given body, on line 7. `top` goes on line 1, and `members` on line 5. */
+export function createNodeSource(body: string, { top = '', members = '' } = {}): string {
   return `${top}
 export default class Raft {
   role = 'follower'; currentTerm = 0; votedFor = null; log = [{ term: 0, command: null }]; commitIndex = 0;
@@ -19,7 +19,7 @@ export default class Raft {
 }`;
 }
 
-/** Writes files into a folder that lasts as long as the test, and returns the path of the first. */
+/** Writes files into a folder that is removed when the test ends, and returns the path of the first file. */
 export function writeFiles(source: string | Readonly<Record<string, string>>): string {
   const files = Object.entries(typeof source === 'string' ? { 'raft.ts': source } : source);
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv lab (1)-'));

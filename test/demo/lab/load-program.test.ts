@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, NodeEvent, NodeState, Reaction } from '../../../src/demo/lab/protocol.ts';
-import { createNode, writeFiles } from './learner-files.ts';
+import { createNodeSource, writeFiles } from './learner-files.ts';
 
 type Source = Parameters<typeof writeFiles>[0];
 
@@ -10,25 +10,25 @@ const START: NodeEvent = { kind: 'start', peers: [2, 3], savedState: undefined }
 const TIMER: NodeEvent = { kind: 'timer', name: 'election' };
 
 /** Starts node 1, and returns its reaction to an event, or to the start if that fails. */
-function react(source: Source, event = TIMER): Reaction {
+function runEvent(source: Source, event = TIMER): Reaction {
   const program = loadProgram(writeFiles(source));
-  const started = program.handle(1, START, 0.5);
-  return started.kind === 'error' ? started : program.handle(1, event, 0.25);
+  const startReaction = program.handle(1, START, 0.5);
+  return startReaction.kind === 'error' ? startReaction : program.handle(1, event, 0.25);
 }
 
 function readState(source: Source): NodeState {
-  const reaction = react(source);
+  const reaction = runEvent(source);
   if (reaction.kind === 'error') throw new Error(JSON.stringify(reaction.error));
   return reaction.state;
 }
 
 function readError(source: Source, event?: NodeEvent): CodeError {
-  const reaction = react(source, event);
+  const reaction = runEvent(source, event);
   if (reaction.kind === 'ok') throw new Error('The node has no error');
   return reaction.error;
 }
 
-const readPrints = ({ effects }: Reaction): readonly string[] =>
+const readPrintedLines = ({ effects }: Reaction): readonly string[] =>
   effects.flatMap((effect) => (effect.kind === 'print' ? [effect.text] : []));
 
 describe('loading', () => {
@@ -40,7 +40,9 @@ describe('loading', () => {
     ['./a.mjs', 'a.mts'],
     ['./a', 'a/index.ts'],
   ])('an import of %s finds %s', (specifier, file) => {
-    const raft = createNode('this.currentTerm = term;', { top: `import { term } from '${specifier}';` });
+    const raft = createNodeSource('this.currentTerm = term;', {
+      top: `import { term } from '${specifier}';`,
+    });
     expect(readState({ 'raft.ts': raft, [file]: 'export const term = 7;' }).currentTerm).toBe(7);
   });
 
@@ -49,10 +51,10 @@ describe('loading', () => {
     ['enums', 'const enum Term { Six = 6, Seven }', 'Term.Seven'],
     ['a shebang and a byte order mark', '\ufeff#!/usr/bin/env node', '7'],
     ['variables named like globals', 'const process = 3, Date = 4;', 'process + Date'],
-    ['tests for dates', '', '({}) instanceof Date ? 0 : 7'],
+    ['instanceof checks for Date', '', '({}) instanceof Date ? 0 : 7'],
     ['debug switches', 'const isDebug = process.env.DEBUG;', 'isDebug ? 0 : 7'],
     [
-      'keywords in texts and fields',
+      'keywords in literals and property names',
       'const a = { for: () => 7, async: 1, await: 2 }; /while (a)/; `${1}(${2}for (;;)`;',
       'a.for() // await x',
     ],
@@ -67,29 +69,29 @@ describe('loading', () => {
       'n',
     ],
   ])('%s work', (_, top, term) => {
-    expect(readState(createNode(`this.currentTerm = ${term}`, { top })).currentTerm).toBe(7);
+    expect(readState(createNodeSource(`this.currentTerm = ${term}`, { top })).currentTerm).toBe(7);
   });
 
   test('a field initializer can use the parameter property io', () => {
     const members = '#size = this.io.peers.length + 1;';
-    expect(readState(createNode('this.currentTerm = this.#size;', { members })).currentTerm).toBe(3);
+    expect(readState(createNodeSource('this.currentTerm = this.#size;', { members })).currentTerm).toBe(3);
   });
 
   test('a CommonJS file works', () => {
-    const source = createNode('this.currentTerm = 7;').replace('export default', 'module.exports =');
+    const source = createNodeSource('this.currentTerm = 7;').replace('export default', 'module.exports =');
     expect(
       readState({ 'raft.js': source.replace('readonly io: any', 'io').replace(': string', '') }).currentTerm,
     ).toBe(7);
   });
 
-  test('nodes share no variable, and none survives a restart', () => {
+  test('nodes share no variables, and no variable survives a restart', () => {
     const body = 'globalThis.c ??= 0; console.log(++a, ++Raft.b, ++globalThis.c);';
     const program = loadProgram(
-      writeFiles(createNode(body, { top: 'let a = 0;', members: 'static b = 0;' })),
+      writeFiles(createNodeSource(body, { top: 'let a = 0;', members: 'static b = 0;' })),
     );
     for (const slot of [1, 2, 1]) {
       program.handle(1, START, 0, slot);
-      expect(readPrints(program.handle(1, TIMER, 0, slot))).toEqual(['1 1 1']);
+      expect(readPrintedLines(program.handle(1, TIMER, 0, slot))).toEqual(['1 1 1']);
     }
   });
 
@@ -102,43 +104,43 @@ describe('loading', () => {
     ['(globalThis.a = (globalThis.a ?? 0) + 1)', {}],
     ['a()', { top: 'const a = ((n) => () => ++n)(0);' }],
     ['this.io.id === this.id ? 1 : 0', { top: 'const A = 1;', members: 'id = this.io.id;' }],
-  ] as const)('each node has a value of its own for %s', ([value, parts]) => {
-    const program = loadProgram(writeFiles(createNode(`console.log(${value});`, parts)));
+  ] as const)('nodes do not share the state behind the expression %s', ([expression, parts]) => {
+    const program = loadProgram(writeFiles(createNodeSource(`console.log(${expression});`, parts)));
     for (const id of [1, 4]) program.handle(id, START, 0);
-    for (const id of [1, 4]) expect(readPrints(program.handle(id, TIMER, 0))).toEqual(['1']);
+    for (const id of [1, 4]) expect(readPrintedLines(program.handle(id, TIMER, 0))).toEqual(['1']);
   });
 
   test('random numbers differ from each other, and are determined by the random value of the event', () => {
-    const source = createNode(
+    const source = createNodeSource(
       'for (let i = 0; i < 10; i++) console.log(Math.random() + "", this.io.random() + "");',
     );
-    const numbers = readPrints(react(source)).flatMap((line) => line.split(' '));
+    const numbers = readPrintedLines(runEvent(source)).flatMap((line) => line.split(' '));
     expect(new Set(numbers.filter((n) => Number(n) >= 0 && Number(n) < 1)).size).toBe(20);
-    expect(readPrints(react(source)).join(' ')).toBe(numbers.join(' '));
+    expect(readPrintedLines(runEvent(source)).join(' ')).toBe(numbers.join(' '));
   });
 
   test('printed text is bounded and cannot control a terminal', () => {
-    const lines = readPrints(
-      react(createNode('for (let i = 0; i < 5000; i++) console.error("\\x1b[2J".repeat(999));')),
+    const lines = readPrintedLines(
+      runEvent(createNodeSource('for (let i = 0; i < 5000; i++) console.error("\\x1b[2J".repeat(999));')),
     );
     expect(lines).toHaveLength(21);
     expect(lines.filter((line) => line.length > 301 || line.includes('\x1b'))).toEqual([]);
   });
 });
 
-describe('the state', () => {
+describe('the state of a node', () => {
   const entry = { term: 1, command: 'a' };
 
   test.each([
     ['a placeholder', '', 1],
     ['a null placeholder', 'log = [null];', 1],
-    ['a placeholder and no commit at -1', 'commitIndex = -1;', 1],
+    ['a placeholder and an initial commitIndex of -1', 'commitIndex = -1;', 1],
     ['an unused index 0', 'log = [];', 1],
     ['a first entry at index 0', 'log = []; commitIndex = -1;', 0],
   ])('counts entries in a log with %s', (_, members, index) => {
     const body = `this.log[${index}] = ${JSON.stringify(entry)}; this.commitIndex = ${index};
       this.matchIndex = new Map([[2, ${index}], [3, ${index - 1}]]);`;
-    expect(readState(createNode(body, { members }))).toMatchObject({
+    expect(readState(createNodeSource(body, { members }))).toMatchObject({
       log: [entry],
       commitIndex: 1,
       matchIndex: { 2: 1, 3: 0 },
@@ -151,7 +153,7 @@ describe('the state', () => {
     ['[0, 1, 2]', undefined],
     ['[1, 2]', undefined],
   ])('includes the matchIndex %s only if it is indexed by node id', (value, expected) => {
-    expect(readState(createNode(`this.matchIndex = ${value};`)).matchIndex).toEqual(expected);
+    expect(readState(createNodeSource(`this.matchIndex = ${value};`)).matchIndex).toEqual(expected);
   });
 
   test.each([
@@ -163,7 +165,7 @@ describe('the state', () => {
       { log: [1, 1].map((term) => ({ term, command: null })) },
     ],
   ])('is read correctly after the node executes %s', (body, expected) => {
-    expect(readState(createNode(body))).toMatchObject(expected);
+    expect(readState(createNodeSource(body))).toMatchObject(expected);
   });
 });
 
@@ -202,26 +204,26 @@ describe('an error', () => {
     ['this.onTimer();', /calls itself/],
     ['for (;;) this.io.send(2, {});', /more than 500/],
   ])('names the line of %s', (body, message) => {
-    const error = readError(createNode(body));
+    const error = readError(createNodeSource(body));
     expect(error).toMatchObject({ message: expect.stringMatching(message), remedy: expect.any(String) });
     expect(error.location).toEqual({ file: 'raft.ts', line: 7, source: body.split('\n')[0] });
   });
 
   test.each([
-    ['a syntax error', createNode('let a = ;'), 'syntax', 7],
-    ['a syntax error that only V8 finds', createNode('let a; let a;'), 'syntax', 7],
-    ['an endless loop at import time', createNode('', { top: 'for (;;);' }), 'limit', 1],
-    ['an exception in the constructor', createNode('', { members: 'a = this.b.c;' }), 'exception', 5],
-    ['an async method', createNode('', { members: 'async run() {}' }), 'convention', 5],
-    ['a package', createNode('a();', { top: "import a from 'lodash';" }), 'convention', 1],
-    ['a missing file', createNode('', { top: "import './b';" }), 'convention', 1],
-    ['a missing default export', createNode('').replace('default', ''), 'convention', 2],
-    ['a missing method', createNode('').replace('onTimer', 'onTimeout'), 'convention', 2],
-    ['a missing field', createNode('').replace('currentTerm', 'term'), 'convention', 2],
-    ['a private field', createNode('').replace('role', '#role'), 'convention', 3],
+    ['a syntax error', createNodeSource('let a = ;'), 'syntax', 7],
+    ['a syntax error that only V8 finds', createNodeSource('let a; let a;'), 'syntax', 7],
+    ['an endless loop at import time', createNodeSource('', { top: 'for (;;);' }), 'limit', 1],
+    ['an exception in the constructor', createNodeSource('', { members: 'a = this.b.c;' }), 'exception', 5],
+    ['an async method', createNodeSource('', { members: 'async run() {}' }), 'convention', 5],
+    ['a package', createNodeSource('a();', { top: "import a from 'lodash';" }), 'convention', 1],
+    ['a missing file', createNodeSource('', { top: "import './b';" }), 'convention', 1],
+    ['a missing default export', createNodeSource('').replace('default', ''), 'convention', 2],
+    ['a missing method', createNodeSource('').replace('onTimer', 'onTimeout'), 'convention', 2],
+    ['a missing field', createNodeSource('').replace('currentTerm', 'term'), 'convention', 2],
+    ['a private field', createNodeSource('').replace('role', '#role'), 'convention', 3],
     [
       'a numeric role',
-      createNode('this.role = Role.Leader;', { top: 'enum Role { Leader }' }),
+      createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }),
       'convention',
       1,
     ],
@@ -235,17 +237,17 @@ describe('an error', () => {
     ['this.log = [];', 'log is [].'],
     ['this.log[0] = { term: 1 };', 'log is [ { term: 1 } ].'],
     ["throw 'up';", "The node throws 'up'."],
-  ])('shows the value after %s', (body, message) => {
-    expect(readError(createNode(body)).message).toBe(message);
+  ])('shows the offending value after %s', (body, message) => {
+    expect(readError(createNodeSource(body)).message).toBe(message);
   });
 
   test('is reported if an entry stores its command in a field with another name', () => {
-    const source = createNode('').replace('term: 1, command', 'term: 1, value: command');
+    const source = createNodeSource('').replace('term: 1, command', 'term: 1, value: command');
     expect(readError(source, { kind: 'command', command: 'a' }).remedy).toContain('{ term, command }');
   });
 
-  test('in an imported file has that file, its line and the fields of the node', () => {
-    const raft = createNode('read();', { top: "import { read } from './lib/b';" });
+  test('in an imported file names that file and the line, and shows the fields of the node', () => {
+    const raft = createNodeSource('read();', { top: "import { read } from './lib/b';" });
     expect(
       readError({ 'raft.ts': raft, 'lib/b.ts': 'type A = 1;\r\nexport const read = (a: A) => a.term;\r\n' }),
     ).toMatchObject({

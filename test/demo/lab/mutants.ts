@@ -2,7 +2,7 @@
 import { type ESTree, Visitor, parseSync } from 'rolldown/utils';
 import { type Fixture, readSource } from './fixtures.ts';
 
-const OPERATORS: Readonly<Record<string, readonly string[]>> = {
+const OPERATOR_REPLACEMENTS: Readonly<Record<string, readonly string[]>> = {
   '<': ['<=', '>'],
   '<=': ['<', '>'],
   '>': ['>=', '<'],
@@ -15,25 +15,28 @@ const OPERATORS: Readonly<Record<string, readonly string[]>> = {
   '||': ['&&'],
 };
 
-/** Returns the mutants. A name such as `stepDownStep: delete this.save();` does not change when other methods do. */
+/**
+ * Returns the mutants. Each is named after its class member and its change, such as `stepDown: delete this.save();`, so that the
+ * name stays the same when other members are edited.
+ */
 export function createMutants(): readonly Fixture[] {
   const source = readSource({ name: 'reference' });
   const mutants: Fixture[] = [];
-  const quote = ({ start, end }: ESTree.Span): string => source.slice(start, end);
-  let member = { name: '', start: 0, end: 0 };
+  const readSpan = ({ start, end }: ESTree.Span): string => source.slice(start, end);
+  let currentMember = { name: '', start: 0, end: 0 };
 
   function addMutant(node: ESTree.Span, replacement: string): void {
-    const before = source.slice(member.start, node.start);
-    const after = source.slice(node.end, member.end);
-    const line = `${before.split('\n').at(-1)}«${replacement}»${after.split('\n')[0]}`;
-    const change = replacement === ';' ? `delete ${quote(node).split('\n')[0]}` : line;
+    const textBefore = source.slice(currentMember.start, node.start);
+    const textAfter = source.slice(node.end, currentMember.end);
+    const line = `${textBefore.split('\n').at(-1)}«${replacement}»${textAfter.split('\n')[0]}`;
+    const change = replacement === ';' ? `delete ${readSpan(node).split('\n')[0]}` : line;
     mutants.push({
-      name: `${member.name}: ${change.trim().replaceAll(/\s+/g, ' ')}`,
-      edits: [[quote(member), before + replacement + after]],
+      name: `${currentMember.name}: ${change.trim().replaceAll(/\s+/g, ' ')}`,
+      edits: [[readSpan(currentMember), textBefore + replacement + textAfter]],
     });
   }
   function enterMember({ key, start, end }: ESTree.MethodDefinition | ESTree.PropertyDefinition): void {
-    member = { name: quote(key), start, end };
+    currentMember = { name: readSpan(key), start, end };
   }
   function changeOperator({
     left,
@@ -46,7 +49,8 @@ export function createMutants(): readonly Fixture[] {
   }): void {
     const start = source.indexOf(operator, left.end);
     if (start >= right.start) throw new Error(`The operator ${operator} is not between its operands`);
-    for (const other of OPERATORS[operator] ?? []) addMutant({ start, end: start + operator.length }, other);
+    for (const other of OPERATOR_REPLACEMENTS[operator] ?? [])
+      addMutant({ start, end: start + operator.length }, other);
   }
 
   new Visitor({
@@ -55,7 +59,7 @@ export function createMutants(): readonly Fixture[] {
     BinaryExpression: changeOperator,
     LogicalExpression(node) {
       changeOperator(node);
-      // The neutral value removes one operand from the condition.
+      // Replacing an operand with the operator's neutral value removes it from the condition.
       const operands = [node.left, node.right].filter((operand) => operand.type !== 'LogicalExpression');
       for (const operand of operands) addMutant(operand, String(node.operator === '&&'));
     },
@@ -68,11 +72,11 @@ export function createMutants(): readonly Fixture[] {
     },
     ExpressionStatement: (node) => addMutant(node, ';'),
     ReturnStatement: (node) => addMutant(node, ';'),
-    IfStatement: ({ test }) => addMutant(test, `!(${quote(test)})`),
+    IfStatement: ({ test }) => addMutant(test, `!(${readSpan(test)})`),
   }).visit(parseSync('reference.ts', source).program);
 
   return mutants.map((mutant, i) => {
-    const earlier = mutants.slice(0, i).filter(({ name }) => name === mutant.name).length;
-    return earlier === 0 ? mutant : { ...mutant, name: `${mutant.name} (${earlier + 1})` };
+    const duplicateCount = mutants.slice(0, i).filter(({ name }) => name === mutant.name).length;
+    return duplicateCount === 0 ? mutant : { ...mutant, name: `${mutant.name} (${duplicateCount + 1})` };
   });
 }

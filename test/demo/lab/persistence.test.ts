@@ -18,10 +18,10 @@ const SAVES_AFTER_EACH_REQUEST: Edit = [
   'lastLogIndex, lastLogTerm });',
   'lastLogIndex, lastLogTerm }); this.save();',
 ];
-const RESTORE = 'Object.assign(this, saved);';
+const RESTORE_CODE = 'Object.assign(this, saved);';
 
 /** Plays runs of stage 4 against the edited reference solution, until one fails. */
-function attack(
+function searchForFailure(
   edits: readonly Edit[],
   runCount: number,
 ): Promise<{ run: FailedRun | undefined; note: string | undefined }> {
@@ -29,10 +29,10 @@ function attack(
     const program = loadProgram(path);
     const persistence = new PersistenceChecker();
     let run: FailedRun | undefined;
-    for (let number = 0; number < runCount && run === undefined; number++) {
-      const seed = String(number);
-      run = playRun({ program, stage: 4, clusterSize: 3, seed }, (world) => {
-        new Adversary(world, new Random(seed), persistence).runLeadershipPeriods(1 + (number % 6));
+    for (let runIndex = 0; runIndex < runCount && run === undefined; runIndex++) {
+      const seed = String(runIndex);
+      run = playRun({ program, stage: 4, clusterSize: 3, seed }, (simulation) => {
+        new Adversary(simulation, new Random(seed), persistence).runLeadershipPeriods(1 + (runIndex % 6));
         return undefined;
       });
     }
@@ -69,15 +69,15 @@ test.for<[string, readonly Edit[]]>([
   ],
   [
     'its term because it restores the term from its last log entry',
-    [[RESTORE, `${RESTORE} this.currentTerm = this.log.at(-1).term;`]],
+    [[RESTORE_CODE, `${RESTORE_CODE} this.currentTerm = this.log.at(-1).term;`]],
   ],
   [
     'its own vote because it does not restore that vote',
-    [[RESTORE, `${RESTORE} if (this.votedFor === io.id) this.votedFor = null;`]],
+    [[RESTORE_CODE, `${RESTORE_CODE} if (this.votedFor === io.id) this.votedFor = null;`]],
   ],
-  ['everything at its second crash', [[RESTORE, `this.save(); ${RESTORE}`]]],
+  ['everything at its second crash', [[RESTORE_CODE, `this.save(); ${RESTORE_CODE}`]]],
 ])('a node that forgets %s violates a safety property', async ([, edits]) => {
-  const { run } = await attack(edits, 400);
+  const { run } = await searchForFailure(edits, 400);
   expect(run?.violation.property).toMatch(/Safety|Log Matching|Leader Completeness|Committed is stored/);
   expect(run?.actions.map(({ move }) => move.kind)).toContain('restart');
 });
@@ -95,29 +95,29 @@ test.for<[string, readonly Edit[], RegExp]>([
     /leader .* log/,
   ],
 ])('a node that forgets %s passes, with a note in the report', async ([, edits, note]) => {
-  expect(await attack(edits, 40)).toEqual({ run: undefined, note: expect.stringMatching(note) });
+  expect(await searchForFailure(edits, 40)).toEqual({ run: undefined, note: expect.stringMatching(note) });
 });
 
 test('a node that persists before it sends gets no note', async () => {
-  expect(await attack([], 40)).toEqual({ run: undefined, note: undefined });
+  expect(await searchForFailure([], 40)).toEqual({ run: undefined, note: undefined });
 });
 
 test('a crash between two sends keeps the second message from being sent', () =>
   withFixture({ name: 'edited', edits: [FORGETS_CANDIDACY, SAVES_AFTER_EACH_REQUEST] }, (path) => {
-    const world = new LabSimulation(loadProgram(path), 3, 4);
-    world.start(new Random(1));
-    const timeout =
-      world.execute({ id: 0, node: 1, move: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
-    expect(new PersistenceChecker().findStateLoss(world, timeout)).toMatchObject({
+    const simulation = new LabSimulation(loadProgram(path), 3, 4);
+    simulation.start(new Random(1));
+    const timeoutStep =
+      simulation.execute({ id: 0, node: 1, move: { kind: 'timer' }, randomValue: 0 }) ?? expect.unreachable();
+    expect(new PersistenceChecker().findStateLoss(simulation, timeoutStep)).toMatchObject({
       message: { to: 2 },
       fields: ['currentTerm', 'votedFor'],
     });
-    const restart = world.execute({
+    const restartStep = simulation.execute({
       id: 1,
       node: 1,
       move: { kind: 'restart', sendCount: 1 },
       randomValue: 0,
     });
-    expect(restart).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });
-    expect([world.sentMessages, timeout.sent]).toMatchObject([[{ to: 2 }], [{ to: 2 }]]);
+    expect(restartStep).toMatchObject({ input: { isTorn: true }, state: { currentTerm: 0, votedFor: null } });
+    expect([simulation.sentMessages, timeoutStep.sent]).toMatchObject([[{ to: 2 }], [{ to: 2 }]]);
   }));

@@ -1,31 +1,40 @@
-/** The text of a report: what it shows of a run, and that nothing in the student's code can break its layout or the terminal. */
+/**
+ * Tests what a report shows of a run, and that nothing in the student's code can break the report's layout or control the
+ * terminal.
+ */
 import { expect, test } from 'vitest';
 import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
 import { formatReport } from '../../../src/demo/lab/report.ts';
 import { measureWidth } from '../../../src/demo/tui/text.ts';
 
 const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
-const receive = (id: number): FailureStep['input'] => ({ kind: 'message', id, isRepeated: false });
+const createMessageInput = (id: number): FailureStep['input'] => ({ kind: 'message', id, isRepeated: false });
 
 /** Returns the three steps in which `node` is elected by n3. */
 function createElection(node: number, term: number): readonly [FailureStep, FailureStep, FailureStep] {
   const state = { ...FOLLOWER, currentTerm: term, votedFor: node };
-  const quiet = { sent: [], applied: [], printed: [] };
-  const send = (id: number, from: number, to: number, type: string): FailureStep['sent'] => [
+  const noOutput = { sent: [], applied: [], printed: [] };
+  const createSentMessages = (id: number, from: number, to: number, type: string): FailureStep['sent'] => [
     { id, from, to, type, json: JSON.stringify({ type, term }) },
   ];
-  const [request, response] = [2 * term, 2 * term + 1];
+  const [requestId, responseId] = [2 * term, 2 * term + 1];
   const timer = { kind: 'timer', name: 'election' } as const;
   return [
     {
-      ...quiet,
+      ...noOutput,
       node,
       input: timer,
       state: { ...state, role: 'candidate' },
-      sent: send(request, node, 3, 'Ask'),
+      sent: createSentMessages(requestId, node, 3, 'Ask'),
     },
-    { ...quiet, node: 3, input: receive(request), state, sent: send(response, 3, node, 'Grant') },
-    { ...quiet, node, input: receive(response), state: { ...state, role: 'leader' } },
+    {
+      ...noOutput,
+      node: 3,
+      input: createMessageInput(requestId),
+      state,
+      sent: createSentMessages(responseId, 3, node, 'Grant'),
+    },
+    { ...noOutput, node, input: createMessageInput(responseId), state: { ...state, role: 'leader' } },
   ];
 }
 
@@ -33,8 +42,12 @@ function createElections(count: number): readonly FailureStep[] {
   return Array.from({ length: count }, (_, i) => createElection(1 + (i % 2), i + 1)).flat();
 }
 
-function createResult(steps: readonly FailureStep[], more: Partial<Failure> = {}, size = 3): LabResult {
-  const ids = Array.from({ length: size }, (_, i) => i + 1);
+function createResult(
+  steps: readonly FailureStep[],
+  overrides: Partial<Failure> = {},
+  clusterSize = 3,
+): LabResult {
+  const ids = Array.from({ length: clusterSize }, (_, i) => i + 1);
   const failure: Failure = {
     stage: 2,
     property: 'Some Property',
@@ -50,7 +63,7 @@ function createResult(steps: readonly FailureStep[], more: Partial<Failure> = {}
       timers: node === 2 ? [] : [{ name: 'election', remainingMs: 150 }],
     })),
     reread: ['A rule'],
-    ...more,
+    ...overrides,
   };
   const passed = [{ stage: 1, runs: 1400, faults: ['partitions'] }] as const;
   return { seed: 1, passed, notes: [], outcome: { kind: 'failed', failure } };
@@ -108,7 +121,7 @@ test('a failure shows its steps with what they printed, the final state, the cau
   `);
 });
 
-test('the report of a long run folds its elections, but not the last one, the cause, or a step that printed', () => {
+test('the report of a long run collapses each election into one line, unless it is the last, contains the cause, or printed something', () => {
   const steps = createElections(5).map((step, i) => (i === 4 ? { ...step, printed: ['hello'] } : step));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 7 } }));
   expect(text.match(/\d+–\d+.*/g)).toEqual([
@@ -127,7 +140,7 @@ test('the report of a long fault-free phase shows an excerpt with the cause, and
   );
 });
 
-test('the report of a pass says what was checked, and how to check more', () => {
+test('the report of a passing solution says what was checked, and how to check more', () => {
   const text = format({ ...createResult([]), outcome: { kind: 'passed' } });
   expect(text).toMatch(/held in 1,400 runs with partitions.*--seed 2/s);
   expect(text).not.toMatch(/correct/i);
@@ -136,24 +149,28 @@ test('the report of a pass says what was checked, and how to check more', () => 
 test.each([80, 100])(
   "the student's texts stay within %i columns, and cannot control the terminal",
   (width) => {
-    const evil = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
-    const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: evil })) };
-    const sent = [{ id: 1, from: 1, to: 5, type: evil, json: JSON.stringify({ [evil]: [[evil]] }) }];
-    const step = { node: 1, state, sent, applied: [evil], printed: [evil] };
-    const location = { file: evil, line: 7, source: evil };
+    const hostileText = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
+    const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: hostileText })) };
+    const sent = [
+      { id: 1, from: 1, to: 5, type: hostileText, json: JSON.stringify({ [hostileText]: [[hostileText]] }) },
+    ];
+    const step = { node: 1, state, sent, applied: [hostileText], printed: [hostileText] };
+    const location = { file: hostileText, line: 7, source: hostileText };
     const error = {
       kind: 'exception',
-      message: evil,
-      remedy: evil,
+      message: hostileText,
+      remedy: hostileText,
       location,
-      fields: { [evil]: evil },
+      fields: { [hostileText]: hostileText },
     } as const;
     const steps: readonly FailureStep[] = [
-      { ...step, input: { kind: 'timer', name: evil } },
+      { ...step, input: { kind: 'timer', name: hostileText } },
       { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
     ];
-    const result = createResult(steps, { error, cause: { text: evil } }, 5);
-    const lines = format({ ...result, notes: [{ text: evil, reread: evil }] }, width).split('\n');
+    const result = createResult(steps, { error, cause: { text: hostileText } }, 5);
+    const lines = format({ ...result, notes: [{ text: hostileText, reread: hostileText }] }, width).split(
+      '\n',
+    );
     expect(lines.filter((line) => measureWidth(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
     expect(lines.join('')).toContain('xEND');
   },

@@ -2,7 +2,7 @@
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
-import { createNode, writeFiles } from './learner-files.ts';
+import { createNodeSource, writeFiles } from './learner-files.ts';
 
 test('running out of memory or time gives a report, with the line if a loop is the cause', async () => {
   const bodies = [
@@ -10,7 +10,9 @@ test('running out of memory or time gives a report, with the line if a loop is t
     'for (const a = []; ; ) a.push(new Uint8Array(1e7).fill(1));',
     'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);',
   ];
-  const results = await Promise.all(bodies.map((body) => runLab(writeFiles(createNode(body)), { seed: 1 })));
+  const results = await Promise.all(
+    bodies.map((body) => runLab(writeFiles(createNodeSource(body)), { seed: 1 })),
+  );
   const errors = results.map(
     ({ outcome }) => outcome.kind === 'error' && [outcome.error.kind, outcome.error.location?.line],
   );
@@ -22,7 +24,7 @@ test('running out of memory or time gives a report, with the line if a loop is t
 });
 
 test('the failing run includes what the node printed, although the search does not record that', async () => {
-  const source = createNode("console.log('term', this.currentTerm); throw new Error('no');");
+  const source = createNodeSource("console.log('term', this.currentTerm); throw new Error('no');");
   const { outcome } = await runLab(writeFiles(source), { seed: 1 });
   expect(outcome).toMatchObject({
     failure: { steps: [{ printed: ['term 0'] }], error: { location: { line: 7 } } },
@@ -36,9 +38,9 @@ test('the result lists the files that were read or were missing', async () => {
   expect(outcome).toMatchObject({ error: { location: { file: 'a.ts', line: 1 } } });
 });
 
-test('a signal stops a check that has begun', async () => {
+test('an abort signal stops a running check', async () => {
   const controller = new AbortController();
   const onProgress = (): void => controller.abort(new Error('saved again'));
-  const check = runLab(writeFiles(createNode('')), { seed: 1, signal: controller.signal, onProgress });
+  const check = runLab(writeFiles(createNodeSource('')), { seed: 1, signal: controller.signal, onProgress });
   await expect(check).rejects.toThrow('saved again');
 });

@@ -1,16 +1,19 @@
-/** The mutants of the reference solution that pass the lab, and why that is right. `npm run tool -- lab` checks the list. */
+/**
+ * The mutants of the reference solution that pass the lab, each with the reason why it may pass. `npm run tool -- lab` checks
+ * this list.
+ */
 
-export interface Explanation {
+export interface SurvivorGroup {
   /** An equivalent mutant behaves exactly like the reference solution. The others differ, but do no harm. */
   readonly verdict: 'equivalent' | 'safe and live';
   readonly reason: string;
   readonly mutants: readonly string[];
 }
 
-export const SURVIVORS: readonly Explanation[] = [
+export const SURVIVORS: readonly SurvivorGroup[] = [
   {
     verdict: 'equivalent',
-    reason: 'The leader does not read the matchIndex of a refusal.',
+    reason: 'The leader does not read the matchIndex of a rejection.',
     mutants: [
       'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, false, «1»);',
       'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, false, «-1»);',
@@ -28,12 +31,12 @@ export const SURVIVORS: readonly Explanation[] = [
   },
   {
     verdict: 'equivalent',
-    reason: 'The first turn of the loop can only set commitIndex to the value that it has.',
+    reason: 'The first iteration of the loop can only set commitIndex to its current value.',
     mutants: ['advanceCommitIndex: for (let n = this.commitIndex + «0»; n <= this.lastIndex; n++) {'],
   },
   {
     verdict: 'safe and live',
-    reason: 'Terms are only compared, so neither their start nor their step matters.',
+    reason: 'Terms are only compared, so neither the initial term nor the increment matters.',
     mutants: ['currentTerm: currentTerm = «1»;', 'startElection: this.currentTerm += «2»;'],
   },
   {
@@ -53,7 +56,7 @@ export const SURVIVORS: readonly Explanation[] = [
   },
   {
     verdict: 'safe and live',
-    reason: 'A repeated request is refused. If the first reply was lost, that costs one more election.',
+    reason: 'A repeated request is rejected. If the first reply was lost, that costs one more election.',
     mutants: ['onRequestVote: const isFree = this.votedFor === null || «false»;'],
   },
   {
@@ -70,7 +73,7 @@ export const SURVIVORS: readonly Explanation[] = [
   {
     verdict: 'safe and live',
     reason:
-      'Only a node that stood in this term gets its votes, and only one node gets a majority. A leader merely starts over with its followers.',
+      'Only a candidate of this term gets votes in it, and only one gets a majority. A leader that counts a late vote merely resets nextIndex and matchIndex.',
     mutants: ['onRequestVoteReply: if («false» || m.term !== this.currentTerm || !m.voteGranted) return;'],
   },
   {
@@ -81,7 +84,7 @@ export const SURVIVORS: readonly Explanation[] = [
   {
     verdict: 'safe and live',
     reason:
-      'A refusal counts as a success up to index 0, which is true. The leader then sends everything after matchIndex.',
+      'A rejection counts as a success up to index 0, which is true. The leader then sends everything after matchIndex.',
     mutants: [
       'onAppendEntries: if (m.term < this.currentTerm) return this.reply(from, «true», 0);',
       'onAppendEntries: if (this.log[m.prevLogIndex]?.term !== m.prevLogTerm) return this.reply(from, «true», 0);',
@@ -118,13 +121,12 @@ export const SURVIVORS: readonly Explanation[] = [
   {
     verdict: 'safe and live',
     reason:
-      'The term is saved with the first vote or entry. Until then the node has promised nothing that a commitment rests on. It gets a note.',
+      'The term is saved with the first vote or entry. Until then no commit depends on it. The lab reports a note.',
     mutants: ['stepDown: delete this.save();'],
   },
   {
     verdict: 'safe and live',
-    reason:
-      'The candidate follows the leader in all but name, and cannot win the term any more. It gets a note.',
+    reason: 'The candidate behaves like a follower, and can no longer win this term. The lab reports a note.',
     mutants: ["onAppendEntries: delete this.role = 'follower';"],
   },
 ];

@@ -16,26 +16,27 @@ export function findCodeError({ outcome }: LabResult): CodeError | undefined {
 }
 
 /** Returns one line, such as `stage 1: Election Safety`. */
-export function summarize({ outcome, notes }: LabResult): string {
+export function summarizeResult({ outcome, notes }: LabResult): string {
   if (outcome.kind === 'passed') return notes.length === 0 ? 'passed' : 'passed with a note';
   if (outcome.kind === 'error') return `${outcome.error.kind}: ${outcome.error.message}`;
   return `stage ${outcome.failure.stage}: ${outcome.failure.property}`;
 }
 
 /**
- * A bug counts as found if the expected stage or an earlier one fails, and for the right kind of reason. An edit that does not
- * load proves nothing.
+ * A bug counts as found if the expected stage or an earlier one fails with the expected kind of error. An edit that merely keeps
+ * the code from loading does not count.
  */
-export function isFound(bug: Bug, result: LabResult): boolean {
-  const isInTime = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
-  const error = findCodeError(result)?.kind;
+export function isBugFound(bug: Bug, result: LabResult): boolean {
+  const hasFailedByStage = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
+  const errorKind = findCodeError(result)?.kind;
   // A wrong index may lead to an exception before it violates a property.
   return (
-    isInTime &&
-    (error === bug.error || (bug.error === undefined && error === 'exception' && result.passed.length > 0))
+    hasFailedByStage &&
+    (errorKind === bug.errorKind ||
+      (bug.errorKind === undefined && errorKind === 'exception' && result.passed.length > 0))
   );
 }
 
-export function isNoted({ note }: Deviation, { outcome, notes }: LabResult): boolean {
-  return outcome.kind === 'passed' && notes.some(({ text }) => note.test(text));
+export function hasExpectedNote({ expectedNote }: Deviation, { outcome, notes }: LabResult): boolean {
+  return outcome.kind === 'passed' && notes.some(({ text }) => expectedNote.test(text));
 }

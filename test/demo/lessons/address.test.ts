@@ -1,4 +1,4 @@
-/** The names of steps and levels in links. */
+/** Tests the names that identify tour pages and levels in links. */
 import { expect, test } from 'vitest';
 import { LESSONS_BY_NAME } from '../../../src/demo/lessons/address.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';

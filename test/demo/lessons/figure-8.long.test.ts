@@ -13,9 +13,10 @@ const LEVEL = defined(
   LEVELS.find(({ name }) => name === 'figure-8'),
   'Figure 8',
 );
-const B = 'crash n1; run until leader n5; set x 9 via n5; run 20ms';
-const C = 'crash n5; restart n1; run until n1 committed 2';
-const D = 'crash n1; restart n5';
+/** The commands for steps (b) to (d) of Figure 8 in the Raft paper. */
+const STEP_B = 'crash n1; run until leader n5; set x 9 via n5; run 20ms';
+const STEP_C = 'crash n5; restart n1; run until n1 committed 2';
+const STEP_D = 'crash n1; restart n5';
 
 let executor: Executor;
 
@@ -29,9 +30,9 @@ afterAll(async () => {
 });
 
 test.each([
-  ['as written', `${B}; ${C}; ${D}`],
-  ['with a write that names no server', `${B.replace(' via n5', '')}; ${C}; ${D}`],
-  ['slowly', `${B}; run 1s; crash n5; run 1500ms; restart n1; run 2s; crash n1; run 1500ms; restart n5`],
+  ['as written', `${STEP_B}; ${STEP_C}; ${STEP_D}`],
+  ['with a write that names no server', `${STEP_B.replace(' via n5', '')}; ${STEP_C}; ${STEP_D}`],
+  ['slowly', `${STEP_B}; run 1s; crash n5; run 1500ms; restart n1; run 2s; crash n1; run 1500ms; restart n5`],
   [
     'with forced timeouts',
     'crash n1; timeout n5; run 20ms; set x 9 via n5; run 5ms; crash n5; restart n1; run 60ms; timeout n1; run 20ms; timeout n1; run 100ms; restart n5; crash n1',
@@ -53,11 +54,11 @@ test.each([
 });
 
 test.each([
-  [`${B}; ${C}; set z 1 via n1; run 50ms; ${D}`, 'This is case (e)'],
-  [`crash n1; run until leader n5; ${C}; ${D}`, 'n5 has no entry of term 3'],
-  [`${B}; crash n5; restart n1; run until leader n1; ${D}`, 'was never committed'],
-  [`${B}; ${C}`, 'That is (c)'],
-  [B, 'That is (b)'],
+  [`${STEP_B}; ${STEP_C}; set z 1 via n1; run 50ms; ${STEP_D}`, 'This is case (e)'],
+  [`crash n1; run until leader n5; ${STEP_C}; ${STEP_D}`, 'n5 has no entry of term 3'],
+  [`${STEP_B}; crash n5; restart n1; run until leader n1; ${STEP_D}`, 'was never committed'],
+  [`${STEP_B}; ${STEP_C}`, 'That is (c)'],
+  [STEP_B, 'That is (b)'],
 ])('"%s" does not solve the level, and the feedback says why', async (moves, reason) => {
   const { evidence } = await playLevel(LEVEL, moves.split('; '), executor);
   expect(evidence).toBeUndefined();
@@ -73,7 +74,7 @@ test('n5 overwrites index 2 once its messages are released', async () => {
 
 test('the level explains why n1 loses term 3', async () => {
   await startLesson(LEVEL, executor);
-  for (const line of `${B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
+  for (const line of `${STEP_B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
     await waitForNextLine(parseAction(line), executor.perform(parseAction(line)));
   expect(findNearMiss(LEVEL, executor)).toContain('n3 and n4 have already voted for n5');
   const servers = executor.time.trace().at(-1)?.servers ?? [];

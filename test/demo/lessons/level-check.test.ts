@@ -7,7 +7,7 @@ import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
-const TEXT = `# A new leader
+const LEVEL_SOURCE = `# A new leader
 # cluster: 3 nodes, n1 n3 first
 # tools: crash, timeout, set
 # text: Make n2 the leader.
@@ -53,8 +53,8 @@ test('parses the extensions and the question of a level, and does not require a 
     ]),
     correctKey: '2',
   };
-  expect(parseLevel(TEXT)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
-  expect(parseLevel(`${TEXT}# extensions: pre-vote, stickiness`).extensions).toEqual([
+  expect(parseLevel(LEVEL_SOURCE)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
+  expect(parseLevel(`${LEVEL_SOURCE}# extensions: pre-vote, stickiness`).extensions).toEqual([
     'pre-vote',
     'stickiness',
   ]);
@@ -72,12 +72,12 @@ test.each([
   [' (right)', '', 'line 9: A prediction needs'],
   ['answer: n1', 'answer: n1 (right)', 'line 9: A prediction needs'],
   ['# question: Who leads term 2?', '', 'line 10: A prediction needs'],
-])('rejects a level in which %j is replaced by %j', (right, wrong, why) => {
-  expect(() => parseLevel(TEXT.replace(right, wrong))).toThrow(why);
+])('rejects a level in which %j is replaced by %j', (original, replacement, expectedMessage) => {
+  expect(() => parseLevel(LEVEL_SOURCE.replace(original, replacement))).toThrow(expectedMessage);
 });
 
 test('finds a near miss only while all its conditions hold', async () => {
-  const level = parseLevel(TEXT);
+  const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
   expect(findNearMiss(level, executor)).toBeUndefined();
   await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
@@ -85,7 +85,7 @@ test('finds a near miss only while all its conditions hold', async () => {
 });
 
 test('finds no problem in a level that works', async () => {
-  expect(await findProblems(TEXT)).toEqual([]);
+  expect(await findProblems(LEVEL_SOURCE)).toEqual([]);
 });
 
 test.each([
@@ -123,6 +123,11 @@ test.each([
   ['try: crash n3', 'try: run until candidate within 1s', 'line 7: "run until candidate within 1s": after'],
   ['try: crash n3', 'try: crash n9', 'line 7: "crash n9": there is no n9'],
   ['try: crash n3', 'try: timeout n2', 'The try "timeout n2" (line 7) solves the level'],
-])('reports the problem of a level in which %j is replaced by %j', async (right, wrong, why) => {
-  expect(await findProblems(TEXT.replace(right, wrong))).toContainEqual(expect.stringContaining(why));
-});
+])(
+  'reports the problem of a level in which %j is replaced by %j',
+  async (original, replacement, expectedMessage) => {
+    expect(await findProblems(LEVEL_SOURCE.replace(original, replacement))).toContainEqual(
+      expect.stringContaining(expectedMessage),
+    );
+  },
+);

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
 import { createLevelAddress, parseLevelAddress } from '../../../src/demo/lessons/level-link.ts';
 
-const LEVEL = `# Away with n1
+const LEVEL_SOURCE = `# Away with n1
 # cluster: 3 nodes, seed 1, n1 n2 first
 # tools: crash, heal
 # text: Make n2 the leader.
@@ -23,37 +23,45 @@ function forgeAddress(source: string): string {
 }
 
 test('a level is unchanged after it is encoded in a link and parsed again', async () => {
-  const address = await createLevelAddress(LEVEL);
+  const address = await createLevelAddress(LEVEL_SOURCE);
   expect(address).toMatch(/^level=[\w-]{200,300}$/);
-  expect(await parseLevelAddress(address)).toEqual(parseLevel(LEVEL));
+  expect(await parseLevelAddress(address)).toEqual(parseLevel(LEVEL_SOURCE));
 });
 
 test.each([
-  ['a wrong condition', LEVEL.replace('goal: leader', 'goal: leadr'), 'line 5: .* did you mean "leader n1"'],
-  ['a wrong one in a command', LEVEL.replace('until leader n1', 'until leadr n1'), 'line 8: .* "leader n1"'],
-  ['a wrong command', LEVEL.replace('\ncrash', '\ncrsh'), 'line 10: .* did you mean "crash"'],
-  ['too much text', `${LEVEL}# text: ${'x'.repeat(20_000)}`, 'at most 20000 characters'],
-  ['a bomb', 'x'.repeat(10_000_000), 'is incomplete or too long'],
-  ['too much time', LEVEL.replace('# you', 'run 11m\n# you'), 'ten minutes'],
   [
-    'a wait for what never comes',
-    LEVEL.replace('# you', 'run until leader n3 within 9h\n# you'),
+    'a wrong condition',
+    LEVEL_SOURCE.replace('goal: leader', 'goal: leadr'),
+    'line 5: .* did you mean "leader n1"',
+  ],
+  [
+    'a wrong condition in a command',
+    LEVEL_SOURCE.replace('until leader n1', 'until leadr n1'),
+    'line 8: .* "leader n1"',
+  ],
+  ['a wrong command', LEVEL_SOURCE.replace('\ncrash', '\ncrsh'), 'line 10: .* did you mean "crash"'],
+  ['too much text', `${LEVEL_SOURCE}# text: ${'x'.repeat(20_000)}`, 'at most 20000 characters'],
+  ['a decompression bomb', 'x'.repeat(10_000_000), 'is incomplete or too long'],
+  ['too long a run', LEVEL_SOURCE.replace('# you', 'run 11m\n# you'), 'ten minutes'],
+  [
+    'too long a wait for a condition',
+    LEVEL_SOURCE.replace('# you', 'run until leader n3 within 9h\n# you'),
     'ten minutes',
   ],
-  ['more nodes than fit', LEVEL.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
-])('a link with %s is rejected with the reason', async (_, source, why) => {
-  await expect(parseLevelAddress(forgeAddress(source))).rejects.toThrow(new RegExp(why));
+  ['too many nodes', LEVEL_SOURCE.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
+])('a link with %s is rejected with the reason', async (_, source, reason) => {
+  await expect(parseLevelAddress(forgeAddress(source))).rejects.toThrow(new RegExp(reason));
 });
 
-test('a truncated link is rejected with the reason', async () => {
-  const address = await createLevelAddress(LEVEL);
-  for (const cut of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
-    await expect(parseLevelAddress(cut)).rejects.toThrow('is incomplete or too long');
+test('a truncated or malformed link is rejected with the reason', async () => {
+  const address = await createLevelAddress(LEVEL_SOURCE);
+  for (const damagedAddress of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
+    await expect(parseLevelAddress(damagedAddress)).rejects.toThrow('is incomplete or too long');
 });
 
 test('the texts of a level cannot control a terminal or reverse the direction of the surrounding text', () => {
   const level = parseLevel(
-    LEVEL.replace('Away with n1', 'Two kings \u001b]0;x\u0007 👑').replace('Who', '\u202eWho'),
+    LEVEL_SOURCE.replace('Away with n1', 'Two kings \u001b]0;x\u0007 👑').replace('Who', '\u202eWho'),
   );
   expect(level).toMatchObject({ title: 'Two kings ␛]0;x␇ 👑', hints: ['⟨U+202E⟩Who is in the way?'] });
 });

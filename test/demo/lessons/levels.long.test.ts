@@ -21,13 +21,13 @@ async function openExecutor(): Promise<Executor> {
 
 test('every level passes its checks, and switching its rule back on prevents a step of the solution', async () => {
   const executor = await openExecutor();
-  const bad: string[] = [];
+  const problems: string[] = [];
   const ruleEffects: [string, string | undefined][] = [];
-  let count = 0;
+  let findingCount = 0;
   for (const level of LEVELS)
     for await (const { hasPassed, text } of checkLevel(level, executor)) {
-      count += 1;
-      if (!hasPassed) bad.push(`${level.name}: ${text}`);
+      findingCount += 1;
+      if (!hasPassed) problems.push(`${level.name}: ${text}`);
       // At this finding, the executor still holds the run of the solution, so the solution need not be played again.
       if (level.broken !== undefined && text.startsWith('The solution solves'))
         ruleEffects.push([
@@ -35,7 +35,7 @@ test('every level passes its checks, and switching its rule back on prevents a s
           (await findRuleEffect(level, executor.time.commands(), executor))?.text,
         ]);
     }
-  expect(bad).toEqual([]);
-  expect(count).toBeGreaterThan(120);
+  expect(problems).toEqual([]);
+  expect(findingCount).toBeGreaterThan(120);
   expect(ruleEffects).toEqual([...RULE_EFFECTS].map(([name, text]) => [name, expect.stringMatching(text)]));
 }, 600_000);

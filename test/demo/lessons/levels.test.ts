@@ -27,15 +27,17 @@ afterAll(async () => {
 const LEVELS_WITH_SOLUTION = LEVELS.filter(({ solution }) => solution.length > 0);
 
 test('only the last level has no known solution, and breaks no rule', () => {
-  const others = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
-  expect(others.map(({ name, broken }) => [name, broken])).toEqual([['try-to-break-it', undefined]]);
-  expect(others).toEqual(LEVELS.slice(-1));
+  const levelsWithoutSolution = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
+  expect(levelsWithoutSolution.map(({ name, broken }) => [name, broken])).toEqual([
+    ['try-to-break-it', undefined],
+  ]);
+  expect(levelsWithoutSolution).toEqual(LEVELS.slice(-1));
 });
 
 /** One level of each chapter. */
-const SAMPLE = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.chapter, level])).values()];
+const SAMPLE_LEVELS = [...new Map(LEVELS_WITH_SOLUTION.map((level) => [level.chapter, level])).values()];
 
-test.each(SAMPLE)('$name is solved by its solution', async (level) => {
+test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
   const { evidence } = await playLevel(level, level.solution, executor);
   expect(evidence?.length).toBe(level.goals.length);
 });
@@ -55,7 +57,7 @@ test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
   },
 );
 
-const TEXT = `# Two kings, again
+const LEVEL_SOURCE = `# Two kings, again
 # cluster: 3 nodes, seed 1, n1 n2 first
 # messages: one entry each
 # broken: any-log-wins
@@ -75,7 +77,7 @@ run until two leaders
 
 describe('parseLevel()', () => {
   test('builds a level from headers and commands', () => {
-    const { tools, ...level } = parseLevel(TEXT);
+    const { tools, ...level } = parseLevel(LEVEL_SOURCE);
     expect(tools.map(({ syntax }) => syntax)).toEqual(['freeze n1', 'cut n1>n2', 'restart all']);
     expect(level).toEqual({
       name: 'two-kings-again',
@@ -123,9 +125,12 @@ describe('parseLevel()', () => {
     [' => ', ' = ', 'line 10: Write it like this: # try'],
     ['freeze n1\n', 'freeze 0\n', 'line 15: Type it like this: freeze n1'],
     ['sleeps', 'sleeps'.repeat(9999), 'line 1: A level has at most 20000 characters'],
-  ])('names the invalid line and suggests a correction when %j is replaced by %.20j', (right, wrong, why) => {
-    expect(() => parseLevel(TEXT.replace(right, () => wrong))).toThrow(why);
-  });
+  ])(
+    'names the invalid line and suggests a correction when %j is replaced by %.20j',
+    (original, replacement, expectedMessage) => {
+      expect(() => parseLevel(LEVEL_SOURCE.replace(original, () => replacement))).toThrow(expectedMessage);
+    },
+  );
 });
 
 /** Returns the sections and figures that a text cites. */
@@ -136,11 +141,11 @@ function findSections(text = ''): readonly string[] {
 test('the handout lists every level with its number, its sections of the paper, a question and an answer', () => {
   const handout = readFileSync(new URL('../../../src/demo/lessons/HANDOUT.md', import.meta.url), 'utf8');
   const items = handout.replaceAll(/\n +/g, ' ').match(/^\d+\. .*/gm) ?? [];
-  const listed = items.map((item) => {
+  const listedLevels = items.map((item) => {
     const [, heading, source] = /^(\d+\. \*\*.+?\*\*) \((.+?)\)\. _.+?\?_ \S/.exec(item) ?? [];
     return [heading, findSections(source)];
   });
-  expect(listed).toEqual(
+  expect(listedLevels).toEqual(
     LEVELS.map(({ title, paperSection }, i) => [`${i + 1}. **${title}**`, findSections(paperSection)]),
   );
 });

@@ -1,4 +1,4 @@
-/** Time stops wherever a student has to act. */
+/** Checks that a level pauses by itself wherever the student has to act. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import type { Level } from '../../../src/demo/lessons/level.ts';
@@ -24,7 +24,7 @@ afterAll(async () => {
   await executor.cluster.stop();
 });
 
-async function move(line: string): Promise<void> {
+async function performAction(line: string): Promise<void> {
   const action = parseAction(line);
   await waitForNextLine(action, executor.perform(action));
 }
@@ -33,8 +33,8 @@ function isSolved(level: Level): boolean {
   return executor.findEvidence(parseGoals(level)) !== undefined;
 }
 
-/** Lets time run until it stops by itself, and returns the reason. */
-async function pressPlay(level: Level): Promise<string | undefined> {
+/** Lets virtual time run until the level pauses or is solved, and returns the reason for the pause. */
+async function runUntilPause(level: Level): Promise<string | undefined> {
   const findReason = watchForPause(level, executor, executor.time.commands());
   let reason: string | undefined;
   await executor.time.runFor(20_000, () => (reason ??= findReason()) !== undefined || isSolved(level));
@@ -42,20 +42,20 @@ async function pressPlay(level: Level): Promise<string | undefined> {
 }
 
 test.each(LEVELS_WITH_RULE_OFF)(
-  '$name can be solved by acting only when time has stopped by itself',
+  '$name can be solved by acting only at its automatic pauses',
   async (level) => {
     await startLesson(level, executor);
     for (const line of level.solution) {
       const action = parseAction(line);
       if (action.kind !== 'runFor') {
-        await move(line);
+        await performAction(line);
         continue;
       }
       const endMs = executor.clock.nowMs() + action.ms;
-      const isOver = (): boolean =>
+      const isWaitOver = (): boolean =>
         executor.clock.nowMs() >= endMs ||
         (action.until !== undefined && executor.isConditionMet(action.until));
-      while (!isSolved(level) && !isOver()) await pressPlay(level);
+      while (!isSolved(level) && !isWaitOver()) await runUntilPause(level);
     }
     expect(isSolved(level)).toBe(true);
     // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
@@ -64,10 +64,10 @@ test.each(LEVELS_WITH_RULE_OFF)(
   },
 );
 
-test('time stops when elections repeat for ever', async () => {
+test('a level pauses when elections repeat forever', async () => {
   const level = at(LEVELS_WITH_RULE_OFF, 0);
   await startLesson(level, executor);
-  await move('partition n1 | n2 | n3 | n4');
-  expect(await pressPlay(level)).toContain('cannot get votes from a majority');
+  await performAction('partition n1 | n2 | n3 | n4');
+  expect(await runUntilPause(level)).toContain('cannot get votes from a majority');
   expect(executor.clock.nowMs()).toBeLessThan(2000);
 });

@@ -1,4 +1,4 @@
-/** Compares the predicted reception of messages with what the real nodes then do, in runs with random faults. */
+/** Compares what `explainReception()` predicts for a message with what the real node then does, in runs with random faults. */
 import { expect } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { at } from '../../../src/lib/assert.ts';
@@ -6,11 +6,11 @@ import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { playRandomly, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 
-interface Step {
+interface Delivery {
   readonly message: Message;
   readonly before: ServerState;
   readonly after: ServerState;
-  /** The kind of the receiver's reply, if it has sent one in this step. */
+  /** The kind of the receiver's reply, if it sent one in the same frame. */
   readonly reply: Message['kind'] | undefined;
 }
 
@@ -19,7 +19,10 @@ function findMatchIndex({ progress }: ServerState, { from }: Message): number | 
 }
 
 /** Each pattern matches the end of a predicted summary, and its function checks that the prediction came true. */
-const EFFECTS: readonly (readonly [RegExp, (step: Step, number: number) => boolean])[] = [
+const PREDICTION_CHECKS: readonly (readonly [
+  RegExp,
+  (delivery: Delivery, trailingNumber: number) => boolean,
+])[] = [
   [/grant (its vote|the pre-vote)$/, ({ reply }) => reply === 'accepted'],
   [/refuse (its vote|the pre-vote)$|reject it$/, ({ reply }) => reply === 'rejected'],
   [
@@ -57,10 +60,10 @@ const EFFECTS: readonly (readonly [RegExp, (step: Step, number: number) => boole
 ];
 
 /**
- * Returns the step of a frame in which one server has received exactly one message, and nothing else could have changed its
- * state.
+ * Returns the delivery in a frame if the frame delivered exactly one message, and nothing else could have changed the state of
+ * its receiver.
  */
-function findStep(previous: Frame, { atMs, received, sent, servers }: Frame): Step | undefined {
+function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: Frame): Delivery | undefined {
   const [message, ...others] = received;
   const before = previous.servers.find(({ id }) => id === message?.to);
   const after = servers.find(({ id }) => id === message?.to);
@@ -75,7 +78,10 @@ function findStep(previous: Frame, { atMs, received, sent, servers }: Frame): St
   return { message, before, after, reply };
 }
 
-/** Plays one run. With all rules on, it must not violate a safety property either. @returns the patterns that were checked */
+/**
+ * Plays one run, checks its predictions, and returns the patterns that it checked. If all rules are on, the run must not violate
+ * a safety property either.
+ */
 export function expectTruePredictions(
   seed: number,
   context: Pick<RunSetup, 'broken' | 'extensions'>,
@@ -84,22 +90,22 @@ export function expectTruePredictions(
     await playRandomly(executor, seed, 30);
     if (context.broken === undefined) expect(executor.time.violation(), `seed ${seed}`).toBeUndefined();
     const trace = executor.time.trace();
-    const checked = new Set<RegExp>();
+    const checkedPatterns = new Set<RegExp>();
     for (let i = 1; i < trace.length; i++) {
       const [previous, frame] = [at(trace, i - 1), at(trace, i)];
-      const step = findStep(previous, frame);
-      if (step === undefined) continue;
+      const delivery = findSingleDelivery(previous, frame);
+      if (delivery === undefined) continue;
       const { summary } = explainReception(
-        step.message,
+        delivery.message,
         { ...previous, links: [], atMs: frame.atMs },
         context,
       );
-      const [pattern, isSeen] = EFFECTS.find(([each]) => each.test(summary)) ?? [];
-      if (pattern === undefined || isSeen === undefined) continue;
-      checked.add(pattern);
-      if (!isSeen(step, Number(/\d+$/.exec(summary)?.[0])))
-        expect.fail(`Seed ${seed}: "${summary}", but ${JSON.stringify(step)}`);
+      const [pattern, hasComeTrue] = PREDICTION_CHECKS.find(([each]) => each.test(summary)) ?? [];
+      if (pattern === undefined || hasComeTrue === undefined) continue;
+      checkedPatterns.add(pattern);
+      if (!hasComeTrue(delivery, Number(/\d+$/.exec(summary)?.[0])))
+        expect.fail(`Seed ${seed}: "${summary}", but ${JSON.stringify(delivery)}`);
     }
-    return checked;
+    return checkedPatterns;
   });
 }

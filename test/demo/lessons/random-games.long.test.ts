@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { expectNoViolation } from './random-games.ts';
 
-const GAMES = process.env['EVERYTHING'] === '1' ? 1000 : 30;
+const GAME_COUNT = process.env['EVERYTHING'] === '1' ? 1000 : 30;
 
-test(`none of ${GAMES} random games reports a violation in the correct store`, async () => {
-  expect(await expectNoViolation(GAMES)).toBeGreaterThan(10 * GAMES);
+test(`none of ${GAME_COUNT} random games reports a violation in the correct store`, async () => {
+  expect(await expectNoViolation(GAME_COUNT)).toBeGreaterThan(10 * GAME_COUNT);
 }, 1_200_000);

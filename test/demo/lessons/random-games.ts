@@ -11,11 +11,13 @@ import { startExecutor } from './start-executor.ts';
 
 const ACTION_COUNT = 12;
 const PAUSES_MS = [1, 20, 100, 400];
-/** This value is longer than the preview that nodes report of a value, and it looks the same at both ends. */
+/**
+ * This value is longer than the value previews that nodes report, so values that differ only in a suffix have the same preview.
+ */
 const LONG_VALUE = `=${'long '.repeat(60)}`;
 const FORBIDDEN_CONDITIONS = ['violated'].map((text) => defined(parseCondition(text), text));
 
-interface Game {
+interface GameResult {
   readonly lines: readonly string[];
   /** The violation that was reported, or undefined if there was none. */
   readonly violation: string | undefined;
@@ -24,7 +26,7 @@ interface Game {
 }
 
 /** Plays one game. The same seed gives the same game. */
-async function playGame(seed: number, executor: Executor): Promise<Game> {
+async function playGame(seed: number, executor: Executor): Promise<GameResult> {
   const random = new Random(`game/${seed}`);
   const level = at(LEVELS, LEVELS.length - 1);
   await startLesson({ ...level, seed, eager: [], prelude: ['run until leader'] }, executor);
@@ -43,11 +45,11 @@ async function playGame(seed: number, executor: Executor): Promise<Game> {
   return { lines, violation: undefined, responseCount: executor.history.status.responseCount };
 }
 
-/** Generates a command from its syntax in the help, with random nodes and another value. */
-function generateCommand(form: string, random: Random): string {
+/** Generates a command from its example in the help, with random nodes and a random value. */
+function generateCommand(syntax: string, random: Random): string {
   const names = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
   const value = random.pick(['1', '2', `${LONG_VALUE}1`, `${LONG_VALUE}2`]);
-  return form
+  return syntax
     .replaceAll(/\bn(\d)/g, (_, id: string) => at(names, Number(id) - 1))
     .replace(/^set x 1/, () => `set x ${value}`);
 }
@@ -55,16 +57,16 @@ function generateCommand(form: string, random: Random): string {
 /** Plays `gameCount` games, starting with seed 1. Returns the number of requests that got a response. */
 export async function expectNoViolation(gameCount: number): Promise<number> {
   const executor = await startExecutor();
-  let answerCount = 0;
+  let responseCount = 0;
   try {
     for (let seed = 1; seed <= gameCount; seed++) {
       const game = await playGame(seed, executor);
       expect(game.violation, `seed ${seed}: ${game.lines.join('; ')}`).toBeUndefined();
-      answerCount += game.responseCount;
+      responseCount += game.responseCount;
     }
   } finally {
     await executor.close();
     await executor.cluster.stop();
   }
-  return answerCount;
+  return responseCount;
 }

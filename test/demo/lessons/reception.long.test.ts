@@ -10,6 +10,6 @@ test.each([
   [158, { extensions: ['pre-vote'] }],
   [1, { extensions: [], broken: 'commits-one-short' }],
   [1, { extensions: [], broken: 'half-is-a-majority' }],
-] as const)('seed %i with %j', async (seed, context) => {
+] as const)('the predictions come true for seed %i with %j', async (seed, context) => {
   expect((await expectTruePredictions(seed, context)).size).toBeGreaterThan(3);
 });

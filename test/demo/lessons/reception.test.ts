@@ -1,4 +1,4 @@
-/** Why a server accepts or rejects a message. */
+/** Tests the explanations of why a server accepts or rejects a message. */
 import { expect, test } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { defined } from '../../../src/lib/assert.ts';

@@ -13,7 +13,7 @@ function parseIds(text = ''): readonly number[] {
   return Array.from(text.matchAll(/n(\d+)/g), ([, id]) => Number(id));
 }
 
-/** Looks up what each step claims in the frames, without the help of the story's own history. */
+/** Checks the claims of each step against the frames of the trace, independently of the history that the story has computed. */
 function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): void {
   for (const { frameIndex, text, ...step } of steps) {
     const serverId = step.server.id;
@@ -28,8 +28,11 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
       .slice(0, frameIndex + 1)
       .flatMap(({ received }) => received)
       .filter(
-        ({ rpc, kind, to, term: sent }) =>
-          rpc === 'RequestVote' && kind === 'accepted' && to === serverId && sent === server.currentTerm,
+        ({ rpc, kind, to, term: messageTerm }) =>
+          rpc === 'RequestVote' &&
+          kind === 'accepted' &&
+          to === serverId &&
+          messageTerm === server.currentTerm,
       );
     const [, voters] = /votes from itself((?:(?:,| and) n\d)+)/.exec(text) ?? [];
     if (voters !== undefined)
@@ -47,10 +50,10 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
         trace.flatMap(({ servers }) => servers.find((each) => each.id === id)?.log ?? []),
         text,
       ).toContainEqual(entry);
-    const [, committed] = /commits\** `(.+?)`/.exec(text) ?? [];
-    if (committed !== undefined)
+    const [, committedCommand] = /commits\** `(.+?)`/.exec(text) ?? [];
+    if (committedCommand !== undefined)
       expect(
-        server.log.some((each) => each.command === committed && each.index <= server.commitIndex),
+        server.log.some((each) => each.command === committedCommand && each.index <= server.commitIndex),
         text,
       ).toBe(true);
   }
@@ -64,61 +67,63 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
   }
 }
 
-/** Finds the frame of every election, crash and step that the story mentions, in the order in which it is read. */
+/** Checks that the story mentions its elections, crashes and steps in the order in which they happened. */
 function expectTimeOrder({ steps }: Story, trace: Trace): void {
-  const frames = steps.flatMap(({ frameIndex, server: { id }, text }) => {
-    const find = (from: number, matches: (server: ServerState) => boolean): number =>
+  const frameIndexes = steps.flatMap(({ frameIndex, server: { id }, text }) => {
+    const findFrame = (fromIndex: number, matches: (server: ServerState) => boolean): number =>
       trace.findIndex(
-        ({ servers }, i) => i >= from && servers.some((each) => each.id === id && matches(each)),
+        ({ servers }, i) => i >= fromIndex && servers.some((each) => each.id === id && matches(each)),
       );
     const [, term] = /wins term (\d+)/.exec(text) ?? [];
     return [
       ...(term === undefined
         ? []
-        : [find(0, (each) => each.role === 'leader' && each.currentTerm === Number(term))]),
+        : [findFrame(0, (each) => each.role === 'leader' && each.currentTerm === Number(term))]),
       frameIndex,
-      ...(text.includes('crashes') ? [find(frameIndex, ({ status }) => status === 'crashed')] : []),
+      ...(text.includes('crashes') ? [findFrame(frameIndex, ({ status }) => status === 'crashed')] : []),
     ];
   });
-  expect(frames, steps.map(({ text }) => text).join('\n')).toEqual(frames.toSorted((a, b) => a - b));
+  expect(frameIndexes, steps.map(({ text }) => text).join('\n')).toEqual(
+    frameIndexes.toSorted((a, b) => a - b),
+  );
 }
 
-function nameLink(a: number, b: number): string {
+function formatLink(a: number, b: number): string {
   return `${Math.min(a, b)}-${Math.max(a, b)}`;
 }
 
-function expectOrderlyLayout(story: Story, trace: Trace): void {
-  const all = story.history.deliveries.filter(({ sentFrame }) => sentFrame >= story.startFrame);
-  const { arrows, marks, pins, ids, length } = layOutStory(story, all, 650, false);
+function expectValidLayout(story: Story, trace: Trace): void {
+  const deliveries = story.history.deliveries.filter(({ sentFrame }) => sentFrame >= story.startFrame);
+  const { arrows, marks, pins, ids, length } = layOutStory(story, deliveries, 650, false);
   expect(arrows.filter(({ from, to }) => from.end >= to.start || to.end > length)).toEqual([]);
   const times = pins.map(({ mark }) => mark.end);
   expect(times).toEqual(times.toSorted((a, b) => a - b));
   for (const id of ids) {
     const chips = marks.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));
     for (const [i, next] of chips.slice(1).entries()) {
-      const chip = defined(chips[i], 'the chip before');
-      expect(next.time - chip.time).toBeGreaterThan(
-        (measureCommand(chip.entry.command) + measureCommand(next.entry.command)) / 2,
+      const previousChip = defined(chips[i], 'the chip before');
+      expect(next.time - previousChip.time).toBeGreaterThan(
+        (measureCommand(previousChip.entry.command) + measureCommand(next.entry.command)) / 2,
       );
     }
   }
   // In every frame, the lanes show the links that are cut, and no others.
   for (let at = story.startFrame; at < story.history.trace.length; at++) {
-    const drawn = ids.flatMap((id) => {
-      const last = marks.findLast(
+    const drawnCuts = ids.flatMap((id) => {
+      const lastMark = marks.findLast(
         (mark) => mark.serverId === id && mark.frameIndex <= at && mark.cutPeers !== undefined,
       );
-      return (last?.cutPeers ?? []).map((peer) => nameLink(id, peer));
+      return (lastMark?.cutPeers ?? []).map((peer) => formatLink(id, peer));
     });
     const cuts = trace[at]?.links
       .filter(({ fault }) => fault === 'cut')
-      .map(({ from, to }) => nameLink(from, to));
-    expect(drawn.toSorted()).toEqual([...new Set(cuts)].toSorted());
+      .map(({ from, to }) => formatLink(from, to));
+    expect(drawnCuts.toSorted()).toEqual([...new Set(cuts)].toSorted());
   }
 }
 
 /** The expected text of the first faulty step, for each rule that can be switched off. */
-const FAULTS: Readonly<Record<string, RegExp>> = {
+const FAULTY_STEP_TEXTS: Readonly<Record<string, RegExp>> = {
   'half-is-a-majority': /only 2 of 4 servers/,
   'counts-votes-twice': /receives the same vote from n\d more than once/,
   'forgets-its-vote': /restarts\. Its `votedFor` is empty/,
@@ -154,14 +159,14 @@ describe('the solution of a level', () => {
       expect(story.steps.length).toBeLessThanOrEqual(4);
       expectStoryMatchesTrace(story, trace);
       expectTimeOrder(story, trace);
-      expectOrderlyLayout(story, trace);
+      expectValidLayout(story, trace);
       if (level.broken === undefined) return expect(story.property).toBeUndefined();
       expect(story.steps.at(-1)).toMatchObject({
         frameIndex: violation?.frameIndex,
         server: { id: violation?.servers[0] },
       });
       expect(story.steps.find(({ isFaulty }) => isFaulty)?.text).toMatch(
-        defined(FAULTS[level.broken], level.broken),
+        defined(FAULTY_STEP_TEXTS[level.broken], level.broken),
       );
       expect(story.deliveries.length).toBeGreaterThan(0);
     },

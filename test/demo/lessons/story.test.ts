@@ -14,7 +14,7 @@ import type {
   Violation,
 } from '../../../src/sim/time-travel/trace.ts';
 
-test('every rule that can be broken has a name and a source', () => {
+test('every rule that can be broken has a description', () => {
   expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);
   expect(describeRule('commits-old-terms-by-counting')).toMatchObject({
     name: 'current-term commit',
@@ -42,15 +42,15 @@ describe('a trace without a clock or messages', () => {
     electionTimer: undefined,
     faults: [],
   };
-  type Change = readonly [id: number, state: Partial<ServerState>, occurrence?: TraceEvent];
-  const RIVALS: readonly Change[] = [
+  type ServerChange = readonly [id: number, state: Partial<ServerState>, occurrence?: TraceEvent];
+  const TWO_LEADERS: readonly ServerChange[] = [
     [1, { role: 'leader' }],
     [1, { log: [X1] }],
     [2, { role: 'leader', currentTerm: 2 }],
     [2, { log: [X2] }],
   ];
 
-  function createTrace(changes: readonly Change[]): Trace {
+  function createTrace(changes: readonly ServerChange[]): Trace {
     let servers = [1, 2, 3].map((id) => ({ ...FOLLOWER, id }));
     return changes.map(([id, state, occurrence]): Frame => {
       servers = servers.map((server) => (server.id === id ? { ...server, ...state } : server));
@@ -66,14 +66,14 @@ describe('a trace without a clock or messages', () => {
     });
   }
 
-  function tell(changes: readonly Change[], violation?: Violation): readonly string[] {
+  function buildStoryLines(changes: readonly ServerChange[], violation?: Violation): readonly string[] {
     const trace = createTrace(changes);
     const { title, steps } = buildStory(trace, violation ?? findViolation(trace));
     return [title, ...steps.map(({ text }) => text)];
   }
 
   test('explains a violation of Leader Append-Only', () => {
-    expect(tell([...RIVALS, [1, { log: [] }]])).toMatchInlineSnapshot(`
+    expect(buildStoryLines([...TWO_LEADERS, [1, { log: [] }]])).toMatchInlineSnapshot(`
       [
         "A leader changed its own log",
         "n1 leads term 1.",
@@ -85,7 +85,11 @@ describe('a trace without a clock or messages', () => {
 
   test('explains a violation of Log Matching', () => {
     expect(
-      tell([...RIVALS, [2, { log: [X2, Y3] }], [1, { role: 'follower', currentTerm: 2, log: [X1, Y3] }]]),
+      buildStoryLines([
+        ...TWO_LEADERS,
+        [2, { log: [X2, Y3] }],
+        [1, { role: 'follower', currentTerm: 2, log: [X1, Y3] }],
+      ]),
     ).toMatchInlineSnapshot(`
       [
         "Two logs differ before a shared entry",
@@ -97,7 +101,8 @@ describe('a trace without a clock or messages', () => {
   });
 
   test('explains a violation of State Machine Safety', () => {
-    expect(tell([...RIVALS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]])).toMatchInlineSnapshot(`
+    expect(buildStoryLines([...TWO_LEADERS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]]))
+      .toMatchInlineSnapshot(`
       [
         "Two entries applied at one index",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
@@ -109,7 +114,7 @@ describe('a trace without a clock or messages', () => {
   });
 
   test('explains a violation of Leader Completeness when the commit comes after the election', () => {
-    expect(tell([...RIVALS, [1, { commitIndex: 1 }]])).toMatchInlineSnapshot(`
+    expect(buildStoryLines([...TWO_LEADERS, [1, { commitIndex: 1 }]])).toMatchInlineSnapshot(`
       [
         "A leader lacks a committed entry",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
@@ -120,7 +125,7 @@ describe('a trace without a clock or messages', () => {
   });
 
   test('explains a lost write', () => {
-    const changes: readonly Change[] = [
+    const changes: readonly ServerChange[] = [
       [1, { role: 'leader' }, { kind: 'request', id: 1, server: 1, text: 'set x=1' }],
       [1, { log: [X1] }],
       [1, {}, { kind: 'response', id: 1, server: 1, outcome: 'ok', text: 'ok', entry: X1 }],
@@ -129,7 +134,7 @@ describe('a trace without a clock or messages', () => {
       [2, {}, { kind: 'response', id: 2, server: 2, outcome: 'ok', text: 'not found', entry: undefined }],
     ];
     expect(
-      tell(changes, {
+      buildStoryLines(changes, {
         property: 'Linearizability',
         frameIndex: 5,
         servers: [2],
@@ -156,13 +161,16 @@ describe('a trace without a clock or messages', () => {
       requests: [],
       text: 'Two were elected.',
     };
-    expect(tell(RIVALS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
+    expect(buildStoryLines(TWO_LEADERS, violation)).toEqual([
+      'Election Safety is violated',
+      'Two were elected.',
+    ]);
   });
 
   test('draws consecutive terms in which nothing happens as one band', () => {
     const trace = createTrace([
-      ...RIVALS,
-      ...Array.from({ length: 500 }, (_, i): Change => [3, { currentTerm: i + 3 }]),
+      ...TWO_LEADERS,
+      ...Array.from({ length: 500 }, (_, i): ServerChange => [3, { currentTerm: i + 3 }]),
     ]);
     const { marks, length } = layOutStory(buildStory(trace, undefined), [], 650, false);
     expect(marks.at(-1)).toMatchObject({ serverId: 3, band: { term: 3, lastTerm: 502 } });

@@ -18,81 +18,91 @@ afterAll(async () => {
   await executor.cluster.stop();
 });
 
-/** The facts on which the text (`start`) and the explanation (`end`) of a page rely, in the words of {@link listFacts}. */
-interface Claims {
+/**
+ * The facts that must hold at the start of a page (for its text) and at its end (for its explanation), in the format of
+ * {@link listFacts}.
+ */
+interface PageClaims {
   readonly start: readonly string[];
-  readonly answer?: string;
+  readonly correctAnswer?: string;
   readonly end?: readonly string[];
 }
 
 const repeatForAllServers = (fact: string): readonly string[] =>
   [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
-const X = 'log no-op@1 x=1@1';
+const LOG_WITH_X = 'log no-op@1 x=1@1';
 
-const CLAIMS: Readonly<Record<string, Claims>> = {
+const CLAIMS: Readonly<Record<string, PageClaims>> = {
   'Replicated state machines': {
-    start: [...repeatForAllServers(`${X} y=2@1`), ...repeatForAllServers('applied 3')],
+    start: [...repeatForAllServers(`${LOG_WITH_X} y=2@1`), ...repeatForAllServers('applied 3')],
   },
   'The election timeout': {
     start: [...repeatForAllServers('follower 0'), 'n1 times out next'],
-    answer: 'n1',
+    correctAnswer: 'n1',
     end: ['n1 candidate 1', 'n1 voted n1', 'n2 follower 0'],
   },
   RequestVote: {
     start: ['n1 candidate 1', 'n1 has 1 votes'],
-    answer: 'Three',
+    correctAnswer: 'Three',
     end: ['n1 leader 1', 'n1 received 2 votes'],
   },
   'One leader per term': {
     start: ['n1 candidate 1', 'n2 candidate 1', 'n3 follower 0', 'n4 follower 0', 'n5 follower 0'],
-    answer: 'No, never',
+    correctAnswer: 'No, never',
     end: ['n1 leader 1', 'n2 follower 1'],
   },
   Heartbeats: {
     start: ['n1 leader 1', ...repeatForAllServers('log no-op@1')],
-    answer: 'The leader keeps sending messages',
+    correctAnswer: 'The leader keeps sending messages',
     end: [...repeatForAllServers('received heartbeat').slice(1), 'n1 leader 1'],
   },
-  'Log entries': { start: repeatForAllServers('log no-op@1'), end: [`n1 ${X}`, 'n2 log no-op@1'] },
+  'Log entries': { start: repeatForAllServers('log no-op@1'), end: [`n1 ${LOG_WITH_X}`, 'n2 log no-op@1'] },
   'Committing an entry': {
-    start: [`n1 ${X}`, 'n1 commit 1', 'n2 log no-op@1', 'n1>n4 slow', 'n1>n5 slow', 'client waiting'],
-    answer: 'When it knows that three servers store it',
+    start: [
+      `n1 ${LOG_WITH_X}`,
+      'n1 commit 1',
+      'n2 log no-op@1',
+      'n1>n4 slow',
+      'n1>n5 slow',
+      'client waiting',
+    ],
+    correctAnswer: 'When it knows that three servers store it',
     end: [
-      ...repeatForAllServers(X).slice(0, 3),
+      ...repeatForAllServers(LOG_WITH_X).slice(0, 3),
       ...repeatForAllServers('log no-op@1').slice(3),
       'n1 commit 2',
       'client ok',
     ],
   },
   'Applying an entry': {
-    start: ['n1 commit 2', 'n1 applied 2', `n2 ${X}`, 'n2 commit 1', 'n2 applied 1'],
-    answer: 'Not yet',
+    start: ['n1 commit 2', 'n1 applied 2', `n2 ${LOG_WITH_X}`, 'n2 commit 1', 'n2 applied 1'],
+    correctAnswer: 'Not yet',
     end: ['n2 commit 2', 'n2 applied 2'],
   },
   'When the leader crashes': {
     start: ['n1 leader 1'],
-    answer: 'The heartbeats stop',
-    end: ['n1 crashed', `n1 ${X}`, 'n2 leader 2'],
+    correctAnswer: 'The heartbeats stop',
+    end: ['n1 crashed', `n1 ${LOG_WITH_X}`, 'n2 leader 2'],
   },
   'Up-to-date logs': {
     start: [
       'n1 crashed',
-      ...repeatForAllServers(X).slice(0, 3),
+      ...repeatForAllServers(LOG_WITH_X).slice(0, 3),
       ...repeatForAllServers('log no-op@1').slice(3),
       'n2 commit 2',
     ],
-    answer: 'No',
-    end: ['n2 refused n5', 'n3 refused n5', 'n2 leader 3'],
+    correctAnswer: 'No',
+    end: ['n2 rejected n5', 'n3 rejected n5', 'n2 leader 3'],
   },
   'A stale leader': {
     start: ['n1 leader 1', 'n2 leader 2', 'n1>n2 cut'],
-    answer: 'n1',
+    correctAnswer: 'n1',
     end: ['n1 follower 2', 'n2 leader 2'],
   },
   'Overwriting an entry': {
-    start: [`n1 ${X} y=2@1`, 'n1 commit 2', `n2 ${X} no-op@2`, 'n2 leader 2'],
-    answer: 'It is overwritten',
-    end: [...repeatForAllServers(`${X} no-op@2`), 'client unknown'],
+    start: [`n1 ${LOG_WITH_X} y=2@1`, 'n1 commit 2', `n2 ${LOG_WITH_X} no-op@2`, 'n2 leader 2'],
+    correctAnswer: 'It is overwritten',
+    end: [...repeatForAllServers(`${LOG_WITH_X} no-op@2`), 'client unknown'],
   },
   'The safety properties': { start: ['n1 leader 1'] },
 };
@@ -103,7 +113,9 @@ function listFacts(fromIndex: number): readonly string[] {
   const { servers, links } = at(trace, trace.length - 1);
   const received = trace.slice(fromIndex).flatMap((frame) => frame.received);
   const voteReplies = received.filter(({ rpc, kind }) => rpc === 'RequestVote' && kind !== 'request');
-  const deadlineMs = Math.min(...servers.map(({ electionTimer }) => electionTimer?.deadlineMs ?? Infinity));
+  const firstDeadlineMs = Math.min(
+    ...servers.map(({ electionTimer }) => electionTimer?.deadlineMs ?? Infinity),
+  );
   return [
     ...servers.flatMap((server) =>
       [
@@ -114,12 +126,14 @@ function listFacts(fromIndex: number): readonly string[] {
         `voted n${server.votedFor}`,
         `has ${server.votes.length} votes`,
         `received ${voteReplies.filter(({ to, kind }) => to === server.id && kind === 'accepted').length} votes`,
-        ...(server.electionTimer?.deadlineMs === deadlineMs ? ['times out next'] : []),
+        ...(server.electionTimer?.deadlineMs === firstDeadlineMs ? ['times out next'] : []),
       ].map((fact) => `n${server.id} ${fact}`),
     ),
     ...links.map(({ from, to, fault }) => `n${from}>n${to} ${fault}`),
     ...received.filter(({ kind }) => kind === 'request').map(({ to, rpc }) => `n${to} received ${rpc}`),
-    ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} refused n${to}`),
+    ...voteReplies
+      .filter(({ kind }) => kind === 'rejected')
+      .map(({ from, to }) => `n${from} rejected n${to}`),
     `client ${executor.lastRequestStatus}`,
   ];
 }
@@ -133,7 +147,7 @@ function expectFacts(claims: readonly string[], fromIndex: number): void {
 }
 
 test.each(TOUR)('the texts of the page "$title" agree with the state of the servers', async (page) => {
-  const { start, answer, end = [] } = defined(CLAIMS[page.title], page.title);
+  const { start, correctAnswer, end = [] } = defined(CLAIMS[page.title], page.title);
   await startLesson(page, executor);
   const startIndex = executor.time.trace().length;
   expectFacts(start, startIndex);
@@ -143,7 +157,7 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
     await waitForNextLine(action, executor.perform(action));
   expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
   expectFacts(end, startIndex);
-  expect(page.question?.choices.get(page.question.correctKey)).toBe(answer);
+  expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
   expect(executor.time.violation()).toBeUndefined();
   expect(Math.max(page.text.length, page.explanation.length)).toBeLessThanOrEqual(320);
   expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
@@ -157,7 +171,7 @@ test('the tour defines the terms of the paper', () => {
   expect(terms.filter((term) => !new RegExp(`\\*\\*${term}s?\\*\\*`).test(texts))).toEqual([]);
 });
 
-test('the cluster of the opening commits writes, also after its leader has crashed', async () => {
+test('the cluster of the opening scene commits writes, even after its leader has crashed', async () => {
   await startLesson(OPENING, executor);
   for (const line of ['expect leader n1', 'crash n1', 'run until committed 20']) {
     const action = parseAction(line);

@@ -1,4 +1,4 @@
-/** The dashboard from keys to frames, on simulated clusters. */
+/** Tests the dashboard on simulated clusters, from key presses to rendered frames. */
 import { describe, expect, test, vi } from 'vitest';
 import { HOTKEYS, MENU } from '../../../src/demo/tui/actions.ts';
 import { editInput, splitKeys } from '../../../src/demo/tui/keys.ts';
@@ -12,7 +12,10 @@ import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './suppo
 
 const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];
 
-/** A frame fills the terminal except for its last row and column, every border is in its place, and the hotkeys are listed. */
+/**
+ * Checks that a frame fills the terminal except for its last row and column, that its borders line up, and that it lists the
+ * hotkeys.
+ */
 function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINAL): void {
   const lines = frame.split('\n');
   expect(lines.length, frame).toBe(height - 1);
@@ -33,8 +36,8 @@ describe('a frame', () => {
   test.each([1, 5, 9])(
     'of %i nodes fits every terminal, with faults, notices and pages',
     makeLongWhere(/of [19] nodes/),
-    async (count) => {
-      const { type, draw } = await openSession(count, 'lsm');
+    async (nodeCount) => {
+      const { type, draw } = await openSession(nodeCount, 'lsm');
       await type(':load 2\r');
       await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
       for (const keys of ['', '\r', 'm', '?', '?с']) {
@@ -43,7 +46,7 @@ describe('a frame', () => {
           const frame = await draw(size);
           expectWellFormed(frame, size);
           if (keys === '')
-            for (let id = 1; id <= count; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
+            for (let id = 1; id <= nodeCount; id++) expect(frame).toMatch(new RegExp(`^│ [ ▸]n${id} `, 'm'));
         }
       }
     },
@@ -82,24 +85,27 @@ describe('a frame', () => {
   test('mentions threads only for a real cluster', async () => {
     const { session, draw } = await openSession(3);
     for (const size of [SMALL_TERMINAL, LARGE_TERMINAL]) {
-      const simulated = await draw(size);
-      expect(simulated).toMatch(/simulated.*Space.*step.*rewind/s);
-      expect(simulated).not.toMatch(/\bthr|real/);
+      const simulatedFrame = await draw(size);
+      expect(simulatedFrame).toMatch(/simulated.*Space.*step.*rewind/s);
+      expect(simulatedFrame).not.toMatch(/\bthr|real/);
       const { summary, nodes, ...rest } = session.getSnapshot();
-      const threads = nodes.map((node) => ({ ...node, threadId: 70 + node.id }));
-      const real = drawScreen({ ...rest, nodes: threads, summary: { ...summary, time: undefined } }, size);
-      expect(real).toMatch(/real cluster.*\bthr.* 71 .* 73 /s);
+      const nodesWithThreads = nodes.map((node) => ({ ...node, threadId: 70 + node.id }));
+      const realFrame = drawScreen(
+        { ...rest, nodes: nodesWithThreads, summary: { ...summary, time: undefined } },
+        size,
+      );
+      expect(realFrame).toMatch(/real cluster.*\bthr.* 71 .* 73 /s);
       for (const baseDelayMs of [0, 500]) {
-        const overTcp = { ...summary, time: undefined, transport: 'tcp', baseDelayMs } as const;
-        expect(drawScreen({ ...rest, nodes, summary: overTcp }, size)).toMatch(/quorum 2 +real.*TCP/);
+        const tcpSummary = { ...summary, time: undefined, transport: 'tcp', baseDelayMs } as const;
+        expect(drawScreen({ ...rest, nodes, summary: tcpSummary }, size)).toMatch(/quorum 2 +real.*TCP/);
       }
     }
   });
 });
 
-const submit = (text: string) => editInput('return', { kind: 'command', text });
+const submitCommand = (text: string) => editInput('return', { kind: 'command', text });
 
-describe('the keys', () => {
+describe('key presses', () => {
   test('all take effect when several arrive in one chunk', async () => {
     const { type, draw } = await openSession(5);
     await type('2c3z4xl:set ab\u007f 1\r');
@@ -118,7 +124,7 @@ describe('the keys', () => {
     [':crsh n1\r', 'did you mean "crash"'],
     [':crash n8\r', 'crash n8 failed'],
     ['2c3c:set x 1\r', 'press r to restart'],
-  ])('respond to %j with a remedy', async (keys, remedy) => {
+  ])('such as %j that fail show a remedy', async (keys, remedy) => {
     const { type, draw } = await openSession(3);
     await type(keys, 6000);
     expect((await draw(SMALL_TERMINAL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
@@ -136,7 +142,7 @@ describe('the keys', () => {
     ]);
   });
 
-  test('reach every item of the menu, and its effect shows on the node', async () => {
+  test('reach every menu item, and each item has a visible effect', async () => {
     const { type, draw } = await openSession(3);
     const effects: Readonly<Record<string, RegExp>> = {
       s: /n2 .*slow link/,
@@ -158,7 +164,7 @@ describe('the keys', () => {
     }
   });
 
-  test('restart a node whose disk has failed before a healthy one', async () => {
+  test('restart a node whose disk has failed, even if a healthy node is selected', async () => {
     const { type, draw } = await openSession(3);
     await type('2mx:set x 1\r');
     expect(await draw(SMALL_TERMINAL)).toContain('disk failed');
@@ -166,12 +172,13 @@ describe('the keys', () => {
     expect(await draw(SMALL_TERMINAL)).toContain('HEALTHY');
   });
 
-  test('help and quit can be typed at the prompt too', () => {
-    for (const text of ['q', 'quit', ' quit ']) expect(submit(text)).toMatchObject({ shouldQuit: true });
-    for (const text of ['?', 'help']) expect(submit(text)).toEqual({ input: undefined, page: 'help' });
+  test('accept help and quit at the command prompt too', () => {
+    for (const text of ['q', 'quit', ' quit '])
+      expect(submitCommand(text)).toMatchObject({ shouldQuit: true });
+    for (const text of ['?', 'help']) expect(submitCommand(text)).toEqual({ input: undefined, page: 'help' });
   });
 
-  test('rewind the count of acknowledged writes with the cluster', async () => {
+  test('rewind the count of acknowledged writes together with the cluster', async () => {
     const { cluster, session, type, draw } = await openSession(3);
     await type(':set a 1\r');
     await type(':set b 2\r');
@@ -209,21 +216,21 @@ describe('the keyspace', () => {
       await writes;
     }
     await type(':set mine 7\r');
-    const shows = (pattern: RegExp): Promise<void> =>
+    const waitForFrame = (pattern: RegExp): Promise<void> =>
       expect.poll(() => draw(SMALL_TERMINAL)).toMatch(pattern);
-    await shows(/1–\d+ of 2001.*› mine +7.*key1000/s);
+    await waitForFrame(/1–\d+ of 2001.*› mine +7.*key1000/s);
     session.handleKeys(['pageDown']);
-    await shows(/› mine[^\n]*\n│ key10(?!00)/);
+    await waitForFrame(/› mine[^\n]*\n│ key10(?!00)/);
     session.handleKeys(['end']);
-    await shows(/–2001 of 2001.*key2999/s);
+    await waitForFrame(/–2001 of 2001.*key2999/s);
     await type('/y234\r', 0);
-    await shows(/› mine[^\n]*\n│ key2340/);
+    await waitForFrame(/› mine[^\n]*\n│ key2340/);
   });
 
-  test.each([9, 10, 12, 16])('keeps the headings of %i replicas apart at 80 columns', async (count) => {
+  test.each([9, 10, 12, 16])('keeps the headings of %i replicas apart at 80 columns', async (nodeCount) => {
     const { session, draw } = await openSession(1);
     await draw(SMALL_TERMINAL);
-    const nodes = Array.from({ length: count }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
+    const nodes = Array.from({ length: nodeCount }, (_, i) => ({ ...createNode(2, 2), id: i + 1 }));
     const size = { width: 80, height: 40 };
     const frame = drawScreen({ ...session.getSnapshot(), nodes }, size);
     expect(frame).toMatch(new RegExp(`key +value +${nodes.map(({ id }) => `n?${id}`).join(' +')} │`));
@@ -258,33 +265,40 @@ const createNode = (commitIndex: number, lastIndex: number, termStart = 2): Node
   progress: undefined,
 });
 
-describe('the logs', () => {
-  test('hide no index without a gap, and show the newest entry and the slowest commitIndex', () => {
-    for (const count of [5, 6, 8, 21])
-      for (let last = 2; last < 50; last++)
-        for (let slowest = 1; slowest <= last; slowest++) {
-          const columns = chooseColumns([createNode(last, last), createNode(slowest, slowest)], count);
-          const isSound = columns.every((column, i) => {
+describe('the log panel', () => {
+  test('marks skipped indexes with a gap, and shows the newest entry and the lowest commitIndex', () => {
+    for (const columnCount of [5, 6, 8, 21])
+      for (let lastIndex = 2; lastIndex < 50; lastIndex++)
+        for (let lowestCommit = 1; lowestCommit <= lastIndex; lowestCommit++) {
+          const columns = chooseColumns(
+            [createNode(lastIndex, lastIndex), createNode(lowestCommit, lowestCommit)],
+            columnCount,
+          );
+          const areGapsValid = columns.every((column, i) => {
             if (column === 'gap') return columns[i - 1] !== 'gap';
-            const before = columns[i - 1] ?? 0;
-            return before === 'gap' ? column > Number(columns[i - 2] ?? 0) + 1 : column === before + 1;
+            const previous = columns[i - 1] ?? 0;
+            return previous === 'gap' ? column > Number(columns[i - 2] ?? 0) + 1 : column === previous + 1;
           });
-          const isComplete = columns.length === count && columns.includes(last) && columns.includes(slowest);
-          expect(isSound && isComplete, `${slowest} of ${last}: ${columns.join()}`).toBe(true);
+          const isComplete =
+            columns.length === columnCount && columns.includes(lastIndex) && columns.includes(lowestCommit);
+          expect(areGapsValid && isComplete, `${lowestCommit} of ${lastIndex}: ${columns.join()}`).toBe(true);
         }
   });
 
-  test('tell compacted, committed, uncommitted and missing entries apart', async () => {
+  test('distinguishes compacted, committed, uncommitted and missing entries', async () => {
     const { session } = await openSession(1);
     const nodes = [{ ...createNode(5, 6, 6), firstIndex: 5 }];
     expect(drawScreen({ ...session.getSnapshot(), nodes }, LARGE_TERMINAL)).toContain('░░░  1 ▌(2)  · ');
   });
 
-  test('show no follower ahead of its leader, even if its status is newer than that of the leader', async () => {
+  test('shows no follower ahead of its leader, even if the status of the follower is newer', async () => {
     const { cluster, type } = await openSession(3);
-    const before = cluster.view();
+    const earlierView = cluster.view();
     await type(':set x 1\r');
-    const nodes = summarizeNodes({ ...before, nodes: cluster.view().nodes.with(0, at(before.nodes, 0)) });
+    const nodes = summarizeNodes({
+      ...earlierView,
+      nodes: cluster.view().nodes.with(0, at(earlierView.nodes, 0)),
+    });
     expect(new Set(nodes.map(({ lastIndex, commitIndex }) => `${commitIndex} ${lastIndex}`)).size).toBe(1);
   });
 });
@@ -292,21 +306,21 @@ describe('the logs', () => {
 test('the history is shown as partly checked if the executor missed the start of the run, as in a replay', async () => {
   const { cluster, session, type } = await openSession(3);
   await type(':set a 1\r');
-  const late = new Executor(cluster);
-  const { verdict } = late.summary;
-  await late.close();
+  const lateExecutor = new Executor(cluster);
+  const { verdict } = lateExecutor.summary;
+  await lateExecutor.close();
   expect([session.getSnapshot().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
 });
 
 test('a session publishes nothing while nothing changes', async () => {
   const { session, draw } = await openSession(3);
   await draw(LARGE_TERMINAL);
-  const shown = session.getSnapshot();
+  const snapshot = session.getSnapshot();
   await draw(LARGE_TERMINAL);
-  expect(session.getSnapshot()).toBe(shown);
+  expect(session.getSnapshot()).toBe(snapshot);
 });
 
-test('a node without a quorum does not fill the events with repetitions', async () => {
+test('a node without a quorum does not flood the event list with repeated events', async () => {
   const { session, type, draw } = await openSession(3);
   await type('2c3c', 10_000);
   await draw(SMALL_TERMINAL);

@@ -1,4 +1,4 @@
-/** The lines that the events of real and simulated clusters give. */
+/** Tests the lines that the dashboard shows for the events of real and simulated clusters. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { describeEvent } from '../../../src/demo/tui/event-text.ts';
@@ -6,8 +6,8 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { collectEvents, startCluster, until } from '../../cluster/support.ts';
 
 /**
- * Formats events with their own sentences blanked, so that the line about a node can only come from the event's fields. Actions
- * are quoted unchanged.
+ * Formats events after clearing their `text`, so that the line about a node can only come from the event's structured fields. The
+ * line of an action merely quotes `text`, so it comes out empty.
  */
 function formatLines(events: readonly ClusterEvent[]): string {
   return events
@@ -23,18 +23,18 @@ test('describes a partition, an election and the repair of a log', async () => {
   onTestFinished(() => cluster.stop());
   const events: ClusterEvent[] = [];
   cluster.onEvent((event) => events.push(event));
-  const run = (): Promise<boolean> => cluster.time.runFor(3000, () => false);
+  const advanceTime = (): Promise<boolean> => cluster.time.runFor(3000, () => false);
   const client = cluster.client({ node: 1 });
-  await run();
-  await Promise.all([client.set('x', '1'), run()]);
+  await advanceTime();
+  await Promise.all([client.set('x', '1'), advanceTime()]);
   cluster.partition([[1]]);
   // The isolated leader appends this write, and cannot commit it.
   client.set('x', '2').catch(() => undefined);
-  await run();
+  await advanceTime();
   cluster.heal();
-  await run();
+  await advanceTime();
   await cluster.node(2).crash();
-  await Promise.all([cluster.node(2).restart(), run()]);
+  await Promise.all([cluster.node(2).restart(), advanceTime()]);
   const lines = formatLines(events);
   for (const line of [
     /^1 warning: sends RequestVote for term 1\n1 good: wins term 1: votes of n1 n[23]$/m,
@@ -55,16 +55,18 @@ test('names the new thread of a restarted node, as the view does', async () => {
   const events = collectEvents(cluster);
   const threadIds = (): readonly (number | undefined)[] =>
     cluster.view().nodes.map(({ threadId }) => threadId);
-  const before = threadIds();
-  expect(new Set(before).size).toBe(3);
+  const initialThreadIds = threadIds();
+  expect(new Set(initialThreadIds).size).toBe(3);
   await cluster.client().set('x', '1');
   await until('n2 has the entry', () => cluster.view().nodes[1]?.status?.keys === 1);
   await cluster.node(2).crash();
-  expect(threadIds()).toEqual([before[0], undefined, before[2]]);
+  expect(threadIds()).toEqual([initialThreadIds[0], undefined, initialThreadIds[2]]);
   await cluster.node(2).restart();
-  expect(before).not.toContain(threadIds()[1]);
+  expect(initialThreadIds).not.toContain(threadIds()[1]);
   await until('n2 reports its recovery', () => formatLines(events).includes('2 plain: recovered'));
-  const own = formatLines(events.filter(({ node, detail }) => node === 2 && detail.kind !== 'role'));
-  expect(own).toContain(`2 action: \n2 action: restarts on thread ${threadIds()[1]}\n2 plain: recovered`);
+  const node2Lines = formatLines(events.filter(({ node, detail }) => node === 2 && detail.kind !== 'role'));
+  expect(node2Lines).toContain(
+    `2 action: \n2 action: restarts on thread ${threadIds()[1]}\n2 plain: recovered`,
+  );
   expect(cluster.view().nodes[1]?.status?.local.terms[0]).toMatchObject({ index: 1 });
 });

@@ -1,4 +1,4 @@
-/** The window of the keyspace, on real and simulated clusters. */
+/** Tests the visible window of the keyspace panel, on real and simulated clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import {
   KeyspaceWindowReader,
@@ -20,14 +20,18 @@ const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[] {
   return rows.map(({ key, value, differences }) => {
     const replicas = [1, 2, 3].map((id) => {
-      const own = differences.find(({ node }) => node === id);
-      return own === undefined ? (unreadableNodeIds.includes(id) ? '?' : '=') : (own.value ?? '-');
+      const difference = differences.find(({ node }) => node === id);
+      return difference === undefined
+        ? unreadableNodeIds.includes(id)
+          ? '?'
+          : '='
+        : (difference.value ?? '-');
     });
     return [`${key}=${value ?? '-'}`, ...replicas].join(' ');
   });
 }
 
-async function read(
+async function readView(
   cluster: ShownCluster,
   window: Partial<KeyspaceWindow> = {},
   keyspace = new KeyspaceWindowReader(cluster),
@@ -37,26 +41,26 @@ async function read(
 }
 
 async function readRows(cluster: ShownCluster): Promise<readonly string[]> {
-  return formatRows(await read(cluster));
+  return formatRows(await readView(cluster));
 }
 
-/** Three simulated nodes that n1 leads. Time stands still between the calls. */
+/** Starts three simulated nodes, with n1 as the leader. Virtual time advances only while one of the returned helpers runs. */
 async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1], engine });
   onTestFinished(() => cluster.stop());
   const client = cluster.client({ node: 1 });
-  const settle = (): Promise<boolean> => cluster.time.runFor(200, () => false);
-  const complete = async (request: Promise<unknown>): Promise<void> => {
+  const waitForReplication = (): Promise<boolean> => cluster.time.runFor(200, () => false);
+  const runUntilDone = async (request: Promise<unknown>): Promise<void> => {
     const progress = { isDone: false };
-    const done = request.finally(() => (progress.isDone = true));
+    const completion = request.finally(() => (progress.isDone = true));
     // The client sends in a microtask. If time ran first, real time would decide at which virtual moment the request is sent.
     await yieldToEventLoop();
     while (!progress.isDone) await cluster.time.runFor(1, () => false);
-    await done;
+    await completion;
   };
   await cluster.time.runFor(5000, () => cluster.view().leader === 1);
-  await settle();
-  return { cluster, client, complete, settle };
+  await waitForReplication();
+  return { cluster, client, complete: runUntilDone, settle: waitForReplication };
 }
 
 describe('a simulated cluster', () => {
@@ -68,11 +72,11 @@ describe('a simulated cluster', () => {
     cluster.isolate(3);
     await complete(Promise.all([client.set('x', '2'), client.set('new', '2'), client.delete('gone')]));
     await settle();
-    const stale = ['gone=- = = 1', 'new=2 = = -', 'x=2 = = 1'];
-    expect(await readRows(cluster)).toEqual(stale);
-    expect(await read(cluster)).toMatchObject({ matchCount: 3 });
+    const staleRows = ['gone=- = = 1', 'new=2 = = -', 'x=2 = = 1'];
+    expect(await readRows(cluster)).toEqual(staleRows);
+    expect(await readView(cluster)).toMatchObject({ matchCount: 3 });
     await cluster.node(3).crash();
-    expect(await readRows(cluster)).toEqual(stale);
+    expect(await readRows(cluster)).toEqual(staleRows);
     await cluster.node(3).wipe();
     expect(await readRows(cluster)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
     do cluster.time.control('turnBack');
@@ -83,31 +87,31 @@ describe('a simulated cluster', () => {
   test('does not report normal replication lag as a difference', async () => {
     const { cluster, client, complete } = await startSimulatedCluster();
     await complete(client.set('x', '0'));
-    const seen = new Set<string>();
-    const written = client.set('x', '1');
+    const observedStates = new Set<string>();
+    const write = client.set('x', '1');
     for (let i = 0; i < 400; i++) {
       await cluster.time.runFor(0.5, () => false);
       const revisions = new Set(cluster.view().nodes.map(({ status }) => status?.revision));
-      seen.add(revisions.size > 1 ? 'lagging' : 'same');
-      expect((await read(cluster)).rows.flatMap(({ differences }) => differences)).toEqual([]);
+      observedStates.add(revisions.size > 1 ? 'lagging' : 'same');
+      expect((await readView(cluster)).rows.flatMap(({ differences }) => differences)).toEqual([]);
     }
-    await written;
-    expect([...seen].toSorted()).toEqual(['lagging', 'same']);
+    await write;
+    expect([...observedStates].toSorted()).toEqual(['lagging', 'same']);
   });
 
   test.each(['memory', 'lsm'] as const)(
     'behaves the same whether or not its keyspace is read (%s)',
     async (engine) => {
-      const run = async (isRead: boolean): Promise<string> => {
+      const runAndHash = async (shouldRead: boolean): Promise<string> => {
         const { cluster, client, complete, settle } = await startSimulatedCluster(engine);
         for (const key of ['a', 'b', 'c']) {
           await complete(client.set(key, key));
-          if (isRead) expect((await read(cluster, { filter: key })).rows).toHaveLength(1);
+          if (shouldRead) expect((await readView(cluster, { filter: key })).rows).toHaveLength(1);
         }
         await settle();
         return cluster.hash;
       };
-      expect(await run(true)).toBe(await run(false));
+      expect(await runAndHash(true)).toBe(await runAndHash(false));
     },
   );
 
@@ -115,14 +119,14 @@ describe('a simulated cluster', () => {
     const { cluster, client, complete, settle } = await startSimulatedCluster();
     await complete(client.set('x', '1'));
     await settle();
-    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isTruncated: false });
-    // The keys of this store never end.
+    expect(await readView(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isTruncated: false });
+    // This fake store returns an endless sequence of keys.
     let count = 0;
     vi.spyOn(cluster, 'readKeyspace').mockImplementation(async () => {
       const key = `${count++}`.padEnd(1024 * 1024, 'x');
       return { values: [], keys: [key], next: key };
     });
-    expect(await read(cluster, { filter: 'x' })).toMatchObject({ matchCount: 16, isTruncated: true });
+    expect(await readView(cluster, { filter: 'x' })).toMatchObject({ matchCount: 16, isTruncated: true });
   });
 
   test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
@@ -130,13 +134,13 @@ describe('a simulated cluster', () => {
     await complete(client.set('x', '1'));
     await settle();
     const keyspace = new KeyspaceWindowReader(cluster);
-    const first = await read(cluster, {}, keyspace);
-    const reads = vi.spyOn(cluster, 'readKeyspace');
+    const firstView = await readView(cluster, {}, keyspace);
+    const readSpy = vi.spyOn(cluster, 'readKeyspace');
     await settle();
-    expect(await read(cluster, {}, keyspace)).toBe(first);
-    expect(reads).not.toHaveBeenCalled();
+    expect(await readView(cluster, {}, keyspace)).toBe(firstView);
+    expect(readSpy).not.toHaveBeenCalled();
     for (const node of cluster.nodes) await node.crash();
-    expect(formatRows(await read(cluster, {}, keyspace))).toEqual(['x=1 = = =']);
+    expect(formatRows(await readView(cluster, {}, keyspace))).toEqual(['x=1 = = =']);
   });
 });
 
@@ -156,18 +160,24 @@ describe('a real cluster', () => {
         cluster.view().nodes.every(({ status }) => status?.keys === 2501),
       );
       const keyspace = new KeyspaceWindowReader(cluster);
-      const show = (window: Partial<KeyspaceWindow>) => read(cluster, { count: 2, ...window }, keyspace);
-      const top = await show({ pinnedKey: 'k2000' });
-      expect(top).toMatchObject({ matchCount: 2501, pinnedRow: { key: 'k2000', value: 'v' } });
-      expect(formatRows(top)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
-      expect(await show({ offset: 1000 })).toMatchObject({ rows: [{ key: 'k0999' }, { key: 'k1000' }] });
-      expect(await show({ offset: 9999 })).toMatchObject({ offset: 2499, rows: [{}, { key: 'k2499' }] });
-      expect(await show({ filter: '499', offset: 1 })).toMatchObject({
+      const readWindow = (window: Partial<KeyspaceWindow>) =>
+        readView(cluster, { count: 2, ...window }, keyspace);
+      const topView = await readWindow({ pinnedKey: 'k2000' });
+      expect(topView).toMatchObject({ matchCount: 2501, pinnedRow: { key: 'k2000', value: 'v' } });
+      expect(formatRows(topView)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);
+      expect(await readWindow({ offset: 1000 })).toMatchObject({
+        rows: [{ key: 'k0999' }, { key: 'k1000' }],
+      });
+      expect(await readWindow({ offset: 9999 })).toMatchObject({
+        offset: 2499,
+        rows: [{}, { key: 'k2499' }],
+      });
+      expect(await readWindow({ filter: '499', offset: 1 })).toMatchObject({
         matchCount: 3,
         rows: [{ key: 'k1499' }, {}],
       });
-      expect(await show({ filter: 'ö' })).toMatchObject({ matchCount: 1 });
-      expect(await show({ filter: 'none' })).toMatchObject({ matchCount: 0, rows: [] });
+      expect(await readWindow({ filter: 'ö' })).toMatchObject({ matchCount: 1 });
+      expect(await readWindow({ filter: 'none' })).toMatchObject({ matchCount: 0, rows: [] });
     },
   );
 

@@ -1,4 +1,4 @@
-/** A user who takes the tour on a simulated cluster. */
+/** A scripted student who takes the tour on a simulated cluster. */
 import { expect, onTestFinished } from 'vitest';
 import { wrapPage } from '../../../src/demo/tui/components/tour.tsx';
 import { Tour, type TourPage } from '../../../src/demo/tui/tour.ts';
@@ -7,14 +7,14 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
-const TURNS_MAX = 600;
+const ITERATIONS_MAX = 600;
 
-/** A user at a simulated cluster. The tour sees a view every 100 ms, as it does on a real cluster. */
+/** Follows the tour as a user would. The tour observes the cluster every 100 ms of virtual time, as it does on a real cluster. */
 export class Student {
   readonly executor: Executor;
-  /** The explanations that were read, by step. */
-  readonly read: string[] = [];
-  readonly typed: string[] = [];
+  /** The explanations that the student has read, indexed by step. */
+  readonly explanations: string[] = [];
+  readonly typedCommands: string[] = [];
   readonly tour: Tour;
 
   constructor(executor: Executor) {
@@ -26,7 +26,7 @@ export class Student {
     return defined(this.tour.observe(), 'a running tour');
   }
 
-  /** The index of the present step; Infinity after the tour. */
+  /** The index of the current step, or Infinity after the tour has ended. */
   get step(): number {
     return Number(/\d/.exec(this.tour.observe()?.title ?? '')?.[0] ?? Infinity) - 1;
   }
@@ -35,11 +35,11 @@ export class Student {
     return this.executor.cluster.view().leader;
   }
 
-  /** Begins a command, and lets time pass. A change of members is awaited. */
+  /** Starts a command and lets 100 ms pass. For a membership change, waits until the change has finished. */
   async type(command: string): Promise<void> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(`${command}: ${parsed.message}`);
-    this.typed.push(command);
+    this.typedCommands.push(command);
     const results: unknown[] = [];
     const recordResult = (result: unknown): number => results.push(result);
     void (await this.executor.begin(parsed.action)).result.then(recordResult, recordResult);
@@ -48,7 +48,7 @@ export class Student {
   }
 
   async wait(ms = 100): Promise<void> {
-    for (let passedMs = 0; passedMs < ms; passedMs += 100) {
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 100) {
       await this.executor.time.runFor(100, () => false);
       this.tour.observe();
     }
@@ -62,15 +62,15 @@ export class Student {
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
     if (nextAction === 'skip')
       return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
-    this.read[step] = `${this.read[step] ?? ''}${text}\n`;
+    this.explanations[step] = `${this.explanations[step] ?? ''}${text}\n`;
     this.tour.turnPage();
   }
 
   /** Follows the instructions until the tour has ended, or has reached the step with this index. */
-  async follow(untilStep = Infinity): Promise<void> {
-    for (let turn = 0; this.step < untilStep; turn++) {
-      if (turn === TURNS_MAX)
-        throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typed.join(', ')}`);
+  async followTour(untilStep = Infinity): Promise<void> {
+    for (let iteration = 0; this.step < untilStep; iteration++) {
+      if (iteration === ITERATIONS_MAX)
+        throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typedCommands.join(', ')}`);
       await this.followPage();
     }
   }
@@ -78,11 +78,11 @@ export class Student {
 
 /** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
 export async function startStudent(
-  nodes: number,
+  nodeCount: number,
   seed: number,
   ...commands: readonly string[]
 ): Promise<Student> {
-  const cluster = await VirtualCluster.start({ nodes, seed });
+  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed });
   const student = new Student(new Executor(cluster));
   onTestFinished(async () => {
     await student.executor.close();

@@ -2,10 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { formatJsonLine, formatPlainLine, runPlain, type LineOutput } from '../../../src/demo/tui/plain.ts';
 import { FakeCluster } from '../../support/fake-cluster.ts';
 
-class Lines implements LineOutput {
+class FakeOutput implements LineOutput {
   text = '';
   isFull = false;
-  #drain: (() => void) | undefined;
+  #onDrain: (() => void) | undefined;
 
   write(text: string): boolean {
     this.text += text;
@@ -13,13 +13,13 @@ class Lines implements LineOutput {
   }
 
   once(_event: 'drain', listener: () => void): void {
-    this.#drain = listener;
+    this.#onDrain = listener;
   }
 
   drain(): void {
     this.isFull = false;
-    const listener = this.#drain;
-    this.#drain = undefined;
+    const listener = this.#onDrain;
+    this.#onDrain = undefined;
     listener?.();
   }
 }
@@ -27,7 +27,7 @@ class Lines implements LineOutput {
 describe('runPlain()', () => {
   it('writes one line per event, up to level 1, until it is stopped', () => {
     const cluster = new FakeCluster(5);
-    const out = new Lines();
+    const out = new FakeOutput();
     const stop = runPlain(cluster, { json: false, out });
     cluster.setUpGoldenScene();
     stop();
@@ -45,7 +45,7 @@ describe('runPlain()', () => {
 
   it('writes JSON lines that keep every character and hold only ASCII', () => {
     const cluster = new FakeCluster(3);
-    const out = new Lines();
+    const out = new FakeOutput();
     runPlain(cluster, { json: true, out });
     const text = 'set x \u001b]52;c;QQ==\u0007\u009b31m\u202e漢\ud83d';
     cluster.emit(3, 2, 'drop', text);
@@ -62,7 +62,7 @@ describe('runPlain()', () => {
 
   it('drops and counts events while the reader is behind', () => {
     const cluster = new FakeCluster(3);
-    const out = new Lines();
+    const out = new FakeOutput();
     runPlain(cluster, { json: false, out });
     out.isFull = true;
     for (let i = 0; i < 1500; i++) cluster.emit(1, 1, 'role', `event ${i}`);
@@ -78,7 +78,7 @@ describe('formatPlainLine() and formatJsonLine()', () => {
   it.each([
     ['user', '0.001 user crash n1'],
     ['ports', '0.001 - crash n1'],
-  ])('name the user as the subject of an event that the user caused: %s', (kind, line) => {
+  ])('name the user as the subject only if the user caused the event: %s', (kind, line) => {
     expect(
       formatPlainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } }),
     ).toBe(line);

@@ -1,4 +1,7 @@
-/** The cluster of `demo --slow`: its phases last long enough to be in a view, and everything still succeeds. */
+/**
+ * Tests the cluster of `demo --slow`. Each phase of an election must last long enough to appear in a view, and all commands must
+ * still succeed.
+ */
 import { test } from 'vitest';
 import { startSlowCluster } from '../../../src/demo/tui/slow-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
@@ -14,13 +17,13 @@ test.concurrent.for(['channel', 'tcp'] as const)(
       await executor.close();
       await cluster.stop();
     });
-    const type = async (command: string): Promise<string> => {
+    const runCommand = async (command: string): Promise<string> => {
       const parsed = parseCommand(command);
       if (parsed.kind === 'error') throw new Error(parsed.message);
       return (await executor.perform(parsed.action)).text;
     };
     for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4'])
-      await type(command);
+      await runCommand(command);
     expect(cluster.view().links).toEqual([]);
 
     // A node reports ten times a second. Without the delay, these phases would last for a millisecond.
@@ -35,8 +38,8 @@ test.concurrent.for(['channel', 'tcp'] as const)(
     await cluster.node(4).crash();
     phases.clear();
     await cluster.leader({ timeoutMs: 120_000 });
-    await type('set x 2');
-    expect(await type('get x')).toBe('2');
+    await runCommand('set x 2');
+    expect(await runCommand('get x')).toBe('2');
     expect([...phases]).toEqual(
       expect.arrayContaining(['preCandidate', 'candidate', 'uncommitted', 'leader']),
     );

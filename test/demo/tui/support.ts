@@ -18,9 +18,9 @@ export function drawScreen(snapshot: Snapshot, terminal: Size): string {
   return stripVTControlCharacters(renderToString(screen, { columns: terminal.width }));
 }
 
-/** Opens a session on a cluster that n1 leads. Time stands still, except in `type`. */
-export async function openSession(nodes: number, engine: 'memory' | 'lsm' = 'memory') {
-  const cluster = await VirtualCluster.start({ nodes, seed: 5, eager: [1], engine });
+/** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */
+export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory') {
+  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, eager: [1], engine });
   const session = new Session(cluster, () => undefined);
   session.subscribe(() => undefined);
   onTestFinished(async () => {
@@ -32,7 +32,7 @@ export async function openSession(nodes: number, engine: 'memory' | 'lsm' = 'mem
     session.handleKeys(splitKeys(text, {}));
     if (ms > 0) await cluster.time.runFor(ms, () => false);
   };
-  /** Returns the screen as the dashboard shows it once the keys are read. */
+  /** Returns the screen as the dashboard shows it after it has read the keyspace. */
   const draw = async (terminal: Size): Promise<string> => {
     for (let round = 0; round < 3; round++) {
       session.setKeyRowCount(countKeyRows({ snapshot: session.getSnapshot(), terminal }));

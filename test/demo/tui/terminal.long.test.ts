@@ -1,4 +1,7 @@
-/** The built demo in a real terminal: however it ends, the shell gets its terminal back, and no data or process stays behind. */
+/**
+ * Runs the built demo in a real terminal. However the demo ends, it must restore the terminal and leave no data or process
+ * behind.
+ */
 import {
   existsSync,
   mkdirSync,
@@ -15,13 +18,13 @@ import { BIN } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { openPty, type Pty, pollScreen } from '../../support/pty.ts';
 
-const WAIT = { timeout: 20_000, interval: 100 };
+const POLL_OPTIONS = { timeout: 20_000, interval: 100 };
 
 let pty: Pty;
 let folder = '';
 
-/** Reports the process id and the exit code, and throws on request. */
-const PROBE = `
+/** This script is preloaded into the demo. It writes the process id and the exit code to files, and throws on SIGUSR2. */
+const PROBE_SCRIPT = `
   const { writeFileSync } = require('node:fs');
   if (require('node:worker_threads').isMainThread) {
     writeFileSync(__dirname + '/pid', String(process.pid));
@@ -32,7 +35,7 @@ const PROBE = `
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-terminal-'));
   mkdirSync(join(folder, 'data'));
-  writeFileSync(join(folder, 'probe.cjs'), PROBE);
+  writeFileSync(join(folder, 'probe.cjs'), PROBE_SCRIPT);
   pty = openPty();
   pty.keys(`cd ${folder}; export TMPDIR=$PWD/data; clear; echo before`, 'Enter');
   await waitForScreen(/^before\s+ready\$/);
@@ -48,13 +51,13 @@ async function waitForScreen(pattern: RegExp): Promise<void> {
   await pollScreen(pty, String(pattern), (screen) => pattern.test(screen));
 }
 
-async function typeDemo(options = '', prefix = ''): Promise<void> {
+async function typeDemoCommand(options = '', prefix = ''): Promise<void> {
   const port = await findFreePorts(1);
   pty.keys(`${prefix} node -r ./probe.cjs ${BIN} demo -n 1 --client-port ${port} ${options}`, 'Enter');
 }
 
 async function startDashboard(options = '', prefix = ''): Promise<void> {
-  await typeDemo(options, prefix);
+  await typeDemoCommand(options, prefix);
   await waitForScreen(/★ LEADER/);
   expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
 }
@@ -63,13 +66,13 @@ function signalDemo(signal: NodeJS.Signals): void {
   process.kill(Number(readFileSync(join(folder, 'pid'), 'utf8')), signal);
 }
 
-async function expectEnded(code: number): Promise<void> {
-  await expect.poll(() => readFileSync(join(folder, 'code'), 'utf8'), WAIT).toBe(String(code));
-  await expect.poll(() => readdirSync(join(folder, 'data')), WAIT).toEqual([]);
+async function expectCleanExit(code: number): Promise<void> {
+  await expect.poll(() => readFileSync(join(folder, 'code'), 'utf8'), POLL_OPTIONS).toBe(String(code));
+  await expect.poll(() => readdirSync(join(folder, 'data')), POLL_OPTIONS).toEqual([]);
 }
 
-/** The shell has its screen, its cursor and its echo again. */
-async function expectShell(): Promise<void> {
+/** Checks that the screen, the cursor and the echo of the shell are restored. */
+async function expectTerminalRestored(): Promise<void> {
   await waitForScreen(/^before[^]*ready\$\s*$/);
   pty.keys('stty -a', 'Enter');
   await waitForScreen(/stty -a[^]*icanon[^]*ready\$\s*$/);
@@ -86,29 +89,29 @@ test.each([
   // Ink draws nothing while it believes that it runs in continuous integration.
   await startDashboard(options, 'CI=true DEV=true');
   pty.keys(key);
-  await expectEnded(0);
-  await expectShell();
+  await expectCleanExit(0);
+  await expectTerminalRestored();
 });
 
 test.each(['SIGTERM', 'SIGINT', 'SIGHUP'] as const)('%s restores the terminal', async (signal) => {
   await startDashboard();
   signalDemo(signal);
-  await expectEnded(0);
-  await expectShell();
+  await expectCleanExit(0);
+  await expectTerminalRestored();
 });
 
 test('an uncaught exception is printed on the restored terminal', async () => {
   await startDashboard();
   signalDemo('SIGUSR2');
-  await expectEnded(70);
-  await expectShell();
+  await expectCleanExit(70);
+  await expectTerminalRestored();
   expect(pty.screen()).toContain('Error: thrown on request');
 });
 
 test('a failed start is reported on the restored terminal', async () => {
-  await typeDemo('--data probe.cjs/below-a-file');
-  await expectEnded(1);
-  await expectShell();
+  await typeDemoCommand('--data probe.cjs/below-a-file');
+  await expectCleanExit(1);
+  await expectTerminalRestored();
   expect(pty.screen()).toMatch(/^oxide-kv: /m);
 });
 
@@ -124,8 +127,8 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
     expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
   }
   pty.keys('q');
-  await expectEnded(0);
-  await expectShell();
+  await expectCleanExit(0);
+  await expectTerminalRestored();
 });
 
 test.each([
@@ -134,9 +137,9 @@ test.each([
   ['a simulated cluster', 'setsid -w', '--simulated', /★ LEADER/],
   ['plain lines', 'setsid -w', '--plain', /leader in term/],
   ['the screen reader', 'setsid -w', '--screen-reader', /wins term/],
-])('the demo ends when its terminal is closed: %s', async (_name, prefix, options, shown) => {
-  await typeDemo(options, prefix);
-  await waitForScreen(shown);
+])('the demo ends when its terminal is closed: %s', async (_name, prefix, options, readyPattern) => {
+  await typeDemoCommand(options, prefix);
+  await waitForScreen(readyPattern);
   pty.close();
-  await expectEnded(0);
+  await expectCleanExit(0);
 });

@@ -1,4 +1,6 @@
-/** The tour comes to its end on a damaged cluster, after skipped steps, and with a user who does other things in between. */
+/**
+ * The tour must reach its end even on a damaged cluster, after skipped steps, and when the user types other commands in between.
+ */
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { startStudent } from './learner.ts';
@@ -8,31 +10,32 @@ test.each([
   ['freeze n1', 'isolate n2', 'lossy n3>n4 50%', 'disk n5 full', 'clock n3 slow'],
   ['wipe n2', 'crash n3', 'load 200'],
 ])('guides the user back to a healthy cluster after %s, %s, %s', async (...commands) => {
-  const learner = await startStudent(5, 1, ...commands);
-  expect(learner.page.command).toBeDefined();
-  await learner.follow();
-  expect(learner.read.filter(Boolean)).toHaveLength(8);
+  const student = await startStudent(5, 1, ...commands);
+  expect(student.page.command).toBeDefined();
+  await student.followTour();
+  expect(student.explanations.filter(Boolean)).toHaveLength(8);
 });
 
-test.each([1, 2, 4, 6])('goes on after %i steps were skipped', async (count) => {
-  const learner = await startStudent(3, count);
-  while (learner.step < count) learner.tour.turnPage();
-  await learner.follow();
-  expect(learner.read.filter(Boolean)).toHaveLength(8 - count);
+test.each([1, 2, 4, 6])('continues after %i steps were skipped', async (skipCount) => {
+  const student = await startStudent(3, skipCount);
+  while (student.step < skipCount) student.tour.turnPage();
+  await student.followTour();
+  expect(student.explanations.filter(Boolean)).toHaveLength(8 - skipCount);
 });
 
 test.each(Array.from({ length: 10 }, (_, seed) => seed))(
   'ends despite stray commands, seed %i',
   async (seed) => {
     const random = new Random(seed);
-    const nodes = 3 + (seed % 3);
-    const learner = await startStudent(nodes, seed, 'load 2');
+    const nodeCount = 3 + (seed % 3);
+    const student = await startStudent(nodeCount, seed, 'load 2');
     const verbs = ['crash', 'restart', 'freeze', 'isolate', 'transfer'];
-    for (let turn = 0; turn < 120 && learner.step < Infinity; turn++) {
-      if (random.chance(0.8)) await learner.followPage();
-      else await learner.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodes)}`);
+    for (let iteration = 0; iteration < 120 && student.step < Infinity; iteration++) {
+      if (random.chance(0.8)) await student.followPage();
+      else
+        await student.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodeCount)}`);
     }
-    await learner.follow();
-    expect(learner.read.filter(Boolean)).toHaveLength(8);
+    await student.followTour();
+    expect(student.explanations.filter(Boolean)).toHaveLength(8);
   },
 );

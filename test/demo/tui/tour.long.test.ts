@@ -1,4 +1,4 @@
-/** The whole tour on the built demo, in a terminal of 80×24. The test presses the keys that the screen names. */
+/** Plays the whole tour on the built demo, in a terminal of 80×24. The test presses the keys that the screen asks for. */
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
@@ -6,15 +6,15 @@ import { openPty, PROMPT, pollScreen } from '../../support/pty.ts';
 
 const PAGES_MAX = 60;
 
-/** The top edge of the tour's panel, and its text as one line. */
-function readPage(screen: string): { readonly edge: string; readonly text: string } {
-  const [, edge = '', body = ''] = /(Tour \d\/8:.*)\n((?:│.*\n)+)╰/.exec(screen) ?? [];
-  return { edge, text: body.replaceAll(/[│\s]+/g, ' ').trim() };
+/** Returns the top border of the tour's panel, and the text of the panel as one line. */
+function readPage(screen: string): { readonly topBorder: string; readonly text: string } {
+  const [, topBorder = '', body = ''] = /(Tour \d\/8:.*)\n((?:│.*\n)+)╰/.exec(screen) ?? [];
+  return { topBorder, text: body.replaceAll(/[│\s]+/g, ' ').trim() };
 }
 
-/** The keys that a page asks for; undefined while the tour waits for the cluster. */
-function chooseKeys({ edge, text }: ReturnType<typeof readPage>): readonly string[] | undefined {
-  if (/t (next|finish)/.test(edge)) return ['t'];
+/** Returns the keys that a page asks for, or undefined while the tour waits for the cluster. */
+function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly string[] | undefined {
+  if (/t (next|finish)/.test(topBorder)) return ['t'];
   const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
   if (command !== undefined) return [':', command, 'Enter'];
   const keys =
@@ -37,13 +37,17 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   let screen = '';
   let page = readPage(screen);
   const pages: string[] = [];
-  while (!page.edge.includes('t finish')) {
-    const { text } = page;
-    await pollScreen(pty, `the page after "${text}"`, (shown) => {
-      screen = shown;
-      const next = readPage(shown);
+  while (!page.topBorder.includes('t finish')) {
+    const { text: previousText } = page;
+    await pollScreen(pty, `the page after "${previousText}"`, (currentScreen) => {
+      screen = currentScreen;
+      const nextPage = readPage(currentScreen);
       // The next key has to wait until the command prompt has closed.
-      return next.text !== text && chooseKeys(next) !== undefined && shown.includes('q quit');
+      return (
+        nextPage.text !== previousText &&
+        chooseKeys(nextPage) !== undefined &&
+        currentScreen.includes('q quit')
+      );
     });
     page = readPage(screen);
     expect(pages.push(page.text), pages.join('\n')).toBeLessThan(PAGES_MAX);
@@ -54,7 +58,11 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   expect(pages.join('\n')).toMatch(
     /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
   );
-  await pollScreen(pty, 'the end of the tour', (shown) => !shown.includes('Tour 8/8'));
+  await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 8/8'));
   pty.keys('q');
-  await pollScreen(pty, 'the shell', (shown) => !pty.flags().isAlternate && shown.trimEnd().endsWith(PROMPT));
+  await pollScreen(
+    pty,
+    'the shell',
+    (currentScreen) => !pty.flags().isAlternate && currentScreen.trimEnd().endsWith(PROMPT),
+  );
 });

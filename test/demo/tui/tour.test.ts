@@ -11,48 +11,48 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
     const student = await startStudent(nodes, seed, 'load 2');
     const { cluster } = student.executor;
     const firstLeader = student.leader;
-    await student.follow(2);
-    expect(student.read[0]).toContain(`n${firstLeader} is the leader`);
-    expect(student.read[0]?.includes('An even number')).toBe(nodes % 2 === 0);
+    await student.followTour(2);
+    expect(student.explanations[0]).toContain(`n${firstLeader} is the leader`);
+    expect(student.explanations[0]?.includes('An even number')).toBe(nodes % 2 === 0);
     const entry = cluster
       .view()
       .nodes[firstLeader - 1]?.status?.local.log.find(({ summary }) => summary === 'x=1');
-    expect(student.read[1]).toContain(`index ${entry?.index}, marked with term ${entry?.term}`);
-    await student.follow(4);
+    expect(student.explanations[1]).toContain(`index ${entry?.index}, marked with term ${entry?.term}`);
+    await student.followTour(4);
     const secondLeader = student.leader;
-    expect(student.read[2]).toContain(
+    expect(student.explanations[2]).toContain(
       `n${secondLeader} became a candidate: it moved to term ${cluster.view().term}`,
     );
-    expect(student.read[3]).toContain(`n${firstLeader} started as a follower`);
-    await student.follow(5);
+    expect(student.explanations[3]).toContain(`n${firstLeader} started as a follower`);
+    await student.followTour(5);
     const { commit, last } = defined(cluster.view().nodes[secondLeader - 1]?.status, 'a status').raft;
-    expect(student.read[4]).toContain(
+    expect(student.explanations[4]).toContain(
       `n${secondLeader} could not commit entries ${commit + 1} to ${last.index}`,
     );
-    expect(student.read[4]).toContain(`The majority elected n${student.leader}`);
-    await student.follow();
-    expect(student.read[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
-    expect(student.read[6]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
-    expect(student.read[7]).toContain(`n${student.leader} led it in term ${cluster.view().term}`);
+    expect(student.explanations[4]).toContain(`The majority elected n${student.leader}`);
+    await student.followTour();
+    expect(student.explanations[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
+    expect(student.explanations[6]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
+    expect(student.explanations[7]).toContain(`n${student.leader} led it in term ${cluster.view().term}`);
   },
 );
 
 test('does not mention uncommitted or overwritten entries when no load is running', async () => {
   const student = await startStudent(5, 1);
-  await student.follow(4);
+  await student.followTour(4);
   await student.type(`isolate n${student.leader}`);
-  await student.follow();
-  expect(student.read[4]).toContain('has no uncommitted entries');
-  expect(student.read[5]).toContain('no such entry this time');
+  await student.followTour();
+  expect(student.explanations[4]).toContain('has no uncommitted entries');
+  expect(student.explanations[5]).toContain('no such entry this time');
 });
 
 test('does not mistake a write to another key or the crash of a follower for the action that it asked for', async () => {
   const student = await startStudent(5, 1);
-  await student.follow(1);
+  await student.followTour(1);
   await student.type('set y 1');
   await student.wait(500);
   expect(student.page.command).toBe('set x 1');
-  await student.follow(2);
+  await student.followTour(2);
   const follower = (student.leader % 5) + 1;
   await student.type(`crash n${follower}`);
   await student.wait(1000);
@@ -61,7 +61,7 @@ test('does not mistake a write to another key or the crash of a follower for the
 
 test('does not attribute the restart of a leader in a minority to check-quorum', async () => {
   const student = await startStudent(5, 1);
-  await student.follow(4);
+  await student.followTour(4);
   const { leader } = student;
   for (const verb of ['isolate', 'crash', 'restart']) await student.type(`${verb} n${leader}`);
   await student.wait(2000);
@@ -70,36 +70,36 @@ test('does not attribute the restart of a leader in a minority to check-quorum',
 
 test('says that an even split has no majority', async () => {
   const student = await startStudent(4, 1);
-  await student.follow(4);
+  await student.followTour(4);
   await student.type('partition n1 n2 | n3 n4');
   expect(student.page.text).toContain('No side has a majority of 3');
 });
 
 test('explains a restart that the user typed before the tour asked for it', async () => {
   const student = await startStudent(5, 1);
-  await student.follow(2);
+  await student.followTour(2);
   const { leader } = student;
   await student.type(`crash n${leader}`);
   await student.wait(2000);
   await student.type(`restart n${leader}`);
   await student.wait(2000);
-  await student.follow(3);
+  await student.followTour(3);
   expect(student.page.text).toContain(`n${leader} started as a follower`);
 });
 
 test('suggests the `run` command while time is paused', async () => {
   const student = await startStudent(3, 1);
-  await student.follow(2);
+  await student.followTour(2);
   await student.executor.perform({ kind: 'crash', node: student.leader });
   expect(student.page.command).toBe('run');
 });
 
 test('skipping the crash step also skips the restart step, and undo returns to the partition step', async () => {
   const student = await startStudent(3, 1);
-  await student.follow(2);
+  await student.followTour(2);
   student.tour.turnPage();
   expect(student.page.title).toContain('Partition');
-  await student.follow(5);
+  await student.followTour(5);
   await student.executor.undo();
   expect(student.page.title).toContain('Partition');
 });
@@ -107,8 +107,8 @@ test('skipping the crash step also skips the restart step, and undo returns to t
 test.each([1, 2])('asks the user to add nodes to a cluster of %i', async (nodes) => {
   const student = await startStudent(nodes, 1);
   expect(student.page.text).toContain(`needs at least 3 voting nodes, and this cluster has ${nodes}`);
-  await student.follow();
-  expect(student.read.filter(Boolean)).toHaveLength(8);
+  await student.followTour();
+  expect(student.explanations.filter(Boolean)).toHaveLength(8);
 });
 
 test('waits for a third voter while an added node starts', async () => {

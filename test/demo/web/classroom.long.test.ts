@@ -1,4 +1,4 @@
-/** A teacher and two students, each in a browser context of their own. */
+/** Tests the classroom mode with a teacher and two students, each in a separate browser context. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -7,12 +7,12 @@ import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
-const INDEX = TOUR.findIndex(({ question }) => question !== undefined);
-const STEP = `tour-${INDEX + 1}`;
-const QUESTION = defined(at(TOUR, INDEX).question, 'question');
+const STEP_INDEX = TOUR.findIndex(({ question }) => question !== undefined);
+const STEP_NAME = `tour-${STEP_INDEX + 1}`;
+const QUESTION = defined(at(TOUR, STEP_INDEX).question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 
-async function choose(student: Page, index: number): Promise<void> {
+async function clickChoice(student: Page, index: number): Promise<void> {
   await student.getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
 }
 
@@ -22,7 +22,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   let requests: string[] = [];
   let errors: Error[] = [];
 
-  async function open(fragment: string, address = server.addresses[0]): Promise<Page> {
+  async function openPage(fragment: string, address = server.addresses[0]): Promise<Page> {
     const page = await (await browser.newContext({ reducedMotion: 'reduce' })).newPage();
     page.on('request', (request) => requests.push(request.url()));
     page.on('pageerror', (error) => errors.push(error));
@@ -48,61 +48,61 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   afterAll(() => browser.close());
 
   test('the teacher sees the first vote of each student, and then reveals the answer', async () => {
-    const teacher = await open(`teacher=${server.teacherToken}`);
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
     await teacher.getByRole('img', { name: `QR code of ${server.addresses[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
     await teacher.reload();
-    await teacher.getByLabel('Question').selectOption(STEP);
-    const poll = teacher.getByRole('region', { name: 'Votes' });
+    await teacher.getByLabel('Question').selectOption(STEP_NAME);
+    const votesRegion = teacher.getByRole('region', { name: 'Votes' });
     const readVotes = async (): Promise<number[]> =>
-      (await poll.locator('li > b').allInnerTexts()).map(Number);
-    const votes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
+      (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
+    const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
 
-    const [ann, ben] = [await open(STEP), await open(STEP)];
-    await choose(ann, 0);
-    await choose(ben, 1);
-    await expect.poll(readVotes).toEqual(votes);
-    expect(await poll.innerText()).not.toContain('Correct');
+    const [ann, ben] = [await openPage(STEP_NAME), await openPage(STEP_NAME)];
+    await clickChoice(ann, 0);
+    await clickChoice(ben, 1);
+    await expect.poll(readVotes).toEqual(expectedVotes);
+    expect(await votesRegion.innerText()).not.toContain('Correct');
 
     // Even a browser that has forgotten its first answer cannot vote again.
     await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
     await ben.reload();
-    await choose(ben, 0);
+    await clickChoice(ben, 0);
     await ben.goto(`${server.addresses[0]}#free`);
     await teacher.getByText('1 outside the tour').waitFor();
-    expect(await readVotes()).toEqual(votes);
-    expect(await poll.innerText()).toContain('2 of 2 have answered');
+    expect(await readVotes()).toEqual(expectedVotes);
+    expect(await votesRegion.innerText()).toContain('2 of 2 have answered');
 
     await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
-    const right = poll.getByRole('listitem').filter({ hasText: 'Correct' });
-    expect(await right.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
+    const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
+    expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
   });
 
   test('the teacher sees who is at a level, and who has solved it', async () => {
     const { name, title } = at(LEVELS, 0);
-    const teacher = await open(`teacher=${server.teacherToken}`);
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
     const row = teacher
       .getByRole('region', { name: 'Levels' })
       .getByRole('listitem')
       .filter({ hasText: title });
-    const student = await open(name);
+    const student = await openPage(name);
     await row.getByText('1 here').waitFor();
     expect(await row.locator('b').innerText()).toBe('');
     await student.getByRole('button', { name: /^Crash/ }).click();
     for (let i = 0; i < 6; i++) await student.keyboard.press(']');
-    const run = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
-    if (await run.isVisible()) await run.click();
+    const runButton = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
+    if (await runButton.isVisible()) await runButton.click();
     await expect.poll(() => row.locator('b').innerText()).toBe('1');
   });
 
   test("the teacher's view needs the token", async () => {
-    const student = await open('teacher');
+    const student = await openPage('teacher');
     expect(await student.getByRole('alert').innerText()).toContain('needs the teacher’s link');
   });
 
-  test('the file makes no request when it is opened from a disk', async () => {
-    const student = await open(STEP, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
-    await choose(student, 0);
+  test('the page makes no network request when it is opened as a local file', async () => {
+    const student = await openPage(STEP_NAME, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
+    await clickChoice(student, 0);
     await student.getByRole('button', { pressed: true }).first().waitFor();
     expect(requests.filter((url) => !/oxide-kv\.html|^data:/.test(url))).toEqual([]);
   });

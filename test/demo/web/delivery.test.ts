@@ -9,10 +9,10 @@ const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
 describe('from a web server', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
-  let charset = '';
+  let charsetSuffix = '';
   const server = createServer(({ url = '' }, response) => {
     const page = url === '/oxide-kv.html' ? readFileSync(PAGE) : undefined;
-    response.writeHead(page ? 200 : 404, { 'Content-Type': `text/html${charset}` }).end(page);
+    response.writeHead(page ? 200 : 404, { 'Content-Type': `text/html${charsetSuffix}` }).end(page);
   });
 
   beforeAll(async () => {
@@ -28,9 +28,9 @@ describe('from a web server', NEEDS_CHROMIUM, () => {
   // Apache's AddDefaultCharset declares a charset for every page.
   test.each(['', '; charset=ISO-8859-1', '; charset=Shift_JIS'])(
     'the page works with the content type text/html%s',
-    async (said) => {
-      charset = said;
-      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- it listens at a port
+    async (suffix) => {
+      charsetSuffix = suffix;
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the server listens on a TCP port
       const { port } = server.address() as AddressInfo;
       browser.problems.length = 0;
       await browser.goTo('about:blank');

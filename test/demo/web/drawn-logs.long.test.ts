@@ -23,25 +23,25 @@ function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'bar'> 
 test.each(LEVELS.map((level) => [level.name, level] as const))(
   'the page draws the real logs in %s',
   async (_, level) => {
-    const calls = vi.spyOn(InProcessHost.prototype, 'call');
+    const hostCallSpy = vi.spyOn(InProcessHost.prototype, 'call');
     const executor = await startExecutor();
     onTestFinished(async () => {
       vi.restoreAllMocks();
       await executor.close();
       await executor.cluster.stop();
     });
-    let drawn:
+    let drawnLogs:
       | { servers: Frame['servers']; full: ReturnType<typeof drawLogs>; folded: ReturnType<typeof drawLogs> }
       | undefined;
-    const compared = new Set<string>();
-    const compare = (): void => {
-      const host = calls.mock.contexts.at(-1);
+    const comparedStates = new Set<string>();
+    const compareLogs = (): void => {
+      const host = hostCallSpy.mock.contexts.at(-1);
       const trace = executor.time.trace();
       const frame = trace.at(-1);
       if (frame === undefined || !(host instanceof InProcessHost)) return;
       const { servers, atMs } = frame;
-      if (drawn?.servers !== servers)
-        drawn = {
+      if (drawnLogs?.servers !== servers)
+        drawnLogs = {
           servers,
           full: drawLogs(trace, trace.length - 1, true),
           folded: drawLogs(trace, trace.length - 1),
@@ -49,36 +49,36 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
       for (const { id } of servers) {
         // A crashed node is compared with what a restart would find on its disk.
         const { node } = host.node(id);
-        const real = readRealLog(node ?? host.node(id).recoverCopy());
-        const [full, folded] = [drawn.full.get(id), drawn.folded.get(id)];
-        const key = JSON.stringify([real, full, folded, node === undefined]);
-        if (compared.has(key)) continue;
-        compared.add(key);
-        const where = `n${id} at ${atMs} ms`;
-        expect(full?.entries ?? [], where).toEqual(
+        const realLog = readRealLog(node ?? host.node(id).recoverCopy());
+        const [full, folded] = [drawnLogs.full.get(id), drawnLogs.folded.get(id)];
+        const key = JSON.stringify([realLog, full, folded, node === undefined]);
+        if (comparedStates.has(key)) continue;
+        comparedStates.add(key);
+        const label = `n${id} at ${atMs} ms`;
+        expect(full?.entries ?? [], label).toEqual(
           node === undefined
-            ? real.entries.map((entry) => ({ ...entry, isFilled: expect.any(Boolean) }))
-            : real.entries,
+            ? realLog.entries.map((entry) => ({ ...entry, isFilled: expect.any(Boolean) }))
+            : realLog.entries,
         );
-        if (node !== undefined) expect([full?.bar, folded?.bar], where).toEqual([real.bar, real.bar]);
-        const visible = full?.entries.filter(
-          ({ index }) => !folded?.folds.some(([first, last]) => index >= first && index <= last),
+        if (node !== undefined) expect([full?.bar, folded?.bar], label).toEqual([realLog.bar, realLog.bar]);
+        const visibleEntries = full?.entries.filter(
+          ({ index }) => !folded?.foldedRanges.some(([first, last]) => index >= first && index <= last),
         );
-        expect(folded?.entries, where).toEqual(visible);
-        expect(folded?.entries.at(-1), where).toEqual(full?.entries.at(-1));
+        expect(folded?.entries, label).toEqual(visibleEntries);
+        expect(folded?.entries.at(-1), label).toEqual(full?.entries.at(-1));
       }
     };
-    // The clock asks after every step whether it should stop.
+    // The virtual clock calls `isDone` after every step, which makes it a hook for the comparison.
     const runFor = executor.time.runFor.bind(executor.time);
     vi.spyOn(executor.time, 'runFor').mockImplementation((ms, isDone) =>
       runFor(ms, () => {
-        compare();
+        compareLogs();
         return isDone();
       }),
     );
     await playLevel(level, level.solution, executor);
-    compare();
-    expect([...(drawn?.full.keys() ?? [])]).toEqual(executor.cluster.view().nodes.map(({ id }) => id));
-    expect(compared.size).toBeGreaterThan(1);
+    compareLogs();
+    expect([...(drawnLogs?.full.keys() ?? [])]).toEqual(executor.cluster.view().nodes.map(({ id }) => id));
+    expect(comparedStates.size).toBeGreaterThan(1);
   },
 );

@@ -5,19 +5,23 @@ import { Logs } from '../../../src/demo/web/logs.tsx';
 import type { LogEntry, Trace } from '../../../src/sim/time-travel/trace.ts';
 
 export interface DrawnLog {
-  /** The index of an entry is that of the heading above its cell, and its term and command are the texts in the cell. */
+  /**
+   * The index of an entry comes from the heading above its cell, and its term and command from the text in the cell. `isFilled`
+   * is true if the cell is drawn as committed.
+   */
   readonly entries: readonly (LogEntry & { readonly isFilled: boolean })[];
-  readonly struckOut: readonly LogEntry[];
+  readonly struckOutEntries: readonly LogEntry[];
   /** The ranges of indexes that a `⋯` stands for. */
-  readonly folds: readonly (readonly [number, number])[];
-  /** The index at which the snapshot ends, and the one after which the bar stands. */
+  readonly foldedRanges: readonly (readonly [number, number])[];
+  /** The last index that the snapshot covers, or 0 if there is no snapshot. */
   readonly snapshotEnd: number;
+  /** The index after which the bar that marks the commitIndex is drawn, or 0 if there is no bar. */
   readonly bar: number;
 }
 
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', '#x27': "'" };
 
-/** Returns the rows of the table, by the ids of their servers. */
+/** Renders the table of logs for a frame, and returns its rows by server id. */
 export function drawLogs(
   trace: Trace,
   frameIndex: number,
@@ -36,25 +40,27 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
     column += Number(/colSpan="(\d+)"/i.exec(html)?.[1] ?? 1);
     return { html, column, index: headings[column] ?? -1 };
   });
-  const read = (pattern: RegExp): readonly (LogEntry & { html: string })[] =>
+  const readEntries = (pattern: RegExp): readonly (LogEntry & { html: string })[] =>
     cells.flatMap(({ html, index }) => {
       const [, term, text] = pattern.exec(html) ?? [];
-      const command = text?.replaceAll(/&(#?\w+);/g, (all, name: string) => ENTITIES[name] ?? all);
+      const command = text?.replaceAll(/&(#?\w+);/g, (entity, name: string) => ENTITIES[name] ?? entity);
       return command === undefined ? [] : [{ html, index, term: Number(term), command }];
     });
   return {
-    entries: read(/class="cell (?:un)?committed[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(
+    entries: readEntries(/class="cell (?:un)?committed[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(
       ({ html, ...entry }) => ({
         ...entry,
         isFilled: html.includes('cell committed'),
       }),
     ),
-    struckOut: read(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(({ index, term, command }) => ({
-      index,
-      term,
-      command,
-    })),
-    folds: cells
+    struckOutEntries: readEntries(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(
+      ({ index, term, command }) => ({
+        index,
+        term,
+        command,
+      }),
+    ),
+    foldedRanges: cells
       .filter(({ html }) => html.includes('⋯'))
       .map((cell) => [(headings[cell.column - 1] ?? 0) + 1, (headings[cell.column + 1] ?? 0) - 1]),
     snapshotEnd: cells.find(({ html }) => html.includes('data-snapshot'))?.index ?? 0,

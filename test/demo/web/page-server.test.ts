@@ -1,4 +1,4 @@
-/** The server of `oxide-kv learn`, with honest and with hostile clients. */
+/** Tests the server of `oxide-kv learn` with honest and with hostile clients. */
 import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
@@ -15,9 +15,9 @@ import { at } from '../../../src/lib/assert.ts';
 const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
-const { name: STEP, keys } = at(QUESTIONS, 0);
+const { name: STEP_NAME, keys } = at(QUESTIONS, 0);
 const [FIRST_CHOICE, SECOND_CHOICE] = [at(keys, 0), at(keys, 1)];
-const LEVEL = at(LEVELS, 0).name;
+const LEVEL_NAME = at(LEVELS, 0).name;
 const [ANN, BEN] = ['a'.repeat(32), 'b'.repeat(32)];
 let server: PageServer;
 
@@ -39,7 +39,7 @@ async function getStatus(...args: Parameters<typeof send>): Promise<number | und
   return (await send(...args)).resume().statusCode;
 }
 
-async function* watchClass(): AsyncGenerator<unknown, void> {
+async function* watchSummaries(): AsyncGenerator<unknown, void> {
   const input = await send('GET', `class?token=${server.teacherToken}`);
   const lines = createInterface({ input });
   try {
@@ -51,7 +51,7 @@ async function* watchClass(): AsyncGenerator<unknown, void> {
 }
 
 async function readSummary(): Promise<unknown> {
-  for await (const summary of watchClass()) return summary;
+  for await (const summary of watchSummaries()) return summary;
   return undefined;
 }
 
@@ -59,27 +59,27 @@ test('serves the page with the attribute that enables classroom reports', async 
   expect(await (await fetch(server.addresses[0])).text()).toContain('<html data-classroom');
 });
 
-test('counts only the first answer of each student, and keeps what is solved', async () => {
+test('counts only the first answer of each student, and remembers the solved levels', async () => {
   await getStatus(
     'PUT',
-    `report?learner=${ANN}&place=${STEP}&answer=${STEP}:${FIRST_CHOICE}&solved=${LEVEL}`,
+    `report?learner=${ANN}&place=${STEP_NAME}&answer=${STEP_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
   );
   await getStatus('PUT', `report?learner=${ANN}&place=free`);
-  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL}&answer=${STEP}:${SECOND_CHOICE}`);
+  await getStatus('PUT', `report?learner=${ANN}&place=${LEVEL_NAME}&answer=${STEP_NAME}:${SECOND_CHOICE}`);
   await getStatus(
     'PUT',
-    `report?learner=${BEN}&place=free&answer=${STEP}:${FIRST_CHOICE}&solved=${LEVEL}&solved=${LEVEL}`,
+    `report?learner=${BEN}&place=free&answer=${STEP_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
   );
   expect(await readSummary()).toEqual({
     learnerCount: 2,
-    places: { [LEVEL]: 1, free: 1 },
-    solved: { [LEVEL]: 2 },
-    votes: { [STEP]: { [FIRST_CHOICE]: 2 } },
+    places: { [LEVEL_NAME]: 1, free: 1 },
+    solved: { [LEVEL_NAME]: 2 },
+    votes: { [STEP_NAME]: { [FIRST_CHOICE]: 2 } },
   });
 });
 
-test('tells the teacher of a new report', async () => {
-  const summaries = watchClass();
+test('notifies the teacher of a new report', async () => {
+  const summaries = watchSummaries();
   expect((await summaries.next()).value).toMatchObject({ learnerCount: 0 });
   await getStatus('PUT', `report?learner=${ANN}&place=free`);
   expect((await summaries.next()).value).toMatchObject({ learnerCount: 1 });
@@ -88,28 +88,28 @@ test('tells the teacher of a new report', async () => {
 
 test('accepts the report of a student who has done everything', async () => {
   const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
-  const report = { currentLesson: LEVEL, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
+  const report = { currentLesson: LEVEL_NAME, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
   expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
   expect(await getStatus('PUT', `report?learner=${ANN}&${encodeReport(report)}`)).toBe(204);
 });
 
 test('rejects hostile requests, which change nothing', async () => {
-  const valid = `report?learner=${ANN}&place=free`;
+  const validPath = `report?learner=${ANN}&place=free`;
   const cases: readonly (readonly [number, ...Parameters<typeof send>])[] = [
     [400, 'PUT', 'report?learner=__proto__&place=free'],
     [400, 'PUT', `report?learner=${ANN}&place=__proto__`],
     [400, 'PUT', `report?learner=${ANN}&place=%ff%00<b>`],
-    [400, 'PUT', `${valid}&solved=constructor`],
-    [400, 'PUT', `${valid}&answer=${STEP}:nonsense`],
-    [400, 'PUT', `${valid}&answer=${STEP}`],
-    [431, 'PUT', `${valid}&x=${'x'.repeat(9000)}`],
-    [413, 'PUT', valid, { 'transfer-encoding': 'chunked' }],
-    [413, 'PUT', valid, { 'content-length': '1000000000' }],
-    [403, 'PUT', valid, { host: 'rebound.example' }],
-    // Another site can send these without the consent of the server.
-    [404, 'GET', valid],
-    [404, 'POST', valid],
-    [404, 'OPTIONS', valid],
+    [400, 'PUT', `${validPath}&solved=constructor`],
+    [400, 'PUT', `${validPath}&answer=${STEP_NAME}:nonsense`],
+    [400, 'PUT', `${validPath}&answer=${STEP_NAME}`],
+    [431, 'PUT', `${validPath}&x=${'x'.repeat(9000)}`],
+    [413, 'PUT', validPath, { 'transfer-encoding': 'chunked' }],
+    [413, 'PUT', validPath, { 'content-length': '1000000000' }],
+    [403, 'PUT', validPath, { host: 'rebound.example' }],
+    // A page of another origin can send requests with these methods without the server's permission (CORS).
+    [404, 'GET', validPath],
+    [404, 'POST', validPath],
+    [404, 'OPTIONS', validPath],
     [404, 'GET', '..%2fpackage.json'],
     [403, 'GET', 'class'],
     [403, 'GET', `class?token=${'0'.repeat(32)}`],
@@ -122,21 +122,27 @@ test('rejects hostile requests, which change nothing', async () => {
   expect(await readSummary()).toMatchObject({ learnerCount: 0 });
 });
 
-test('responds to the names of this machine and to the given one, and to no other', async () => {
-  const own = ['localhost:9080', '[::1]', `${hostname()}:9080`, `${hostname()}.local`, 'hub.school.example'];
-  for (const host of own) expect(await getStatus('GET', '', { host }), host).toBe(200);
+test('accepts the host names of this machine and the configured name, and no others', async () => {
+  const allowedHosts = [
+    'localhost:9080',
+    '[::1]',
+    `${hostname()}:9080`,
+    `${hostname()}.local`,
+    'hub.school.example',
+  ];
+  for (const host of allowedHosts) expect(await getStatus('GET', '', { host }), host).toBe(200);
   for (const host of ['rebound.example', '127.0.0.1.rebound.example'])
     expect(await getStatus('GET', '', { host }), host).toBe(403);
 });
 
-test('a machine that registers fake students evicts only its own', () => {
+test('a machine that registers fake students evicts only its own students', () => {
   const classroom = new Classroom();
-  const honest = { currentLesson: STEP, solvedLessons: [], answers: new Map() };
-  classroom.record(ANN, '10.0.0.1', honest);
+  const honestReport = { currentLesson: STEP_NAME, solvedLessons: [], answers: new Map() };
+  classroom.record(ANN, '10.0.0.1', honestReport);
   for (let i = 0; i < STUDENTS_MAX + 50; i++)
-    classroom.record(String(i), '10.0.0.66', { ...honest, currentLesson: 'free' });
-  classroom.record(BEN, '10.0.0.2', honest);
-  expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [STEP]: 2 } });
+    classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
+  classroom.record(BEN, '10.0.0.2', honestReport);
+  expect(classroom.summarize()).toMatchObject({ learnerCount: STUDENTS_MAX, places: { [STEP_NAME]: 2 } });
 });
 
 /** Replaces the server by one whose limits a test can reach. */
@@ -162,12 +168,12 @@ test('rejects connections beyond its limit, until one closes', async () => {
   expect(second.closed).toBe(false);
 });
 
-test("closes a silent connection, but not the teacher's stream", async () => {
+test("closes an idle connection, but not the teacher's stream", async () => {
   await restartWith({ idleMs: 300, headersMs: 200_000 });
-  const summaries = watchClass();
+  const summaries = watchSummaries();
   await summaries.next();
-  const silent = await openSocket();
-  await expect.poll(() => silent.closed).toBe(true);
+  const idleSocket = await openSocket();
+  await expect.poll(() => idleSocket.closed).toBe(true);
   await getStatus('PUT', `report?learner=${ANN}&place=free`);
   expect((await summaries.next()).value).toMatchObject({ learnerCount: 1 });
   await summaries.return();

@@ -15,7 +15,7 @@ import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../lab/fixtures.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
-const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 const FIRST_LEVEL = at(LEVELS, 0);
 const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
 
@@ -31,7 +31,7 @@ run until leader n1
 crash n1`;
 
 /** This script counts the timers and animation frames that could wake the page, and lets a test move the page's clock. */
-const PROBE = `{
+const PROBE_SCRIPT = `{
   const pending = new Set();
   for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
     const [realStart, realCancel] = [window[start], window[cancel]];
@@ -71,7 +71,11 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(problems.splice(0)).toEqual([]);
   });
 
-  async function open(target: string | URL, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
+  async function openPage(
+    target: string | URL,
+    options: BrowserContextOptions = {},
+    script = '',
+  ): Promise<Page> {
     const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
     page.on('pageerror', (error) => problems.push(String(error)));
     page.on('console', (message) => problems.push(message.text()));
@@ -82,8 +86,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
     return page;
   }
 
-  test('leads through the whole tour', async () => {
-    const page = await open('');
+  test('guides a student through the whole tour', async () => {
+    const page = await openPage('');
     await click(page, 'Start the tour');
     await page.getByLabel('Speed').selectOption('1');
     for (const { title, question, solution } of TOUR) {
@@ -101,7 +105,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('solves a level by touch, remembers that, and shares the run', async () => {
-    const page = await open('', PHONE);
+    const page = await openPage('', PHONE);
     await click(page, 'Levels');
     await page.getByRole('dialog').getByRole('link', { name: FIRST_LEVEL.title }).tap();
     await page.getByRole('heading', { name: FIRST_LEVEL.title }).waitFor();
@@ -113,25 +117,25 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await click(page, 'Share');
     const link = page.getByRole('textbox', { name: 'Link' });
     await expect.poll(() => link.inputValue()).toContain('okv');
-    const other = await open(new URL(await link.inputValue()).hash.slice(1));
-    expect(await other.locator('.goal').innerText()).toMatch(/Solved\s*1 move/);
-    expect(await other.locator('.course').innerText()).toMatch(/^0 of/);
+    const sharedPage = await openPage(new URL(await link.inputValue()).hash.slice(1));
+    expect(await sharedPage.locator('.goal').innerText()).toMatch(/Solved\s*1 move/);
+    expect(await sharedPage.locator('.course').innerText()).toMatch(/^0 of/);
     await page.reload();
     await expect.poll(() => page.locator('.course').textContent()).toMatch(/^1 of/);
   });
 
-  test('puts the task of a level first on a phone, and withdraws its question once it is solved', async () => {
-    const page = await open(
+  test('puts the task of a level first on a phone, and hides its question once the level is solved', async () => {
+    const page = await openPage(
       at(
         LEVELS.filter(({ question }) => question !== undefined),
         0,
       ).name,
       PHONE,
     );
-    const tops: number[] = [];
+    const topOffsets: number[] = [];
     for (const part of ['.prose', '.goal', '.prediction', '.stage', 'aside'])
-      tops.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
-    expect(tops).toEqual(tops.toSorted((a, b) => a - b));
+      topOffsets.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
+    expect(topOffsets).toEqual(topOffsets.toSorted((a, b) => a - b));
     expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
     while ((await page.locator('.app[data-solved=true]').count()) === 0) {
       await page.locator('[data-hint]').click();
@@ -141,7 +145,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('works with the keyboard alone, with AltGr and without storage, and opens a level from a link', async () => {
-    const page = await open(
+    const page = await openPage(
       FIRST_LEVEL.name,
       {},
       `Object.defineProperty(window, 'localStorage', { get() { throw new Error('Blocked'); } })`,
@@ -164,7 +168,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('cuts a link, partitions the cluster and takes a typed command in free play', async () => {
-    const page = await open('free', { reducedMotion: 'reduce' });
+    const page = await openPage('free', { reducedMotion: 'reduce' });
     const network = page.getByRole('group', { name: 'Network' });
     for (const name of ['n2', 'n1', 'Cut', 'Partition']) await network.getByRole('button', { name }).click();
     await page.getByLabel('Command').fill('crash n4');
@@ -180,7 +184,10 @@ describe('the page', NEEDS_CHROMIUM, () => {
     const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
       const { outcome } = checkProgram(loadProgram(path), { seed: 1 });
       assert(outcome.kind === 'failed', 'The node votes twice');
-      return [await open(new URL(await writeFailurePage(outcome.failure, path))), outcome.failure] as const;
+      return [
+        await openPage(new URL(await writeFailurePage(outcome.failure, path))),
+        outcome.failure,
+      ] as const;
     });
     const { steps, text, cause, reread, end } = failure;
     await page.getByRole('heading', { name: 'Election Safety' }).waitFor();
@@ -202,10 +209,15 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
     expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
 
-    // A link may hold any numbers, and steps that refer to nothing.
+    // A link may contain arbitrary numbers, and steps that refer to nodes or messages that do not exist.
     const state = { ...at(end, 0).state, commitIndex: 1e300, currentTerm: -0.5 };
-    const odd = { ...at(steps, steps.length - 1), node: 9, state };
-    const address = await createFailureFragment({ ...failure, index: 1e300, start: [], steps: [odd] });
+    const invalidStep = { ...at(steps, steps.length - 1), node: 9, state };
+    const address = await createFailureFragment({
+      ...failure,
+      index: 1e300,
+      start: [],
+      steps: [invalidStep],
+    });
     await page.goto(`${PAGE.href}#${address}`);
     await click(page, 'Show cluster');
     await page.getByText('n9 receives a message').waitFor();
@@ -213,31 +225,34 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('alert').getByText('incomplete').waitFor();
   });
 
-  test('pauses when it is left alone, and then has no timer and no animation frame', async () => {
-    const page = await open('', {}, PROBE);
+  test('pauses after a minute without input, and then has no pending timer or animation frame', async () => {
+    const page = await openPage('', {}, PROBE_SCRIPT);
     await page.getByRole('button', { name: 'Pause' }).waitFor();
     await page.evaluate('probe.skippedMs = 61_000');
     await page.getByText('Paused after a minute').waitFor();
     await expect.poll(() => page.evaluate('[...probe.pending]')).toEqual([]);
   });
 
-  test.each(['light', 'dark'] as const)('has no serious accessibility problem in %s', async (colorScheme) => {
-    const page = await open('', { colorScheme, reducedMotion: 'reduce' }, AXE);
-    const check = async (): Promise<void> => {
-      const found =
-        await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+  test.each(['light', 'dark'] as const)(
+    'has no serious accessibility problem in %s mode',
+    async (colorScheme) => {
+      const page = await openPage('', { colorScheme, reducedMotion: 'reduce' }, AXE_SCRIPT);
+      const checkAccessibility = async (): Promise<void> => {
+        const violations =
+          await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
         .filter(({ impact }) => impact === 'serious' || impact === 'critical')
         .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
-      expect.soft(found).toEqual([]);
-    };
-    await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
-    await check();
-    await click(page, 'Levels');
-    await check();
-    await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
-    await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
-    await check();
-    await click(page, 'Diagram');
-    await check();
-  });
+        expect.soft(violations).toEqual([]);
+      };
+      await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+      await checkAccessibility();
+      await click(page, 'Levels');
+      await checkAccessibility();
+      await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
+      await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
+      await checkAccessibility();
+      await click(page, 'Diagram');
+      await checkAccessibility();
+    },
+  );
 });

@@ -1,4 +1,4 @@
-/** The rules of the pictures, on traces that are written by hand. */
+/** Tests how the page draws logs, votes, messages and the client, on handwritten traces. */
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
@@ -15,7 +15,11 @@ import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-t
 import { drawLogs } from './drawn-logs.ts';
 
 /** Creates a follower whose log has entries of these terms. */
-function createServer(id: number, terms: readonly number[], more: Partial<ServerState> = {}): ServerState {
+function createServer(
+  id: number,
+  terms: readonly number[],
+  overrides: Partial<ServerState> = {},
+): ServerState {
   const log = terms.map((term, i) => ({ index: i + 1, term, command: `x=${term}` }));
   const state = {
     currentTerm: 1,
@@ -25,8 +29,17 @@ function createServer(id: number, terms: readonly number[], more: Partial<Server
     lastApplied: 0,
     progress: [],
   };
-  const rest = { snapshot: undefined, electionTimer: undefined, faults: [] };
-  return { id, status: 'running', role: 'follower', membership: 'voter', log, ...state, ...rest, ...more };
+  const otherState = { snapshot: undefined, electionTimer: undefined, faults: [] };
+  return {
+    id,
+    status: 'running',
+    role: 'follower',
+    membership: 'voter',
+    log,
+    ...state,
+    ...otherState,
+    ...overrides,
+  };
 }
 
 function createFrame(atMs: number, ...servers: ServerState[]): Frame {
@@ -51,7 +64,7 @@ function createHeldMessage(id: number, from: number, to: number): PendingMessage
 
 const repeat = (term: number, length: number): number[] => Array.from({ length }, () => term);
 
-test('long logs keep their ends and their first conflict in view, and mark all that they hide', () => {
+test('the table shows the ends of long logs and their first conflict, and marks every hidden entry as folded', () => {
   const servers = [
     createServer(1, [...repeat(1, 10), ...repeat(3, 40)]),
     createServer(2, [...repeat(1, 10), ...repeat(2, 15)]),
@@ -59,11 +72,11 @@ test('long logs keep their ends and their first conflict in view, and mark all t
   ];
   const rows = drawLogs([createFrame(0, ...servers)], 0);
   for (const { id, log } of servers) {
-    const { entries = [], folds = [] } = rows.get(id) ?? {};
-    const unmarked = log.filter(
-      ({ index }) => !folds.some(([first, last]) => index >= first && index <= last),
+    const { entries = [], foldedRanges = [] } = rows.get(id) ?? {};
+    const unfoldedEntries = log.filter(
+      ({ index }) => !foldedRanges.some(([first, last]) => index >= first && index <= last),
     );
-    expect(entries).toMatchObject(unmarked);
+    expect(entries).toMatchObject(unfoldedEntries);
     expect(entries.at(-1)?.index).toBe(log.length);
     expect(entries.length).toBeLessThan(8);
   }
@@ -71,15 +84,15 @@ test('long logs keep their ends and their first conflict in view, and mark all t
 });
 
 test('overwritten entries are struck out for a while, and the entry that replaces them is not', () => {
-  const after = createServer(1, [1, 3]);
+  const overwrittenServer = createServer(1, [1, 3]);
   const trace = [
     createFrame(0, createServer(1, [1, 2, 2])),
-    ...[10, 500, 9000].map((ms) => createFrame(ms, after)),
+    ...[10, 500, 9000].map((ms) => createFrame(ms, overwrittenServer)),
   ];
   const struckOut = trace.map((_, i) =>
     drawLogs(trace, i)
       .get(1)
-      ?.struckOut.map(({ index, term }) => `${index}/${term}`),
+      ?.struckOutEntries.map(({ index, term }) => `${index}/${term}`),
   );
   expect(struckOut).toEqual([[], ['2/2', '3/2'], ['2/2', '3/2'], []]);
   expect(
@@ -95,7 +108,12 @@ test('entries that a snapshot replaces are drawn as a snapshot, and are not stru
     createFrame(0, createServer(1, [1, 1, 1])),
     createFrame(1, createServer(1, [], { snapshot, commitIndex: 3 })),
   ];
-  expect(drawLogs(trace, 1).get(1)).toMatchObject({ entries: [], struckOut: [], snapshotEnd: 3, bar: 3 });
+  expect(drawLogs(trace, 1).get(1)).toMatchObject({
+    entries: [],
+    struckOutEntries: [],
+    snapshotEnd: 3,
+    bar: 3,
+  });
 });
 
 test('a crashed server has no commitIndex', () => {
@@ -105,7 +123,7 @@ test('a crashed server has no commitIndex', () => {
   expect([...drawLogs([createFrame(0, ...servers)], 0).values()].map(({ bar }) => bar)).toEqual([1, 0]);
 });
 
-test('of several leaders, the one of the highest term counts', () => {
+test('findLeader() picks the leader with the highest term', () => {
   const servers = [1, 3, 2].map((currentTerm, i) => createServer(i + 1, [], { role: 'leader', currentTerm }));
   expect(findLeader(createFrame(0, ...servers))?.id).toBe(2);
 });
@@ -120,53 +138,56 @@ test('votes are shown while candidates compete, and no longer once one of them h
   expect(findSplitVote(trace, 1)).toEqual([]);
 });
 
-test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other nor a label', (count) => {
-  const ids = Array.from({ length: count }, (_, i) => i + 1);
-  const pending = ids
-    .slice(1)
-    .flatMap((id) => [
-      createHeldMessage(3 * id, 1, id),
-      createHeldMessage(3 * id + 1, 1, id),
-      createHeldMessage(3 * id + 2, id, 1),
-    ]);
-  for (const isPhone of [false, true]) {
-    const ring = layOutRing(ids, isPhone);
-    const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
-    const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
-    expect(points).toHaveLength(pending.length);
-    for (const { centre, halfWidth, halfHeight } of labels)
-      expect(
-        points.filter(
-          ([x, y]) => Math.abs(x - centre[0]) < halfWidth + 5 && Math.abs(y - centre[1]) < halfHeight + 8,
-        ),
-      ).toEqual([]);
-    const distances = points.flatMap(([x, y], i) =>
-      points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)),
-    );
-    expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);
-  }
-});
+test.each([2, 3, 5, 7, 9])(
+  'messages between %i servers cover neither each other nor a label',
+  (serverCount) => {
+    const ids = Array.from({ length: serverCount }, (_, i) => i + 1);
+    const pending = ids
+      .slice(1)
+      .flatMap((id) => [
+        createHeldMessage(3 * id, 1, id),
+        createHeldMessage(3 * id + 1, 1, id),
+        createHeldMessage(3 * id + 2, id, 1),
+      ]);
+    for (const isPhone of [false, true]) {
+      const ring = layOutRing(ids, isPhone);
+      const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
+      const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
+      expect(points).toHaveLength(pending.length);
+      for (const { centre, halfWidth, halfHeight } of labels)
+        expect(
+          points.filter(
+            ([x, y]) => Math.abs(x - centre[0]) < halfWidth + 5 && Math.abs(y - centre[1]) < halfHeight + 8,
+          ),
+        ).toEqual([]);
+      const distances = points.flatMap(([x, y], i) =>
+        points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)),
+      );
+      expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);
+    }
+  },
+);
 
-test('every message of a crowded link can be reached', () => {
+test('every message on a crowded link can be selected', () => {
   const pending = Array.from({ length: 20 }, (_, id) => createHeldMessage(id, 1, 2));
-  const seen = new Set<number>();
+  const shownIds = new Set<number>();
   let selectedId: number | undefined;
   for (const _ of pending) {
-    const placed = placeMessages(pending, layOutRing([1, 2, 3], false), [], 0, selectedId);
-    for (const { message } of placed) seen.add(message.id);
-    [selectedId] = placed.flatMap(({ hiddenIds }) => hiddenIds);
+    const placedMessages = placeMessages(pending, layOutRing([1, 2, 3], false), [], 0, selectedId);
+    for (const { message } of placedMessages) shownIds.add(message.id);
+    [selectedId] = placedMessages.flatMap(({ hiddenIds }) => hiddenIds);
   }
-  expect(seen.size).toBe(pending.length);
+  expect(shownIds.size).toBe(pending.length);
 });
 
 test.each([
-  { nowMs: 4999, responseMs: undefined, answer: 'waiting…' },
-  { nowMs: 5000, responseMs: undefined, answer: 'timed out' },
-  { nowMs: 9000, responseMs: 20, answer: 'ok' },
-  { nowMs: 9000, responseMs: 7000, answer: 'timed out' },
+  { nowMs: 4999, responseMs: undefined, expectedText: 'waiting…' },
+  { nowMs: 5000, responseMs: undefined, expectedText: 'timed out' },
+  { nowMs: 9000, responseMs: 20, expectedText: 'ok' },
+  { nowMs: 9000, responseMs: 7000, expectedText: 'timed out' },
 ])(
-  'at $nowMs ms, with a response at $responseMs, the client says $answer',
-  ({ nowMs, responseMs, answer }) => {
+  'at $nowMs ms, with a response at $responseMs, the client shows $expectedText',
+  ({ nowMs, responseMs, expectedText }) => {
     const request = { kind: 'request', id: 1, server: 1, text: 'set x=1' } as const;
     const response = { ...request, kind: 'response', outcome: 'ok', text: 'ok', entry: undefined } as const;
     const frame = {
@@ -175,7 +196,7 @@ test.each([
     };
     const trace = [{ ...createFrame(0), events: [request] }, frame];
     expect(renderToStaticMarkup(createElement(Client, { trace, frame, nowMs }))).toContain(
-      `to n1: ${answer}`,
+      `to n1: ${expectedText}`,
     );
   },
 );

@@ -18,7 +18,7 @@ import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);
 
-/** Returns the commands of all buttons that some selection shows. */
+/** Returns the commands of all buttons that the page offers, for every possible selection. */
 function listOfferedCommands(view: PlayerView): readonly string[] {
   const scene = defined(view.scene, 'scene');
   const frame = at(view.trace, view.trace.length - 1);
@@ -38,7 +38,7 @@ function listOfferedCommands(view: PlayerView): readonly string[] {
   ];
 }
 
-const dropNext = (command: string): string => command.replace(' next ', ' ');
+const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');
 
 test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
   '$title is solved with the buttons, and its link reopens it',
@@ -47,23 +47,24 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
     player.setSpeed(0.1);
     const notices = new Set<string>();
     player.subscribe(() => notices.add(player.view.notice));
-    let isToRun = false;
+    let shouldRunFirst = false;
     const playUntil = async (isDone: () => boolean): Promise<void> => {
       for (let i = 0; i < 6 && !isDone(); i++) await playUntilPaused(player);
     };
     for (const line of solution) {
       if (!isAction(line)) {
-        isToRun = true;
+        shouldRunFirst = true;
         continue;
       }
-      if (isToRun) await playUntilPaused(player);
-      if (isToRun) await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
-      isToRun = false;
+      if (shouldRunFirst) await playUntilPaused(player);
+      if (shouldRunFirst)
+        await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
+      shouldRunFirst = false;
       if (player.view.isSolved) break;
-      const wanted = formatAction(parseAction(line));
-      const offered = listOfferedCommands(player.view);
-      expect(offered.map(dropNext)).toContain(dropNext(wanted));
-      await player.move(offered.includes(wanted) ? wanted : dropNext(wanted));
+      const command = formatAction(parseAction(line));
+      const offeredCommands = listOfferedCommands(player.view);
+      expect(offeredCommands.map(removeNextKeyword)).toContain(removeNextKeyword(command));
+      await player.move(offeredCommands.includes(command) ? command : removeNextKeyword(command));
       expect(player.view.notice).toBe(player.view.isSolved ? '' : PAUSED_NOTICE);
     }
     await playUntil(() => player.view.isSolved);

@@ -19,7 +19,7 @@ const LEVEL_WITH_RULE_OFF = defined(
 );
 
 describe('a level', () => {
-  test('is solved by its moves, and undo takes that back', async () => {
+  test('is solved by its moves, and is unsolved again after undo', async () => {
     const player = await openPlayer(FIRST_LEVEL.name);
     for (const line of FIRST_LEVEL.solution.filter(isAction)) await player.move(line);
     expect(player.view.isSolved).toBe(false);
@@ -60,30 +60,34 @@ describe('a level', () => {
     expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
   });
 
-  test('with its rule on has no violation, and free play never inherits the rule', LONG, async () => {
-    const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
-    await revealSolution(player);
-    expect(player.view.violation?.property).toBe('Leader Completeness');
-    await player.replayWithRuleOn();
-    expect(player.view).toMatchObject({ violation: undefined, isSolved: false });
-    expect(player.view.notice).toContain('With the rule on');
-    expect(player.view.scene?.isRuleRestored).toBe(true);
-    await player.reset();
-    expect(player.view.scene).not.toHaveProperty('isRuleRestored');
-    expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_RULE_OFF.broken);
-    await player.open('free');
-    expect(player.view.scene?.lesson).not.toHaveProperty('broken');
-  });
+  test(
+    'has no violation when it is replayed with its rule on, and free play never inherits its broken rule',
+    LONG,
+    async () => {
+      const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
+      await revealSolution(player);
+      expect(player.view.violation?.property).toBe('Leader Completeness');
+      await player.replayWithRuleOn();
+      expect(player.view).toMatchObject({ violation: undefined, isSolved: false });
+      expect(player.view.notice).toContain('With the rule on');
+      expect(player.view.scene?.isRuleRestored).toBe(true);
+      await player.reset();
+      expect(player.view.scene).not.toHaveProperty('isRuleRestored');
+      expect(player.view.scene?.lesson.broken).toBe(LEVEL_WITH_RULE_OFF.broken);
+      await player.open('free');
+      expect(player.view.scene?.lesson).not.toHaveProperty('broken');
+    },
+  );
 });
 
-test('the opening shows its servers before its prelude is played', async () => {
+test('the opening scene shows its servers before its setup commands have run', async () => {
   const player = await openPlayer('no-such-page');
   const views: PlayerView[] = [];
   player.subscribe(() => views.push(player.view));
   await player.open('');
-  const first = views.find(({ scene }) => scene !== undefined);
-  expect(first).toMatchObject({ isBusy: true, endMs: 0 });
-  expect(first?.trace.at(-1)?.servers).toHaveLength(5);
+  const firstView = views.find(({ scene }) => scene !== undefined);
+  expect(firstView).toMatchObject({ isBusy: true, endMs: 0 });
+  expect(firstView?.trace.at(-1)?.servers).toHaveLength(5);
 });
 
 test('a page of the tour waits for the prediction', async () => {
@@ -100,22 +104,22 @@ describe('time', () => {
   test('steps back and forth over the same moments, and a move in the past discards the future', async () => {
     const player = await openPlayer('free');
     await player.move('set x 1');
-    const moments = [];
+    const timesMs = [];
     for (let i = 0; i < 4; i++) {
       await player.step(1);
-      moments.push(player.view.nowMs);
+      timesMs.push(player.view.nowMs);
     }
-    expect(new Set(moments).size).toBe(4);
+    expect(new Set(timesMs).size).toBe(4);
     await player.step(-1);
-    expect(player.view.nowMs).toBeLessThan(at(moments, 3));
+    expect(player.view.nowMs).toBeLessThan(at(timesMs, 3));
     await player.step(1);
-    expect(player.view.nowMs).toBeCloseTo(at(moments, 3));
+    expect(player.view.nowMs).toBeCloseTo(at(timesMs, 3));
     await player.move('crash n1');
-    player.seek(at(moments, 0));
+    player.seek(at(timesMs, 0));
     await player.move('crash n2');
-    expect(player.view.endMs).toBeCloseTo(at(moments, 0));
-    const crashed = player.view.trace.at(-1)?.servers.filter(({ status }) => status === 'crashed');
-    expect(crashed?.map(({ id }) => id)).toEqual([2]);
+    expect(player.view.endMs).toBeCloseTo(at(timesMs, 0));
+    const crashedServers = player.view.trace.at(-1)?.servers.filter(({ status }) => status === 'crashed');
+    expect(crashedServers?.map(({ id }) => id)).toEqual([2]);
   });
 
   test('stops after a minute without input', async () => {
@@ -150,20 +154,20 @@ describe('a link', () => {
   test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');
     const run = await decodeRun(defined(await player.share(), 'link'));
-    const endless = await encodeRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
+    const endlessRun = await encodeRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
     const action = { kind: 'command', text: 'run 20h' } as const;
     const acts = [{ position: run.position, action }];
-    const sneaky = await encodeRun({ ...run, acts, position: { ...run.position, actCount: 1 } });
-    const unknownRule = await encodeRun({ ...run, broken: 'nothing' });
+    const longCommandRun = await encodeRun({ ...run, acts, position: { ...run.position, actCount: 1 } });
+    const unknownRuleRun = await encodeRun({ ...run, broken: 'nothing' });
     const links = [
       '__proto__',
       'level=',
       'level=AAAA',
       'free&',
       'okv1.a.00000000',
-      endless,
-      `free&${sneaky}`,
-      unknownRule,
+      endlessRun,
+      `free&${longCommandRun}`,
+      unknownRuleRun,
     ];
     for (const link of links) {
       await player.open(link);
