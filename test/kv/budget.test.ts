@@ -30,12 +30,12 @@ import { makeLongWhere } from '../support/long.ts';
 import { createLogCommand } from '../support/requests.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
-const ALL = createPrefixRange('k');
+const K_PREFIX = createPrefixRange('k');
 
 /** A state machine that counts the versions that its engine skips. */
 class Replica {
   readonly machine: StateMachine;
-  skipped = 0;
+  skippedCount = 0;
   readonly #lsm: LsmStore | undefined;
   readonly #engine: VersionEngine;
 
@@ -45,7 +45,7 @@ class Replica {
     const scan = engine.scan.bind(engine);
     engine.scan = (range, revision, onSkip) =>
       scan(range, revision, (version: Version) => {
-        this.skipped += 1;
+        this.skippedCount += 1;
         onSkip?.(version);
       });
     this.#engine = engine;
@@ -55,8 +55,8 @@ class Replica {
   apply(operation: Operation, limits?: Partial<Budget>): OperationResult {
     const budget = limits && { budget: { ...BUDGET, ...limits } };
     const bytes = encodeCommand({ kind: 'operation', operation, session: undefined, ...budget });
-    const answer = this.machine.apply(this.machine.applied + 1, bytes);
-    return answer.kind === 'done' ? answer.result : expect.fail(answer.kind);
+    const response = this.machine.apply(this.machine.applied + 1, bytes);
+    return response.kind === 'done' ? response.result : expect.fail(response.kind);
   }
 
   fill(count: number, value = '0123456789', lease = 0n): this {
@@ -76,101 +76,109 @@ function formatKey(i: number): string {
   return `k${String(i).padStart(4, '0')}`;
 }
 
-function remove(range: KeyRange): DeleteRange {
+function deleteRange(range: KeyRange): DeleteRange {
   return { kind: 'deleteRange', range, prevKv: false };
 }
 
-function read(options: Partial<RangeQuery> = {}): RangeQuery {
-  return { ...createRangeQuery(ALL), ...options };
+function readRange(options: Partial<RangeQuery> = {}): RangeQuery {
+  return { ...createRangeQuery(K_PREFIX), ...options };
 }
 
-function steps(...success: readonly TxnStep[]): ReturnType<typeof createTxn> {
+function txn(...success: readonly TxnStep[]): ReturnType<typeof createTxn> {
   return createTxn([], success);
 }
 
-const WRITE = createPut('x', '');
-const KEEP = { ...createPut('k0000', ''), ignoreValue: true };
+const PUT_X = createPut('x', '');
+const PUT_IGNORING_VALUE = { ...createPut('k0000', ''), ignoreValue: true };
 
-/** Operations on ten keys of 5 bytes with values of 10, each with the smallest limit that admits it. */
+/**
+ * Operations on a store of ten 5-byte keys with 10-byte values. Each comes with a limit of the budget, and the smallest value of
+ * that limit that admits it.
+ */
 const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
-  ['a deletion', remove(ALL), 'keysChangedMax', 10],
-  ['a deletion', remove(ALL), 'bytesChangedMax', 50],
-  ['a deletion', remove(ALL), 'keysVisitedMax', 10],
-  ['a deletion', { ...remove(ALL), prevKv: true }, 'bytesVisitedMax', 150],
-  ['overlapping deletions', steps(WRITE, remove(ALL), remove(ALL)), 'keysChangedMax', 11],
-  ['overlapping deletions', steps(WRITE, remove(ALL), remove(ALL)), 'keysVisitedMax', 21],
-  ['a put that keeps its value', steps(KEEP), 'bytesChangedMax', 15],
+  ['a deletion', deleteRange(K_PREFIX), 'keysChangedMax', 10],
+  ['a deletion', deleteRange(K_PREFIX), 'bytesChangedMax', 50],
+  ['a deletion', deleteRange(K_PREFIX), 'keysVisitedMax', 10],
+  ['a deletion', { ...deleteRange(K_PREFIX), prevKv: true }, 'bytesVisitedMax', 150],
+  ['overlapping deletions', txn(PUT_X, deleteRange(K_PREFIX), deleteRange(K_PREFIX)), 'keysChangedMax', 11],
+  ['overlapping deletions', txn(PUT_X, deleteRange(K_PREFIX), deleteRange(K_PREFIX)), 'keysVisitedMax', 21],
+  ['a put that keeps its value', txn(PUT_IGNORING_VALUE), 'bytesChangedMax', 15],
   [
     'compares',
-    createTxn([compareUnchangedSince(ALL, 99), compareUnchangedSince(ALL, 99)], [WRITE]),
+    createTxn([compareUnchangedSince(K_PREFIX, 99), compareUnchangedSince(K_PREFIX, 99)], [PUT_X]),
     'keysVisitedMax',
     21,
   ],
   [
     'nested compares',
-    steps(WRITE, steps(createTxn([compareUnchangedSince(ALL, 99)], []))),
+    txn(PUT_X, txn(createTxn([compareUnchangedSince(K_PREFIX, 99)], []))),
     'keysVisitedMax',
     11,
   ],
   [
     'the failure branch',
-    { ...createTxn([compareUnchangedSince(ALL, 0)], []), failure: [WRITE, read()] },
+    { ...createTxn([compareUnchangedSince(K_PREFIX, 0)], []), failure: [PUT_X, readRange()] },
     'keysVisitedMax',
     12,
   ],
-  ['a count', steps(WRITE, read({ countOnly: true })), 'keysVisitedMax', 11],
-  ['a limited range', steps(WRITE, read({ limit: 1, keysOnly: true })), 'bytesVisitedMax', 151],
-  ['a filtered range', steps(WRITE, read({ minModRevision: 99 })), 'keysVisitedMax', 11],
-  ['a past range', steps(WRITE, read({ revision: 5 })), 'keysVisitedMax', 5],
-  ['a range over own puts', steps(createPut('kk', ''), read({ countOnly: true })), 'keysVisitedMax', 12],
+  ['a count', txn(PUT_X, readRange({ countOnly: true })), 'keysVisitedMax', 11],
+  ['a limited range', txn(PUT_X, readRange({ limit: 1, keysOnly: true })), 'bytesVisitedMax', 151],
+  ['a filtered range', txn(PUT_X, readRange({ minModRevision: 99 })), 'keysVisitedMax', 11],
+  ['a range at a past revision', txn(PUT_X, readRange({ revision: 5 })), 'keysVisitedMax', 5],
+  [
+    'a range over puts of the same transaction',
+    txn(createPut('kk', ''), readRange({ countOnly: true })),
+    'keysVisitedMax',
+    12,
+  ],
   [
     'a count of the store before a write',
-    steps(WRITE, read({ range: ALL_KEYS, revision: 11, countOnly: true })),
+    txn(PUT_X, readRange({ range: ALL_KEYS, revision: 11, countOnly: true })),
     'keysVisitedMax',
     11,
   ],
-  ['single keys', steps(WRITE, read({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
+  ['single keys', txn(PUT_X, readRange({ range: createSingleKeyRange('k0001') })), 'bytesVisitedMax', 16],
 ];
 
 describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere(/lsm/), (engine) => {
   it.each(COSTS)('limits %s (%#), and a rejection changes nothing', (_, operation, limit, cost) => {
     const replica = new Replica(engine).fill(10);
-    const before = replica.machine.formatStateLines();
+    const linesBefore = replica.machine.formatStateLines();
     const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
     expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'refused', reason });
-    expect(replica.machine.formatStateLines()).toEqual(before);
+    expect(replica.machine.formatStateLines()).toEqual(linesBefore);
     expect(replica.apply(operation, { [limit]: cost })).toEqual(
       new Replica(engine).fill(10).apply(operation),
     );
   });
 
-  it('limits the revisions at which ranges are read', () => {
+  it('limits the number of different revisions that one transaction reads', () => {
     const replica = new Replica(engine).fill(20);
-    const reads = Array.from({ length: 17 }, (_, i) => read({ revision: i + 1 }));
-    expect(replica.apply(steps(WRITE, ...reads.slice(1)), {}).kind).toBe('txn');
-    expect(replica.apply(steps(WRITE, ...reads), {})).toMatchObject({ reason: 'tooManyVisits' });
+    const reads = Array.from({ length: 17 }, (_, i) => readRange({ revision: i + 1 }));
+    expect(replica.apply(txn(PUT_X, ...reads.slice(1)), {}).kind).toBe('txn');
+    expect(replica.apply(txn(PUT_X, ...reads), {})).toMatchObject({ reason: 'tooManyVisits' });
   });
 
   it.each([{ keysChangedMax: 4 }, { bytesChangedMax: 20 }])(
-    'limits a lease to %o, and always revokes it',
+    'limits the keys of a lease to %o, and never rejects its revocation',
     (limits) => {
       const replica = new Replica(engine);
       replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
       replica.fill(3, '', 7n);
       replica.machine.restore(replica.machine.applied, replica.machine.formatStateLines());
-      const attach = (i: number): ReturnType<typeof createPut> => createPut(formatKey(i), '', 7n);
-      expect(replica.apply(steps(attach(3), steps(attach(4))), limits)).toMatchObject({
+      const putWithLease = (i: number): ReturnType<typeof createPut> => createPut(formatKey(i), '', 7n);
+      expect(replica.apply(txn(putWithLease(3), txn(putWithLease(4))), limits)).toMatchObject({
         reason: 'leaseFull',
       });
-      expect(replica.apply(attach(3), limits).kind).toBe('put');
-      expect(replica.apply(attach(4), limits)).toMatchObject({ reason: 'leaseFull' });
-      expect(replica.apply(attach(3), limits).kind).toBe('put');
+      expect(replica.apply(putWithLease(3), limits).kind).toBe('put');
+      expect(replica.apply(putWithLease(4), limits)).toMatchObject({ reason: 'leaseFull' });
+      expect(replica.apply(putWithLease(3), limits).kind).toBe('put');
       expect(replica.apply(createPut('own', '', encodeKeyLeaseTtl(1000)), limits).kind).toBe('put');
       replica.apply(createDelete(formatKey(0)));
-      expect(replica.apply(attach(4), limits).kind).toBe('put');
-      const nothing = { keysVisitedMax: 0, keysChangedMax: 0 };
-      expect(replica.apply({ kind: 'leaseRevoke', id: 7n }, nothing).kind).toBe('leaseRevoke');
-      expect(replica.apply({ kind: 'compact', revision: 5 }, nothing).kind).toBe('compact');
+      expect(replica.apply(putWithLease(4), limits).kind).toBe('put');
+      const zeroLimits = { keysVisitedMax: 0, keysChangedMax: 0 };
+      expect(replica.apply({ kind: 'leaseRevoke', id: 7n }, zeroLimits).kind).toBe('leaseRevoke');
+      expect(replica.apply({ kind: 'compact', revision: 5 }, zeroLimits).kind).toBe('compact');
       expect(replica.machine.store.count).toBe(1);
     },
   );
@@ -178,105 +186,111 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
   it('never lets single-key leases grow the lease table beyond its limit', () => {
     const replica = new Replica(engine);
     const { leases } = replica.machine;
-    const ttl = encodeKeyLeaseTtl(1000);
-    const own = (key: string): Put => createPut(key, '', ttl);
-    const share = (key: string, owner: string): Put =>
+    const keyLeaseTtl = encodeKeyLeaseTtl(1000);
+    const putWithTtl = (key: string): Put => createPut(key, '', keyLeaseTtl);
+    const putSharingLease = (key: string, owner: string): Put =>
       createPut(key, '', [...leases.values()].find(({ keys }) => keys.has(owner))?.id ?? expect.fail(owner));
-    const rejected = { reason: 'tooManyLeases' };
-    replica.apply(steps(own('a'), own('b')), {});
+    const rejection = { reason: 'tooManyLeases' };
+    replica.apply(txn(putWithTtl('a'), putWithTtl('b')), {});
     for (let id = 1n; leases.count < LEASES_MAX - 1; id++) leases.grant(id, 10, 1);
-    expect(replica.apply(steps(own('c'), steps(own('d'))), {})).toMatchObject(rejected);
-    expect(replica.apply(steps(own('a'), own('c')), {}).kind).toBe('txn');
-    // The old lease of a key stays if another key has it, or gets it in the same transaction.
-    expect(replica.apply(share('d', 'a'), {}).kind).toBe('put');
+    expect(replica.apply(txn(putWithTtl('c'), txn(putWithTtl('d'))), {})).toMatchObject(rejection);
+    expect(replica.apply(txn(putWithTtl('a'), putWithTtl('c')), {}).kind).toBe('txn');
+    // The old lease of a key stays in the table if another key is attached to it, or is attached in the same transaction.
+    expect(replica.apply(putSharingLease('d', 'a'), {}).kind).toBe('put');
     for (const operation of [
-      own('d'),
-      steps(own('a')),
-      steps(own('b'), share('e', 'b')),
-      steps(share('e', 'b'), own('b')),
+      putWithTtl('d'),
+      txn(putWithTtl('a')),
+      txn(putWithTtl('b'), putSharingLease('e', 'b')),
+      txn(putSharingLease('e', 'b'), putWithTtl('b')),
     ])
-      expect(replica.apply(operation, {})).toMatchObject(rejected);
-    expect(replica.apply(steps(own('b'), own('c'), share('e', 'a')), {}).kind).toBe('txn');
-    expect(replica.apply({ ...own('d'), ignoreValue: true }, {}).kind).toBe('put');
+      expect(replica.apply(operation, {})).toMatchObject(rejection);
+    expect(replica.apply(txn(putWithTtl('b'), putWithTtl('c'), putSharingLease('e', 'a')), {}).kind).toBe(
+      'txn',
+    );
+    expect(replica.apply({ ...putWithTtl('d'), ignoreValue: true }, {}).kind).toBe('put');
     expect(leases.count).toBe(LEASES_MAX);
-    // An entry without a budget keeps its result, and keys can still be set again in the table that it has overfilled.
-    expect(replica.apply(own('d')).kind).toBe('put');
-    expect(replica.apply(own('d'), {}).kind).toBe('put');
+    // An entry without a budget is not limited, so it may overfill the table. Existing keys can still be set again after that.
+    expect(replica.apply(putWithTtl('d')).kind).toBe('put');
+    expect(replica.apply(putWithTtl('d'), {}).kind).toBe('put');
     expect(leases.count).toBe(LEASES_MAX + 1);
   });
 
   it('skips tombstones and old versions once per revision, however many ranges cover them', () => {
     const replica = new Replica(engine).fill(1000);
-    replica.apply(steps(remove({ start: 'k', end: 'k0500' }), remove({ start: 'k0501', end: 'l' })));
-    const past = replica.machine.store.revision;
+    replica.apply(txn(deleteRange({ start: 'k', end: 'k0500' }), deleteRange({ start: 'k0501', end: 'l' })));
+    const pastRevision = replica.machine.store.revision;
     for (let i = 0; i < 500; i++) replica.apply(createPut('k0500', String(i)));
     const rounds = Array.from({ length: 40 }, (_, i) => [
       createPut(formatKey(20 * i + 1), ''),
-      read(),
-      read({ revision: past }),
+      readRange(),
+      readRange({ revision: pastRevision }),
     ]);
-    replica.skipped = 0;
-    expect(replica.apply(steps(...rounds.flat()), {}).kind).toBe('txn');
+    replica.skippedCount = 0;
+    expect(replica.apply(txn(...rounds.flat()), {}).kind).toBe('txn');
     // There are 2,500 versions, and three revisions are read: the past one, the newest, and that of the transaction.
-    expect(replica.skipped).toBeGreaterThan(1000);
-    expect(replica.skipped).toBeLessThan(4 * 2500);
+    expect(replica.skippedCount).toBeGreaterThan(1000);
+    expect(replica.skippedCount).toBeLessThan(4 * 2500);
   });
 
-  it('reads the same keys around gaps as the model', () => {
+  it('reads the same keys as the model across runs of deleted keys', () => {
     const random = new Random('gaps');
     const [replica, model] = [new Replica(engine), new KvModel()];
-    const drawKey = (): string => formatKey(random.int(0, 300));
-    const drawRange = (): KeyRange => ({
-      start: random.chance(0.3) ? '' : drawKey(),
-      end: random.chance(0.3) ? undefined : drawKey(),
+    const generateKey = (): string => formatKey(random.int(0, 300));
+    const generateRange = (): KeyRange => ({
+      start: random.chance(0.3) ? '' : generateKey(),
+      end: random.chance(0.3) ? undefined : generateKey(),
     });
-    const drawStep = (): TxnStep => {
-      if (random.chance(0.25)) return createPut(drawKey(), 'v');
-      if (random.chance(0.05)) return remove(drawRange());
-      return read({
-        range: drawRange(),
+    const generateStep = (): TxnStep => {
+      if (random.chance(0.25)) return createPut(generateKey(), 'v');
+      if (random.chance(0.05)) return deleteRange(generateRange());
+      return readRange({
+        range: generateRange(),
         revision: random.chance(0.7) ? 0 : model.revision - random.int(0, 2),
       });
     };
-    const check = (operation: Operation): void =>
+    const applyAndCompare = (operation: Operation): void =>
       expect(replica.apply(operation, {})).toEqual(model.apply(operation));
     for (let i = 0; i < 3; i++)
-      check(steps(...Array.from({ length: 100 }, (_, j) => createPut(formatKey(100 * i + j), ''))));
+      applyAndCompare(txn(...Array.from({ length: 100 }, (_, j) => createPut(formatKey(100 * i + j), ''))));
     for (let i = 0; i < 200; i++) {
-      if (i % 5 === 0) check(remove(i % 20 === 0 ? ALL : drawRange()));
+      if (i % 5 === 0) applyAndCompare(deleteRange(i % 20 === 0 ? K_PREFIX : generateRange()));
       if (i % 50 === 0) replica.flushAndCompact();
-      check(steps(...Array.from({ length: 15 }, drawStep)));
+      applyAndCompare(txn(...Array.from({ length: 15 }, generateStep)));
     }
   });
 
   it('rejects a sort by values that do not fit into memory, even if only keys are returned', () => {
     const replica = new Replica(engine).fill(17, 'v'.repeat(1_000_000));
-    const sorted = read({ keysOnly: true, sortTarget: 'value', sortOrder: 'ascending' });
-    expect(replica.machine.query(sorted)).toMatchObject({ reason: 'rangeTooLarge' });
-    expect(replica.machine.query(steps(sorted))).toMatchObject({ reason: 'rangeTooLarge' });
-    expect(replica.apply(steps(WRITE, sorted), {})).toMatchObject({ reason: 'rangeTooLarge' });
-    expect(replica.apply(steps(WRITE, sorted)).kind).toBe('txn');
-    expect(replica.machine.query({ ...sorted, sortTarget: 'version' })).toMatchObject({ count: 17 });
+    const sortedQuery = readRange({ keysOnly: true, sortTarget: 'value', sortOrder: 'ascending' });
+    expect(replica.machine.query(sortedQuery)).toMatchObject({ reason: 'rangeTooLarge' });
+    expect(replica.machine.query(txn(sortedQuery))).toMatchObject({ reason: 'rangeTooLarge' });
+    expect(replica.apply(txn(PUT_X, sortedQuery), {})).toMatchObject({ reason: 'rangeTooLarge' });
+    expect(replica.apply(txn(PUT_X, sortedQuery)).kind).toBe('txn');
+    expect(replica.machine.query({ ...sortedQuery, sortTarget: 'version' })).toMatchObject({ count: 17 });
   });
 });
 
 describe('the budget', () => {
   it('gives the same results on both engines, whatever they have compacted', () => {
     const random = new Random('budgets');
-    const [lazy, ...eager] = [new Replica('memory'), new Replica('memory'), new Replica('lsm')];
+    const [reference, ...compactingReplicas] = [
+      new Replica('memory'),
+      new Replica('memory'),
+      new Replica('lsm'),
+    ];
     const reasons = new Set<string>();
     for (let i = 0; i < 3000; i++) {
-      const operation = generateOperation(random, lazy.machine.store.revision);
+      const operation = generateOperation(random, reference.machine.store.revision);
       const limits = {
         keysVisitedMax: random.int(0, 12),
         bytesVisitedMax: random.int(0, 60),
         keysChangedMax: random.int(0, 4),
       };
-      const before = lazy.machine.stateHash();
-      const result = lazy.apply(operation, limits);
+      const hashBefore = reference.machine.stateHash();
+      const result = reference.apply(operation, limits);
       if (result.kind === 'refused') reasons.add(result.reason);
-      expect(result.kind !== 'refused' || lazy.machine.stateHash() === before).toBe(true);
-      for (const replica of eager) {
+      expect(result.kind !== 'refused' || reference.machine.stateHash() === hashBefore).toBe(true);
+      for (const replica of compactingReplicas) {
         expect(replica.apply(operation, limits)).toEqual(result);
         if (random.chance(0.02)) replica.flushAndCompact();
       }
@@ -286,14 +300,14 @@ describe('the budget', () => {
 
   it('limits read-only transactions', () => {
     const { machine } = new Replica('memory').fill(5000);
-    const counts = Array.from({ length: 101 }, () => read({ countOnly: true }));
-    expect(machine.query(steps(...counts))).toMatchObject({ reason: 'tooManyVisits' });
+    const countQueries = Array.from({ length: 101 }, () => readRange({ countOnly: true }));
+    expect(machine.query(txn(...countQueries))).toMatchObject({ reason: 'tooManyVisits' });
   });
 
   it.each([undefined, { id: 1, seq: 2, ackedBelow: 1 }])(
     'is added to a command by the leader, and never by a client (session %o)',
     (session) => {
-      for (const operation of [remove(ALL), steps(WRITE), createPut('a', '1', 7n)]) {
+      for (const operation of [deleteRange(K_PREFIX), txn(PUT_X), createPut('a', '1', 7n)]) {
         const command = addBudget(encodeCommand(createLogCommand(operation, session)));
         expect(decodeCommand(command)).toEqual({ ...createLogCommand(operation, session), budget: BUDGET });
         expect(validateRequest({ kind: 'write', command })).toMatchObject({ code: 'bad_request' });
@@ -301,19 +315,21 @@ describe('the budget', () => {
     },
   );
 
-  it('lets a watch continue inside a large revision without reading again the keys that it has received', () => {
+  it('lets a watch continue inside a large revision without rereading the keys that it has already received', () => {
     const engine = new MemoryEngine();
     const machine = new StateMachine(engine);
     const operations = Array.from({ length: 30 }, (_, i) => createPut(formatKey(i), 'v'.repeat(1_000_000)));
-    for (const operation of [...operations, remove(ALL)])
+    for (const operation of [...operations, deleteRange(K_PREFIX)])
       machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
-    const get = vi.spyOn(engine, 'get');
+    const getSpy = vi.spyOn(engine, 'get');
     const keys: string[] = [];
     for (let position = { after: 31, skip: 0 }; position.after === 31;) {
-      get.mockClear();
+      getSpy.mockClear();
       const result = machine.changes({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });
       if (result.kind !== 'changes') expect.fail(result.reason);
-      expect(get.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual([]);
+      expect(getSpy.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual(
+        [],
+      );
       keys.push(...result.changes.map(({ key }) => key));
       position = { after: result.revision, skip: result.skip ?? 0 };
     }

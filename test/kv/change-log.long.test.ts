@@ -12,76 +12,83 @@ import { generateOperation, generateRange } from '../support/kv-generators.ts';
 import { KvModel, type LedgerEvent } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
 
-const NOTHING = new Uint8Array(0);
+const EMPTY_VALUE = new Uint8Array(0);
 
 function apply(machine: StateMachine, operation: Operation): void {
   machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
 }
 
-/** Reads changes from a revision on until there are no more. @returns the revisions of the changes in each response */
-function follow(machine: StateMachine, from: number): readonly (readonly number[])[] {
-  const answers: number[][] = [];
+/** Reads all changes after a revision, and returns the revisions of the changes in each response. */
+function readAllChanges(machine: StateMachine, afterRevision: number): readonly (readonly number[])[] {
+  const responses: number[][] = [];
   let skip = 0;
-  for (let after = from; ;) {
+  for (let after = afterRevision; ;) {
     const result = machine.changes({ range: ALL_KEYS, after, skip, prevKv: false });
-    if (result.kind !== 'changes' || result.changes.length === 0) return answers;
-    answers.push(result.changes.map(({ modRevision }) => modRevision));
+    if (result.kind !== 'changes' || result.changes.length === 0) return responses;
+    responses.push(result.changes.map(({ modRevision }) => modRevision));
     ({ revision: after, skip = 0 } = result);
   }
 }
 
 /** Converts an event to the change that a watch receives, which includes the previous key-value unless that is compacted. */
 function toChange({ key, revision, row, previous }: LedgerEvent, compactedRevision: number): Change {
-  const gone = { key, createRevision: 0, modRevision: revision, version: 0, lease: 0n, value: NOTHING };
-  const isKnown = previous !== undefined && revision >= compactedRevision;
-  return { ...(row ?? gone), ...(isKnown ? { previous } : {}) };
+  const tombstone = {
+    key,
+    createRevision: 0,
+    modRevision: revision,
+    version: 0,
+    lease: 0n,
+    value: EMPTY_VALUE,
+  };
+  const hasPrevious = previous !== undefined && revision >= compactedRevision;
+  return { ...(row ?? tombstone), ...(hasPrevious ? { previous } : {}) };
 }
 
 describe('ChangeLog', () => {
   it.each(['model', 'memory'])('gives every watch exactly the recorded changes on the %s engine', (name) => {
-    let given = 0;
-    let refused = 0;
+    let deliveredCount = 0;
+    let rejectedCount = 0;
     for (let seed = 1; seed <= 8; seed++) {
       const random = new Random(`changes ${seed}`);
       const engine: VersionEngine = name === 'model' ? new ModelEngine() : new MemoryEngine();
       const machine = new StateMachine(engine);
       const model = new KvModel();
-      const followers: { readonly range: KeyRange; after: number }[] = [];
+      const watches: { readonly range: KeyRange; after: number }[] = [];
       for (let i = 0; i < 400; i++) {
         const operation = generateOperation(random, model.revision);
         apply(machine, operation);
         model.apply(operation);
         if (random.chance(0.3)) engine.doBackgroundWork();
         if (random.chance(0.05))
-          followers.push({ range: generateRange(random), after: random.int(0, model.revision) });
+          watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
         // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.
         if (random.chance(0.02)) machine.restore(machine.applied, machine.formatStateLines());
-        for (const follower of followers) {
+        for (const watch of watches) {
           if (random.chance(0.8)) continue;
-          const { range, after } = follower;
+          const { range, after } = watch;
           const result = machine.changes({ range, after, prevKv: true });
           if (result.kind !== 'changes') {
             expect(result).toMatchObject({ reason: 'compacted' });
             expect(after + 1, `seed ${seed}`).toBeLessThan(model.compactedRevision);
-            follower.after = model.compactedRevision;
-            refused += 1;
+            watch.after = model.compactedRevision;
+            rejectedCount += 1;
             continue;
           }
-          const wanted = model.ledger
+          const expected = model.ledger
             .filter(({ revision, key }) => revision > after && contains(range, key))
             .map((event) => toChange(event, model.compactedRevision));
           expect(result, `seed ${seed}`).toEqual({
             kind: 'changes',
             revision: model.revision,
-            changes: wanted,
+            changes: expected,
           });
-          follower.after = result.revision;
-          given += wanted.length;
+          watch.after = result.revision;
+          deliveredCount += expected.length;
         }
       }
     }
-    expect(refused).toBeGreaterThan(5);
-    expect(given).toBeGreaterThan(2_000);
+    expect(rejectedCount).toBeGreaterThan(5);
+    expect(deliveredCount).toBeGreaterThan(2_000);
   });
 
   it('splits many changes into responses of whole revisions, whether they are read from the engine or from memory', () => {
@@ -93,11 +100,11 @@ describe('ChangeLog', () => {
         apply(machine, { kind: 'txn', compares: [], success, failure: [] });
       }
     };
-    for (const from of [1, 101]) {
+    for (const afterRevision of [1, 101]) {
       writeAll();
-      const answers = follow(machine, from);
-      expect(answers.flat()).toEqual(Array.from({ length: 200 }, (_, i) => from + 1 + (i >> 1)));
-      expect(Math.max(...answers.map(({ length }) => length))).toBeLessThanOrEqual(16);
+      const responses = readAllChanges(machine, afterRevision);
+      expect(responses.flat()).toEqual(Array.from({ length: 200 }, (_, i) => afterRevision + 1 + (i >> 1)));
+      expect(Math.max(...responses.map(({ length }) => length))).toBeLessThanOrEqual(16);
     }
   });
 
@@ -106,8 +113,8 @@ describe('ChangeLog', () => {
     for (let i = 0; i < 20_000; i++) apply(machine, createPut(`${i}`.padEnd(1000), ''));
     apply(machine, { kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
     apply(machine, createPut('last', ''));
-    const answers = follow(machine, 20_001);
-    expect(answers.flat()).toEqual([...Array.from({ length: 20_000 }, () => 20_002), 20_003]);
-    expect(Math.max(...answers.map(({ length }) => length))).toBeLessThan(6000);
+    const responses = readAllChanges(machine, 20_001);
+    expect(responses.flat()).toEqual([...Array.from({ length: 20_000 }, () => 20_002), 20_003]);
+    expect(Math.max(...responses.map(({ length }) => length))).toBeLessThan(6000);
   });
 });

@@ -23,13 +23,13 @@ const LARGE_SESSION = {
 
 function createCommands(key: string, bytes: Uint8Array): Command[] {
   const value = toLatin1(bytes);
-  const plain: Command[] = [
+  const sessionless: Command[] = [
     createLogCommand(createPut(key, value)),
     createLogCommand(createDelete(key)),
     createLogCommand(createCas(key, undefined, value)),
     createLogCommand(createCas(key, value, 'other')),
   ];
-  return plain.flatMap((command) => [
+  return sessionless.flatMap((command) => [
     command,
     { ...command, session: SESSION },
     { ...command, session: LARGE_SESSION },
@@ -62,8 +62,8 @@ describe('encodeCommand(), decodeCommand()', () => {
 
   it('round-trip a command in the middle of a larger buffer', () => {
     for (const command of COMMANDS) {
-      const whole = concatBytes([encodeUtf8('before'), encodeCommand(command), encodeUtf8('after')]);
-      expect(decodeCommand(whole.subarray(6, whole.length - 5))).toEqual(command);
+      const buffer = concatBytes([encodeUtf8('before'), encodeCommand(command), encodeUtf8('after')]);
+      expect(decodeCommand(buffer.subarray(6, buffer.length - 5))).toEqual(command);
     }
   });
 
@@ -83,8 +83,8 @@ describe('encodeCommand(), decodeCommand()', () => {
       const { session = SESSION, operation } = command;
       const encoded = encodeCommand(createLogCommand(operation, PLACEHOLDER_SESSION));
       writeSession(encoded, session);
-      const whole = concatBytes([encodeUtf8('before'), encoded, encodeUtf8('after')]);
-      expect(decodeCommand(whole, 6, whole.length - 5)).toEqual(createLogCommand(operation, session));
+      const buffer = concatBytes([encodeUtf8('before'), encoded, encodeUtf8('after')]);
+      expect(decodeCommand(buffer, 6, buffer.length - 5)).toEqual(createLogCommand(operation, session));
     }
   });
 });
@@ -102,7 +102,7 @@ describe('encodeCommand()', () => {
 });
 
 describe('decodeCommand()', () => {
-  it('rejects every proper prefix of a command without a value with a CorruptionError', () => {
+  it('throws a CorruptionError for every truncation of a command that has no value', () => {
     for (const command of [
       createLogCommand(createDelete('key')),
       createLogCommand(createDelete('key'), SESSION),
@@ -122,13 +122,13 @@ describe('decodeCommand()', () => {
     ['an expected value outside a put', [0x15, 2, 0, 0, 0, 0, 0, 0, 0, 0], 'flags are 0x2'],
     ['a key that is expected to be absent and to have a value', [0x11, 6, 0, 0, 0, 0], 'both absent'],
     [
-      'a plain put in its longer form',
+      'a plain put that is not in its shortest encoding',
       [0x15, 0, 0x11, ...Array.from({ length: 18 }, () => 0)],
       'not in its shortest form',
     ],
     ['bytes after openSession', [0x14, 0, 0], 'bytes after its end'],
     ['bytes after a deletion', [0x15, 0, 0x12, 2, 0, 0, 0, 0, 0, 0], 'bytes after its end'],
-    ['a key longer than the rest', [0x11, 0, 2, 0, 0, 0, 0x61], 'too many'],
+    ['a key length beyond the end of the input', [0x11, 0, 2, 0, 0, 0, 0x61], 'too many'],
     ['a huge key length', [0x11, 0, 0xff, 0xff, 0xff, 0xff], 'too many'],
     [
       'session 0',
@@ -136,7 +136,7 @@ describe('decodeCommand()', () => {
       'session numbers out of range',
     ],
     [
-      'an unsafe session',
+      'session numbers beyond the safe integer range',
       [0x15, 1, ...Array.from({ length: 24 }, () => 0xff), 0, 0, 0, 0],
       'session numbers',
     ],
@@ -147,28 +147,28 @@ describe('decodeCommand()', () => {
 
   it('accepts a mutated or random input only if encoding the result gives the same bytes', () => {
     const random = new Random('command fuzz');
-    const small = COMMANDS.filter((command) => encodeCommand(command).length < 150);
-    const seeds = small.map((command) => encodeCommand(command));
+    const smallCommands = COMMANDS.filter((command) => encodeCommand(command).length < 150);
+    const corpus = smallCommands.map((command) => encodeCommand(command));
     const rounds = scaleIterations(100_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
-      const bytes = mutate(random, seeds);
+      const bytes = mutate(random, corpus);
       const command = tryDecode(bytes);
       if (command === undefined) continue;
       acceptedCount += 1;
       if (!equalBytes(encodeCommand(command), bytes))
-        expect.fail(`two forms: ${Buffer.from(bytes).toString('hex')}`);
+        expect.fail(`accepted a non-canonical encoding: ${Buffer.from(bytes).toString('hex')}`);
     }
     expect(acceptedCount).toBeGreaterThan(rounds / 100);
     expect(acceptedCount).toBeLessThan(0.9 * rounds);
   });
 });
 
-function mutate(random: Random, seeds: readonly Uint8Array[]): Uint8Array {
+function mutate(random: Random, corpus: readonly Uint8Array[]): Uint8Array {
   if (random.chance(0.2)) {
     return Uint8Array.from({ length: random.int(0, 40) }, () => random.int(0, 255));
   }
-  const bytes = Uint8Array.from(seeds.at(random.int(0, seeds.length - 1)) ?? []);
+  const bytes = Uint8Array.from(corpus.at(random.int(0, corpus.length - 1)) ?? []);
   for (let i = random.int(1, 3); i > 0 && bytes.length > 0; i--) {
     bytes[random.int(0, bytes.length - 1)] = random.int(0, 255);
   }

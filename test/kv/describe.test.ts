@@ -36,13 +36,13 @@ describe('describeCommand()', () => {
   });
 
   it('stays within 24 characters for any bytes', () => {
-    const long = [
+    const values = [
       ...HOSTILE_BYTES,
       encodeUtf8('🦀'.repeat(50)),
       new Uint8Array(500).fill(0xf0),
       encodeUtf8('a'.repeat(100_000)),
     ];
-    for (const value of long.map(toLatin1)) {
+    for (const value of values.map(toLatin1)) {
       for (const key of [...HOSTILE_KEYS, value.slice(0, 65_536)]) {
         for (const command of [
           createLogCommand(createPut(key, value)),

@@ -17,9 +17,9 @@ function apply(operation: Operation): void {
   machine.apply(machine.applied + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
 }
 
-const hash = (revision: number): unknown => machine.query({ kind: 'hash', revision });
-const hashes = (...revisions: readonly number[]): readonly unknown[] =>
-  revisions.map((revision) => getValueAtPath(hash(revision), 'hash'));
+const queryHash = (revision: number): unknown => machine.query({ kind: 'hash', revision });
+const readHashes = (...revisions: readonly number[]): readonly unknown[] =>
+  revisions.map((revision) => getValueAtPath(queryHash(revision), 'hash'));
 
 test('the hash matches etcd at each revision and after compactions', () => {
   apply(createPut('a', '1'));
@@ -36,23 +36,23 @@ test('the hash matches etcd at each revision and after compactions', () => {
     ],
     failure: [],
   });
-  expect(hash(0)).toMatchObject({ hash: 4_152_979_365, revision: 5 });
-  expect([2, 3, 4, 5].map(hash)).toMatchObject([
+  expect(queryHash(0)).toMatchObject({ hash: 4_152_979_365, revision: 5 });
+  expect([2, 3, 4, 5].map(queryHash)).toMatchObject([
     { hash: 2_587_454_935 },
     { hash: 2_870_859_935 },
     { hash: 3_545_322_044 },
     { hash: 4_152_979_365 },
   ]);
-  expect(hash(6)).toMatchObject({ reason: 'futureRevision' });
+  expect(queryHash(6)).toMatchObject({ reason: 'futureRevision' });
   apply({ kind: 'compact', revision: 4 });
-  expect([0, 4, 5].map(hash)).toMatchObject([
+  expect([0, 4, 5].map(queryHash)).toMatchObject([
     { hash: 3_533_890_408, compactedRevision: 4 },
     { reason: 'compacted' },
     { hash: 3_533_890_408 },
   ]);
   apply(createPut('a', '9'));
   apply({ kind: 'compact', revision: 5 });
-  expect([0, 5, 6].map(hash)).toMatchObject([
+  expect([0, 5, 6].map(queryHash)).toMatchObject([
     { hash: 2_023_875_514 },
     { reason: 'compacted' },
     { hash: 2_023_875_514 },
@@ -60,25 +60,25 @@ test('the hash matches etcd at each revision and after compactions', () => {
 });
 
 test('the hash of a store without keys covers the versions that survived compaction', () => {
-  const clear = (): void =>
+  const deleteAllKeys = (): void =>
     apply({ kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: false });
-  expect(hashes(0)).toEqual([1_084_519_789]);
+  expect(readHashes(0)).toEqual([1_084_519_789]);
   apply(createPut('h', '1'));
   apply(createPut('h', '2'));
   apply({ kind: 'compact', revision: 3 });
-  expect(hashes(0)).toEqual([3_588_358_684]);
-  clear();
-  expect(hashes(0, 4)).toEqual([3_912_631_963, 3_912_631_963]);
+  expect(readHashes(0)).toEqual([3_588_358_684]);
+  deleteAllKeys();
+  expect(readHashes(0, 4)).toEqual([3_912_631_963, 3_912_631_963]);
   // Later writes do not change the hash at revision 4, which has no keys.
   apply(createPut('h', '3'));
   apply(createPut('i', '4'));
-  expect(hashes(0, 4, 5, 6)).toEqual([1_297_629_629, 3_912_631_963, 2_253_999_930, 1_297_629_629]);
-  clear();
-  expect(hashes(0, 7)).toEqual([4_277_216_351, 4_277_216_351]);
+  expect(readHashes(0, 4, 5, 6)).toEqual([1_297_629_629, 3_912_631_963, 2_253_999_930, 1_297_629_629]);
+  deleteAllKeys();
+  expect(readHashes(0, 7)).toEqual([4_277_216_351, 4_277_216_351]);
   apply({ kind: 'compact', revision: 6 });
-  expect(hashes(0, 7)).toEqual([3_550_498_221, 3_550_498_221]);
+  expect(readHashes(0, 7)).toEqual([3_550_498_221, 3_550_498_221]);
   apply({ kind: 'compact', revision: 7 });
-  expect(hashes(0)).toEqual([1_084_519_789]);
+  expect(readHashes(0)).toEqual([1_084_519_789]);
   apply(createPut('j', '5'));
-  expect(hashes(0)).toEqual([2_080_041_146]);
+  expect(readHashes(0)).toEqual([2_080_041_146]);
 });

@@ -17,26 +17,25 @@ import { Random } from '../../src/lib/random.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
 const LEASE_COUNT = 30;
-/** How much faster or slower than real time the clock of a node may run. */
-const DRIFT = 0.1;
+/** The largest fraction by which the clock of a node may run faster or slower than real time. */
+const DRIFT_MAX = 0.1;
 
 /** A model of a replica that applies the log with a delay and has its own drifting clock. */
 class Replica {
   readonly table = new LeaseTable();
   readonly clock = new LeaseClock(this.table);
-  readonly #beginMs: number;
+  readonly #offsetMs: number;
   readonly #rate: number;
-  applied = 0;
-  /** Whether the replica believes that it is the leader. */
-  leads = false;
+  appliedIndex = 0;
+  believesItLeads = false;
 
   constructor(random: Random) {
-    this.#beginMs = random.int(0, 1_000_000);
-    this.#rate = 1 + DRIFT * (2 * random.ratio() - 1);
+    this.#offsetMs = random.int(0, 1_000_000);
+    this.#rate = 1 + DRIFT_MAX * (2 * random.ratio() - 1);
   }
 
-  timeAt(nowMs: number): number {
-    return this.#beginMs + nowMs * this.#rate;
+  toLocalMs(nowMs: number): number {
+    return this.#offsetMs + nowMs * this.#rate;
   }
 }
 
@@ -45,41 +44,44 @@ class LeaseCluster {
   readonly random: Random;
   readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockCheckpoint)[] = [];
   readonly replicas: Replica[];
-  leader = 0;
-  isLeading = false;
-  committed = 0;
+  leaderIndex = 0;
+  isLeaderPromoted = false;
+  commitIndex = 0;
   nowMs = 0;
-  /** Until when the owner of each lease may rely on it, counted from when the leader applied the grant or renewal. */
+  /**
+   * For each lease, the time until which its owner may rely on it. The period starts when the leader applies the grant or
+   * renewal.
+   */
   readonly promisedUntilMs = new Map<bigint, number>();
-  endedCount = 0;
+  revokedCount = 0;
 
   constructor(seed: number) {
     this.random = new Random(`leases ${seed}`);
     this.replicas = [0, 1, 2].map(() => new Replica(this.random));
   }
 
-  apply(replica: Replica, upTo: number): void {
-    const isLeader = this.isLeading && replica === this.replicas[this.leader];
-    while (replica.applied < upTo) {
-      const operation = at(this.log, replica.applied);
-      replica.applied += 1;
-      const { table, applied: index } = replica;
+  apply(replica: Replica, upToIndex: number): void {
+    const isLeader = this.isLeaderPromoted && replica === this.replicas[this.leaderIndex];
+    while (replica.appliedIndex < upToIndex) {
+      const operation = at(this.log, replica.appliedIndex);
+      replica.appliedIndex += 1;
+      const { table, appliedIndex: index } = replica;
       switch (operation.kind) {
         case 'leaseGrant': {
           const lease = table.grant(operation.id, operation.ttlSeconds, index);
-          if (isLeader && typeof lease !== 'string') this.#promise(lease);
+          if (isLeader && typeof lease !== 'string') this.#recordPromise(lease);
           break;
         }
         case 'leaseKeepAlive': {
           const lease = table.keepAlive(operation.id, index);
-          if (isLeader && lease !== undefined) this.#promise(lease);
+          if (isLeader && lease !== undefined) this.#recordPromise(lease);
           break;
         }
         case 'leaseRevoke': {
           const { id, applied = 0 } = operation;
           if ((table.get(id)?.begunAt ?? Infinity) > applied) break;
           table.revoke(id);
-          if (isLeader) this.#end(id);
+          if (isLeader) this.#checkRevocation(id);
           break;
         }
         case 'leaseClock':
@@ -90,46 +92,48 @@ class LeaseCluster {
       }
     }
     // A deposed leader may apply entries of the next leader, including checkpoints, before it is demoted.
-    if (replica.leads && !isLeader) replica.clock.demote();
-    replica.leads = isLeader;
-    replica.clock.syncToCheckpoint(replica.timeAt(this.nowMs));
+    if (replica.believesItLeads && !isLeader) replica.clock.demote();
+    replica.believesItLeads = isLeader;
+    replica.clock.syncToCheckpoint(replica.toLocalMs(this.nowMs));
   }
 
-  #promise({ id, ttlMs }: Lease): void {
-    this.promisedUntilMs.set(id, this.nowMs + ttlMs * (1 - 2 * DRIFT));
+  #recordPromise({ id, ttlMs }: Lease): void {
+    this.promisedUntilMs.set(id, this.nowMs + ttlMs * (1 - 2 * DRIFT_MAX));
   }
 
-  #end(id: bigint): void {
+  #checkRevocation(id: bigint): void {
     const untilMs = this.promisedUntilMs.get(id) ?? 0;
-    expect(this.nowMs, `lease ${id} ends before its time`).toBeGreaterThanOrEqual(untilMs);
+    expect(this.nowMs, `lease ${id} was revoked too early`).toBeGreaterThanOrEqual(untilMs);
     this.promisedUntilMs.delete(id);
-    this.endedCount += 1;
+    this.revokedCount += 1;
   }
 
   step(): void {
     const { random } = this;
     this.nowMs += random.int(1, random.chance(0.02) ? 60_000 : 600);
-    if (random.chance(0.4)) this.committed = random.int(this.committed, this.log.length);
-    const leading = at(this.replicas, this.leader);
-    this.apply(leading, this.committed);
+    if (random.chance(0.4)) this.commitIndex = random.int(this.commitIndex, this.log.length);
+    const leader = at(this.replicas, this.leaderIndex);
+    this.apply(leader, this.commitIndex);
     for (const each of this.replicas)
-      if (each !== leading && random.chance(0.6)) this.apply(each, random.int(each.applied, this.committed));
-    if (!this.isLeading && leading.applied === this.log.length) {
-      leading.clock.promote(leading.timeAt(this.nowMs), 500);
-      leading.leads = true;
-      this.isLeading = true;
+      if (each !== leader && random.chance(0.6))
+        this.apply(each, random.int(each.appliedIndex, this.commitIndex));
+    if (!this.isLeaderPromoted && leader.appliedIndex === this.log.length) {
+      leader.clock.promote(leader.toLocalMs(this.nowMs), 500);
+      leader.believesItLeads = true;
+      this.isLeaderPromoted = true;
     }
-    if (this.isLeading) this.#lead(leading);
+    if (this.isLeaderPromoted) this.#proposeEntries(leader);
     if (random.chance(0.03)) this.#changeLeader();
   }
 
-  #lead(leading: Replica): void {
+  #proposeEntries(leader: Replica): void {
     const { random, log } = this;
-    const { clock, applied } = leading;
-    const timeMs = leading.timeAt(this.nowMs);
-    for (const id of clock.takeExpired(timeMs, 3)) log.push({ kind: 'leaseRevoke', id, applied });
+    const { clock, appliedIndex } = leader;
+    const timeMs = leader.toLocalMs(this.nowMs);
+    for (const id of clock.takeExpired(timeMs, 3))
+      log.push({ kind: 'leaseRevoke', id, applied: appliedIndex });
     const clockMs = clock.takeDueCheckpoint(timeMs);
-    if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, applied });
+    if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, applied: appliedIndex });
     const id = BigInt(random.int(1, LEASE_COUNT));
     if (random.chance(0.2))
       log.push({ kind: 'leaseGrant', id, ttlSeconds: random.int(1, random.chance(0.5) ? 5 : 100) });
@@ -139,11 +143,11 @@ class LeaseCluster {
   /** Elects another leader. Some proposals of the old leader are lost, and a node may restart. */
   #changeLeader(): void {
     const { random } = this;
-    this.isLeading = false;
-    this.log.length = random.int(this.committed, this.log.length);
-    this.committed = this.log.length;
+    this.isLeaderPromoted = false;
+    this.log.length = random.int(this.commitIndex, this.log.length);
+    this.commitIndex = this.log.length;
     if (random.chance(0.4)) this.replicas[random.int(0, 2)] = new Replica(random);
-    this.leader = random.int(0, 2);
+    this.leaderIndex = random.int(0, 2);
   }
 }
 
@@ -165,13 +169,13 @@ function createLeaderClock(): {
 
 describe('LeaseClock', () => {
   it('never expires a lease early, despite slow commits, new leaders, restarts and clock drift', () => {
-    let endedCount = 0;
+    let revokedCount = 0;
     for (let seed = 1; seed <= scaleIterations(100); seed++) {
-      const world = new LeaseCluster(seed);
-      for (let i = 0; i < 800; i++) world.step();
-      endedCount += world.endedCount;
+      const cluster = new LeaseCluster(seed);
+      for (let i = 0; i < 800; i++) cluster.step();
+      revokedCount += cluster.revokedCount;
     }
-    expect(endedCount).toBeGreaterThan(100);
+    expect(revokedCount).toBeGreaterThan(100);
   });
 
   it('keeps running when its node is no longer the leader', () => {
@@ -198,17 +202,17 @@ describe('LeaseClock', () => {
     table.grant(1n, 10, 1);
     table.grant(2n, 100_000, 2);
     // The node has led for so long that the short checkpoint intervals of a new leader no longer apply.
-    const beginMs = 10_000_000;
-    expect(clock.nextDueMs(beginMs)).toBe(beginMs + CHECKPOINT_MS_MIN);
-    expect(clock.takeDueCheckpoint(beginMs + CHECKPOINT_MS_MIN)).toBe(beginMs + CHECKPOINT_MS_MIN);
-    expect(clock.takeDueCheckpoint(beginMs + 9_999)).toBe(beginMs + 9_999);
-    expect(clock.nextDueMs(beginMs + 9_999)).toBe(beginMs + 10_000);
-    expect(clock.takeExpired(beginMs + 10_000, 9)).toEqual([1n]);
+    const startMs = 10_000_000;
+    expect(clock.nextDueMs(startMs)).toBe(startMs + CHECKPOINT_MS_MIN);
+    expect(clock.takeDueCheckpoint(startMs + CHECKPOINT_MS_MIN)).toBe(startMs + CHECKPOINT_MS_MIN);
+    expect(clock.takeDueCheckpoint(startMs + 9_999)).toBe(startMs + 9_999);
+    expect(clock.nextDueMs(startMs + 9_999)).toBe(startMs + 10_000);
+    expect(clock.takeExpired(startMs + 10_000, 9)).toEqual([1n]);
     table.revoke(1n);
-    expect(clock.takeExpired(beginMs + 10_000 + REVOKE_RETRY_MS, 9)).toEqual([]);
-    expect(clock.takeDueCheckpoint(beginMs + 20_000)).toBe(beginMs + 20_000);
-    expect(clock.nextDueMs(beginMs + 20_000)).toBe(beginMs + 20_000 + CHECKPOINT_MS_MAX);
+    expect(clock.takeExpired(startMs + 10_000 + REVOKE_RETRY_MS, 9)).toEqual([]);
+    expect(clock.takeDueCheckpoint(startMs + 20_000)).toBe(startMs + 20_000);
+    expect(clock.nextDueMs(startMs + 20_000)).toBe(startMs + 20_000 + CHECKPOINT_MS_MAX);
     clock.demote();
-    expect(clock.nextDueMs(beginMs + 20_000)).toBe(Infinity);
+    expect(clock.nextDueMs(startMs + 20_000)).toBe(Infinity);
   });
 });

@@ -4,9 +4,9 @@ import { decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
 import { checkOperation } from '../../src/kv/operation-checks.ts';
 import {
   OPERATION_RESULT,
-  query as queryForm,
+  query as querySchema,
   queryResult,
-  operation as operationLayout,
+  operation as operationSchema,
 } from '../../src/kv/operation-codec.ts';
 import {
   type Operation,
@@ -31,8 +31,8 @@ import { generateOperation, generateRangeQuery, generateTxn } from '../support/k
 import { ModelEngine } from '../support/model-engine.ts';
 import { getStride } from '../support/iterations.ts';
 
-const OPERATION = createCodec('operation', operationLayout);
-const QUERY = createCodec('query', queryForm);
+const OPERATION = createCodec('operation', operationSchema);
+const QUERY = createCodec('query', querySchema);
 const QUERY_RESULT = createCodec('result of a query', queryResult);
 
 const PUT = createPut('k', 'v');
@@ -46,22 +46,24 @@ function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean
     if (error instanceof OxideError && error.code === 'bad_request') return true;
     throw error;
   }
-  if (!equalBytes(encode(value), bytes)) expect.fail(`two forms: ${Buffer.from(bytes).toString('hex')}`);
+  if (!equalBytes(encode(value), bytes))
+    expect.fail(`accepted a non-canonical encoding: ${Buffer.from(bytes).toString('hex')}`);
   return false;
 }
 
 /** Checks a round trip of the value, and the decoding of every truncation, of flipped bits and of a trailing byte. */
-function checkCodec<T>(form: Codec<T>, value: T): void {
-  const bytes = form.encode(value);
-  expect(form.decode(bytes)).toEqual(value);
+function checkCodec<T>(codec: Codec<T>, value: T): void {
+  const bytes = codec.encode(value);
+  expect(codec.decode(bytes)).toEqual(value);
   for (let length = 0; length < bytes.length; length++) {
-    if (!isRejected(form, bytes.subarray(0, length))) expect.fail(`cut to ${length} bytes`);
+    if (!isRejected(codec, bytes.subarray(0, length)))
+      expect.fail(`accepted a truncation to ${length} bytes`);
   }
-  expect(isRejected(form, concatBytes([bytes, Uint8Array.of(0)]))).toBe(true);
+  expect(isRejected(codec, concatBytes([bytes, Uint8Array.of(0)]))).toBe(true);
   for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
     const flipped = bytes.slice();
     flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    isRejected(form, flipped);
+    isRejected(codec, flipped);
   }
 }
 
@@ -70,38 +72,40 @@ function generateSamples(count: number): {
   operations: Operation[];
   queries: Query[];
   results: OperationResult[];
-  answers: QueryResult[];
+  queryResults: QueryResult[];
 } {
   const random = new Random('codec');
   const machine = new StateMachine(new ModelEngine());
-  const all = { operations: [], queries: [], results: [], answers: [] } as ReturnType<typeof generateSamples>;
+  const samples = { operations: [], queries: [], results: [], queryResults: [] } as ReturnType<
+    typeof generateSamples
+  >;
   for (let i = 0; i < count; i++) {
     const operation = generateOperation(random, machine.store.revision);
-    const answer = machine.apply(i + 1, encodeCommand(createLogCommand(operation)));
-    if (answer.kind !== 'done') expect.fail(answer.kind);
-    const reads = generateTxn(random, machine.store.revision);
+    const response = machine.apply(i + 1, encodeCommand(createLogCommand(operation)));
+    if (response.kind !== 'done') expect.fail(response.kind);
+    const txnQuery = generateTxn(random, machine.store.revision);
     const queries: Query[] = [
       generateRangeQuery(random, machine.store.revision),
       { kind: 'leaseTimeToLive', id: BigInt(random.int(-6, -1)), keys: true },
       { kind: 'leases' },
       { kind: 'row', key: random.pick(['a', 'b', 'ab']) },
       { kind: 'hash', revision: random.int(0, machine.store.revision + 1) },
-      ...(isReadOnly(reads) ? [reads] : []),
+      ...(isReadOnly(txnQuery) ? [txnQuery] : []),
     ];
-    all.operations.push(operation);
-    all.results.push(answer.result);
-    all.queries.push(...queries);
-    all.answers.push(...queries.map((query) => machine.query(query)));
+    samples.operations.push(operation);
+    samples.results.push(response.result);
+    samples.queries.push(...queries);
+    samples.queryResults.push(...queries.map((query) => machine.query(query)));
   }
-  return all;
+  return samples;
 }
 
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+const toHex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 /** Returns the hex digits of a one-digit number as a 64-bit little-endian integer. */
 const i64 = (value: number): string => `0${value}00000000000000`;
 
 describe('the codecs of operations, queries and results', () => {
-  const { operations, queries, results, answers } = generateSamples(30);
+  const { operations, queries, results, queryResults } = generateSamples(30);
 
   it('round-trip every operation, and reject damaged bytes unless they are a canonical encoding', () => {
     for (const operation of operations) checkCodec(OPERATION, operation);
@@ -116,18 +120,18 @@ describe('the codecs of operations, queries and results', () => {
   });
 
   it('round-trip every query result, and reject damaged bytes unless they are a canonical encoding', () => {
-    for (const answer of answers) checkCodec(QUERY_RESULT, answer);
+    for (const result of queryResults) checkCodec(QUERY_RESULT, result);
   });
 
   it('keep the encoding of existing logs and snapshots', () => {
     const range = { start: 'a', end: undefined };
-    const write: Txn = {
+    const writeTxn: Txn = {
       kind: 'txn',
       compares: [{ kind: 'lease', range: { start: 'a', end: 'b' }, result: 'less', operand: -1n }],
       success: [{ ...PUT, prevKv: true, ignoreLease: true }],
       failure: [{ kind: 'deleteRange', range, prevKv: true }],
     };
-    const row = {
+    const keyValue = {
       key: 'k',
       createRevision: 1,
       modRevision: 2,
@@ -140,24 +144,29 @@ describe('the codecs of operations, queries and results', () => {
       revision: 9,
       succeeded: true,
       responses: [
-        { kind: 'put', revision: 9, previous: row },
+        { kind: 'put', revision: 9, previous: keyValue },
         { kind: 'range', revision: 9, rows: [], more: true, count: 2 },
       ],
     };
-    expect(hex(OPERATION.encode(write))).toBe(
+    expect(toHex(OPERATION.encode(writeTxn))).toBe(
       ['13', '01000000', '0403', '010100000061', '0100000062', 'ffffffffffffffff']
         .concat(['01000000', '1100', '010000006b', '0100000076', i64(0), '05'])
         .concat(['01000000', '12', '000100000061', '01'])
         .join(''),
     );
-    expect(hex(OPERATION_RESULT.encode(result))).toBe(
+    expect(toHex(OPERATION_RESULT.encode(result))).toBe(
       ['33', i64(9), '01', '02000000']
         .concat(['3101', i64(9), '010000006b', '010203', `01${i64(4)}`, '0100000076'])
         .concat(['41', i64(9), i64(2), '01', '00000000'])
         .join(''),
     );
-    const refusal = { kind: 'refused', reason: 'rangeTooLarge', revision: 1, compactedRevision: 2 } as const;
-    expect(hex(OPERATION_RESULT.encode(refusal))).toBe(`4f${i64(1)}${i64(2)}0c`);
+    const rejection = {
+      kind: 'refused',
+      reason: 'rangeTooLarge',
+      revision: 1,
+      compactedRevision: 2,
+    } as const;
+    expect(toHex(OPERATION_RESULT.encode(rejection))).toBe(`4f${i64(1)}${i64(2)}0c`);
   });
 
   it('accept numbers up to their limits', () => {
@@ -166,8 +175,8 @@ describe('the codecs of operations, queries and results', () => {
       checkCodec(OPERATION, { kind: 'compact', revision });
     }
     for (const id of [2n ** 63n - 1n, -(2n ** 63n), 1n]) checkCodec(OPERATION, { kind: 'leaseRevoke', id });
-    const unsafe = OPERATION.encode({ kind: 'compact', revision: max });
-    expect(() => OPERATION.decode(unsafe.fill(0xff, 1, 8).fill(0x7f, 8))).toThrow('safe range');
+    const unsafeBytes = OPERATION.encode({ kind: 'compact', revision: max });
+    expect(() => OPERATION.decode(unsafeBytes.fill(0xff, 1, 8).fill(0x7f, 8))).toThrow('safe range');
     expect(() => OPERATION.encode({ kind: 'compact', revision: 2 ** 53 })).toThrow('safe range');
     expect(() => OPERATION.encode({ kind: 'leaseGrant', id: 0n, ttlSeconds: 1 })).toThrow('has an id');
     expect(() => OPERATION.encode({ ...PUT, key: 'Ā' })).toThrow('latin-1');
@@ -175,11 +184,11 @@ describe('the codecs of operations, queries and results', () => {
   });
 
   it('reject input that is too long or too deeply nested', () => {
-    const huge = Uint8Array.of(0x13, 0xff, 0xff, 0xff, 0xff);
-    expect(() => OPERATION.decode(huge)).toThrow('items are too many');
-    const level = Uint8Array.of(0x13, 0, 0, 0, 0, 1, 0, 0, 0);
-    const deep = concatBytes(Array.from({ length: 100_000 }, () => level));
-    expect(() => OPERATION.decode(deep)).toThrow(OxideError);
+    const hugeCountBytes = Uint8Array.of(0x13, 0xff, 0xff, 0xff, 0xff);
+    expect(() => OPERATION.decode(hugeCountBytes)).toThrow('items are too many');
+    const nestingLevel = Uint8Array.of(0x13, 0, 0, 0, 0, 1, 0, 0, 0);
+    const deeplyNestedBytes = concatBytes(Array.from({ length: 100_000 }, () => nestingLevel));
+    expect(() => OPERATION.decode(deeplyNestedBytes)).toThrow(OxideError);
     expect(() =>
       QUERY.decode(OPERATION.encode({ kind: 'txn', compares: [], success: [PUT], failure: [] })),
     ).toThrow('a transaction that writes');
@@ -187,14 +196,14 @@ describe('the codecs of operations, queries and results', () => {
 
   it('encode an operation in a log entry with or without a session, and report invalid entries as corruption', () => {
     for (const operation of operations) {
-      const plain = createLogCommand(operation);
-      expect(decodeCommand(encodeCommand(plain))).toEqual(plain);
-      const tagged = createLogCommand(operation, { id: 3, seq: 4, ackedBelow: 2 });
-      const bytes = encodeCommand(tagged);
-      expect(decodeCommand(bytes)).toEqual(tagged);
+      const sessionless = createLogCommand(operation);
+      expect(decodeCommand(encodeCommand(sessionless))).toEqual(sessionless);
+      const withSession = createLogCommand(operation, { id: 3, seq: 4, ackedBelow: 2 });
+      const bytes = encodeCommand(withSession);
+      expect(decodeCommand(bytes)).toEqual(withSession);
       // The value of a plain put has no length prefix, so a truncated value cannot be detected.
-      const open = operation.kind === 'put' && isPlainPut(operation) ? operation.value.length : 0;
-      for (let length = 0; length < bytes.length - open; length++) {
+      const unprefixedBytes = operation.kind === 'put' && isPlainPut(operation) ? operation.value.length : 0;
+      for (let length = 0; length < bytes.length - unprefixedBytes; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
       }
     }
@@ -209,7 +218,7 @@ describe('getSingleKey()', () => {
   });
 });
 
-function puts(count: number): readonly Put[] {
+function createPuts(count: number): readonly Put[] {
   return Array.from({ length: count }, (_, i) => ({ ...PUT, key: `k${i}` }));
 }
 
@@ -218,12 +227,14 @@ function txn(success: Txn['success'], failure: Txn['failure'] = []): Txn {
 }
 
 describe('checkOperation()', () => {
-  it('allows TXN_OPERATIONS_MAX steps in a list, and in a nested list only what its parents leave', () => {
-    expect(checkOperation(txn(puts(TXN_OPERATIONS_MAX), puts(TXN_OPERATIONS_MAX)))).toBeUndefined();
-    expect(checkOperation(txn(puts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
-    expect(checkOperation(txn([], puts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
-    expect(checkOperation(txn([txn(puts(TXN_OPERATIONS_MAX - 1))]))).toBeUndefined();
-    expect(checkOperation(txn([txn(puts(TXN_OPERATIONS_MAX))]))).toBe('tooManyOperations');
+  it('allows TXN_OPERATIONS_MAX steps in a list, minus the steps of its enclosing lists', () => {
+    expect(
+      checkOperation(txn(createPuts(TXN_OPERATIONS_MAX), createPuts(TXN_OPERATIONS_MAX))),
+    ).toBeUndefined();
+    expect(checkOperation(txn(createPuts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
+    expect(checkOperation(txn([], createPuts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
+    expect(checkOperation(txn([txn(createPuts(TXN_OPERATIONS_MAX - 1))]))).toBeUndefined();
+    expect(checkOperation(txn([txn(createPuts(TXN_OPERATIONS_MAX))]))).toBe('tooManyOperations');
     const compares = Array.from({ length: TXN_OPERATIONS_MAX + 1 }, () => ({
       kind: 'version' as const,
       range: createSingleKeyRange('a'),
@@ -234,11 +245,11 @@ describe('checkOperation()', () => {
   });
 
   it('allows the deepest nesting, with one step per level, and it can be encoded', () => {
-    let deep = txn([]);
-    for (let i = 0; i < TXN_OPERATIONS_MAX; i++) deep = txn([deep]);
-    expect(checkOperation(deep)).toBeUndefined();
-    expect(OPERATION.decode(OPERATION.encode(deep))).toEqual(deep);
-    expect(checkOperation(txn([deep]))).toBe('tooManyOperations');
+    let nestedTxn = txn([]);
+    for (let i = 0; i < TXN_OPERATIONS_MAX; i++) nestedTxn = txn([nestedTxn]);
+    expect(checkOperation(nestedTxn)).toBeUndefined();
+    expect(OPERATION.decode(OPERATION.encode(nestedTxn))).toEqual(nestedTxn);
+    expect(checkOperation(txn([nestedTxn]))).toBe('tooManyOperations');
   });
 
   it('limits a whole transaction to TXN_TREE_OPERATIONS_MAX operations', () => {

@@ -3,13 +3,13 @@ import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, test } from 'vitest';
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
-import { query as queryForm, queryResult } from '../../src/kv/operation-codec.ts';
+import { query as querySchema, queryResult } from '../../src/kv/operation-codec.ts';
 import { createCodec } from '../../src/lib/codec/schema.ts';
 import { PAGE_BYTES_MAX, PAGE_KEYS_MAX, type PageResult, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
-const QUERY = createCodec('query', queryForm);
+const QUERY = createCodec('query', querySchema);
 const QUERY_RESULT = createCodec('result', queryResult);
 
 class TestStore {
@@ -23,7 +23,7 @@ class TestStore {
   }
 
   /** Reads one page, and passes the query and the result through their codecs. */
-  page(start: string, end: string | undefined, revision: number, limit = PAGE_KEYS_MAX): PageResult {
+  readPage(start: string, end: string | undefined, revision: number, limit = PAGE_KEYS_MAX): PageResult {
     const query = QUERY.decode(QUERY.encode({ kind: 'page', range: { start, end }, revision, limit }));
     const result = QUERY_RESULT.decode(QUERY_RESULT.encode(this.machine.query(query)));
     if (result.kind !== 'page') throw new Error(`Not a page: ${JSON.stringify(result)}`);
@@ -32,12 +32,12 @@ class TestStore {
 
   readKeysByPage(start: string, end: string | undefined, revision: number): readonly string[][] {
     const pages: string[][] = [];
-    for (let from = start; ;) {
-      const { rows, more } = this.page(from, end, revision);
+    for (let pageStart = start; ;) {
+      const { rows, more } = this.readPage(pageStart, end, revision);
       pages.push(rows.map(({ key }) => key));
       const last = rows.at(-1);
       if (!more || last === undefined) return pages;
-      from = `${last.key}\0`;
+      pageStart = `${last.key}\0`;
     }
   }
 }
@@ -45,11 +45,11 @@ class TestStore {
 describe('a page query', () => {
   test('ends with the key that reaches the limit of keys or bytes', () => {
     const store = new TestStore();
-    const names = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
-    for (const name of names) store.set(name, encodeUtf8('v'));
+    const keys = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
+    for (const name of keys) store.set(name, encodeUtf8('v'));
     const pagesByKeyCount = store.readKeysByPage('', undefined, 0);
     expect(pagesByKeyCount.map((page) => page.length)).toEqual([PAGE_KEYS_MAX, 1]);
-    expect(pagesByKeyCount.flat()).toEqual(names);
+    expect(pagesByKeyCount.flat()).toEqual(keys);
     for (const name of ['x1', 'x2', 'x3']) store.set(name, new Uint8Array(PAGE_BYTES_MAX / 2));
     expect(store.readKeysByPage('x', 'y', 0)).toEqual([['x1', 'x2'], ['x3']]);
   });
@@ -61,13 +61,15 @@ describe('a page query', () => {
     const { revision } = store.machine.store;
     store.set('a', encodeUtf8('3'));
     store.set('c', encodeUtf8('4'));
-    const page = store.page('', undefined, revision);
+    const page = store.readPage('', undefined, revision);
     expect(page.rows).toEqual([
       { key: 'a', createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: encodeUtf8('1') },
       { key: 'b', createRevision: 3, modRevision: 3, version: 1, lease: 0n, value: encodeUtf8('2') },
     ]);
-    expect(store.page('a', 'b', 0).rows).toMatchObject([{ createRevision: 2, modRevision: 4, version: 2 }]);
-    expect(store.page('b', 'a', 0)).toMatchObject({ rows: [], more: false });
+    expect(store.readPage('a', 'b', 0).rows).toMatchObject([
+      { createRevision: 2, modRevision: 4, version: 2 },
+    ]);
+    expect(store.readPage('b', 'a', 0)).toMatchObject({ rows: [], more: false });
   });
 
   test('is rejected if its revision is compacted or in the future', () => {

@@ -1,4 +1,4 @@
-/** Every state that the executor accepts can be restored from its checkpoint, also at the limits. */
+/** Every state that the state machine can reach must be restorable from its checkpoint, even at the limits. */
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command, Result } from '../../src/kv/command.ts';
@@ -24,10 +24,10 @@ import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
-const DAY = encodeKeyLeaseTtl(86_400_000);
+const ONE_DAY_TTL = encodeKeyLeaseTtl(86_400_000);
 const MAX = Number.MAX_SAFE_INTEGER;
 
-/** A state machine on a disk. */
+/** A state machine whose store is on a simulated disk. */
 class Replica {
   readonly #fs = new CrashFileSystem();
   readonly #kind: EngineKind;
@@ -66,18 +66,23 @@ class Replica {
 
   /** Saves a checkpoint, continues from it, and checks that the state is the same. */
   expectRestorable(): void {
-    const { machine: before } = this;
-    const page = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
-    const rows = JSON.stringify(before.query(page), (_, value: unknown) => toText(value));
-    const writer = this.#store.beginCheckpoint({ index: before.applied, term: 1 }, before.formatStateLines());
+    const { machine: original } = this;
+    const pageQuery = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
+    const pageJson = JSON.stringify(original.query(pageQuery), (_, value: unknown) => toJsonValue(value));
+    const writer = this.#store.beginCheckpoint(
+      { index: original.applied, term: 1 },
+      original.formatStateLines(),
+    );
     while (!writer.advance());
     this.#store.close();
     this.#store = this.#open();
     this.machine = new StateMachine(this.#store.engine);
-    this.machine.restore(before.applied, this.#store.newestCheckpoint?.state ?? []);
-    expect(this.machine.stateHash()).toBe(before.stateHash());
-    expect(this.machine.sessionCount).toBe(before.sessionCount);
-    expect(JSON.stringify(this.machine.query(page), (_, value: unknown) => toText(value))).toBe(rows);
+    this.machine.restore(original.applied, this.#store.newestCheckpoint?.state ?? []);
+    expect(this.machine.stateHash()).toBe(original.stateHash());
+    expect(this.machine.sessionCount).toBe(original.sessionCount);
+    expect(JSON.stringify(this.machine.query(pageQuery), (_, value: unknown) => toJsonValue(value))).toBe(
+      pageJson,
+    );
   }
 
   #open(): CheckpointStore {
@@ -85,7 +90,7 @@ class Replica {
   }
 }
 
-function toText(value: unknown): unknown {
+function toJsonValue(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('base64');
   return typeof value === 'bigint' ? String(value) : value;
 }
@@ -94,25 +99,25 @@ function toText(value: unknown): unknown {
 function generateExtremeOperation(random: Random, machine: StateMachine): Operation {
   const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
-  const found = machine.query({ kind: 'row', key: random.pick(HOSTILE_KEYS) });
-  const shared = found.kind === 'row' ? (found.row?.lease ?? 0n) : 0n;
+  const lookup = machine.query({ kind: 'row', key: random.pick(HOSTILE_KEYS) });
+  const sharedLease = lookup.kind === 'row' ? (lookup.row?.lease ?? 0n) : 0n;
   const lease = random.pick([
     id,
-    shared,
-    shared,
+    sharedLease,
+    sharedLease,
     encodeKeyLeaseTtl(1),
     encodeKeyLeaseTtl(1000 * LEASE_TTL_SECONDS_MAX),
   ]);
   const value = random.chance(0.01) ? '\0'.repeat(1_000_000) : random.pick(HOSTILE_KEYS);
   const put = { ...createPut(key, value, lease), prevKv: true };
-  let nested = createTxn([], [put]);
+  let nestedTxn = createTxn([], [put]);
   for (let depth = random.int(TXN_OPERATIONS_MAX - 3, TXN_OPERATIONS_MAX); depth > 1; depth--)
-    nested = createTxn([], [nested]);
+    nestedTxn = createTxn([], [nestedTxn]);
   return random.pick<Operation>([
     put,
     put,
     { ...put, value: '', ignoreValue: true },
-    nested,
+    nestedTxn,
     { kind: 'leaseGrant', id, ttlSeconds: random.pick([-MAX, 0, LEASE_TTL_SECONDS_MAX, MAX]) },
     { kind: 'leaseKeepAlive', id: lease },
     { kind: 'leaseRevoke', id: lease },
@@ -122,7 +127,7 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
 }
 
 /** Applies random commands, most of them in sessions. */
-function applyRandomly(replica: Replica, random: Random, count: number): void {
+function applyRandomCommands(replica: Replica, random: Random, count: number): void {
   for (let i = 0; i < count; i++) {
     const { machine } = replica;
     const id = random.pick([1, 2, SESSIONS_MAX, MAX]);
@@ -132,10 +137,10 @@ function applyRandomly(replica: Replica, random: Random, count: number): void {
     const operation = random.chance(0.5)
       ? generateExtremeOperation(random, machine)
       : generateOperation(random, machine.store.revision);
-    // A deletion of a wide range would take the store away from its limits.
+    // Deleting a wide range would shrink the store, which has to stay at its limits.
     if (
       machine.store.count > 1000 &&
-      /"(?:deleteRange|range)"/.test(JSON.stringify(operation, (_, value: unknown) => toText(value)))
+      /"(?:deleteRange|range)"/.test(JSON.stringify(operation, (_, value: unknown) => toJsonValue(value)))
     )
       continue;
     replica.apply({
@@ -152,7 +157,7 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
       const replica = new Replica(kind);
       const random = new Random(seed);
       for (let round = 0; round < 5; round++) {
-        applyRandomly(replica, random, 200);
+        applyRandomCommands(replica, random, 200);
         replica.expectRestorable();
       }
     }
@@ -167,12 +172,13 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
         operation: createPut('a', ''),
         session: { id: 2, seq, ackedBelow: 0 },
       });
-    for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, DAY);
+    for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, ONE_DAY_TTL);
     // Keys that share a single-key lease get leases of their own, although the table is full.
-    const [shared = 0n] = replica.machine.leases.ids();
-    for (let i = 0; i < 3; i++) for (const lease of [shared, DAY]) replica.putMany(`more/${i}`, lease);
+    const [sharedLease = 0n] = replica.machine.leases.ids();
+    for (let i = 0; i < 3; i++)
+      for (const lease of [sharedLease, ONE_DAY_TTL]) replica.putMany(`more/${i}`, lease);
     expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);
-    applyRandomly(replica, new Random(kind), 500);
+    applyRandomCommands(replica, new Random(kind), 500);
     replica.expectRestorable();
   });
 });

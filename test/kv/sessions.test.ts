@@ -26,13 +26,13 @@ function apply(command: Command): Result {
   return machine.apply(machine.applied + 1, encodeCommand(command));
 }
 
-function open(): number {
+function openSession(): number {
   const result = apply({ kind: 'openSession', id: undefined });
   if (result.kind !== 'session') expect.fail(`no session: ${result.kind}`);
   return result.id;
 }
 
-function set(id: number, seq: number, value: string, ackedBelow = 0): Result {
+function putInSession(id: number, seq: number, value: string, ackedBelow = 0): Result {
   return apply(createLogCommand(createPut('x', value), { id, seq, ackedBelow }));
 }
 
@@ -58,8 +58,8 @@ function createSessionTag(seq: number, ackedBelow = 0): CommandSession {
 describe('a session', () => {
   it('uses the index of its entry as its id by default', () => {
     machine.applyNoop(1);
-    expect(open()).toBe(2);
-    expect(open()).toBe(3);
+    expect(openSession()).toBe(2);
+    expect(openSession()).toBe(3);
     expect(machine.sessionCount).toBe(2);
   });
 
@@ -70,76 +70,78 @@ describe('a session', () => {
   });
 
   it('returns the first response to a retry, and applies nothing', () => {
-    const id = open();
-    const first = set(id, 1, 'a');
-    expect(first).toEqual(createPutResponse(2, 2));
-    set(id, 2, 'b');
+    const id = openSession();
+    const firstResponse = putInSession(id, 1, 'a');
+    expect(firstResponse).toEqual(createPutResponse(2, 2));
+    putInSession(id, 2, 'b');
     const hash = machine.stateHash();
-    expect(set(id, 1, 'a')).toEqual(first);
+    expect(putInSession(id, 1, 'a')).toEqual(firstResponse);
     expect(readStoredValue()).toBe('b');
     expect(machine.stateHash()).toBe(hash);
     expect(machine.applied).toBe(4);
   });
 
   it('recognizes a retry by its sequence number, whatever operation it contains', () => {
-    const id = open();
-    const first = set(id, 1, 'a');
-    expect(apply(createLogCommand(createDelete('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(first);
+    const id = openSession();
+    const firstResponse = putInSession(id, 1, 'a');
+    expect(apply(createLogCommand(createDelete('x'), { id, seq: 1, ackedBelow: 0 }))).toEqual(firstResponse);
     expect(readStoredValue()).toBe('a');
   });
 
   it('returns the result of the first attempt to a retried delete', () => {
-    const id = open();
-    set(id, 1, 'a');
+    const id = openSession();
+    putInSession(id, 1, 'a');
     const session = { id, seq: 2, ackedBelow: 0 };
-    const first = apply(createLogCommand(createDelete('x'), session));
-    expect(first).toMatchObject({ index: 3, result: { revision: 3, deleted: 1 } });
-    expect(apply(createLogCommand(createDelete('x'), session))).toEqual(first);
+    const firstResponse = apply(createLogCommand(createDelete('x'), session));
+    expect(firstResponse).toMatchObject({ index: 3, result: { revision: 3, deleted: 1 } });
+    expect(apply(createLogCommand(createDelete('x'), session))).toEqual(firstResponse);
   });
 
   it('returns the originally seen value to a retry of a failed compare-and-set', () => {
-    const id = open();
-    set(id, 1, 'then');
+    const id = openSession();
+    putInSession(id, 1, 'then');
     const session = { id, seq: 2, ackedBelow: 0 };
     const cas = createLogCommand({ ...createCas('x', 'now', 'z'), prevKv: true }, session);
-    const first = apply(cas);
-    expect(first).toMatchObject({
+    const firstResponse = apply(cas);
+    expect(firstResponse).toMatchObject({
       index: 3,
       result: { isUnmet: true, previous: { value: encodeUtf8('then') } },
     });
-    set(id, 3, 'now');
-    expect(apply(cas)).toEqual(first);
+    putInSession(id, 3, 'now');
+    expect(apply(cas)).toEqual(firstResponse);
     expect(readStoredValue()).toBe('now');
   });
 
   it('accepts sequence numbers in any order', () => {
-    const id = open();
-    expect(set(id, 5, 'five')).toEqual(createPutResponse(2, 2));
-    expect(set(id, 3, 'three')).toEqual(createPutResponse(3, 3));
-    expect(set(id, 5, 'five')).toEqual(createPutResponse(2, 2));
+    const id = openSession();
+    expect(putInSession(id, 5, 'five')).toEqual(createPutResponse(2, 2));
+    expect(putInSession(id, 3, 'three')).toEqual(createPutResponse(3, 3));
+    expect(putInSession(id, 5, 'five')).toEqual(createPutResponse(2, 2));
     expect(readStoredValue()).toBe('three');
   });
 
   it('rejects a sequence number that was already acknowledged, and applies nothing', () => {
-    const id = open();
-    set(id, 1, 'a');
-    set(id, 2, 'b', 2);
-    const reason = 'Answer 1 was already acknowledged: ackedBelow is 2';
-    expect(set(id, 1, 'a')).toEqual({ kind: 'sessionRejected', id, reason });
+    const id = openSession();
+    putInSession(id, 1, 'a');
+    putInSession(id, 2, 'b', 2);
+    const reason = 'Response 1 was already acknowledged: ackedBelow is 2';
+    expect(putInSession(id, 1, 'a')).toEqual({ kind: 'sessionRejected', id, reason });
     expect(readStoredValue()).toBe('b');
   });
 
   it('never lowers ackedBelow', () => {
-    const id = open();
-    set(id, 10, 'a', 10);
-    expect(set(id, 9, 'b', 0).kind).toBe('sessionRejected');
-    expect(set(id, 10, 'c', 0)).toEqual(createPutResponse(2, 2));
+    const id = openSession();
+    putInSession(id, 10, 'a', 10);
+    expect(putInSession(id, 9, 'b', 0).kind).toBe('sessionRejected');
+    expect(putInSession(id, 10, 'c', 0)).toEqual(createPutResponse(2, 2));
   });
 
   it('drops acknowledged responses immediately, however far ackedBelow jumps', () => {
-    const id = open();
-    for (const seq of [1, 2, 1_000_000]) set(id, seq, 'a');
-    expect(set(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(createPutResponse(5, 5));
+    const id = openSession();
+    for (const seq of [1, 2, 1_000_000]) putInSession(id, seq, 'a');
+    expect(putInSession(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(
+      createPutResponse(5, 5),
+    );
     const lines = [...machine.formatStateLines()];
     expect(lines.at(-1)).toMatch(
       `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"answers":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
@@ -147,90 +149,91 @@ describe('a session', () => {
   });
 
   it('is reported as expired if it was never opened, and applies nothing', () => {
-    expect(set(99, 1, 'a')).toEqual({ kind: 'sessionExpired', id: 99 });
+    expect(putInSession(99, 1, 'a')).toEqual({ kind: 'sessionExpired', id: 99 });
     expect(readStoredValue()).toBeUndefined();
     expect(machine.applied).toBe(1);
   });
 
   it('shares nothing with another session', () => {
-    const a = open();
-    const b = open();
-    expect(set(a, 1, 'a')).toEqual(createPutResponse(3, 2));
-    expect(set(b, 1, 'b')).toEqual(createPutResponse(4, 3));
+    const a = openSession();
+    const b = openSession();
+    expect(putInSession(a, 1, 'a')).toEqual(createPutResponse(3, 2));
+    expect(putInSession(b, 1, 'b')).toEqual(createPutResponse(4, 3));
     expect(readStoredValue()).toBe('b');
   });
 
   it('is reported as expired at SESSION_RESPONSES_MAX responses, until some are acknowledged', () => {
-    const id = open();
-    for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++) expect(set(id, seq, 'a').kind).toBe('done');
-    const next = SESSION_RESPONSES_MAX + 1;
-    expect(set(id, next, 'b').kind).toBe('sessionExpired');
+    const id = openSession();
+    for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++)
+      expect(putInSession(id, seq, 'a').kind).toBe('done');
+    const nextSeq = SESSION_RESPONSES_MAX + 1;
+    expect(putInSession(id, nextSeq, 'b').kind).toBe('sessionExpired');
     expect(readStoredValue()).toBe('a');
-    expect(set(id, 1, 'a')).toEqual(createPutResponse(2, 2));
-    expect(set(id, next, 'b', 2).kind).toBe('done');
+    expect(putInSession(id, 1, 'a')).toEqual(createPutResponse(2, 2));
+    expect(putInSession(id, nextSeq, 'b', 2).kind).toBe('done');
     expect(readStoredValue()).toBe('b');
   });
 
   it('returns the same responses after a snapshot and a restore', () => {
-    const id = open();
-    const answers = [1, 2, 3].map((seq) => set(id, seq, `v${seq}`));
+    const id = openSession();
+    const responses = [1, 2, 3].map((seq) => putInSession(id, seq, `v${seq}`));
     const session = { id, seq: 4, ackedBelow: 2 };
     const cas = createLogCommand({ ...createCas('x', '\xff', 'z'), prevKv: true }, session);
-    const mismatch = apply(cas);
+    const casResponse = apply(cas);
     const copy = new StateMachine(engine);
     copy.restore(machine.applied, machine.formatStateLines());
     machine = copy;
-    expect(set(id, 1, 'v1').kind).toBe('sessionRejected');
-    expect(set(id, 2, 'v2')).toEqual(answers[1]);
-    expect(set(id, 3, 'v3')).toEqual(answers[2]);
-    expect(apply(cas)).toEqual(mismatch);
+    expect(putInSession(id, 1, 'v1').kind).toBe('sessionRejected');
+    expect(putInSession(id, 2, 'v2')).toEqual(responses[1]);
+    expect(putInSession(id, 3, 'v3')).toEqual(responses[2]);
+    expect(apply(cas)).toEqual(casResponse);
     expect(readStoredValue()).toBe('v3');
   });
 });
 
 describe('the session table', () => {
   it('evicts the least recently used session when one too many is opened', () => {
-    const first = open();
-    const second = open();
-    for (let i = 2; i < SESSIONS_MAX; i++) open();
-    expect(set(first, 1, 'a').kind).toBe('done');
-    const newest = open();
+    const first = openSession();
+    const second = openSession();
+    for (let i = 2; i < SESSIONS_MAX; i++) openSession();
+    expect(putInSession(first, 1, 'a').kind).toBe('done');
+    const newest = openSession();
     expect(machine.sessionCount).toBe(SESSIONS_MAX);
-    expect(set(second, 1, 'b')).toEqual({ kind: 'sessionExpired', id: second });
-    expect(set(first, 1, 'a').kind).toBe('done');
-    expect(set(newest, 1, 'c').kind).toBe('done');
+    expect(putInSession(second, 1, 'b')).toEqual({ kind: 'sessionExpired', id: second });
+    expect(putInSession(first, 1, 'a').kind).toBe('done');
+    expect(putInSession(newest, 1, 'c').kind).toBe('done');
   });
 
   it('counts a retry and a rejected command as uses of a session', () => {
-    const ids = Array.from({ length: SESSIONS_MAX }, () => open());
+    const ids = Array.from({ length: SESSIONS_MAX }, () => openSession());
     const [first = 0, second = 0, third = 0] = ids;
-    set(first, 1, 'a');
-    set(second, 2, 'b', 2);
-    for (const id of ids.slice(3)) set(id, 1, 'c');
-    expect(set(first, 1, 'a').kind).toBe('done');
-    expect(set(second, 1, 'b').kind).toBe('sessionRejected');
-    open();
-    open();
-    expect(set(first, 1, 'a').kind).toBe('done');
-    expect(set(second, 2, 'b').kind).toBe('done');
-    expect(set(third, 1, 'c').kind).toBe('sessionExpired');
+    putInSession(first, 1, 'a');
+    putInSession(second, 2, 'b', 2);
+    for (const id of ids.slice(3)) putInSession(id, 1, 'c');
+    expect(putInSession(first, 1, 'a').kind).toBe('done');
+    expect(putInSession(second, 1, 'b').kind).toBe('sessionRejected');
+    openSession();
+    openSession();
+    expect(putInSession(first, 1, 'a').kind).toBe('done');
+    expect(putInSession(second, 2, 'b').kind).toBe('done');
+    expect(putInSession(third, 1, 'c').kind).toBe('sessionExpired');
   });
 
   it('keeps the order of use across a restore', () => {
-    const ids = Array.from({ length: SESSIONS_MAX }, () => open());
+    const ids = Array.from({ length: SESSIONS_MAX }, () => openSession());
     const [first = 0, second = 0] = ids;
-    set(first, 1, 'a');
+    putInSession(first, 1, 'a');
     const copy = new StateMachine(engine);
     copy.restore(machine.applied, machine.formatStateLines());
     machine = copy;
-    open();
-    expect(set(second, 1, 'b').kind).toBe('sessionExpired');
-    expect(set(first, 1, 'a').kind).toBe('done');
+    openSession();
+    expect(putInSession(second, 1, 'b').kind).toBe('sessionExpired');
+    expect(putInSession(first, 1, 'a').kind).toBe('done');
   });
 });
 
 /** Opens a session and fills it with responses up to its size limit. */
-function fill(table: SessionTable, id: number): void {
+function openFullSession(table: SessionTable, id: number): void {
   table.open(id);
   const tag = { id, seq: 1, ackedBelow: 0 };
   expect(table.admit(tag)).toBeUndefined();
@@ -251,19 +254,19 @@ describe('SessionTable', () => {
   it('evicts least recently used sessions beyond SESSIONS_BYTES_MAX', () => {
     const table = new SessionTable();
     const count = SESSIONS_BYTES_MAX / SESSION_RESPONSE_BYTES_MAX;
-    for (let id = 1; id <= count; id++) fill(table, id);
+    for (let id = 1; id <= count; id++) openFullSession(table, id);
     const ids = [...table.states()].map(({ id }) => id);
     expect(ids).toEqual(Array.from({ length: count - 1 }, (_, i) => i + 2));
   });
 
   it('evicts the same sessions after a restore', () => {
     const table = new SessionTable();
-    for (let id = 1; id <= 5; id++) fill(table, id);
+    for (let id = 1; id <= 5; id++) openFullSession(table, id);
     const copy = new SessionTable();
     for (const state of table.states()) expect(copy.restore(state)).toBe(true);
-    for (let id = 6; id <= 10; id++) for (const each of [table, copy]) fill(each, id);
-    const [ids, copied] = [table, copy].map((each) => [...each.states()].map(({ id }) => id));
+    for (let id = 6; id <= 10; id++) for (const each of [table, copy]) openFullSession(each, id);
+    const [ids, copiedIds] = [table, copy].map((each) => [...each.states()].map(({ id }) => id));
     expect(ids).toEqual([4, 5, 6, 7, 8, 9, 10]);
-    expect(copied).toEqual(ids);
+    expect(copiedIds).toEqual(ids);
   });
 });

@@ -42,8 +42,8 @@ describe('SetHash', () => {
     const value = generateText(777);
     const hashes = new Set([hashValue(value), hashValue(value.slice(0, 776)), hashValue(value.slice(1))]);
     for (let i = 0; i < value.length; i++) {
-      const other = String.fromCharCode(value.charCodeAt(i) ^ 1);
-      hashes.add(hashValue(value.slice(0, i) + other + value.slice(i + 1)));
+      const flippedByte = String.fromCharCode(value.charCodeAt(i) ^ 1);
+      hashes.add(hashValue(value.slice(0, i) + flippedByte + value.slice(i + 1)));
     }
     expect(hashes.size).toBe(value.length + 3);
   });

@@ -28,9 +28,9 @@ function applyCommand(machine: StateMachine, command: Command): ReturnType<State
 }
 
 function apply(machine: StateMachine, operation: Operation): OperationResult {
-  const answer = applyCommand(machine, createLogCommand(operation));
-  if (answer.kind !== 'done') expect.fail(answer.kind);
-  return answer.result;
+  const response = applyCommand(machine, createLogCommand(operation));
+  if (response.kind !== 'done') expect.fail(response.kind);
+  return response.result;
 }
 
 function put(key: string, value: string, lease = 0n): Put {
@@ -43,9 +43,9 @@ function createSessionCommand(seq: number, operation: Operation): Command {
 }
 
 /** Restores a new state machine from the state lines of another, on the same versions. */
-function restoreCopy(machine: StateMachine, versions: ModelEngine): StateMachine {
+function restoreCopy(machine: StateMachine, sourceEngine: ModelEngine): StateMachine {
   const engine = new ModelEngine();
-  for (const version of versions.versions) engine.put(version);
+  for (const version of sourceEngine.versions) engine.put(version);
   const copy = new StateMachine(engine);
   copy.restore(machine.applied, machine.formatStateLines());
   return copy;
@@ -81,35 +81,37 @@ describe('StateMachine', () => {
     },
   );
 
-  it('gives equal lines and hashes for equal commands, and behaves the same after a restore from its lines', () => {
+  it('gives equal state lines and hashes for equal commands, and behaves the same after a restore', () => {
     const random = new Random('restore');
     const engines = [new ModelEngine(), new ModelEngine()] as const;
     const machine = new StateMachine(engines[0]);
-    let other = new StateMachine(engines[1]);
-    let source = engines[1];
-    const sessions: number[] = [];
+    let replica = new StateMachine(engines[1]);
+    let replicaEngine = engines[1];
+    const sessionIds: number[] = [];
     for (let i = 0; i < 600; i++) {
       const operation = generateOperation(random, machine.store.revision);
-      const id = sessions.at(random.int(0, Math.max(0, sessions.length - 1)));
+      const id = sessionIds.at(random.int(0, Math.max(0, sessionIds.length - 1)));
       const session =
         id === undefined ? undefined : { id, seq: random.int(1, 40), ackedBelow: random.int(0, 9) };
       const command: Command = random.chance(0.02)
         ? { kind: 'openSession', id: undefined }
         : createLogCommand(operation, random.chance(0.5) ? session : undefined);
       const result = applyCommand(machine, command);
-      expect(applyCommand(other, command)).toEqual(result);
-      if (result.kind === 'session') sessions.push(result.id);
-      expect(other.stateHash()).toBe(machine.stateHash());
+      expect(applyCommand(replica, command)).toEqual(result);
+      if (result.kind === 'session') sessionIds.push(result.id);
+      expect(replica.stateHash()).toBe(machine.stateHash());
       if (i % 40 !== 0) continue;
-      expect(other.formatStateLines()).toEqual(machine.formatStateLines());
+      expect(replica.formatStateLines()).toEqual(machine.formatStateLines());
       const engine = new ModelEngine();
-      for (const version of source.versions) engine.put(version);
-      const next = new StateMachine(engine);
-      next.restore(other.applied, other.formatStateLines());
-      expect(next.stateHash()).toBe(machine.stateHash());
-      expect(next.query({ kind: 'hash', revision: 0 })).toEqual(machine.query({ kind: 'hash', revision: 0 }));
-      other = next;
-      source = engine;
+      for (const version of replicaEngine.versions) engine.put(version);
+      const restoredReplica = new StateMachine(engine);
+      restoredReplica.restore(replica.applied, replica.formatStateLines());
+      expect(restoredReplica.stateHash()).toBe(machine.stateHash());
+      expect(restoredReplica.query({ kind: 'hash', revision: 0 })).toEqual(
+        machine.query({ kind: 'hash', revision: 0 }),
+      );
+      replica = restoredReplica;
+      replicaEngine = engine;
     }
     expect(machine.sessionCount).toBeGreaterThan(3);
     expect(machine.store.revision).toBeGreaterThan(150);
@@ -117,7 +119,7 @@ describe('StateMachine', () => {
 
   it('hashes every field, the leases and the revisions', () => {
     const hashes = new Set<string>();
-    const lines: readonly (readonly Operation[])[] = [
+    const histories: readonly (readonly Operation[])[] = [
       [],
       [put('a', '1')],
       [put('a', '2')],
@@ -138,15 +140,15 @@ describe('StateMachine', () => {
       [{ kind: 'compact', revision: 1 }],
       [put('a', '1'), { kind: 'deleteRange', range: { start: 'a', end: 'b' }, prevKv: false }],
     ];
-    for (const operations of lines) {
+    for (const operations of histories) {
       const machine = new StateMachine(new ModelEngine());
       for (const operation of operations) apply(machine, operation);
       hashes.add(machine.stateHash());
     }
-    expect(hashes.size).toBe(lines.length);
+    expect(hashes.size).toBe(histories.length);
   });
 
-  it('compacts at revision 0 only once, even across a restore, and replays the older operation unchanged', () => {
+  it('accepts `compactAtZero` only once, even across a restore, and always accepts `compact` at revision 0', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     for (let i = 0; i < 2; i++) expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
@@ -161,20 +163,20 @@ describe('StateMachine', () => {
     const engine = new ModelEngine();
     let machine = new StateMachine(engine);
     applyCommand(machine, { kind: 'openSession', id: undefined });
-    const first = applyCommand(machine, createSessionCommand(1, { ...put('a', '1'), prevKv: true }));
-    const refused = applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)));
-    const deleted = applyCommand(
+    const putResponse = applyCommand(machine, createSessionCommand(1, { ...put('a', '1'), prevKv: true }));
+    const rejection = applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)));
+    const deleteResponse = applyCommand(
       machine,
       createSessionCommand(3, { kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: true }),
     );
     apply(machine, { kind: 'leaseGrant', id: 9n, ttlSeconds: 5 });
     machine = restoreCopy(machine, engine);
     const { revision } = machine.store;
-    expect(applyCommand(machine, createSessionCommand(1, put('a', '1')))).toEqual(first);
-    expect(applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)))).toEqual(refused);
-    expect(applyCommand(machine, createSessionCommand(3, put('a', '3')))).toEqual(deleted);
+    expect(applyCommand(machine, createSessionCommand(1, put('a', '1')))).toEqual(putResponse);
+    expect(applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)))).toEqual(rejection);
+    expect(applyCommand(machine, createSessionCommand(3, put('a', '3')))).toEqual(deleteResponse);
     expect(machine.store.revision).toBe(revision);
-    expect(refused).toMatchObject({ result: { kind: 'refused', reason: 'leaseNotFound' } });
+    expect(rejection).toMatchObject({ result: { kind: 'refused', reason: 'leaseNotFound' } });
   });
 
   it('rejects state lines that are truncated, duplicated, out of order or changed in any one character', () => {
@@ -186,27 +188,28 @@ describe('StateMachine', () => {
     apply(machine, put('\xff', '1', 7n));
     apply(machine, put('k', '1', 7n));
     const lines = machine.formatStateLines();
-    const restore = (given: readonly string[]): (() => void) => {
-      return () => new StateMachine(engine).restore(machine.applied, given);
+    const restoreFrom = (stateLines: readonly string[]): (() => void) => {
+      return () => new StateMachine(engine).restore(machine.applied, stateLines);
     };
-    expect(restore(lines)).not.toThrow();
+    expect(restoreFrom(lines)).not.toThrow();
     for (let i = 0; i < lines.length; i++) {
       const line = defined(lines[i], 'line');
       // Removing a session, or a lease without keys, gives a different state that is still valid.
       const isNeeded = line.includes('"revision"') || line.includes('"lease":"7"');
-      if (isNeeded) expect(restore(lines.toSpliced(i, 1)), line).toThrow(CorruptionError);
-      expect(restore(lines.toSpliced(i, 0, line))).toThrow(CorruptionError);
+      if (isNeeded) expect(restoreFrom(lines.toSpliced(i, 1)), line).toThrow(CorruptionError);
+      expect(restoreFrom(lines.toSpliced(i, 0, line))).toThrow(CorruptionError);
       if (i > 0)
-        expect(restore([...lines.slice(1, i + 1), ...lines.slice(0, 1), ...lines.slice(i + 1)])).toThrow(
+        expect(restoreFrom([...lines.slice(1, i + 1), ...lines.slice(0, 1), ...lines.slice(i + 1)])).toThrow(
           CorruptionError,
         );
-      for (let at = 0; at < line.length; at++) {
-        const changed = `${line.slice(0, at)}~${line.slice(at + 1)}`;
-        const isText = /"(?:keyList|hash)"/.test(line);
-        if (!isText) expect(restore(lines.with(i, changed)), changed).toThrow(CorruptionError);
+      for (let offset = 0; offset < line.length; offset++) {
+        const changedLine = `${line.slice(0, offset)}~${line.slice(offset + 1)}`;
+        const hasFreeText = /"(?:keyList|hash)"/.test(line);
+        if (!hasFreeText)
+          expect(restoreFrom(lines.with(i, changedLine)), changedLine).toThrow(CorruptionError);
       }
     }
-    expect(restore([])).toThrow(CorruptionError);
+    expect(restoreFrom([])).toThrow(CorruptionError);
   });
 
   it('rejects bytes that are not a command, and applies nothing', () => {
@@ -219,20 +222,26 @@ describe('StateMachine', () => {
     const engine = new ModelEngine();
     const machine = new StateMachine(engine);
     const sizes: number[] = [];
-    const note = (): void => void sizes.push(machine.store.historyBytes);
+    const recordSize = (): void => void sizes.push(machine.store.historyBytes);
     for (let i = 0; i < 9; i++) apply(machine, put('a', 'v'.repeat(999)));
-    note();
+    recordSize();
     apply(machine, put('b', 'v'));
-    note();
+    recordSize();
     applyCommand(machine, createLogCommand(createDelete('a')));
-    note();
+    recordSize();
     expect(restoreCopy(machine, engine).store.historyBytes).toBe(machine.store.historyBytes);
     apply(machine, { kind: 'compact', revision: 6 });
-    note();
+    recordSize();
     apply(machine, { kind: 'compact', revision: machine.store.revision });
-    note();
-    const each = 256 + 1000;
-    expect(sizes).toEqual([8 * each, 8 * each, 9 * each, (9 * each) / 2, 0]);
+    recordSize();
+    const bytesPerVersion = 256 + 1000;
+    expect(sizes).toEqual([
+      8 * bytesPerVersion,
+      8 * bytesPerVersion,
+      9 * bytesPerVersion,
+      (9 * bytesPerVersion) / 2,
+      0,
+    ]);
   });
 
   it('reports when the history is long enough for a compaction', () => {
@@ -240,9 +249,9 @@ describe('StateMachine', () => {
     for (let i = 0; i < 12; i++) apply(machine, put('a', String(i)));
     expect(machine.findDueCompaction(10)).toBeUndefined();
     for (let i = 0; i < 2; i++) apply(machine, put('a', String(i)));
-    const due = defined(machine.findDueCompaction(10), 'revision');
-    expect(machine.store.revision - due).toBe(9);
-    expect(apply(machine, { kind: 'compact', revision: due }).kind).toBe('compact');
+    const dueRevision = defined(machine.findDueCompaction(10), 'revision');
+    expect(machine.store.revision - dueRevision).toBe(9);
+    expect(apply(machine, { kind: 'compact', revision: dueRevision }).kind).toBe('compact');
     expect(machine.findDueCompaction(10)).toBeUndefined();
   });
 
@@ -288,20 +297,20 @@ describe('StateMachine', () => {
   });
 
   describe('the size of the response to a transaction', () => {
-    const large = 'v'.repeat(1_000_000);
+    const largeValue = 'v'.repeat(1_000_000);
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
 
     it('includes the values that it puts and then reads', () => {
       const machine = new StateMachine(new MemoryEngine());
       const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('a') }));
-      expect(apply(machine, createTxn([], [put('a', large), ...reads])).kind).toBe('refused');
+      expect(apply(machine, createTxn([], [put('a', largeValue), ...reads])).kind).toBe('refused');
       expect(machine.get('a')).toBeUndefined();
-      expect(apply(machine, createTxn([], [put('a', large), ...reads.slice(2)])).kind).toBe('txn');
+      expect(apply(machine, createTxn([], [put('a', largeValue), ...reads.slice(2)])).kind).toBe('txn');
     });
 
-    it('includes the keys that its deletions move into the limit of a read', () => {
+    it('includes the keys that a limited read returns only because earlier keys were deleted', () => {
       const machine = new StateMachine(new MemoryEngine());
-      apply(machine, createTxn([], [put('a', '1'), put('b', large)]));
+      apply(machine, createTxn([], [put('a', '1'), put('b', largeValue)]));
       const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: ALL_KEYS, limit: 1 }));
       expect(apply(machine, createTxn([], [createDelete('a'), ...reads])).kind).toBe('refused');
       expect(apply(machine, createTxn([], [createDelete('a'), ...reads.slice(2)])).kind).toBe('txn');
@@ -309,7 +318,7 @@ describe('StateMachine', () => {
 
     it('includes the previous key-values of its puts', () => {
       const machine = new StateMachine(new MemoryEngine());
-      for (const key of keys) apply(machine, put(key, large));
+      for (const key of keys) apply(machine, put(key, largeValue));
       const puts = keys.map((key) => ({ ...put(key, ''), prevKv: true }));
       expect(apply(machine, createTxn([], puts)).kind).toBe('refused');
       expect(apply(machine, createTxn([], puts.slice(2))).kind).toBe('txn');
