@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { crc32, crc32Combine } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 
-const text = (value: string): Uint8Array => Uint8Array.from(value, (c) => c.charCodeAt(0));
+const toBytes = (value: string): Uint8Array => Uint8Array.from(value, (c) => c.charCodeAt(0));
 
 /** Computes the checksum bit by bit, directly from the polynomial. */
 function computeReferenceCrc(bytes: Uint8Array): number {
@@ -29,11 +29,11 @@ describe('crc32', () => {
     ['The quick brown fox jumps over the lazy dog', 0x414f_a339],
     ['\0'.repeat(32), 0x190a_55ad],
     ['\u00ff'.repeat(32), 0xff6c_ab0b],
-  ])('of %j', (input, expected) => {
-    expect(crc32(text(input))).toBe(expected);
+  ])('of %j has the known value', (input, expected) => {
+    expect(crc32(toBytes(input))).toBe(expected);
   });
 
-  test('equals the plain algorithm at every length and alignment', () => {
+  test('equals the bitwise reference implementation at every length and alignment', () => {
     const random = new Random(1);
     const buffer = randomBytes(random, 100);
     for (let start = 0; start < 9; start++) {
@@ -45,18 +45,18 @@ describe('crc32', () => {
   test('continues from a seed, wherever the input is split', () => {
     const random = new Random(2);
     const bytes = randomBytes(random, 70);
-    const whole = crc32(bytes);
-    for (let cut = 0; cut <= bytes.length; cut++)
-      expect(crc32(bytes, cut, bytes.length, crc32(bytes, 0, cut))).toBe(whole);
+    const wholeCrc = crc32(bytes);
+    for (let splitOffset = 0; splitOffset <= bytes.length; splitOffset++)
+      expect(crc32(bytes, splitOffset, bytes.length, crc32(bytes, 0, splitOffset))).toBe(wholeCrc);
   });
 
   test('detects every flipped bit', () => {
     const bytes = randomBytes(new Random(3), 24);
-    const whole = crc32(bytes);
+    const wholeCrc = crc32(bytes);
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const flipped = bytes.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      expect(crc32(flipped)).not.toBe(whole);
+      expect(crc32(flipped)).not.toBe(wholeCrc);
     }
   });
 });
@@ -64,28 +64,30 @@ describe('crc32', () => {
 describe('crc32Combine', () => {
   test('combines the checksums of two parts, wherever the input is split', () => {
     const bytes = randomBytes(new Random(4), 300);
-    const whole = crc32(bytes);
-    for (let cut = 0; cut <= bytes.length; cut++) {
-      const second = crc32(bytes, cut);
-      expect(crc32Combine(crc32(bytes, 0, cut), second, bytes.length - cut)).toBe(whole);
+    const wholeCrc = crc32(bytes);
+    for (let splitOffset = 0; splitOffset <= bytes.length; splitOffset++) {
+      const secondCrc = crc32(bytes, splitOffset);
+      expect(crc32Combine(crc32(bytes, 0, splitOffset), secondCrc, bytes.length - splitOffset)).toBe(
+        wholeCrc,
+      );
     }
   });
 
   test('combines many parts, with a total length that exceeds 32 bits', () => {
     const zeros = new Uint8Array(1 << 16);
-    let sum = crc32(text('a'));
-    let expected = sum;
+    let combinedCrc = crc32(toBytes('a'));
+    let expected = combinedCrc;
     for (let i = 0; i < 40; i++) {
-      sum = crc32Combine(sum, crc32(zeros), zeros.length);
+      combinedCrc = crc32Combine(combinedCrc, crc32(zeros), zeros.length);
       expected = crc32(zeros, 0, zeros.length, expected);
-      expect(sum).toBe(expected);
+      expect(combinedCrc).toBe(expected);
     }
     // Doubling the input 21 times gives 2^37 zeros. Combining two halves of 2^36 zeros must give the same checksum.
-    let many = crc32(zeros);
-    let bytes = zeros.length;
-    for (; bytes < 2 ** 36; bytes *= 2) many = crc32Combine(many, many, bytes);
-    const oneByOne = crc32Combine(crc32Combine(7, many, bytes), many, bytes);
-    const atOnce = crc32Combine(7, crc32Combine(many, many, bytes), 2 * bytes);
-    expect(oneByOne).toBe(atOnce);
+    let zerosCrc = crc32(zeros);
+    let zeroCount = zeros.length;
+    for (; zeroCount < 2 ** 36; zeroCount *= 2) zerosCrc = crc32Combine(zerosCrc, zerosCrc, zeroCount);
+    const combinedInHalves = crc32Combine(crc32Combine(7, zerosCrc, zeroCount), zerosCrc, zeroCount);
+    const combinedAtOnce = crc32Combine(7, crc32Combine(zerosCrc, zerosCrc, zeroCount), 2 * zeroCount);
+    expect(combinedInHalves).toBe(combinedAtOnce);
   });
 });

@@ -39,9 +39,9 @@ describe('Deque', () => {
       for (let i = 0; i < 400; i++) {
         const roll = random.ratio();
         if (roll < 0.55) {
-          const hasRoom = model.length < limit;
-          if (hasRoom) model.push(i);
-          if (deque.push(i) !== hasRoom) differences.push(`${seed}: push ${i}`);
+          const hasCapacity = model.length < limit;
+          if (hasCapacity) model.push(i);
+          if (deque.push(i) !== hasCapacity) differences.push(`${seed}: push ${i}`);
         } else if (roll < 0.99) {
           if (deque.shift() !== model.shift()) differences.push(`${seed}: shift ${i}`);
         } else {

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { LineSplitter } from '../../src/lib/line-splitter.ts';
 import { Random } from '../../src/lib/random.ts';
 
-const bytes = (text: string): Uint8Array => Buffer.from(text, 'latin1');
+const toBytes = (text: string): Uint8Array => Buffer.from(text, 'latin1');
 
 function drain(splitter: LineSplitter): string[] {
   const lines: string[] = [];
@@ -16,12 +16,12 @@ function drain(splitter: LineSplitter): string[] {
 describe('LineSplitter', () => {
   test('splits at LF and CR LF, and keeps an unfinished line', () => {
     const splitter = new LineSplitter(100);
-    splitter.push(bytes('a\r\n\nb\r\r\nc\rd'));
+    splitter.push(toBytes('a\r\n\nb\r\r\nc\rd'));
     expect(drain(splitter)).toEqual(['a', '', 'b\r']);
     expect(Buffer.from(splitter.unfinishedLine).toString()).toBe('c\rd');
-    splitter.push(bytes('\r'));
+    splitter.push(toBytes('\r'));
     expect(drain(splitter)).toEqual([]);
-    splitter.push(bytes('\ne\n'));
+    splitter.push(toBytes('\ne\n'));
     expect(drain(splitter)).toEqual(['c\rd', 'e']);
     expect(splitter.unfinishedLine.length).toBe(0);
   });
@@ -32,37 +32,37 @@ describe('LineSplitter', () => {
       const lines = Array.from({ length: random.int(0, 12) }, () =>
         'x'.repeat(random.chance(0.2) ? 0 : random.int(0, 700)),
       );
-      const stream = bytes(lines.map((line) => `${line}${random.chance(0.5) ? '\r\n' : '\n'}`).join(''));
+      const stream = toBytes(lines.map((line) => `${line}${random.chance(0.5) ? '\r\n' : '\n'}`).join(''));
       const splitter = new LineSplitter(700 + 1);
-      const found: string[] = [];
-      for (let at = 0; at < stream.length;) {
-        const end = at + random.int(1, random.chance(0.5) ? 3 : 900);
-        splitter.push(stream.subarray(at, end));
-        at = end;
+      const actual: string[] = [];
+      for (let offset = 0; offset < stream.length;) {
+        const end = offset + random.int(1, random.chance(0.5) ? 3 : 900);
+        splitter.push(stream.subarray(offset, end));
+        offset = end;
         // Sometimes the next chunk is pushed before all lines have been read.
-        if (random.chance(0.8)) found.push(...drain(splitter));
+        if (random.chance(0.8)) actual.push(...drain(splitter));
         else {
           const line = splitter.next();
-          if (line !== undefined) found.push(Buffer.from(line).toString('latin1'));
+          if (line !== undefined) actual.push(Buffer.from(line).toString('latin1'));
         }
       }
-      found.push(...drain(splitter));
-      expect(found, `seed ${seed}`).toEqual(lines);
+      actual.push(...drain(splitter));
+      expect(actual, `seed ${seed}`).toEqual(lines);
       expect(splitter.hasOverflowed).toBe(false);
     }
   });
 
   test.each([1, 7, 64, 1000])(
     'overflows on a line over the limit in chunks of %d bytes, and returns no lines after it',
-    (size) => {
+    (chunkBytes) => {
       const splitter = new LineSplitter(100);
-      const stream = bytes(`${'a'.repeat(100)}\n${'b'.repeat(101)}\nc\n`);
-      const found: string[] = [];
-      for (let at = 0; at < stream.length; at += size) {
-        splitter.push(stream.subarray(at, at + size));
-        found.push(...drain(splitter));
+      const stream = toBytes(`${'a'.repeat(100)}\n${'b'.repeat(101)}\nc\n`);
+      const actual: string[] = [];
+      for (let offset = 0; offset < stream.length; offset += chunkBytes) {
+        splitter.push(stream.subarray(offset, offset + chunkBytes));
+        actual.push(...drain(splitter));
       }
-      expect(found).toEqual(['a'.repeat(100)]);
+      expect(actual).toEqual(['a'.repeat(100)]);
       expect(splitter.hasOverflowed).toBe(true);
       expect(splitter.unfinishedLine.length).toBe(0);
     },
@@ -70,16 +70,16 @@ describe('LineSplitter', () => {
 
   test('takes linear time for an endless line that arrives byte by byte', () => {
     const splitter = new LineSplitter(1_572_864);
-    const one = bytes('x');
-    const started = performance.now();
+    const oneByte = toBytes('x');
+    const startedMs = performance.now();
     for (let i = 0; i < 1_572_864; i++) {
-      splitter.push(one);
+      splitter.push(oneByte);
       splitter.next();
     }
     expect(splitter.hasOverflowed).toBe(false);
-    splitter.push(one);
+    splitter.push(oneByte);
     splitter.next();
     expect(splitter.hasOverflowed).toBe(true);
-    expect(performance.now() - started).toBeLessThan(10_000);
+    expect(performance.now() - startedMs).toBeLessThan(10_000);
   });
 });

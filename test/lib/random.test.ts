@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 
 /** The authors' C code, ported to BigInt. It is slow, but easy to compare with https://prng.di.unimi.it/xoshiro128starstar.c */
-class Reference {
+class ReferenceRandom {
   readonly s: bigint[];
 
   constructor(s: readonly bigint[]) {
@@ -12,13 +12,13 @@ class Reference {
 
   next(): number {
     const [a = 0n, b = 0n, c = 0n, d = 0n] = this.s;
-    const result = u32(rotate(u32(b * 5n), 7n) * 9n);
+    const result = u32(rotateLeft(u32(b * 5n), 7n) * 9n);
     const c2 = c ^ a;
     const d2 = d ^ b;
     this.s[1] = b ^ c2;
     this.s[0] = a ^ d2;
     this.s[2] = c2 ^ u32(b << 9n);
-    this.s[3] = rotate(d2, 11n);
+    this.s[3] = rotateLeft(d2, 11n);
     return Number(result);
   }
 }
@@ -27,8 +27,8 @@ function u32(x: bigint): bigint {
   return BigInt.asUintN(32, x);
 }
 
-function rotate(x: bigint, by: bigint): bigint {
-  return u32((x << by) | (x >> (32n - by)));
+function rotateLeft(x: bigint, bits: bigint): bigint {
+  return u32((x << bits) | (x >> (32n - bits)));
 }
 
 /** Derives the initial state from a seed: FNV-1a of its text, spread by four steps of splitmix32. */
@@ -46,11 +46,11 @@ function deriveState(seed: string): readonly bigint[] {
   return state.map((word, i) => (i === 3 ? word | 1n : word));
 }
 
-const fork = (label: string): number => new Random(4).fork(label).uint32();
+const firstValueOfFork = (label: string): number => new Random(4).fork(label).uint32();
 
 describe('Random', () => {
   test('the reference implementation gives the published values for the state 1, 2, 3, 4', () => {
-    const reference = new Reference([1n, 2n, 3n, 4n]);
+    const reference = new ReferenceRandom([1n, 2n, 3n, 4n]);
     const values = Array.from({ length: 10 }, () => reference.next());
     expect(values).toEqual([
       11520, 0, 5927040, 70819200, 2031721883, 1637235492, 1287239034, 3734860849, 3729100597, 4258142804,
@@ -60,7 +60,7 @@ describe('Random', () => {
   test.each(['', '0', '1', '42', 'a text', '-1', '4294967295'])(
     'matches the reference implementation for seed "%s"',
     (seed) => {
-      const reference = new Reference(deriveState(seed));
+      const reference = new ReferenceRandom(deriveState(seed));
       const random = new Random(seed);
       for (let i = 0; i < 500; i++) expect(random.uint32()).toBe(reference.next());
     },
@@ -68,8 +68,8 @@ describe('Random', () => {
 
   test('treats a number and its text as the same seed, and other seeds as different', () => {
     expect(new Random(7).uint32()).toBe(new Random('7').uint32());
-    const firsts = new Set(Array.from({ length: 1000 }, (_, seed) => new Random(seed).uint32()));
-    expect(firsts.size).toBeGreaterThan(995);
+    const firstValues = new Set(Array.from({ length: 1000 }, (_, seed) => new Random(seed).uint32()));
+    expect(firstValues.size).toBeGreaterThan(995);
   });
 
   test('ratio() is uniformly distributed in [0, 1)', () => {
@@ -89,8 +89,8 @@ describe('Random', () => {
 
   test('int() includes both ends and nothing beyond them', () => {
     const random = new Random(2);
-    const seen = new Set(Array.from({ length: 1000 }, () => random.int(-2, 3)));
-    expect([...seen].toSorted((a, b) => a - b)).toEqual([-2, -1, 0, 1, 2, 3]);
+    const values = new Set(Array.from({ length: 1000 }, () => random.int(-2, 3)));
+    expect([...values].toSorted((a, b) => a - b)).toEqual([-2, -1, 0, 1, 2, 3]);
     expect(random.int(5, 5)).toBe(5);
   });
 
@@ -107,13 +107,13 @@ describe('Random', () => {
   });
 
   test("fork() returns an independent stream, which is determined by the parent's state and the label", () => {
-    expect(fork('a')).toBe(fork('a'));
-    expect(fork('a')).not.toBe(fork('b'));
+    expect(firstValueOfFork('a')).toBe(firstValueOfFork('a'));
+    expect(firstValueOfFork('a')).not.toBe(firstValueOfFork('b'));
     const parent = new Random(5);
     const child = parent.fork('x');
-    const next = new Random(5);
-    next.uint32();
+    const unforked = new Random(5);
+    unforked.uint32();
     for (let i = 0; i < 100; i++) child.uint32();
-    expect(parent.uint32()).toBe(next.uint32());
+    expect(parent.uint32()).toBe(unforked.uint32());
   });
 });

@@ -30,8 +30,8 @@ describe('sanitize', () => {
     ['tag character', 'a\u{e0041}b', 'a⟨U+E0041⟩b'],
     ['lone high surrogate', 'a\ud800b', 'a⟨U+D800⟩b'],
     ['lone low surrogate', 'a\udfffb', 'a⟨U+DFFF⟩b'],
-  ])('makes %s visible', (_name, text, shown) => {
-    expect(sanitize(text)).toBe(shown);
+  ])('makes %s visible', (_name, text, expected) => {
+    expect(sanitize(text)).toBe(expected);
   });
 
   test.each([
@@ -52,12 +52,13 @@ describe('sanitize', () => {
   });
 
   test('is idempotent, and leaves no control, bidi control or surrogate, for every code unit', () => {
-    const bad: number[] = [];
+    const failingCodes: number[] = [];
     for (let code = 0; code <= 0xffff; code++) {
-      const once = sanitize(`<${String.fromCharCode(code)}>`);
-      const isSafe = once.isWellFormed() && !/\p{Cc}|\p{Cs}|\p{Zl}|\p{Zp}|\p{Bidi_Control}/u.test(once);
-      if (!isSafe || sanitize(once) !== once) bad.push(code);
+      const sanitized = sanitize(`<${String.fromCharCode(code)}>`);
+      const isSafe =
+        sanitized.isWellFormed() && !/\p{Cc}|\p{Cs}|\p{Zl}|\p{Zp}|\p{Bidi_Control}/u.test(sanitized);
+      if (!isSafe || sanitize(sanitized) !== sanitized) failingCodes.push(code);
     }
-    expect(bad).toEqual([]);
+    expect(failingCodes).toEqual([]);
   });
 });

@@ -15,45 +15,47 @@ import {
   mapValidator,
 } from '../../src/lib/validate.ts';
 
-const THING = expectFields({
+const expectSample = expectFields({
   count: expectNatural(1, 9),
   ratio: expectNumber(0, 1),
   name: allowMissing(expectText(/^[a-z]+$/)),
   pairs: expectList(expectPair(expectNatural(), expectBoolean), 2),
   order: expectEnum('up', 'down'),
 });
-const GOOD = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
+const VALID = { count: 3, ratio: 0.5, pairs: [[0, true]], order: 'up' };
 
 describe('a validator', () => {
   test('accepts a valid value, with or without its optional fields', () => {
-    expect(THING(GOOD, 'it')).toStrictEqual(GOOD);
-    expect(THING({ ...GOOD, name: 'a' }, 'it')).toStrictEqual({ ...GOOD, name: 'a' });
+    expect(expectSample(VALID, 'it')).toStrictEqual(VALID);
+    expect(expectSample({ ...VALID, name: 'a' }, 'it')).toStrictEqual({ ...VALID, name: 'a' });
   });
 
   test.each<[object | string | null, string]>([
     [null, 'it is null, expected an object'],
     ['text', 'it is "text", expected an object'],
-    [[GOOD], 'it is a list, expected an object'],
-    [{ ...GOOD, count: 0 }, 'count is 0, expected a whole number from 1 to 9'],
-    [{ ...GOOD, count: '3' }, 'count is "3", expected a whole number from 1 to 9'],
-    [{ ...GOOD, ratio: 2 }, 'ratio is 2, expected a number from 0 to 1'],
-    [{ ...GOOD, name: 'A' }, 'name is "A", expected text'],
-    [{ ...GOOD, name: null }, 'name is null, expected text'],
-    [{ ...GOOD, pairs: undefined }, 'pairs is missing, expected a list of at most 2'],
-    [{ ...GOOD, pairs: [[0]] }, 'pairs[0][1] is missing, expected true or false'],
-    [{ ...GOOD, pairs: [[0, true, 1]] }, 'pairs[0] is a list, expected a list of two'],
-    [{ ...GOOD, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
-    [{ ...GOOD, order: 'flat' }, 'order is "flat", expected "up" or "down"'],
-    [{ ...GOOD, other: 1 }, 'field other is unknown'],
+    [[VALID], 'it is a list, expected an object'],
+    [{ ...VALID, count: 0 }, 'count is 0, expected a whole number from 1 to 9'],
+    [{ ...VALID, count: '3' }, 'count is "3", expected a whole number from 1 to 9'],
+    [{ ...VALID, ratio: 2 }, 'ratio is 2, expected a number from 0 to 1'],
+    [{ ...VALID, name: 'A' }, 'name is "A", expected text'],
+    [{ ...VALID, name: null }, 'name is null, expected text'],
+    [{ ...VALID, pairs: undefined }, 'pairs is missing, expected a list of at most 2'],
+    [{ ...VALID, pairs: [[0]] }, 'pairs[0][1] is missing, expected true or false'],
+    [{ ...VALID, pairs: [[0, true, 1]] }, 'pairs[0] is a list, expected a list of two'],
+    [{ ...VALID, pairs: [0, 0, 0] }, 'pairs is a list, expected a list of at most 2'],
+    [{ ...VALID, order: 'flat' }, 'order is "flat", expected "up" or "down"'],
+    [{ ...VALID, other: 1 }, 'field other is unknown'],
   ])('rejects %j', (value, message) => {
-    expect(() => THING(value, 'it')).toThrow(new CorruptionError(message));
-    expect(tryValidate(THING, value)).toBeUndefined();
+    expect(() => expectSample(value, 'it')).toThrow(new CorruptionError(message));
+    expect(tryValidate(expectSample, value)).toBeUndefined();
   });
 
   test('can be derived from another validator', () => {
-    const even = mapValidator(expectNatural(), (value) => (value % 2 === 0 ? value / 2 : undefined));
-    expect(even(8, 'it')).toBe(4);
-    expect(() => even(7, 'it')).toThrow('it is 7');
+    const expectEvenAndHalve = mapValidator(expectNatural(), (value) =>
+      value % 2 === 0 ? value / 2 : undefined,
+    );
+    expect(expectEvenAndHalve(8, 'it')).toBe(4);
+    expect(() => expectEvenAndHalve(7, 'it')).toThrow('it is 7');
   });
 });
 

@@ -34,7 +34,7 @@ import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { generateValue } from '../../support/any-value.ts';
 
-const hex = (value: Uint8Array): string => Buffer.from(value).toString('hex');
+const toHex = (value: Uint8Array): string => Buffer.from(value).toString('hex');
 
 describe('natural()', () => {
   const codec = createCodec('number', natural());
@@ -55,7 +55,7 @@ describe('natural()', () => {
 });
 
 describe('struct()', () => {
-  const thing = createCodec(
+  const codec = createCodec(
     'thing',
     struct({
       shown: bit,
@@ -68,17 +68,17 @@ describe('struct()', () => {
   );
 
   test('marks the optional fields in the first byte, and stores the bits in the last', () => {
-    const full = { shown: false, left: 7, number: 8, maybe: 'é', marked: true, hidden: true } as const;
-    expect(hex(thing.encode(full))).toBe(['07', '07', '08', '02000000c3a9', '02'].join(''));
-    expect(thing.decode(thing.encode(full))).toStrictEqual(full);
-    const least = { shown: true, number: 8, maybe: undefined, hidden: false };
-    expect(hex(thing.encode(least))).toBe('000801');
-    expect(thing.decode(thing.encode(least))).toStrictEqual(least);
+    const allFields = { shown: false, left: 7, number: 8, maybe: 'é', marked: true, hidden: true } as const;
+    expect(toHex(codec.encode(allFields))).toBe(['07', '07', '08', '02000000c3a9', '02'].join(''));
+    expect(codec.decode(codec.encode(allFields))).toStrictEqual(allFields);
+    const requiredFields = { shown: true, number: 8, maybe: undefined, hidden: false };
+    expect(toHex(codec.encode(requiredFields))).toBe('000801');
+    expect(codec.decode(codec.encode(requiredFields))).toStrictEqual(requiredFields);
   });
 
   test('rejects bits that belong to no field', () => {
-    expect(() => thing.decode(Uint8Array.of(8, 8, 1))).toThrow(OxideError);
-    expect(() => thing.decode(Uint8Array.of(0, 8, 4))).toThrow(OxideError);
+    expect(() => codec.decode(Uint8Array.of(8, 8, 1))).toThrow(OxideError);
+    expect(() => codec.decode(Uint8Array.of(0, 8, 4))).toThrow(OxideError);
   });
 });
 
@@ -100,13 +100,13 @@ describe('createCodec()', () => {
         new Uint8Array(random.int(0, i % 50 === 0 ? 9_000 : 300)).fill(i),
       ),
     );
-    const shared = lists.map((list) => codec.encodeShared(list));
-    expect(new Set(shared.map(({ buffer }) => buffer)).size).toBeLessThan(100);
+    const sharedEncodings = lists.map((list) => codec.encodeShared(list));
+    expect(new Set(sharedEncodings.map(({ buffer }) => buffer)).size).toBeLessThan(100);
     for (const [i, list] of lists.entries())
-      expect(hex(shared[i] ?? new Uint8Array())).toBe(hex(codec.encode(list)));
-    const numbers = createCodec('numbers', array(natural()));
-    expect(() => numbers.encodeShared([1, -1])).toThrow(AssertionError);
-    expect(numbers.decode(numbers.encodeShared([1, 2]))).toEqual([1, 2]);
+      expect(toHex(sharedEncodings[i] ?? new Uint8Array())).toBe(toHex(codec.encode(list)));
+    const numbersCodec = createCodec('numbers', array(natural()));
+    expect(() => numbersCodec.encodeShared([1, -1])).toThrow(AssertionError);
+    expect(numbersCodec.decode(numbersCodec.encodeShared([1, 2]))).toEqual([1, 2]);
   });
 
   test('encodes a value while another is being encoded, and after an encoding has failed', () => {
@@ -122,9 +122,9 @@ describe('createCodec()', () => {
       ),
     );
     expect(outer.decode(outer.encode(['a', 'b']))).toEqual(['a', 'b']);
-    const numbers = createCodec('numbers', array(natural()));
-    expect(() => numbers.encode([1, -1])).toThrow(AssertionError);
-    expect(numbers.decode(numbers.encode([1, 2]))).toEqual([1, 2]);
+    const numbersCodec = createCodec('numbers', array(natural()));
+    expect(() => numbersCodec.encode([1, -1])).toThrow(AssertionError);
+    expect(numbersCodec.decode(numbersCodec.encode([1, 2]))).toEqual([1, 2]);
   });
 
   test('rejects NaN, and accepts infinity', () => {
@@ -145,13 +145,13 @@ describe('nested()', () => {
   test('allows nesting up to the limit, and no deeper', () => {
     expect(codec.decode(codec.encode(buildTree(3)))).toEqual(buildTree(3));
     expect(() => codec.encode(buildTree(4))).toThrow('Nested too deeply');
-    const deep = Uint8Array.from(Array.from({ length: 100_000 }, () => [2, 1, 0, 0, 0]).flat());
-    expect(() => codec.decode(deep)).toThrow('nested deeper than 3');
+    const deeplyNestedBytes = Uint8Array.from(Array.from({ length: 100_000 }, () => [2, 1, 0, 0, 0]).flat());
+    expect(() => codec.decode(deeplyNestedBytes)).toThrow('nested deeper than 3');
     expect(codec.decode(codec.encode(buildTree(3)))).toEqual(buildTree(3));
   });
 });
 
-describe('each of the readers', () => {
+describe('the binary, Protobuf and JSON codecs', () => {
   type Tree =
     | { readonly kind: 'leaf'; readonly mark?: true }
     | { readonly kind: 'node'; readonly of: readonly Tree[] };
@@ -184,7 +184,7 @@ describe('each of the readers', () => {
     prefixed: prefixed(9, array(natural())),
   });
 
-  test('reads back what was written', () => {
+  test('round-trip random values of a schema that uses every kind of field', () => {
     const binary = createCodec('everything', everything);
     const protobuf = createProtobufCodec(everything);
     const json = createJsonCodec(everything);
@@ -193,8 +193,8 @@ describe('each of the readers', () => {
       const value = generateValue(everything, random);
       expect(binary.decode(binary.encode(value))).toEqual(value);
       expect(protobuf.decode(protobuf.encode(value))).toEqual(value);
-      const read = json.fromJson(JSON.parse(JSON.stringify(json.toJson(value))));
-      expect(hex(binary.encode(read))).toBe(hex(binary.encode(value)));
+      const decodedFromJson = json.fromJson(JSON.parse(JSON.stringify(json.toJson(value))));
+      expect(toHex(binary.encode(decodedFromJson))).toBe(toHex(binary.encode(value)));
     }
   });
 });
