@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { machine, print, printProgress, readArguments } from '../live/report.ts';
+import { describeMachine, printResult, printProgress, readArguments } from '../live/report.ts';
 import { loadCluster, timeRestarts } from './load-cluster.ts';
 import { loadEngine } from './load-engine.ts';
 import type { ResidentReport } from './resident.ts';
@@ -46,7 +46,10 @@ try {
       report(await loadCluster(options, printProgress));
       break;
     case 'restart':
-      print({ machine: machine(), settings, ...(await timeRestarts(options, printProgress)) }, args.json);
+      printResult(
+        { machine: describeMachine(), settings, ...(await timeRestarts(options, printProgress)) },
+        args.json,
+      );
       break;
     default:
       printProgress('--what needs engine, cluster or restart');
@@ -57,7 +60,7 @@ try {
 }
 
 function report(result: ResidentReport & { readonly boundMiB: number }): void {
-  print({ machine: machine(), settings, ...result }, args.json);
+  printResult({ machine: describeMachine(), settings, ...result }, args.json);
   if (result.residentMiBMax <= result.boundMiB) return;
   printProgress(`The process had ${result.residentMiBMax} MiB, more than ${result.boundMiB}`);
   process.exitCode = 1;

@@ -26,7 +26,7 @@ export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Pro
     await Promise.all(victims.map((node) => node.restart()));
     crashes += victimCount;
   }
-  await writers.nextAcknowledgement();
+  await writers.waitForAcknowledgement();
   await writers.stop();
   expect(writers.violations).toEqual([]);
   for (const { id } of cluster.nodes) {

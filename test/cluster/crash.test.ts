@@ -43,7 +43,7 @@ describe('ClusterNode.crash()', () => {
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'all', lanes: 4 });
     for (let round = 0; round < 2; round++) {
-      await writers.nextAcknowledgement();
+      await writers.waitForAcknowledgement();
       await sleep(50);
       await Promise.all(cluster.nodes.map((node) => node.crash()));
       await Promise.all(cluster.nodes.map((node) => node.restart()));

@@ -4,7 +4,7 @@ import { Random } from '../../src/lib/random.ts';
 import { measureFailover } from '../live/failover-run.ts';
 import { measureMemberChanges } from '../live/members-run.ts';
 import { countElections } from '../live/quiet-run.ts';
-import type { Mode } from '../live/targets.ts';
+import type { TargetMode } from '../live/targets.ts';
 import { type TortureResult, torture } from '../live/torture-run.ts';
 import { crashRepeatedly } from './crash-loop.ts';
 import { startCluster } from './support.ts';
@@ -14,12 +14,12 @@ const seed = new Random(`${process.pid}/${Date.now()}`).uint32();
 
 /** Runs a short torture test, and expects it to find no problem. */
 async function runTorture(
-  mode: Mode,
+  mode: TargetMode,
   duration: { readonly seconds: number; readonly cycles: number },
 ): Promise<TortureResult> {
   print(`torture ${mode}, seed ${seed}`);
   const config = { nodes: 3, clients: 8, snapshotEntries: 500, dataDir: '', history: '' };
-  const listener = { log: print, status: () => undefined };
+  const listener = { log: print, showStatus: () => undefined };
   const result = await torture({ mode, seed, ...config, ...duration }, listener);
   print(JSON.stringify(result));
   expect(result.violations).toEqual([]);

@@ -32,13 +32,13 @@ describe('ClusterNode.freeze()', () => {
     const cluster = await getCluster();
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', lanes: 2 });
-    await writers.nextAcknowledgement();
+    await writers.waitForAcknowledgement();
     const oldLeader = await cluster.leader();
     const { term } = cluster.view();
     oldLeader.freeze();
     expect(oldLeader.state).toBe('frozen');
     await until('another node leads', () => ![0, oldLeader.id].includes(cluster.view().leader));
-    await writers.nextAcknowledgement();
+    await writers.waitForAcknowledgement();
     expect(cluster.view().term).toBeGreaterThan(term);
     // The old leader gets a read before it knows that it is deposed, and must not serve it from its stale state.
     const oldLeaderClient = cluster.client({ node: oldLeader.id });

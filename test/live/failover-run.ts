@@ -2,7 +2,7 @@
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
-import { type Summary, summarize } from './report.ts';
+import { type Percentiles, summarize } from './report.ts';
 import { Writers, checkLedger } from './writers.ts';
 
 export interface FailoverOptions {
@@ -16,20 +16,24 @@ export interface FailoverOptions {
 export interface FailoverResult {
   readonly rounds: number;
   /** The time from the call of `crash()` to the next acknowledged write. */
-  readonly failoverMs: Summary;
-  /** The part of that time until the thread was gone. It is reported separately because `terminate()` is not part of Raft. */
-  readonly terminateMs: Summary;
+  readonly failoverMs: Percentiles;
+  /**
+   * The part of `failoverMs` that passes until the leader's thread has exited. It is reported separately because `terminate()` is
+   * not part of Raft.
+   */
+  readonly terminateMs: Percentiles;
   /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
   readonly violations: readonly string[];
+  /** The number of acknowledged writes. */
   readonly acknowledged: number;
 }
 
 /** The pause between two rounds, so that a round does not measure the effects of the previous one. */
 const PAUSE_MS = 500;
 /** A node that is at most this many entries behind the leader counts as caught up. */
-const BEHIND_MAX = 1000;
+const LAG_ENTRIES_MAX = 1000;
 const CATCH_UP_MS_MAX = 20_000;
-const SLOW_MS = 1000;
+const SLOW_FAILOVER_MS = 1000;
 const EVENTS_MAX = 40;
 
 /** Runs all rounds. `log` receives a line after each round, and the events of slow rounds. */
@@ -39,27 +43,27 @@ export async function measureFailover(
 ): Promise<FailoverResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
-  const failoversMs: number[] = [];
-  const terminatesMs: number[] = [];
-  const events = trackRecentEvents(cluster);
+  const failoverTimesMs: number[] = [];
+  const terminateTimesMs: number[] = [];
+  const getRecentEvents = trackRecentEvents(cluster);
   try {
     await cluster.leader();
     const clients = [cluster.client()];
     const writers = new Writers({ ledger, clients, seed: String(options.seed), lanes: options.inflight });
     for (let round = 1; round <= options.rounds; round++) {
       const { failoverMs, terminateMs } = await crashLeader(cluster, writers);
-      failoversMs.push(failoverMs);
-      terminatesMs.push(terminateMs);
+      failoverTimesMs.push(failoverMs);
+      terminateTimesMs.push(terminateMs);
       log(`round ${round}: ${Math.round(failoverMs)} ms, of which terminating ${Math.round(terminateMs)} ms`);
-      if (failoverMs > SLOW_MS) for (const line of events()) log(`  ${line}`);
+      if (failoverMs > SLOW_FAILOVER_MS) for (const line of getRecentEvents()) log(`  ${line}`);
     }
     await writers.stop();
     const reader = cluster.client();
     const violations = [...writers.violations, ...(await checkLedger(reader, ledger))];
     return {
       rounds: options.rounds,
-      failoverMs: summarize(failoversMs),
-      terminateMs: summarize(terminatesMs),
+      failoverMs: summarize(failoverTimesMs),
+      terminateMs: summarize(terminateTimesMs),
       violations,
       acknowledged: ledger.totals.acknowledged,
     };
@@ -72,14 +76,14 @@ async function crashLeader(
   cluster: ClusterHandle,
   writers: Writers,
 ): Promise<{ readonly failoverMs: number; readonly terminateMs: number }> {
-  await writers.nextAcknowledgement();
+  await writers.waitForAcknowledgement();
   await sleep(PAUSE_MS);
   const leader = await cluster.leader();
   const startedMs = performance.now();
   await leader.crash();
   const terminateMs = performance.now() - startedMs;
-  // The client has left the dead node, so the next acknowledgment comes from a new leader.
-  await writers.nextAcknowledgement();
+  // The crashed node can no longer respond, so the next acknowledgment comes from a new leader.
+  await writers.waitForAcknowledgement();
   const failoverMs = performance.now() - startedMs;
   await leader.restart();
   await waitForCatchUp(cluster, leader.id);
@@ -88,21 +92,21 @@ async function crashLeader(
 
 /** Resolves when the node has caught up with the leader. */
 async function waitForCatchUp(cluster: ClusterHandle, id: number): Promise<void> {
-  const untilMs = performance.now() + CATCH_UP_MS_MAX;
+  const deadlineMs = performance.now() + CATCH_UP_MS_MAX;
   for (;;) {
     const { nodes, leader } = cluster.view();
-    const own = nodes[id - 1]?.status?.raft;
-    const leading = nodes[leader - 1]?.status?.raft;
+    const nodeRaft = nodes[id - 1]?.status?.raft;
+    const leaderRaft = nodes[leader - 1]?.status?.raft;
     // The crashed thread's last status remains until the new thread reports. It has an older term.
-    const isFresh = own !== undefined && own.term === leading?.term;
-    if (isFresh && own.applied > leading.applied - BEHIND_MAX) return;
-    if (performance.now() > untilMs)
+    const isFresh = nodeRaft !== undefined && nodeRaft.term === leaderRaft?.term;
+    if (isFresh && nodeRaft.applied > leaderRaft.applied - LAG_ENTRIES_MAX) return;
+    if (performance.now() > deadlineMs)
       throw new Error(`Node ${id} has not caught up within ${CATCH_UP_MS_MAX} ms`);
     await sleep(50);
   }
 }
 
-/** Keeps the last events about roles, terms and threads, as lines. */
+/** Records the latest events about roles, terms and threads, and returns a function that lists them as lines. */
 function trackRecentEvents(cluster: ClusterHandle): () => readonly string[] {
   let lines: string[] = [];
   cluster.onEvent(({ atMs, node, level, text }) => {

@@ -1,6 +1,6 @@
 /** Implements `npm run tool -- failover`, which the help text below describes. */
 import { measureFailover } from './failover-run.ts';
-import { machine, print, printProgress, readArguments } from './report.ts';
+import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Crashes the leader of a running cluster under load and measures how long a client in the same process waits for
 its next acknowledged write. Timeouts are the defaults. The targets, on an idle machine: p50 below 600 ms, p99 below
@@ -21,5 +21,5 @@ const settings = {
   heartbeatMs: 50,
 };
 const result = await measureFailover(settings, printProgress);
-print({ machine: machine(), settings, ...result }, args.json);
+printResult({ machine: describeMachine(), settings, ...result }, args.json);
 process.exitCode = result.violations.length === 0 ? 0 : 1;

@@ -1,44 +1,47 @@
 /** Checks the histories of a torture run for linearizability, one group of keys at a time, and explains any violation. */
 import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
 import { type CheckResult, checkHistory } from '../../src/sim/linearizability/check.ts';
-import type { Group } from './recorder.ts';
+import type { KeyGroup } from './recorder.ts';
 
 /** The first check is short, so that it never blocks the clients in the same thread for long. */
 const QUICK_STEPS_MAX = 200_000;
-const HARD_STEPS_MAX = 20_000_000;
-/** The most groups that are deferred to the end of the run. */
-const HARD_GROUPS_MAX = 1000;
+const DEFERRED_STEPS_MAX = 20_000_000;
+/** The maximum number of groups whose check is deferred to the end of the run. */
+const DEFERRED_GROUPS_MAX = 1000;
 
 export class HistoryChecker {
-  readonly #deferred: Operation[][] = [];
-  #checked = 0;
-  #undecided = 0;
+  readonly #deferredHistories: Operation[][] = [];
+  #checkedCount = 0;
+  #undecidedCount = 0;
 
   /** The number of operations in histories for which the check reached a verdict. */
-  get checked(): number {
-    return this.#checked;
+  get checkedCount(): number {
+    return this.#checkedCount;
   }
 
   /** The number of key groups on which the checker gave up. */
-  get undecided(): number {
-    return this.#undecided;
+  get undecidedCount(): number {
+    return this.#undecidedCount;
   }
 
-  /** Checks a complete group, and returns its violations. A hard group is deferred to {@link HistoryChecker.checkDeferred}. */
-  check(group: Group): readonly string[] {
+  /**
+   * Checks a complete group, and returns its violations. If the quick check reaches no verdict, the group is deferred to
+   * {@link HistoryChecker.checkDeferred}.
+   */
+  check(group: KeyGroup): readonly string[] {
     const verdict = checkHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });
     if (verdict.kind !== 'undecided') return this.#recordVerdict(group.operations, verdict);
-    if (this.#deferred.length < HARD_GROUPS_MAX) this.#deferred.push(group.operations);
-    else this.#undecided += 1;
+    if (this.#deferredHistories.length < DEFERRED_GROUPS_MAX) this.#deferredHistories.push(group.operations);
+    else this.#undecidedCount += 1;
     return [];
   }
 
   /** Checks the deferred groups with a higher step limit, and returns their violations. */
   checkDeferred(shouldStop: () => boolean): readonly string[] {
-    return this.#deferred.splice(0).flatMap((operations) => {
-      const verdict = checkHistory(operations, { stepsMax: HARD_STEPS_MAX, shouldStop });
+    return this.#deferredHistories.splice(0).flatMap((operations) => {
+      const verdict = checkHistory(operations, { stepsMax: DEFERRED_STEPS_MAX, shouldStop });
       if (verdict.kind !== 'undecided') return this.#recordVerdict(operations, verdict);
-      this.#undecided += 1;
+      this.#undecidedCount += 1;
       return [];
     });
   }
@@ -47,7 +50,7 @@ export class HistoryChecker {
     operations: readonly Operation[],
     verdict: Exclude<CheckResult, { readonly kind: 'undecided' }>,
   ): readonly string[] {
-    this.#checked += operations.length;
+    this.#checkedCount += operations.length;
     if (verdict.kind === 'linearizable') return [];
     const { keys, explanation } = verdict;
     const lines = explanation.lines.map(

@@ -5,20 +5,20 @@ import { Ledger, buildValue } from './ledger.ts';
 describe('checking a read against the ledger', () => {
   test('reports lost, invented and rejected writes, and accepts writes that may have taken effect', () => {
     const ledger = new Ledger();
-    for (const outcome of ['acknowledged', 'acknowledged', 'unknown', 'refused'] as const) {
-      ledger.settle('k', ledger.begin('k'), outcome);
+    for (const outcome of ['acknowledged', 'acknowledged', 'unknown', 'rejected'] as const) {
+      ledger.finishWrite('k', ledger.beginWrite('k'), outcome);
     }
-    const judge = (seq: number): string | undefined =>
-      ledger.checkRead('k', buildValue('k', seq), ledger.floor('k'));
-    expect(judge(2)).toBeUndefined();
-    expect(judge(3)).toBeUndefined();
-    expect(judge(1)).toBe('k holds write 1, write 2 was acknowledged');
-    expect(judge(4)).toBe('k holds write 4, which was refused as without effect');
-    expect(judge(5)).toBe('k holds write 5, only 4 were tried');
+    const checkReadOf = (seq: number): string | undefined =>
+      ledger.checkRead('k', buildValue('k', seq), ledger.getMinSeq('k'));
+    expect(checkReadOf(2)).toBeUndefined();
+    expect(checkReadOf(3)).toBeUndefined();
+    expect(checkReadOf(1)).toBe('k holds write 1, write 2 was acknowledged');
+    expect(checkReadOf(4)).toBe('k holds write 4, which was rejected');
+    expect(checkReadOf(5)).toBe('k holds write 5, only 4 were tried');
     expect(ledger.checkRead('k', undefined, 2)).toBe('k is absent, write 2 was acknowledged');
     expect(ledger.checkRead('k', 'x', 0)).toBe('k holds "x", which nobody wrote there');
     expect(ledger.checkRead('other', undefined, 0)).toBeUndefined();
-    expect(ledger.getCertainWrite('k')).toBeUndefined();
-    expect(ledger.totals).toEqual({ acknowledged: 2, unknown: 1, refused: 1 });
+    expect(ledger.getCertainSeq('k')).toBeUndefined();
+    expect(ledger.totals).toEqual({ acknowledged: 2, unknown: 1, rejected: 1 });
   });
 });

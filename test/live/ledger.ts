@@ -4,29 +4,29 @@
  */
 import { assert, at } from '../../src/lib/assert.ts';
 
-/** A `refused` write has certainly had no effect. */
-export type Outcome = 'pending' | 'acknowledged' | 'unknown' | 'refused';
+/** A `rejected` write has certainly had no effect, while an `unknown` write may have had one. */
+export type WriteOutcome = 'pending' | 'acknowledged' | 'unknown' | 'rejected';
 
-interface History {
+interface KeyHistory {
   /** The outcome of write n is at index n - 1. */
-  readonly outcomes: Outcome[];
-  /** The highest acknowledged write. A read that starts now must see it, or a later one. */
-  floor: number;
+  readonly outcomes: WriteOutcome[];
+  /** The number of the last acknowledged write. A read that starts now must see that write, or a later one. */
+  lastAcknowledgedSeq: number;
 }
 
-export interface Totals {
+export interface OutcomeCounts {
   readonly acknowledged: number;
   readonly unknown: number;
-  readonly refused: number;
+  readonly rejected: number;
 }
 
 export class Ledger {
-  readonly #histories: Map<string, History> = new Map();
-  readonly #counts: Record<Outcome, number> = { pending: 0, acknowledged: 0, unknown: 0, refused: 0 };
+  readonly #histories: Map<string, KeyHistory> = new Map();
+  readonly #counts: Record<WriteOutcome, number> = { pending: 0, acknowledged: 0, unknown: 0, rejected: 0 };
 
-  get totals(): Totals {
-    const { acknowledged, unknown, refused } = this.#counts;
-    return { acknowledged, unknown, refused };
+  get totals(): OutcomeCounts {
+    const { acknowledged, unknown, rejected } = this.#counts;
+    return { acknowledged, unknown, rejected };
   }
 
   get keys(): readonly string[] {
@@ -34,52 +34,51 @@ export class Ledger {
   }
 
   /** Records the start of the next write to `key`, and returns its number. */
-  begin(key: string): number {
-    const history = this.#histories.get(key) ?? { outcomes: [], floor: 0 };
+  beginWrite(key: string): number {
+    const history = this.#histories.get(key) ?? { outcomes: [], lastAcknowledgedSeq: 0 };
     this.#histories.set(key, history);
     assert(history.outcomes.at(-1) !== 'pending', 'The previous write to this key is still pending');
     this.#counts.pending += 1;
     return history.outcomes.push('pending');
   }
 
-  settle(key: string, seq: number, outcome: Exclude<Outcome, 'pending'>): void {
+  finishWrite(key: string, seq: number, outcome: Exclude<WriteOutcome, 'pending'>): void {
     const history = this.#histories.get(key);
     assert(history !== undefined && history.outcomes[seq - 1] === 'pending', 'Expected a pending write');
     history.outcomes[seq - 1] = outcome;
     this.#counts.pending -= 1;
     this.#counts[outcome] += 1;
-    if (outcome === 'acknowledged') history.floor = seq;
+    if (outcome === 'acknowledged') history.lastAcknowledgedSeq = seq;
   }
 
   /** Returns the number of the last write, if the store certainly holds that write. */
-  getCertainWrite(key: string): number | undefined {
+  getCertainSeq(key: string): number | undefined {
     const history = this.#histories.get(key);
-    if (history === undefined || history.floor !== history.outcomes.length) return undefined;
-    return history.floor;
+    if (history === undefined || history.lastAcknowledgedSeq !== history.outcomes.length) return undefined;
+    return history.lastAcknowledgedSeq;
   }
 
-  /** Returns the oldest write that a read which starts now may see. */
-  floor(key: string): number {
-    return this.#histories.get(key)?.floor ?? 0;
+  /** Returns the number of the oldest write that a read which starts now may see. */
+  getMinSeq(key: string): number {
+    return this.#histories.get(key)?.lastAcknowledgedSeq ?? 0;
   }
 
   /**
-   * Checks a read.
+   * Checks that a read returned a value that the store may hold.
    *
    * @param value the value that was read, or undefined if the key was absent
-   * @param floor the result of {@link Ledger.floor} when the read started
+   * @param minSeq the result of {@link Ledger.getMinSeq} when the read started
    * @returns a description of the violation, or undefined if the read is valid
    */
-  checkRead(key: string, value: string | undefined, floor: number): string | undefined {
+  checkRead(key: string, value: string | undefined, minSeq: number): string | undefined {
     const outcomes = this.#histories.get(key)?.outcomes ?? [];
     if (value === undefined)
-      return floor > 0 ? `${key} is absent, write ${floor} was acknowledged` : undefined;
-    const seq = readValue(key, value);
+      return minSeq > 0 ? `${key} is absent, write ${minSeq} was acknowledged` : undefined;
+    const seq = parseSeq(key, value);
     if (seq === undefined) return `${key} holds "${value.slice(0, 60)}", which nobody wrote there`;
-    if (seq < floor) return `${key} holds write ${seq}, write ${floor} was acknowledged`;
+    if (seq < minSeq) return `${key} holds write ${seq}, write ${minSeq} was acknowledged`;
     if (seq > outcomes.length) return `${key} holds write ${seq}, only ${outcomes.length} were tried`;
-    if (at(outcomes, seq - 1) === 'refused')
-      return `${key} holds write ${seq}, which was refused as without effect`;
+    if (at(outcomes, seq - 1) === 'rejected') return `${key} holds write ${seq}, which was rejected`;
     return undefined;
   }
 }
@@ -89,7 +88,7 @@ export function buildValue(key: string, seq: number): string {
   return `${key}#${seq}#${'x'.repeat(32 + (seq % 64))}`;
 }
 
-function readValue(key: string, value: string): number | undefined {
+function parseSeq(key: string, value: string): number | undefined {
   const seq = Number(/^[^#]*#(\d+)#/.exec(value)?.[1]);
   return Number.isSafeInteger(seq) && value === buildValue(key, seq) ? seq : undefined;
 }

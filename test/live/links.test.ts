@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import {
   type Link,
-  allLinks,
+  listAllLinks,
   listBridgeLinks,
   listIncomingLinks,
   listLinksBetweenHalves,
@@ -10,21 +10,31 @@ import {
   listOutgoingLinks,
 } from './links.ts';
 
-const names = (links: readonly Link[]): readonly string[] => links.map(({ from, to }) => `${from}>${to}`);
+const formatLinks = (links: readonly Link[]): readonly string[] =>
+  links.map(({ from, to }) => `${from}>${to}`);
 
 describe('partitions of three nodes', () => {
   test.each([
-    ['allLinks', allLinks(3), ['0>1', '0>2', '1>0', '1>2', '2>0', '2>1']],
+    ['allLinks', listAllLinks(3), ['0>1', '0>2', '1>0', '1>2', '2>0', '2>1']],
     ['isolation', listIsolatingLinks(0, 3), ['0>1', '0>2', '1>0', '2>0']],
-    ['mute', listOutgoingLinks(1, 3), ['1>0', '1>2']],
-    ['deaf', listIncomingLinks(1, 3), ['0>1', '2>1']],
+    ['outgoing links', listOutgoingLinks(1, 3), ['1>0', '1>2']],
+    ['incoming links', listIncomingLinks(1, 3), ['0>1', '2>1']],
     ['halves', listLinksBetweenHalves(new Set([0, 2]), 3), ['0>1', '1>0', '1>2', '2>1']],
     ['bridge', listBridgeLinks(2, 3), ['0>1', '1>0']],
   ])('%s', (_, links, expected) => {
-    expect(names(links)).toEqual(expected);
+    expect(formatLinks(links)).toEqual(expected);
   });
 
   test('a bridge partition splits five nodes into two pairs that cannot reach each other', () => {
-    expect(names(listBridgeLinks(2, 5))).toEqual(['0>3', '0>4', '1>3', '1>4', '3>0', '3>1', '4>0', '4>1']);
+    expect(formatLinks(listBridgeLinks(2, 5))).toEqual([
+      '0>3',
+      '0>4',
+      '1>3',
+      '1>4',
+      '3>0',
+      '3>1',
+      '4>0',
+      '4>1',
+    ]);
   });
 });

@@ -5,7 +5,7 @@
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
-import { type Summary, summarize } from './report.ts';
+import { type Percentiles, summarize } from './report.ts';
 import { Writers, checkLedger } from './writers.ts';
 
 export interface MembersOptions {
@@ -21,6 +21,7 @@ export interface MembersOptions {
 }
 
 export interface MeasuredChange {
+  /** A description of the change, such as `add a node`. The name is part of the `--json` output. */
   readonly what: string;
   /** The duration of the call that makes the change. */
   readonly tookMs: number;
@@ -31,12 +32,13 @@ export interface MeasuredChange {
 export interface MembersResult {
   readonly changes: readonly MeasuredChange[];
   /** The gaps of all additions, removals, replacements and transfers. */
-  readonly gapMs: Summary;
-  readonly tookMs: Summary;
+  readonly gapMs: Percentiles;
+  readonly tookMs: Percentiles;
   /** The minimum election timeout, which a gap should not exceed. */
   readonly electionMs: number;
   /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
   readonly violations: readonly string[];
+  /** The numbers of writes that were acknowledged, and whose outcome is unknown. */
   readonly acknowledged: number;
   readonly unknown: number;
   /** The final members, which include none of the initial ones. */
@@ -55,7 +57,7 @@ export async function measureMemberChanges(
   const { nodes, seed, snapshotEntries, inflight } = options;
   const cluster = await Cluster.start({ nodes, seed, snapshotEntries, electionMs: ELECTION_MS });
   const ledger = new Ledger();
-  const gaps = new Gaps();
+  const gapTimer = new GapTimer();
   try {
     await cluster.leader();
     const clients = [cluster.client(), cluster.client()];
@@ -64,13 +66,13 @@ export async function measureMemberChanges(
       clients,
       seed: String(seed),
       lanes: Math.ceil(inflight / clients.length),
-      acknowledged: () => gaps.acknowledged(),
+      onAcknowledged: () => gapTimer.recordWrite(),
     });
-    await writers.nextAcknowledgement();
+    await writers.waitForAcknowledgement();
     const changes: MeasuredChange[] = [];
     for (let round = 0; round < options.rounds; round++) {
       for (const step of generateSteps(cluster)) {
-        const change = await measureChange(step, gaps);
+        const change = await measureChange(step, gapTimer);
         changes.push(change);
         log(`${change.what}: ${Math.round(change.tookMs)} ms, longest gap ${Math.round(change.gapMs)} ms`);
       }
@@ -106,10 +108,13 @@ function* generateSteps(cluster: ClusterHandle): IterableIterator<Step> {
   const follower = cluster.nodes.findLast((node) => node.id !== cluster.view().leader);
   const id = follower?.id ?? 0;
   yield { what: `remove n${id}, a follower`, run: () => cluster.removeNode(id, { keepData: false }) };
-  for (const old of initialMembers) {
-    if (!cluster.nodes.some((node) => node.id === old)) continue;
-    const role = cluster.view().leader === old ? 'the leader' : 'a follower';
-    yield { what: `replace n${old}, ${role}`, run: () => cluster.replaceNode(old, { keepData: false }) };
+  for (const memberId of initialMembers) {
+    if (!cluster.nodes.some((node) => node.id === memberId)) continue;
+    const role = cluster.view().leader === memberId ? 'the leader' : 'a follower';
+    yield {
+      what: `replace n${memberId}, ${role}`,
+      run: () => cluster.replaceNode(memberId, { keepData: false }),
+    };
   }
   for (const node of cluster.nodes)
     if (node.id !== cluster.view().leader)
@@ -121,28 +126,28 @@ async function removeLeader(cluster: ClusterHandle): Promise<void> {
   await cluster.removeNode(leader.id, { keepData: false });
 }
 
-async function measureChange(step: Step, gaps: Gaps): Promise<MeasuredChange> {
-  gaps.begin();
+async function measureChange(step: Step, gapTimer: GapTimer): Promise<MeasuredChange> {
+  gapTimer.begin();
   await sleep(PAUSE_MS);
   const startedMs = performance.now();
   await step.run();
   const tookMs = performance.now() - startedMs;
   await sleep(PAUSE_MS);
-  return { what: step.what, tookMs, gapMs: gaps.end() };
+  return { what: step.what, tookMs, gapMs: gapTimer.end() };
 }
 
 /** Measures the longest time between two acknowledged writes. */
-class Gaps {
-  #lastMs = 0;
+class GapTimer {
+  #lastWriteMs = 0;
   #longestMs = 0;
 
-  acknowledged(): void {
+  recordWrite(): void {
     this.#updateLongest();
-    this.#lastMs = performance.now();
+    this.#lastWriteMs = performance.now();
   }
 
   begin(): void {
-    this.#lastMs = performance.now();
+    this.#lastWriteMs = performance.now();
     this.#longestMs = 0;
   }
 
@@ -153,7 +158,7 @@ class Gaps {
   }
 
   #updateLongest(): void {
-    this.#longestMs = Math.max(this.#longestMs, performance.now() - this.#lastMs);
+    this.#longestMs = Math.max(this.#longestMs, performance.now() - this.#lastWriteMs);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Implements `npm run tool -- members`, which the help text below describes. */
 import { measureMemberChanges } from './members-run.ts';
-import { machine, print, printProgress, readArguments } from './report.ts';
+import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 
 const DESCRIPTION = `Grows a running cluster of threads by two nodes under load, shrinks it again, replaces every node and hands
 leadership around, and measures the longest gap between acknowledged writes around each change. The target, on an idle
@@ -21,5 +21,5 @@ const settings = {
   seed: args.number('seed'),
 };
 const result = await measureMemberChanges(settings, printProgress);
-print({ machine: machine(), settings, ...result }, args.json);
+printResult({ machine: describeMachine(), settings, ...result }, args.json);
 process.exitCode = result.violations.length === 0 ? 0 : 1;

@@ -6,7 +6,7 @@ import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import {
   type Link,
-  allLinks,
+  listAllLinks,
   listBridgeLinks,
   listIncomingLinks,
   listLinksBetweenHalves,
@@ -17,7 +17,7 @@ import type { NodeProcesses } from './nodes.ts';
 import type { Pause } from './target.ts';
 
 const DOWN_MS_MAX = 1000;
-const STOPPED_MS_MAX = 2500;
+const SUSPENDED_MS_MAX = 2500;
 const CUT_MS_MAX = 2500;
 const DELAY_MS_MAX = 200;
 
@@ -38,75 +38,82 @@ interface Attack {
 }
 
 const ATTACKS: readonly Attack[] = [
-  { weight: 4, run: (context) => killSome(context, 'the leader', [context.leader]) },
-  { weight: 3, run: (context) => killSome(context, 'a follower', [pickNode(context, context.followers)]) },
-  { weight: 2, run: (context) => killSome(context, 'a majority', listMajority(context)) },
-  { weight: 3, run: (context) => killSome(context, 'all', listAllNodes(context)) },
-  { weight: 3, run: killAgain },
-  { weight: 1, run: quitSome },
-  { weight: 3, run: stopSome },
-  { weight: 5, run: cutOff },
-  { weight: 1, run: flap },
-  { weight: 1, run: slowDown },
-  { weight: 1, run: tear },
-  { weight: 2, run: stopAndCut },
-  { weight: 3, run: cutAndKill },
-  { weight: 2, run: slowAndKill },
+  { weight: 4, run: (context) => killAndRestart(context, 'the leader', [context.leader]) },
+  {
+    weight: 3,
+    run: (context) => killAndRestart(context, 'a follower', [pickNode(context, context.followers)]),
+  },
+  { weight: 2, run: (context) => killAndRestart(context, 'a majority', listMajority(context)) },
+  { weight: 3, run: (context) => killAndRestart(context, 'all', listAllNodes(context)) },
+  { weight: 3, run: killRepeatedly },
+  { weight: 1, run: restartGracefully },
+  { weight: 3, run: suspendNodes },
+  { weight: 5, run: partition },
+  { weight: 1, run: flapPartitions },
+  { weight: 1, run: delayLinks },
+  { weight: 1, run: resetConnections },
+  { weight: 2, run: suspendAndPartition },
+  { weight: 3, run: partitionAndKill },
+  { weight: 2, run: delayAndKill },
 ];
 
 /** Runs a random attack without repairing its damage, and returns a short description of it. */
-export async function attack(nodes: NodeProcesses, random: Random, pause: Pause): Promise<string> {
-  const all = Array.from({ length: nodes.count }, (_, i) => i);
-  const anybody = random.int(0, nodes.count - 1);
-  const leader = (await nodes.leader()) ?? anybody;
-  const context = { nodes, random, leader, followers: all.filter((i) => i !== leader), pause };
-  let left = random.int(
+export async function runRandomAttack(nodes: NodeProcesses, random: Random, pause: Pause): Promise<string> {
+  const allNodes = Array.from({ length: nodes.count }, (_, i) => i);
+  const randomNode = random.int(0, nodes.count - 1);
+  const leader = (await nodes.findLeader()) ?? randomNode;
+  const context = { nodes, random, leader, followers: allNodes.filter((i) => i !== leader), pause };
+  let remainingWeight = random.int(
     1,
     ATTACKS.reduce((sum, { weight }) => sum + weight, 0),
   );
   for (const { weight, run } of ATTACKS) {
-    left -= weight;
-    if (left <= 0) return await run(context);
+    remainingWeight -= weight;
+    if (remainingWeight <= 0) return await run(context);
   }
   return 'nothing';
 }
 
-async function killSome(context: AttackContext, whom: string, victims: readonly number[]): Promise<string> {
+async function killAndRestart(
+  context: AttackContext,
+  victimsLabel: string,
+  victims: readonly number[],
+): Promise<string> {
   const { nodes, random, pause } = context;
   await Promise.all(victims.map((node) => nodes.kill(node)));
   for (const node of victims) {
     await pause((random.int(0, DOWN_MS_MAX) * random.int(0, 1)) / victims.length);
     nodes.start(node);
   }
-  return `kill -9 of ${whom}`;
+  return `kill -9 of ${victimsLabel}`;
 }
 
 /** Kills a node repeatedly, also while it recovers from the previous crash. */
-async function killAgain(context: AttackContext): Promise<string> {
+async function killRepeatedly(context: AttackContext): Promise<string> {
   const { nodes, random, pause } = context;
   const node = random.int(0, nodes.count - 1);
-  const times = random.int(2, 4);
-  for (let i = 0; i < times; i++) {
+  const killCount = random.int(2, 4);
+  for (let i = 0; i < killCount; i++) {
     await nodes.kill(node);
     nodes.start(node);
     await pause(random.int(20, 600));
   }
   await nodes.kill(node);
-  return `kill -9 of one node, ${times + 1} times, also while it started`;
+  return `kill -9 of one node, ${killCount + 1} times, also while it started`;
 }
 
-async function quitSome(context: AttackContext): Promise<string> {
+async function restartGracefully(context: AttackContext): Promise<string> {
   const { nodes, random, pause } = context;
-  const whom = random.chance(0.5) ? listAllNodes(context) : [context.leader];
-  for (const node of whom) {
-    await nodes.quit(node);
+  const victims = random.chance(0.5) ? listAllNodes(context) : [context.leader];
+  for (const node of victims) {
+    await nodes.terminate(node);
     nodes.start(node);
     await pause(random.int(0, 800));
   }
-  return whom.length === 1 ? 'SIGTERM of the leader' : 'SIGTERM of all, one after the other';
+  return victims.length === 1 ? 'SIGTERM of the leader' : 'SIGTERM of all, one after the other';
 }
 
-async function stopSome(context: AttackContext): Promise<string> {
+async function suspendNodes(context: AttackContext): Promise<string> {
   const { nodes, random, pause } = context;
   const choices: readonly (readonly [string, readonly number[]])[] = [
     ['the leader', [context.leader]],
@@ -114,12 +121,12 @@ async function stopSome(context: AttackContext): Promise<string> {
     ['a follower', [pickNode(context, context.followers)]],
     ['all', listAllNodes(context)],
   ];
-  const [whom, victims] = at(choices, random.int(0, choices.length - 1));
-  const stoppedMs = random.int(50, STOPPED_MS_MAX);
-  for (const node of victims) nodes.stop(node);
-  await pause(stoppedMs);
+  const [victimsLabel, victims] = at(choices, random.int(0, choices.length - 1));
+  const suspendedMs = random.int(50, SUSPENDED_MS_MAX);
+  for (const node of victims) nodes.suspend(node);
+  await pause(suspendedMs);
   for (const node of victims) nodes.resume(node);
-  return `SIGSTOP of ${whom} for ${stoppedMs} ms`;
+  return `SIGSTOP of ${victimsLabel} for ${suspendedMs} ms`;
 }
 
 /** Chooses a kind of partition, and returns its name and the links to cut. */
@@ -137,20 +144,20 @@ function choosePartition({
     ['the leader alone', listIsolatingLinks(leader, count)],
     ['a follower alone', listIsolatingLinks(follower, count)],
     ['two halves', listLinksBetweenHalves(new Set([leader, ...followers.slice(0, (count >> 1) - 1)]), count)],
-    ['nobody hears the leader', listOutgoingLinks(leader, count)],
-    ['the leader hears nobody', listIncomingLinks(leader, count)],
-    ['nobody hears a follower', listOutgoingLinks(follower, count)],
-    ['a follower hears nobody', listIncomingLinks(follower, count)],
-    ['only a follower hears all', listBridgeLinks(follower, count)],
-    ['only the leader hears all', listBridgeLinks(leader, count)],
+    ['the leader cannot send', listOutgoingLinks(leader, count)],
+    ['the leader cannot receive', listIncomingLinks(leader, count)],
+    ['a follower cannot send', listOutgoingLinks(follower, count)],
+    ['a follower cannot receive', listIncomingLinks(follower, count)],
+    ['a follower bridges two halves', listBridgeLinks(follower, count)],
+    ['the leader bridges two halves', listBridgeLinks(leader, count)],
     ['one way of one link', [{ from: leader, to: follower }]],
-    ['all links', allLinks(count)],
+    ['all links', listAllLinks(count)],
   ];
   const [name, links] = at(partitions, random.int(0, partitions.length - 1));
   return links.length === 0 ? ['the leader alone', listIsolatingLinks(leader, count)] : [name, links];
 }
 
-function cut(context: AttackContext): string {
+function startPartition(context: AttackContext): string {
   const { nodes, random } = context;
   const [name, links] = choosePartition(context);
   const kind = random.chance(0.5) ? 'held' : 'lost';
@@ -158,64 +165,64 @@ function cut(context: AttackContext): string {
   return `partition (${name}, ${kind})`;
 }
 
-async function cutOff(context: AttackContext): Promise<string> {
+async function partition(context: AttackContext): Promise<string> {
   const cutMs = context.random.int(200, CUT_MS_MAX);
-  const what = cut(context);
+  const description = startPartition(context);
   await context.pause(cutMs);
-  return `${what} for ${cutMs} ms`;
+  return `${description} for ${cutMs} ms`;
 }
 
-async function flap(context: AttackContext): Promise<string> {
+async function flapPartitions(context: AttackContext): Promise<string> {
   const { nodes, random, pause } = context;
-  const times = random.int(3, 6);
-  for (let i = 0; i < times; i++) {
-    cut(context);
+  const partitionCount = random.int(3, 6);
+  for (let i = 0; i < partitionCount; i++) {
+    startPartition(context);
     await pause(random.int(50, 500));
     nodes.heal();
     await pause(random.int(50, 400));
   }
-  return `${times} short partitions`;
+  return `${partitionCount} short partitions`;
 }
 
-async function slowDown(context: AttackContext): Promise<string> {
-  const delayMs = slow(context);
+async function delayLinks(context: AttackContext): Promise<string> {
+  const delayMs = startDelay(context);
   await context.pause(context.random.int(500, CUT_MS_MAX));
   return `links with a delay of ${delayMs} ms`;
 }
 
-function slow({ nodes, random, leader }: AttackContext): number {
+function startDelay({ nodes, random, leader }: AttackContext): number {
   const delayMs = random.int(5, DELAY_MS_MAX);
-  const links = random.chance(0.5) ? allLinks(nodes.count) : listIsolatingLinks(leader, nodes.count);
-  if (links.length > 0) nodes.slow(links, delayMs);
+  const links = random.chance(0.5) ? listAllLinks(nodes.count) : listIsolatingLinks(leader, nodes.count);
+  if (links.length > 0) nodes.delay(links, delayMs);
   return delayMs;
 }
 
-async function tear({ nodes, random, pause }: AttackContext): Promise<string> {
-  const links = allLinks(nodes.count);
-  const times = links.length === 0 ? 0 : random.int(5, 20);
-  for (let i = 0; i < times; i++) {
-    nodes.tear(at(links, random.int(0, links.length - 1)));
+async function resetConnections({ nodes, random, pause }: AttackContext): Promise<string> {
+  const links = listAllLinks(nodes.count);
+  const resetCount = links.length === 0 ? 0 : random.int(5, 20);
+  for (let i = 0; i < resetCount; i++) {
+    nodes.resetMidFrame(at(links, random.int(0, links.length - 1)));
     await pause(random.int(10, 100));
   }
-  return `${times} torn connections`;
+  return `${resetCount} torn connections`;
 }
 
 /** Suspends the leader so that it is deposed, and resumes it in a partition. It must not respond from its stale state. */
-async function stopAndCut(context: AttackContext): Promise<string> {
+async function suspendAndPartition(context: AttackContext): Promise<string> {
   const { nodes, random, pause, leader } = context;
-  nodes.stop(leader);
+  nodes.suspend(leader);
   await pause(random.int(0, 1200));
-  const what = cut(context);
+  const description = startPartition(context);
   await pause(random.int(0, 800));
   nodes.resume(leader);
   await pause(random.int(100, 1500));
-  return `SIGSTOP of the leader, then ${what}`;
+  return `SIGSTOP of the leader, then ${description}`;
 }
 
 /** Kills nodes during a partition, and restarts them before or after the partition heals. */
-async function cutAndKill(context: AttackContext): Promise<string> {
+async function partitionAndKill(context: AttackContext): Promise<string> {
   const { nodes, random, pause } = context;
-  const what = cut(context);
+  const description = startPartition(context);
   await pause(random.int(0, 1200));
   const victims = random.chance(0.3) ? listAllNodes(context) : [random.int(0, nodes.count - 1)];
   await Promise.all(victims.map((node) => nodes.kill(node)));
@@ -223,12 +230,12 @@ async function cutAndKill(context: AttackContext): Promise<string> {
   await pause(random.int(0, 500));
   for (const node of victims) nodes.start(node);
   await pause(random.int(0, 800));
-  return `${what}, kill -9 of ${victims.length}`;
+  return `${description}, kill -9 of ${victims.length}`;
 }
 
-async function slowAndKill(context: AttackContext): Promise<string> {
+async function delayAndKill(context: AttackContext): Promise<string> {
   const { nodes, random, pause, leader } = context;
-  const delayMs = slow(context);
+  const delayMs = startDelay(context);
   await pause(random.int(100, 1000));
   await nodes.kill(leader);
   await pause(random.int(0, 600));

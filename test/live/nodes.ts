@@ -8,15 +8,15 @@ import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { type Link, Mesh } from './links.ts';
+import { type Link, ProxyMesh } from './links.ts';
 import type { LinkState } from './proxy.ts';
 import { type FaultCounts, FaultCounter } from './target.ts';
 
 const HOST = '127.0.0.1';
-const CLUSTER = 'torture';
+const CLUSTER_NAME = 'torture';
 const STATUS_TIMEOUT_MS = 500;
 /** A process that has not exited after this time is killed. */
-const END_MS_MAX = 5000;
+const EXIT_TIMEOUT_MS = 5000;
 /** The number of output lines that are kept from a node's earlier processes. */
 const PAST_LINES_MAX = 100;
 
@@ -24,21 +24,21 @@ const PAST_LINES_MAX = 100;
 export class NodeProcesses {
   readonly count: number;
   /** The exit reasons of processes that ended unexpectedly. The list must stay empty. */
-  readonly deaths: string[] = [];
+  readonly unexpectedExits: string[] = [];
   readonly #directory: string;
   readonly #snapshotEntries: number;
   readonly #basePort: number;
-  readonly #mesh: Mesh;
+  readonly #mesh: ProxyMesh;
   /** An element is undefined while its node is down. */
   readonly #children: (CliProcess | undefined)[] = [];
-  readonly #stopped: Set<number> = new Set();
+  readonly #suspendedNodes: Set<number> = new Set();
   readonly #faultCounter = new FaultCounter();
   readonly #pastLines: (readonly string[])[] = [];
 
   private constructor(
     options: { readonly nodeCount: number; readonly directory: string; readonly snapshotEntries: number },
     basePort: number,
-    mesh: Mesh,
+    mesh: ProxyMesh,
   ) {
     this.count = options.nodeCount;
     this.#directory = options.directory;
@@ -56,15 +56,15 @@ export class NodeProcesses {
   }): Promise<NodeProcesses> {
     const basePort = await findFreePorts(options.nodeCount * 2);
     const ports = Array.from({ length: options.nodeCount }, (_, i) => basePort + i);
-    const mesh = await Mesh.listen(ports, options.random);
+    const mesh = await ProxyMesh.listen(ports, options.random);
     const nodes = new NodeProcesses(options, basePort, mesh);
     for (let i = 0; i < nodes.count; i++) nodes.#spawn(i);
     await nodes.repair();
     return nodes;
   }
 
-  get damage(): FaultCounts {
-    return this.#faultCounter.sum;
+  get faultCounts(): FaultCounts {
+    return this.#faultCounter.counts;
   }
 
   /** The addresses to which clients connect. */
@@ -73,7 +73,7 @@ export class NodeProcesses {
   }
 
   /** The most recent events that the nodes have printed. */
-  get lines(): readonly string[] {
+  get outputLines(): readonly string[] {
     return Array.from({ length: this.count }, (_, i) => {
       const lines = [...(this.#pastLines[i] ?? []), ...(this.#children[i]?.lines ?? [])];
       return lines.map((line) => `node ${i + 1}: ${line}`);
@@ -85,15 +85,15 @@ export class NodeProcesses {
     const child = this.#children[node];
     if (child === undefined) return;
     this.#faultCounter.add('kills');
-    await this.#end(node, child, 'SIGKILL');
+    await this.#endProcess(node, child, 'SIGKILL');
   }
 
   /** Sends SIGTERM, and resolves once the process has exited. */
-  async quit(node: number): Promise<void> {
+  async terminate(node: number): Promise<void> {
     const child = this.#children[node];
     if (child === undefined) return;
     this.#faultCounter.add('quits');
-    await this.#end(node, child, 'SIGTERM');
+    await this.#endProcess(node, child, 'SIGTERM');
   }
 
   /** Starts a node that has ended. Does not wait until it listens. */
@@ -104,30 +104,30 @@ export class NodeProcesses {
   }
 
   /** Suspends the process with SIGSTOP. */
-  stop(node: number): void {
+  suspend(node: number): void {
     this.#faultCounter.add('stops');
-    this.#stopped.add(node);
+    this.#suspendedNodes.add(node);
     this.#children[node]?.child.kill('SIGSTOP');
   }
 
   resume(node: number): void {
-    if (this.#stopped.delete(node)) this.#children[node]?.child.kill('SIGCONT');
+    if (this.#suspendedNodes.delete(node)) this.#children[node]?.child.kill('SIGCONT');
   }
 
   cut(links: readonly Link[], state: Exclude<LinkState, { readonly kind: 'open' }>): void {
     this.#faultCounter.add('partitions');
-    this.#mesh.set(links, state);
+    this.#mesh.setState(links, state);
   }
 
-  slow(links: readonly Link[], delayMs: number): void {
+  delay(links: readonly Link[], delayMs: number): void {
     this.#faultCounter.add('disturbedLinks');
-    this.#mesh.set(links, { kind: 'open', delayMs });
+    this.#mesh.setState(links, { kind: 'open', delayMs });
   }
 
-  /** Resets the connections of a link. */
-  tear(link: Link): void {
+  /** Resets the connections of a link in the middle of a frame. */
+  resetMidFrame(link: Link): void {
     this.#faultCounter.add('disturbedLinks');
-    this.#mesh.tear(link);
+    this.#mesh.resetMidFrame(link);
   }
 
   heal(): void {
@@ -145,11 +145,11 @@ export class NodeProcesses {
   }
 
   /** Finds the leader from the status of the nodes. Returns undefined if none of them leads. */
-  async leader(): Promise<number | undefined> {
+  async findLeader(): Promise<number | undefined> {
     const statuses = await Promise.all(this.endpoints.map(readStatus));
     const leaders = statuses.filter((status) => status?.role === 'leader');
-    const newest = leaders.toSorted((a, b) => (b?.term ?? 0) - (a?.term ?? 0))[0];
-    return newest === undefined ? undefined : statuses.indexOf(newest);
+    const latestLeader = leaders.toSorted((a, b) => (b?.term ?? 0) - (a?.term ?? 0))[0];
+    return latestLeader === undefined ? undefined : statuses.indexOf(latestLeader);
   }
 
   /** Stops all processes and proxies. */
@@ -158,15 +158,15 @@ export class NodeProcesses {
     await Promise.all(
       this.#children.map(async (child, i) => {
         if (child === undefined) return;
-        const timer = setTimeout(() => void child.stop('SIGKILL'), END_MS_MAX);
-        await this.#end(i, child, 'SIGTERM');
+        const timer = setTimeout(() => void child.stop('SIGKILL'), EXIT_TIMEOUT_MS);
+        await this.#endProcess(i, child, 'SIGTERM');
         clearTimeout(timer);
       }),
     );
   }
 
-  async #end(node: number, child: CliProcess, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
-    this.#stopped.delete(node);
+  async #endProcess(node: number, child: CliProcess, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
+    this.#suspendedNodes.delete(node);
     await child.stop(signal);
     if (this.#children[node] !== child) return;
     this.#pastLines[node] = [...(this.#pastLines[node] ?? []), ...child.lines, signal].slice(-PAST_LINES_MAX);
@@ -174,16 +174,16 @@ export class NodeProcesses {
   }
 
   #spawn(node: number): void {
-    const listen = `${HOST}:${this.#basePort + node}`;
+    const peerAddress = `${HOST}:${this.#basePort + node}`;
     const peers = Array.from({ length: this.count }, (_, i) => i)
       .filter((peer) => peer !== node)
       .map((peer) => `${peer + 1}=${HOST}:${this.#mesh.getPort({ from: node, to: peer })}`);
-    const args = ['node', '--cluster', CLUSTER, '--id', String(node + 1), '--addr', listen];
+    const args = ['node', '--cluster', CLUSTER_NAME, '--id', String(node + 1), '--addr', peerAddress];
     args.push('--client-addr', at(this.endpoints, node), '--data', join(this.#directory, String(node + 1)));
     args.push('--snapshot-entries', String(this.#snapshotEntries));
     if (peers.length > 0) args.push('--peers', ...peers);
     this.#children[node] = new CliProcess(args, {
-      onUnexpectedExit: (reason) => this.deaths.push(`node ${node + 1} ${reason}`),
+      onUnexpectedExit: (reason) => this.unexpectedExits.push(`node ${node + 1} ${reason}`),
     });
   }
 }

@@ -11,17 +11,19 @@ import { PATRONI } from './programs/patroni.ts';
 import { findMissingCommands } from './programs/program.ts';
 import { printProgress, readArguments } from './report.ts';
 
-const DESCRIPTION = `Has programs that need an etcd work with a cluster of three processes, whose leader is killed meanwhile. What is missing
-on this machine is named, and how to get it. Exit code 1 when one of the others has failed.`;
+const DESCRIPTION = `Runs programs that need etcd against a cluster of three processes, and kills the leader meanwhile. A program that is
+not installed is skipped, with a hint on how to get it. Exit code 1 when a program has failed.`;
 
 const args = readArguments('programs', DESCRIPTION, {
-  only: { help: 'a part of the name of the one to run', value: '' },
+  only: { help: 'run only the programs whose name contains this text', value: '' },
 });
 for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
   if (!program.name.includes(args.text('only'))) continue;
-  const missing = findMissingCommands(program);
-  if (missing.length > 0) {
-    printProgress(`LEFT OUT  ${program.name}: there is no ${missing.join(', ')} here (${program.hint})`);
+  const missingCommands = findMissingCommands(program);
+  if (missingCommands.length > 0) {
+    printProgress(
+      `LEFT OUT  ${program.name}: there is no ${missingCommands.join(', ')} here (${program.installHint})`,
+    );
     continue;
   }
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-programs-'));

@@ -10,25 +10,25 @@ const HOST = '127.0.0.1';
 
 /** A peer that records what it receives on each connection. */
 class Peer {
-  readonly connections: { readonly socket: Socket; text: string; isEnded: boolean }[] = [];
+  readonly connections: { readonly socket: Socket; text: string; isClosed: boolean }[] = [];
   readonly #server: Server = createServer({ allowHalfOpen: true }, (socket) => {
-    const connection = { socket, text: '', isEnded: false };
+    const connection = { socket, text: '', isClosed: false };
     this.connections.push(connection);
     socket.setEncoding('utf8').on('data', (text: string) => {
       connection.text += text;
     });
     socket.on('error', () => undefined);
     socket.on('end', () => {
-      if (this.#answersEnd) socket.end();
+      if (this.#shouldCloseOnEnd) socket.end();
     });
     socket.on('close', () => {
-      connection.isEnded = true;
+      connection.isClosed = true;
     });
   });
-  readonly #answersEnd: boolean;
+  readonly #shouldCloseOnEnd: boolean;
 
-  constructor(answersEnd: boolean) {
-    this.#answersEnd = answersEnd;
+  constructor(shouldCloseOnEnd: boolean) {
+    this.#shouldCloseOnEnd = shouldCloseOnEnd;
   }
 
   async listen(): Promise<number> {
@@ -44,14 +44,14 @@ class Peer {
   }
 }
 
-/** Sets up a peer, a proxy to it, and a caller that is connected to the proxy. */
+/** Sets up a peer and a proxy to it. `dial()` opens a connection to the proxy. */
 async function setUpLink(
-  answersEnd = true,
-): Promise<{ peer: Peer; link: LinkProxy; call: () => Promise<Socket> }> {
-  const peer = new Peer(answersEnd);
+  shouldCloseOnEnd = true,
+): Promise<{ peer: Peer; link: LinkProxy; dial: () => Promise<Socket> }> {
+  const peer = new Peer(shouldCloseOnEnd);
   const link = await LinkProxy.listen(await peer.listen(), new Random('link'));
   onTestFinished(() => link.close());
-  const call = async (): Promise<Socket> => {
+  const dial = async (): Promise<Socket> => {
     const socket = connect({ host: HOST, port: link.port, noDelay: true });
     socket.on('error', () => undefined);
     socket.resume();
@@ -59,10 +59,10 @@ async function setUpLink(
     await once(socket, 'connect');
     return socket;
   };
-  return { peer, link, call };
+  return { peer, link, dial };
 }
 
-async function until(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   await expect.poll(condition).toBe(true);
 }
 
@@ -76,123 +76,123 @@ function waitBriefly(): Promise<void> {
 }
 
 test('LinkProxy forwards bytes in order, followed by the end of the stream', async () => {
-  const { peer, link, call } = await setUpLink();
-  const caller = await call();
+  const { peer, link, dial } = await setUpLink();
+  const caller = await dial();
   caller.write('one ');
   caller.end('two');
-  await until(() => peer.connections[0]?.isEnded === true);
+  await waitUntil(() => peer.connections[0]?.isClosed === true);
   expect(peer.texts).toEqual(['one two']);
-  await until(() => link.connectionCount === 0);
+  await waitUntil(() => link.connectionCount === 0);
 });
 
 test('LinkProxy returns each response once, and none while the link is cut', async () => {
-  const { peer, link, call } = await setUpLink();
-  const caller = await call();
-  let answers = '';
-  caller.on('data', (chunk: Buffer) => (answers += chunk.toString()));
-  await until(() => peer.connections.length === 1);
-  const answer = (text: string): unknown => peer.connections[0]?.socket.write(text);
-  link.set(OPEN);
-  answer('one ');
-  await until(() => answers === 'one ');
-  link.set({ kind: 'held' });
-  answer('two ');
+  const { peer, link, dial } = await setUpLink();
+  const caller = await dial();
+  let responses = '';
+  caller.on('data', (chunk: Buffer) => (responses += chunk.toString()));
+  await waitUntil(() => peer.connections.length === 1);
+  const respond = (text: string): unknown => peer.connections[0]?.socket.write(text);
+  link.setState(OPEN);
+  respond('one ');
+  await waitUntil(() => responses === 'one ');
+  link.setState({ kind: 'held' });
+  respond('two ');
   await waitBriefly();
-  expect(answers).toBe('one ');
-  link.set(OPEN);
-  await until(() => answers === 'one two ');
-  link.set({ kind: 'lost' });
-  answer('three');
+  expect(responses).toBe('one ');
+  link.setState(OPEN);
+  await waitUntil(() => responses === 'one two ');
+  link.setState({ kind: 'lost' });
+  respond('three');
   await waitBriefly();
-  link.set(OPEN);
-  await until(() => caller.destroyed);
-  expect(answers).toBe('one two ');
+  link.setState(OPEN);
+  await waitUntil(() => caller.destroyed);
+  expect(responses).toBe('one two ');
 });
 
-test('LinkProxy leaks no socket, whenever a connection is ended and reset', async () => {
-  const { peer, link, call } = await setUpLink();
-  const before = countOpenSockets();
-  for (let turns = 0; turns < 30; turns++) {
-    const caller = await call();
+test('LinkProxy leaks no socket, however soon after its end a connection is reset', async () => {
+  const { peer, link, dial } = await setUpLink();
+  const socketCountBefore = countOpenSockets();
+  for (let turnCount = 0; turnCount < 30; turnCount++) {
+    const caller = await dial();
     caller.end('all');
-    for (let turn = 0; turn < turns; turn++) await new Promise((resolve) => setImmediate(resolve));
-    link.set({ kind: 'lost' });
-    link.set(OPEN);
+    for (let turn = 0; turn < turnCount; turn++) await new Promise((resolve) => setImmediate(resolve));
+    link.setState({ kind: 'lost' });
+    link.setState(OPEN);
   }
-  await until(() => link.connectionCount === 0 && peer.connections.every(({ isEnded }) => isEnded));
+  await waitUntil(() => link.connectionCount === 0 && peer.connections.every(({ isClosed }) => isClosed));
   // A socket of an earlier test may have closed meanwhile.
-  await until(() => countOpenSockets() <= before);
+  await waitUntil(() => countOpenSockets() <= socketCountBefore);
 });
 
 test('LinkProxy delivers nothing in the state `held`, and everything afterwards', async () => {
-  const { peer, link, call } = await setUpLink();
-  const caller = await call();
+  const { peer, link, dial } = await setUpLink();
+  const caller = await dial();
   caller.write('before ');
-  await until(() => peer.texts[0] === 'before ');
-  link.set({ kind: 'held' });
+  await waitUntil(() => peer.texts[0] === 'before ');
+  link.setState({ kind: 'held' });
   caller.write('during ');
   caller.end();
   await waitBriefly();
   expect(peer.texts).toEqual(['before ']);
-  expect(peer.connections[0]?.isEnded).toBe(false);
-  link.set(OPEN);
-  await until(() => peer.connections[0]?.isEnded === true);
+  expect(peer.connections[0]?.isClosed).toBe(false);
+  link.setState(OPEN);
+  await waitUntil(() => peer.connections[0]?.isClosed === true);
   expect(peer.texts).toEqual(['before during ']);
 });
 
 test('LinkProxy silently drops data in the state `lost`, and resets old and new connections when it reopens', async () => {
-  const { peer, link, call } = await setUpLink();
-  const old = await call();
-  old.write('before');
-  await until(() => peer.texts[0] === 'before');
-  link.set({ kind: 'lost' });
-  old.write('during');
-  const other = await call();
-  other.write('unheard');
-  // The peer dies, and the caller is not told.
+  const { peer, link, dial } = await setUpLink();
+  const oldCaller = await dial();
+  oldCaller.write('before');
+  await waitUntil(() => peer.texts[0] === 'before');
+  link.setState({ kind: 'lost' });
+  oldCaller.write('during');
+  const newCaller = await dial();
+  newCaller.write('unheard');
+  // The peer closes its socket, and the caller is not notified.
   peer.connections[0]?.socket.destroy();
   await waitBriefly();
-  expect(old.destroyed).toBe(false);
-  expect(other.destroyed).toBe(false);
-  link.set(OPEN);
-  await until(() => old.destroyed && other.destroyed);
+  expect(oldCaller.destroyed).toBe(false);
+  expect(newCaller.destroyed).toBe(false);
+  link.setState(OPEN);
+  await waitUntil(() => oldCaller.destroyed && newCaller.destroyed);
   expect(peer.texts).toEqual(['before']);
-  const next = await call();
-  next.write('after');
-  await until(() => peer.texts[1] === 'after');
+  const laterCaller = await dial();
+  laterCaller.write('after');
+  await waitUntil(() => peer.texts[1] === 'after');
 });
 
 test('LinkProxy with a delay delivers late, in chunks and in order', async () => {
-  const { peer, link, call } = await setUpLink();
-  link.set({ kind: 'open', delayMs: 80 });
-  const caller = await call();
+  const { peer, link, dial } = await setUpLink();
+  link.setState({ kind: 'open', delayMs: 80 });
+  const caller = await dial();
   const startedMs = performance.now();
   for (let i = 0; i < 20; i++) caller.write(`message ${i};`);
-  const all = Array.from({ length: 20 }, (_, i) => `message ${i};`).join('');
-  await until(() => peer.texts[0] === all);
+  const expected = Array.from({ length: 20 }, (_, i) => `message ${i};`).join('');
+  await waitUntil(() => peer.texts[0] === expected);
   expect(performance.now() - startedMs).toBeGreaterThan(35);
 });
 
-test('LinkProxy.tear() cuts the next chunk in two and resets both ends', async () => {
-  const { peer, link, call } = await setUpLink();
-  const caller = await call();
+test('LinkProxy.resetMidFrame() forwards at most half of the next chunk, and resets both ends', async () => {
+  const { peer, link, dial } = await setUpLink();
+  const caller = await dial();
   caller.write('whole.');
-  await until(() => peer.texts[0] === 'whole.');
-  link.tear();
+  await waitUntil(() => peer.texts[0] === 'whole.');
+  link.resetMidFrame();
   caller.write('12345678');
-  await until(() => caller.destroyed && peer.connections[0]?.isEnded === true);
+  await waitUntil(() => caller.destroyed && peer.connections[0]?.isClosed === true);
   expect('whole.1234'.startsWith(peer.texts[0] ?? 'nothing')).toBe(true);
 });
 
 test('LinkProxy disconnects the caller if no peer listens', async () => {
-  const { link, call } = await setUpLink();
+  const { link, dial } = await setUpLink();
   await link.close();
-  const nowhere = await LinkProxy.listen(link.port, new Random('link'));
-  onTestFinished(() => nowhere.close());
-  const socket = connect({ host: HOST, port: nowhere.port });
+  const deadEndLink = await LinkProxy.listen(link.port, new Random('link'));
+  onTestFinished(() => deadEndLink.close());
+  const socket = connect({ host: HOST, port: deadEndLink.port });
   socket.on('error', () => undefined);
   socket.resume();
-  await until(() => socket.destroyed);
-  await until(() => nowhere.connectionCount === 0);
-  await expect(call()).rejects.toThrow('ECONNREFUSED');
+  await waitUntil(() => socket.destroyed);
+  await waitUntil(() => deadEndLink.connectionCount === 0);
+  await expect(dial()).rejects.toThrow('ECONNREFUSED');
 });

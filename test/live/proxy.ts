@@ -7,7 +7,7 @@ import { type Server, type Socket, connect, createServer } from 'node:net';
 import type { Random } from '../../src/lib/random.ts';
 
 const HOST = '127.0.0.1';
-/** The most bytes in transit on a slow link. Above this limit, the proxy stops reading from the sender. */
+/** The maximum number of bytes in transit on a slow link. Above this limit, the proxy stops reading from the sender. */
 const DELAYED_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
@@ -64,19 +64,19 @@ export class LinkProxy {
   }
 
   /** Changes the state of the link, for current and future connections. */
-  set(state: LinkState): void {
+  setState(state: LinkState): void {
     const wasLost = this.#state.kind === 'lost';
     this.#state = state;
     for (const pipe of this.#pipes) {
       // The stream has lost data, so the connection cannot continue.
       if (wasLost && state.kind !== 'lost') pipe.reset();
-      else pipe.set(state);
+      else pipe.setState(state);
     }
   }
 
   /** Resets every connection in the middle of the next chunk that passes, or at once if the link is cut. */
-  tear(): void {
-    for (const pipe of this.#pipes) pipe.tear();
+  resetMidFrame(): void {
+    for (const pipe of this.#pipes) pipe.resetMidFrame();
   }
 
   /** Resets every connection and stops listening. */
@@ -92,7 +92,7 @@ export class LinkProxy {
   }
 }
 
-interface Delayed {
+interface DelayedChunk {
   readonly chunk: Uint8Array;
   readonly dueMs: number;
 }
@@ -102,48 +102,48 @@ class Pipe {
   readonly #caller: Socket;
   readonly #upstreamPort: number;
   readonly #random: Random;
-  readonly #ended: () => void;
+  readonly #onEnded: () => void;
   #state: LinkState;
   #upstream: Socket | undefined;
-  #delayed: Delayed[] = [];
+  #delayedChunks: DelayedChunk[] = [];
   #delayedBytes = 0;
   #timer: NodeJS.Timeout | undefined;
-  /** Whether the caller has finished sending. */
-  #isEnding = false;
+  #hasCallerEnded = false;
   /** Whether one end has closed. The other end learns of that when the link is open. */
   #isBroken = false;
-  #tearing: 'no' | 'next chunk' | 'done' = 'no';
-  #isOver = false;
+  /** The progress of `resetMidFrame()`: not requested, waiting for the next chunk, or half of that chunk has been written. */
+  #midFrameReset: 'none' | 'requested' | 'started' = 'none';
+  #isClosed = false;
 
   constructor(
     options: { readonly caller: Socket; readonly upstreamPort: number; readonly random: Random },
     state: LinkState,
-    ended: () => void,
+    onEnded: () => void,
   ) {
     this.#caller = options.caller;
     this.#upstreamPort = options.upstreamPort;
     this.#random = options.random;
-    this.#ended = ended;
+    this.#onEnded = onEnded;
     this.#state = state;
     this.#caller.setNoDelay(true);
-    this.#caller.on('data', (chunk) => this.#take(chunk));
+    this.#caller.on('data', (chunk) => this.#enqueue(chunk));
     for (const event of ['error', 'close']) this.#caller.on(event, () => this.#markBroken());
     this.#caller.on('end', () => {
-      this.#isEnding = true;
+      this.#hasCallerEnded = true;
       this.#flush();
     });
-    this.set(state);
+    this.setState(state);
   }
 
-  set(state: LinkState): void {
+  setState(state: LinkState): void {
     this.#state = state;
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     // From now on, responses wait at the peer's end.
     this.#upstream?.unpipe(this.#caller);
     if (state.kind !== 'open') {
       clearTimeout(this.#timer);
       if (state.kind === 'held') this.#caller.pause();
-      else this.#lose();
+      else this.#discardData();
       return;
     }
     if (this.#isBroken) {
@@ -154,20 +154,20 @@ class Pipe {
     this.#flush();
   }
 
-  tear(): void {
+  resetMidFrame(): void {
     if (this.#state.kind !== 'open') this.reset();
-    else if (this.#tearing === 'no') this.#tearing = 'next chunk';
+    else if (this.#midFrameReset === 'none') this.#midFrameReset = 'requested';
   }
 
   /** Resets both sides at once. */
   reset(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     clearTimeout(this.#timer);
-    this.#delayed = [];
-    hangUp(this.#caller);
-    if (this.#upstream !== undefined) hangUp(this.#upstream);
-    this.#ended();
+    this.#delayedChunks = [];
+    resetSocket(this.#caller);
+    if (this.#upstream !== undefined) resetSocket(this.#upstream);
+    this.#onEnded();
   }
 
   #dial(): Socket {
@@ -179,8 +179,8 @@ class Pipe {
     return upstream;
   }
 
-  #lose(): void {
-    this.#delayed = [];
+  #discardData(): void {
+    this.#delayedChunks = [];
     this.#delayedBytes = 0;
     this.#caller.resume();
     this.#upstream?.resume();
@@ -191,16 +191,16 @@ class Pipe {
     if (this.#state.kind === 'open') this.reset();
   }
 
-  #take(chunk: Uint8Array): void {
-    if (this.#isOver || this.#state.kind === 'lost') return;
+  #enqueue(chunk: Uint8Array): void {
+    if (this.#isClosed || this.#state.kind === 'lost') return;
     const delayMs = this.#state.kind === 'open' ? this.#state.delayMs : 0;
     // The chunk is split because the receiver must handle frames in any fragmentation.
-    const cut = delayMs === 0 ? 0 : this.#random.int(0, chunk.length);
-    for (const part of [chunk.subarray(0, cut), chunk.subarray(cut)]) {
+    const splitOffset = delayMs === 0 ? 0 : this.#random.int(0, chunk.length);
+    for (const part of [chunk.subarray(0, splitOffset), chunk.subarray(splitOffset)]) {
       if (part.length === 0) continue;
-      const earliestMs = this.#delayed.at(-1)?.dueMs ?? 0;
+      const earliestMs = this.#delayedChunks.at(-1)?.dueMs ?? 0;
       const dueMs = performance.now() + delayMs * (0.5 + this.#random.ratio());
-      this.#delayed.push({ chunk: part, dueMs: Math.max(earliestMs, delayMs === 0 ? 0 : dueMs) });
+      this.#delayedChunks.push({ chunk: part, dueMs: Math.max(earliestMs, delayMs === 0 ? 0 : dueMs) });
       this.#delayedBytes += part.length;
     }
     this.#flush();
@@ -210,26 +210,26 @@ class Pipe {
   #flush(): void {
     clearTimeout(this.#timer);
     const upstream = this.#upstream;
-    if (this.#isOver || this.#state.kind !== 'open' || upstream === undefined) return;
-    if (this.#tearing === 'done') return;
+    if (this.#isClosed || this.#state.kind !== 'open' || upstream === undefined) return;
+    if (this.#midFrameReset === 'started') return;
     const nowMs = performance.now();
-    let sent = 0;
-    for (const { chunk, dueMs } of this.#delayed) {
+    let sentCount = 0;
+    for (const { chunk, dueMs } of this.#delayedChunks) {
       if (dueMs > nowMs || upstream.writableNeedDrain) break;
-      sent += 1;
+      sentCount += 1;
       this.#delayedBytes -= chunk.length;
-      if (this.#tearing === 'next chunk') {
-        this.#tearing = 'done';
+      if (this.#midFrameReset === 'requested') {
+        this.#midFrameReset = 'started';
         upstream.write(chunk.subarray(0, chunk.length >> 1), () => this.reset());
         return;
       }
       upstream.write(chunk);
     }
-    this.#delayed.splice(0, sent);
-    if (this.#delayed.length === 0 && this.#isEnding) return void upstream.end();
-    const [next] = this.#delayed;
-    if (next !== undefined && next.dueMs > nowMs) {
-      this.#timer = setTimeout(() => this.#flush(), next.dueMs - nowMs);
+    this.#delayedChunks.splice(0, sentCount);
+    if (this.#delayedChunks.length === 0 && this.#hasCallerEnded) return void upstream.end();
+    const [nextChunk] = this.#delayedChunks;
+    if (nextChunk !== undefined && nextChunk.dueMs > nowMs) {
+      this.#timer = setTimeout(() => this.#flush(), nextChunk.dueMs - nowMs);
     }
     if (this.#delayedBytes > DELAYED_BYTES_MAX) this.#caller.pause();
     else this.#caller.resume();
@@ -240,7 +240,7 @@ class Pipe {
  * Resets a socket. A socket that is connecting or shutting down cannot be reset and Node.js would leave it open, so it is
  * destroyed.
  */
-function hangUp(socket: Socket): void {
+function resetSocket(socket: Socket): void {
   if (socket.connecting || socket.writableEnded) socket.destroy();
   else socket.resetAndDestroy();
 }

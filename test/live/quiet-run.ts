@@ -18,13 +18,14 @@ export interface QuietOptions {
 }
 
 /** The measurements of one phase. */
-export interface Phase {
+export interface PhaseResult {
   readonly name: string;
   readonly seconds: number;
   /** The number of new terms. It must be 0. */
   readonly elections: number;
   /** The number of times that a follower asked for pre-votes. That is harmless, but should not happen. */
   readonly candidacies: number;
+  /** The number of writes that were acknowledged. */
   readonly acknowledged: number;
   /** The longest stall of this process's event loop, which shows how overloaded the machine was. */
   readonly stallMsMax: number;
@@ -33,14 +34,14 @@ export interface Phase {
 }
 
 export interface QuietResult {
-  readonly phases: readonly Phase[];
+  readonly phases: readonly PhaseResult[];
   readonly violations: readonly string[];
 }
 
 const FREEZE_MS = 1000;
 const STALL_PROBE_MS = 10;
 /** The number of writes in flight during the phase in which followers freeze. */
-const LIGHT_LOAD = 16;
+const LIGHT_LOAD_WRITES = 16;
 
 /** Runs all three phases. `log` receives a line after each phase, and the events of a phase with elections or pre-votes. */
 export async function countElections(
@@ -49,9 +50,9 @@ export async function countElections(
 ): Promise<QuietResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
-  const phases: Phase[] = [];
+  const phases: PhaseResult[] = [];
   const violations: string[] = [];
-  const run = async (name: string, inflight: number, freeze: boolean): Promise<void> => {
+  const runPhase = async (name: string, inflight: number, shouldFreeze: boolean): Promise<void> => {
     const writers =
       inflight === 0
         ? undefined
@@ -61,16 +62,19 @@ export async function countElections(
             seed: `${options.seed}/${name}`,
             lanes: inflight,
           });
-    const phase = await measurePhase({ cluster, ledger, name, seconds: options.seconds / 3, freeze }, log);
+    const phase = await measurePhase(
+      { cluster, ledger, name, seconds: options.seconds / 3, shouldFreeze },
+      log,
+    );
     await writers?.stop();
     violations.push(...(writers?.violations ?? []));
     phases.push(phase);
   };
   try {
     await cluster.leader();
-    await run('idle', 0, false);
-    await run('full load', options.inflight, false);
-    await run('freezing followers', LIGHT_LOAD, true);
+    await runPhase('idle', 0, false);
+    await runPhase('full load', options.inflight, false);
+    await runPhase('freezing followers', LIGHT_LOAD_WRITES, true);
     violations.push(...(await checkLedger(cluster.client(), ledger)));
     return { phases, violations };
   } finally {
@@ -84,35 +88,35 @@ async function measurePhase(
     readonly ledger: Ledger;
     readonly name: string;
     readonly seconds: number;
-    readonly freeze: boolean;
+    readonly shouldFreeze: boolean;
   },
   log: (line: string) => void,
-): Promise<Phase> {
+): Promise<PhaseResult> {
   const { cluster, ledger, name, seconds } = phase;
-  const before = { term: cluster.view().term, acknowledged: ledger.totals.acknowledged };
-  const fromMs = cluster.view().atMs;
+  const initial = { term: cluster.view().term, acknowledged: ledger.totals.acknowledged };
+  const phaseStartMs = cluster.view().atMs;
   const events: string[] = [];
   let candidacies = 0;
   const stopListening = cluster.onEvent(({ atMs, node, level, kind, text }) => {
-    if (atMs < fromMs || level > 1) return;
+    if (atMs < phaseStartMs || level > 1) return;
     if (kind === 'role' && text.includes('follower ⇒ pre-vote')) candidacies += 1;
     events.push(`${Math.round(atMs)} ms n${node} ${text}`);
   });
-  const stalls = watchStalls();
-  const syncs = await watchSyncs();
-  const untilMs = performance.now() + seconds * 1000;
-  for (let turn = 0; performance.now() < untilMs; turn++) {
-    await (phase.freeze ? freezeFollower(cluster, turn) : sleep(200));
+  const stopWatchingStalls = watchStalls();
+  const stopWatchingSyncs = await watchSyncs();
+  const deadlineMs = performance.now() + seconds * 1000;
+  for (let round = 0; performance.now() < deadlineMs; round++) {
+    await (phase.shouldFreeze ? freezeFollower(cluster, round) : sleep(200));
   }
   stopListening();
-  const result: Phase = {
+  const result: PhaseResult = {
     name,
     seconds: Math.round(seconds),
-    elections: cluster.view().term - before.term,
+    elections: cluster.view().term - initial.term,
     candidacies,
-    acknowledged: ledger.totals.acknowledged - before.acknowledged,
-    stallMsMax: stalls(),
-    syncMsMax: await syncs(),
+    acknowledged: ledger.totals.acknowledged - initial.acknowledged,
+    stallMsMax: stopWatchingStalls(),
+    syncMsMax: await stopWatchingSyncs(),
   };
   log(
     `${name}: ${result.elections} elections, ${candidacies} candidacies in ${result.seconds} s, ` +
@@ -124,10 +128,10 @@ async function measurePhase(
 }
 
 /** Freezes the next follower for a second, and gives it a second to recover. */
-async function freezeFollower(cluster: ClusterHandle, turn: number): Promise<void> {
+async function freezeFollower(cluster: ClusterHandle, round: number): Promise<void> {
   const leader = await cluster.leader();
   const followers = cluster.nodes.filter((node) => node !== leader);
-  const follower = defined(followers[turn % followers.length], 'a follower');
+  const follower = defined(followers[round % followers.length], 'a follower');
   follower.freeze();
   await sleep(FREEZE_MS);
   follower.thaw();
@@ -154,19 +158,19 @@ async function watchSyncs(): Promise<() => Promise<number>> {
   const dir = await mkdtemp(join(tmpdir(), 'oxide-kv-sync-'));
   const file = await open(join(dir, 'probe'), 'w');
   let longestMs = 0;
-  const end = new AbortController();
-  const probing = (async () => {
-    while (!end.signal.aborted) {
-      const fromMs = performance.now();
+  const stopController = new AbortController();
+  const probeLoop = (async () => {
+    while (!stopController.signal.aborted) {
+      const startMs = performance.now();
       await file.write('x');
       await file.datasync();
-      longestMs = Math.max(longestMs, performance.now() - fromMs);
+      longestMs = Math.max(longestMs, performance.now() - startMs);
       await sleep(STALL_PROBE_MS);
     }
   })();
   return async () => {
-    end.abort();
-    await probing;
+    stopController.abort();
+    await probeLoop;
     await file.close();
     await rm(dir, { recursive: true });
     return Math.round(longestMs);

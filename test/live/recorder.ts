@@ -16,21 +16,21 @@ import {
 
 export const HISTORY_PREFIX = 'history/';
 /** The number of groups that clients work on at any time. */
-const GROUPS_ACTIVE = 10;
+const ACTIVE_GROUP_COUNT = 10;
 const KEYS_PER_GROUP = 3;
 /** The number of operations after which a group is retired. Operations in flight are still recorded. */
 const OPERATIONS_PER_GROUP = 400;
 
 /** A few keys with a common prefix, which one scan reads together. */
-export interface Group {
+export interface KeyGroup {
   /** The prefix of all keys of this group, and of no other group. */
   readonly prefix: string;
   readonly keys: readonly string[];
   /** The last value seen or written for each key, which the next compare-and-set expects. */
-  readonly seen: Map<string, string | undefined>;
+  readonly lastValues: Map<string, string | undefined>;
   readonly operations: Operation[];
   /** The number of operations started, including those in flight. */
-  begun: number;
+  startedCount: number;
   /** The `performance.now()` at which the group was retired, or undefined while it is in use. */
   retiredAtMs: number | undefined;
 }
@@ -44,8 +44,8 @@ export interface OperationCounts {
 /** Hands out groups and records their operations. */
 export class Recorder {
   readonly #file: WriteStream;
-  readonly #active: Group[] = [];
-  #retired: Group[] = [];
+  readonly #activeGroups: KeyGroup[] = [];
+  #retiredGroups: KeyGroup[] = [];
   readonly #counts: Record<Outcome, number> = { ok: 0, fail: 0, unknown: 0 };
   #groupCount = 0;
   #fileError: Error | undefined;
@@ -56,7 +56,7 @@ export class Recorder {
     this.#file.on('error', (error) => {
       this.#fileError = error;
     });
-    for (let i = 0; i < GROUPS_ACTIVE; i++) this.#active.push(this.#newGroup());
+    for (let i = 0; i < ACTIVE_GROUP_COUNT; i++) this.#activeGroups.push(this.#createGroup());
   }
 
   get counts(): OperationCounts {
@@ -64,66 +64,67 @@ export class Recorder {
   }
 
   /** Chooses a group to work on. The caller must begin an operation on it at once. */
-  choose(random: Random): Group {
-    const index = random.int(0, this.#active.length - 1);
-    const group = at(this.#active, index);
-    if (group.begun < OPERATIONS_PER_GROUP) return group;
+  choose(random: Random): KeyGroup {
+    const index = random.int(0, this.#activeGroups.length - 1);
+    const group = at(this.#activeGroups, index);
+    if (group.startedCount < OPERATIONS_PER_GROUP) return group;
     group.retiredAtMs = performance.now();
-    this.#retired.push(group);
-    const fresh = this.#newGroup();
-    this.#active[index] = fresh;
-    return fresh;
+    this.#retiredGroups.push(group);
+    const replacement = this.#createGroup();
+    this.#activeGroups[index] = replacement;
+    return replacement;
   }
 
   /**
    * Runs an operation and records its outcome.
    *
-   * @param asked the action to record if no response arrives
+   * @param requestedAction the action to record if no response arrives
    * @param run resolves with the action and its results, or rejects with an error that `classifyError` can classify
    */
   async record(
-    group: Group,
+    group: KeyGroup,
     operation: {
       readonly process: number;
-      readonly asked: Action;
+      readonly requestedAction: Action;
       readonly run: () => Promise<Action>;
       readonly classifyError: (error: unknown) => 'fail' | 'unknown';
     },
   ): Promise<Outcome> {
-    const { process: client, asked, run, classifyError: outcomeOf } = operation;
-    group.begun += 1;
+    const { process: client, requestedAction, run, classifyError: classifyError } = operation;
+    group.startedCount += 1;
     const start = process.hrtime.bigint();
-    let action = asked;
+    let action = requestedAction;
     let outcome: Outcome = 'ok';
     try {
       action = await run();
     } catch (error) {
-      outcome = outcomeOf(error);
+      outcome = classifyError(error);
     }
     const end = outcome === 'unknown' ? undefined : process.hrtime.bigint();
-    const done: Operation = { process: client, action, start, end, outcome };
-    group.operations.push(done);
+    const recordedOperation: Operation = { process: client, action, start, end, outcome };
+    group.operations.push(recordedOperation);
     this.#counts[outcome] += 1;
-    this.#file.write(`${formatOperation(done)}\n`);
+    this.#file.write(`${formatOperation(recordedOperation)}\n`);
     return outcome;
   }
 
   /** Removes and returns the groups that were retired before `untilMs` and have no operation in flight. */
-  takeComplete(untilMs: number): readonly Group[] {
-    const isComplete = (group: Group): boolean =>
-      group.operations.length === group.begun &&
+  takeCompleteGroups(untilMs: number): readonly KeyGroup[] {
+    const isComplete = (group: KeyGroup): boolean =>
+      group.operations.length === group.startedCount &&
       group.retiredAtMs !== undefined &&
       group.retiredAtMs < untilMs;
-    const complete = this.#retired.filter(isComplete);
-    this.#retired = this.#retired.filter((group) => !isComplete(group));
+    const complete = this.#retiredGroups.filter(isComplete);
+    this.#retiredGroups = this.#retiredGroups.filter((group) => !isComplete(group));
     return complete;
   }
 
   /** Removes and returns all groups. No operation may be in flight. */
-  takeAll(): readonly Group[] {
-    const all = [...this.#retired.splice(0), ...this.#active.splice(0)];
-    for (const group of all) assert(group.operations.length === group.begun, 'An operation has not ended');
-    return all;
+  takeAllGroups(): readonly KeyGroup[] {
+    const groups = [...this.#retiredGroups.splice(0), ...this.#activeGroups.splice(0)];
+    for (const group of groups)
+      assert(group.operations.length === group.startedCount, 'An operation has not ended');
+    return groups;
   }
 
   /** Closes the file. Rejects if it could not be written. */
@@ -133,15 +134,15 @@ export class Recorder {
     if (this.#fileError !== undefined) throw this.#fileError;
   }
 
-  #newGroup(): Group {
+  #createGroup(): KeyGroup {
     this.#groupCount += 1;
     const prefix = `${HISTORY_PREFIX}${this.#groupCount}/`;
     return {
       prefix,
       keys: Array.from({ length: KEYS_PER_GROUP }, (_, i) => `${prefix}${i}`),
-      seen: new Map(),
+      lastValues: new Map(),
       operations: [],
-      begun: 0,
+      startedCount: 0,
       retiredAtMs: undefined,
     };
   }

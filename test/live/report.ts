@@ -2,7 +2,7 @@
 import { cpus, loadavg } from 'node:os';
 import { parseArgs } from 'node:util';
 
-export interface Summary {
+export interface Percentiles {
   readonly count: number;
   readonly p50: number;
   readonly p99: number;
@@ -10,20 +10,20 @@ export interface Summary {
 }
 
 /** Computes nearest-rank percentiles, rounded to whole units. They are zero if there are no values. */
-export function summarize(values: readonly number[]): Summary {
+export function summarize(values: readonly number[]): Percentiles {
   const sorted = values.toSorted((a, b) => a - b);
-  const rank = (p: number): number => Math.round(sorted[Math.ceil(p * sorted.length) - 1] ?? 0);
-  return { count: sorted.length, p50: rank(0.5), p99: rank(0.99), max: rank(1) };
+  const getPercentile = (fraction: number): number =>
+    Math.round(sorted[Math.ceil(fraction * sorted.length) - 1] ?? 0);
+  return { count: sorted.length, p50: getPercentile(0.5), p99: getPercentile(0.99), max: getPercentile(1) };
 }
 
-/** Describes the machine on which the measurements were made. */
-export function machine(): Record<string, unknown> {
-  const list = cpus();
+export function describeMachine(): Record<string, unknown> {
+  const processors = cpus();
   return {
     node: process.version,
     platform: `${process.platform} ${process.arch}`,
-    cpus: list.length,
-    cpu: list[0]?.model ?? 'unknown',
+    cpus: processors.length,
+    cpu: processors[0]?.model ?? 'unknown',
     load: loadavg().map((load) => Number(load.toFixed(1))),
   };
 }
@@ -34,7 +34,7 @@ export function printProgress(text: string): void {
 }
 
 /** Prints the result as one JSON object, or as one line for each field. */
-export function print(result: Readonly<Record<string, unknown>>, asJson: boolean): void {
+export function printResult(result: Readonly<Record<string, unknown>>, asJson: boolean): void {
   if (asJson) {
     process.stdout.write(`${JSON.stringify(result)}\n`);
     return;
@@ -46,8 +46,9 @@ export function print(result: Readonly<Record<string, unknown>>, asJson: boolean
 }
 
 /** An option that takes a value. */
-export interface Option {
+export interface ValueOption {
   readonly help: string;
+  /** The default value. */
   readonly value: string;
 }
 
@@ -59,7 +60,7 @@ export interface Option {
 export function readArguments<Name extends string>(
   name: string,
   description: string,
-  options: Readonly<Record<Name, Option>>,
+  options: Readonly<Record<Name, ValueOption>>,
 ): {
   readonly json: boolean;
   readonly text: (name: Name) => string;
@@ -68,7 +69,7 @@ export function readArguments<Name extends string>(
   readonly decimal: (name: Name) => number;
 } {
   const config = new Map<string, { readonly type: 'string'; readonly default: string }>();
-  for (const [option, { value }] of Object.entries<Option>(options)) {
+  for (const [option, { value }] of Object.entries<ValueOption>(options)) {
     config.set(option, { type: 'string', default: value });
   }
   try {
@@ -76,37 +77,41 @@ export function readArguments<Name extends string>(
       options: { ...Object.fromEntries(config), json: { type: 'boolean' }, help: { type: 'boolean' } },
     });
     if (values['help'] === true) {
-      process.stdout.write(help(name, description, options));
+      process.stdout.write(formatHelp(name, description, options));
       process.exit(0);
     }
-    const given = new Map<string, string | boolean | undefined>(Object.entries(values));
-    const text = (option: Name): string => String(given.get(option));
+    const parsedValues = new Map<string, string | boolean | undefined>(Object.entries(values));
+    const text = (option: Name): string => String(parsedValues.get(option));
     const decimal = (option: Name): number => {
       const parsed = Number(text(option));
       if (text(option).trim() === '' || !(parsed >= 0 && parsed <= Number.MAX_SAFE_INTEGER))
-        fail(`--${option} needs a number`);
+        exitWithUsageError(`--${option} needs a number`);
       return parsed;
     };
     const number = (option: Name): number => {
       const parsed = decimal(option);
-      if (!Number.isInteger(parsed)) fail(`--${option} needs a whole number`);
+      if (!Number.isInteger(parsed)) exitWithUsageError(`--${option} needs a whole number`);
       return parsed;
     };
     return { json: values['json'] === true, text, number, decimal };
   } catch (error) {
-    return fail(error instanceof Error ? error.message : String(error));
+    return exitWithUsageError(error instanceof Error ? error.message : String(error));
   }
 }
 
-function fail(message: string): never {
+function exitWithUsageError(message: string): never {
   process.stderr.write(`${message}\n`);
   process.exit(64);
 }
 
-function help(name: string, description: string, options: Readonly<Record<string, Option>>): string {
+function formatHelp(
+  name: string,
+  description: string,
+  options: Readonly<Record<string, ValueOption>>,
+): string {
   const lines = Object.entries(options).map(
-    ([option, { help: what, value }]) =>
-      `  --${option.padEnd(12)} ${what}${value === '' ? '' : ` (default ${value})`}`,
+    ([option, { help: helpText, value }]) =>
+      `  --${option.padEnd(12)} ${helpText}${value === '' ? '' : ` (default ${value})`}`,
   );
   return `npm run tool -- ${name} [options]\n\n${description}\n\n${lines.join('\n')}\n  --${'json'.padEnd(12)} print the result as one JSON object\n`;
 }

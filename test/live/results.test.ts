@@ -3,17 +3,17 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { Outages } from './outages.ts';
-import { appendResult, commit, readResults, computeTotals } from './results.ts';
+import { OutageTracker } from './outages.ts';
+import { appendResult, getCurrentCommit, readResults, computeTotals } from './results.ts';
 
-function newFile(): string {
+function createResultsPath(): string {
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-results-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   return join(directory, 'results.jsonl');
 }
 
 test('appendResult() adds one line per run, and the totals sum the runs of one commit', () => {
-  const path = newFile();
+  const path = createResultsPath();
   const damage = { kills: 3, stops: 2, partitions: 1 };
   appendResult(path, 'torture', { seconds: 1800, damage, checked: 100, undecided: 0, violations: [] });
   appendResult(path, 'torture', { seconds: 3600, damage, checked: 50, undecided: 1, violations: ['lost'] });
@@ -22,12 +22,12 @@ test('appendResult() adds one line per run, and the totals sum the runs of one c
   expect(results).toHaveLength(3);
   expect(results[0]).toMatchObject({
     campaign: 'torture',
-    commit: commit(),
+    commit: getCurrentCommit(),
     machine: { node: process.version },
   });
   expect(computeTotals(results)).toEqual([
     {
-      commit: commit(),
+      commit: getCurrentCommit(),
       runs: 2,
       hours: 1.5,
       kills: 6,
@@ -41,7 +41,7 @@ test('appendResult() adds one line per run, and the totals sum the runs of one c
 });
 
 test('the totals keep commits apart, and readResults() rejects a line that is not an object', () => {
-  const path = newFile();
+  const path = createResultsPath();
   writeFileSync(
     path,
     '{"campaign":"torture","commit":"a"}\n{"campaign":"torture","commit":"b","seconds":36}\n',
@@ -55,7 +55,7 @@ test('the totals keep commits apart, and readResults() rejects a line that is no
 });
 
 test('Outages counts long waits between acknowledged writes, including the current wait', () => {
-  const outages = new Outages(0);
+  const outages = new OutageTracker(0);
   for (const nowMs of [10, 100, 400, 410, 1410]) outages.recordWrite(nowMs);
   expect(outages.report(1420)).toEqual({
     windowMs: { count: 2, p50: 300, p99: 1000, max: 1000 },

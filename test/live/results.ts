@@ -3,13 +3,13 @@
  */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
-import { machine } from './report.ts';
+import { describeMachine } from './report.ts';
 
 /** The result of one run. */
 export type ResultLine = Readonly<Record<string, unknown>>;
 
 /** The sums over the runs of one commit. */
-export interface Total {
+export interface CommitTotals {
   readonly commit: string;
   readonly runs: number;
   readonly hours: number;
@@ -23,21 +23,27 @@ export interface Total {
 
 /** Appends a run to the file, with its date, commit and machine. Throws if the file cannot be written. */
 export function appendResult(path: string, campaign: string, fields: ResultLine): void {
-  const line = { campaign, date: new Date().toISOString(), commit: commit(), machine: machine(), ...fields };
+  const line = {
+    campaign,
+    date: new Date().toISOString(),
+    commit: getCurrentCommit(),
+    machine: describeMachine(),
+    ...fields,
+  };
   appendFileSync(path, `${JSON.stringify(line)}\n`);
 }
 
 /** Returns the current commit, with a plus if the sources differ from it, or "unknown" outside a repository. */
-export function commit(): string {
+export function getCurrentCommit(): string {
   try {
-    const isChanged = git('status', '--porcelain', '--', 'src', 'workers', 'bin') !== '';
-    return git('rev-parse', '--short', 'HEAD') + (isChanged ? '+' : '');
+    const isDirty = runGit('status', '--porcelain', '--', 'src', 'workers', 'bin') !== '';
+    return runGit('rev-parse', '--short', 'HEAD') + (isDirty ? '+' : '');
   } catch {
     return 'unknown';
   }
 }
 
-function git(...args: readonly string[]): string {
+function runGit(...args: readonly string[]): string {
   return execFileSync('git', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }).trim();
 }
 
@@ -55,13 +61,13 @@ export function readResults(path: string): readonly ResultLine[] {
 }
 
 /** Sums the torture runs of each commit, in the order of the file. */
-export function computeTotals(results: readonly ResultLine[]): readonly Total[] {
-  const sums = new Map<string, Total>();
+export function computeTotals(results: readonly ResultLine[]): readonly CommitTotals[] {
+  const sums = new Map<string, CommitTotals>();
   for (const result of results) {
     if (result['campaign'] !== 'torture') continue;
-    const name = String(result['commit']);
-    const sum = sums.get(name) ?? {
-      commit: name,
+    const commitId = String(result['commit']);
+    const sum = sums.get(commitId) ?? {
+      commit: commitId,
       runs: 0,
       hours: 0,
       kills: 0,
@@ -73,8 +79,8 @@ export function computeTotals(results: readonly ResultLine[]): readonly Total[] 
     };
     const damage = asFields(result['damage']);
     const violations = result['violations'];
-    sums.set(name, {
-      commit: name,
+    sums.set(commitId, {
+      commit: commitId,
       runs: sum.runs + 1,
       hours: sum.hours + asNumber(result['seconds']) / 3600,
       kills: sum.kills + asNumber(damage['kills']),

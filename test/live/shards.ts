@@ -5,18 +5,18 @@ import type { StoreClient } from '../../src/client/store-client.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { machine, print, readArguments } from './report.ts';
+import { describeMachine, printResult, readArguments } from './report.ts';
 
-const DESCRIPTION = `Has clients move money, count and share duties over several clusters, whose nodes crash, while other clients die in the
-middle of their transactions. Money must be conserved, two counters that only go up together must be equal, nobody may count twice, somebody
-must always be on duty, and three sweeps must clear up. Exit code 1 when something was wrong.`;
+const DESCRIPTION = `Clients transfer money, increment counters and swap on-call shifts across clusters whose nodes crash, while other clients die in the
+middle of their transactions. Money must be conserved, two counters that are incremented together must be equal, no increment may apply twice, somebody
+must always be on duty, and three sweeps must remove all leftover transaction records. Exit code 1 if a check fails.`;
 
 const args = readArguments('shards', DESCRIPTION, {
-  seconds: { help: 'how long', value: '120' },
-  shards: { help: 'clusters of three nodes', value: '3' },
+  seconds: { help: 'duration of the run', value: '120' },
+  shards: { help: 'number of clusters, with three nodes each', value: '3' },
 });
-const ACCOUNTS = 12;
-const PAIRS = 4;
+const ACCOUNT_COUNT = 12;
+const ON_CALL_PAIR_COUNT = 4;
 const DEATH_CHANCE = 0.01;
 const TIMEOUT_MS = 3000;
 
@@ -25,9 +25,9 @@ const clusters = await Promise.all(
   Array.from({ length: args.number('shards') }, () => Cluster.start({ nodes: 3 })),
 );
 const counts = new Map<string, number>();
-const count = (what: string): void => void counts.set(what, (counts.get(what) ?? 0) + 1);
+const countEvent = (event: string): void => void counts.set(event, (counts.get(event) ?? 0) + 1);
 const randomInt = (n: number): number => Math.floor(Math.random() * n);
-const pause = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
 function createClients(): readonly StoreClient[] {
   return checkStoreClients(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));
@@ -40,7 +40,7 @@ function createDyingClient(): ClusterClient {
   const sendUnlessDead = async <T>(send: () => Promise<T>): Promise<T> => {
     if (!isDead && Math.random() < DEATH_CHANCE) {
       isDead = true;
-      count('deaths');
+      countEvent('deaths');
     }
     const response = isDead ? undefined : await send();
     return response === undefined || isDead ? new Promise<T>(() => {}) : response;
@@ -48,116 +48,118 @@ function createDyingClient(): ClusterClient {
   for (const client of clients) {
     const [operate, query] = [client.executeOperation.bind(client), client.query.bind(client)];
     client.executeOperation = (operation) => sendUnlessDead(() => operate(operation));
-    client.query = (asked, options) => sendUnlessDead(() => query(asked, options));
+    client.query = (request, options) => sendUnlessDead(() => query(request, options));
   }
   return new ShardedClient(clients);
 }
 
-async function repeat(work: () => Promise<void>): Promise<void> {
+async function repeatUntilEnd(work: () => Promise<void>): Promise<void> {
   while (performance.now() < endMs) {
     try {
       await work();
     } catch (error) {
       if (!(error instanceof OxideError)) throw error;
-      count(error.code);
+      countEvent(error.code);
     }
   }
 }
 
-const transfer = (store: ClusterClient) => async (): Promise<void> => {
-  const from = randomInt(ACCOUNTS);
-  const to = (from + 1 + randomInt(ACCOUNTS - 1)) % ACCOUNTS;
-  const sum = 1 + randomInt(10);
+const createTransferTask = (store: ClusterClient) => async (): Promise<void> => {
+  const from = randomInt(ACCOUNT_COUNT);
+  const to = (from + 1 + randomInt(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT;
+  const amount = 1 + randomInt(10);
   await store.transaction(async (tx) => {
     const [a, b] = [await tx.getText(`account/${from}`), await tx.getText(`account/${to}`)].map(Number);
-    if (a === undefined || b === undefined || a < sum) return;
-    tx.set(`account/${from}`, String(a - sum));
-    tx.set(`account/${to}`, String(b + sum));
+    if (a === undefined || b === undefined || a < amount) return;
+    tx.set(`account/${from}`, String(a - amount));
+    tx.set(`account/${to}`, String(b + amount));
   });
-  count('transfers');
+  countEvent('transfers');
 };
 
 /** Increments two counters together, which exposes a write that is applied twice or on only one shard. */
-const increment = (store: ClusterClient) => async (): Promise<void> => {
+const createIncrementTask = (store: ClusterClient) => async (): Promise<void> => {
   try {
     await store.transaction(async (tx) => {
       for (const name of ['left', 'right'])
         tx.set(`count/${name}`, String(Number((await tx.getText(`count/${name}`)) ?? 0) + 1));
     });
-    count('counted');
+    countEvent('counted');
   } catch (error) {
-    if (error instanceof OxideError && error.code === 'unknown') count('perhaps counted');
+    if (error instanceof OxideError && error.code === 'unknown') countEvent('perhaps counted');
     throw error;
   }
 };
 
 /** Goes off duty only while the other client is on duty. Write skew would leave nobody on duty. */
-const shift = (store: ClusterClient, me: string, other: string) => async (): Promise<void> => {
-  const pair = randomInt(PAIRS);
-  await store.transaction(async (tx) => {
-    const mine = await tx.getText(`duty/${pair}/${me}`);
-    const theirs = await tx.getText(`duty/${pair}/${other}`);
-    if (mine === 'off' && theirs === 'off') count('NOBODY ON DUTY');
-    tx.set(`duty/${pair}/${me}`, mine === 'on' && theirs === 'on' ? 'off' : 'on');
-  });
-  count('shifts');
-};
+const createShiftTask =
+  (store: ClusterClient, ownName: string, otherName: string) => async (): Promise<void> => {
+    const pair = randomInt(ON_CALL_PAIR_COUNT);
+    await store.transaction(async (tx) => {
+      const ownState = await tx.getText(`duty/${pair}/${ownName}`);
+      const otherState = await tx.getText(`duty/${pair}/${otherName}`);
+      if (ownState === 'off' && otherState === 'off') countEvent('NOBODY ON DUTY');
+      tx.set(`duty/${pair}/${ownName}`, ownState === 'on' && otherState === 'on' ? 'off' : 'on');
+    });
+    countEvent('shifts');
+  };
 
-const audit = (store: ClusterClient) => async (): Promise<void> => {
-  const keys = Array.from({ length: ACCOUNTS }, (_, i) => `account/${i}`);
+const createAuditTask = (store: ClusterClient) => async (): Promise<void> => {
+  const keys = Array.from({ length: ACCOUNT_COUNT }, (_, i) => `account/${i}`);
   // The keys are read in parallel, because sequential reads would leave more time for conflicts.
-  const [left, right, ...sums] = await store.transaction((tx) =>
+  const [left, right, ...balances] = await store.transaction((tx) =>
     Promise.all(['count/left', 'count/right', ...keys].map((key) => tx.getText(key))),
   );
-  const sum = sums.reduce((all, each) => all + Number(each), 0);
-  count(sum === 100 * ACCOUNTS && left === right ? 'audits' : 'WRONG AUDIT');
-  await pause(50);
+  const sum = balances.reduce((total, each) => total + Number(each), 0);
+  countEvent(sum === 100 * ACCOUNT_COUNT && left === right ? 'audits' : 'WRONG AUDIT');
+  await sleep(50);
 };
 
-const crash = async (): Promise<void> => {
-  if (performance.now() > endMs - 3000) return pause(100);
+const crashAndRestartNode = async (): Promise<void> => {
+  if (performance.now() > endMs - 3000) return sleep(100);
   const node = at(clusters, randomInt(clusters.length)).node(1 + randomInt(3));
   await node.crash();
-  count('crashes');
-  await pause(300 + randomInt(700));
+  countEvent('crashes');
+  await sleep(300 + randomInt(700));
   await node.restart();
 };
 
-const die = async (): Promise<void> => {
-  const work = repeat(transfer(createDyingClient()));
-  await Promise.race([work, pause(500 + randomInt(1000))]);
+const runDyingClient = async (): Promise<void> => {
+  const work = repeatUntilEnd(createTransferTask(createDyingClient()));
+  await Promise.race([work, sleep(500 + randomInt(1000))]);
 };
 
 const stores = Array.from({ length: 6 }, () => new ShardedClient(createClients()));
-const store = (i: number): ShardedClient => at(stores, i);
-await store(0).transaction((tx) => {
-  for (let i = 0; i < ACCOUNTS; i++) tx.set(`account/${i}`, '100');
-  for (let i = 0; i < PAIRS; i++) for (const who of ['a', 'b']) tx.set(`duty/${i}/${who}`, 'on');
+const getStore = (i: number): ShardedClient => at(stores, i);
+await getStore(0).transaction((tx) => {
+  for (let i = 0; i < ACCOUNT_COUNT; i++) tx.set(`account/${i}`, '100');
+  for (let i = 0; i < ON_CALL_PAIR_COUNT; i++)
+    for (const name of ['a', 'b']) tx.set(`duty/${i}/${name}`, 'on');
 });
 await Promise.all(
   [
-    transfer(store(0)),
-    transfer(store(1)),
-    increment(store(2)),
-    increment(store(3)),
-    shift(store(4), 'a', 'b'),
-    shift(store(5), 'b', 'a'),
-    audit(store(0)),
-    crash,
-    die,
-    die,
-  ].map(repeat),
+    createTransferTask(getStore(0)),
+    createTransferTask(getStore(1)),
+    createIncrementTask(getStore(2)),
+    createIncrementTask(getStore(3)),
+    createShiftTask(getStore(4), 'a', 'b'),
+    createShiftTask(getStore(5), 'b', 'a'),
+    createAuditTask(getStore(0)),
+    crashAndRestartNode,
+    runDyingClient,
+    runDyingClient,
+  ].map(repeatUntilEnd),
 );
 
-await audit(store(0))();
-const counted = Number(await store(0).getText('count/left'));
+await createAuditTask(getStore(0))();
+const counted = Number(await getStore(0).getText('count/left'));
 await Promise.all(stores.slice(1).map((each) => each.close()));
-// Requests of dead clients may still arrive.
-await pause(TIMEOUT_MS);
-for (let i = 0; i < 3; i++) await store(0).sweep();
-await store(0).close();
-const rows = await Promise.all(createClients().map((client) => client.scan('\0')));
-const leftOver = rows
+// Requests that dead clients have already sent may still arrive, so wait until they have timed out.
+await sleep(TIMEOUT_MS);
+for (let i = 0; i < 3; i++) await getStore(0).sweep();
+await getStore(0).close();
+const scanResults = await Promise.all(createClients().map((client) => client.scan('\0')));
+const leftOver = scanResults
   .flat()
   .filter(({ key }) => !key.toString('latin1').startsWith('\0shard\0'))
   .map(({ key, value }) => `${JSON.stringify(key.toString('latin1'))} ${value.toString('latin1')}`);
@@ -168,6 +170,9 @@ const isRight =
   leftOver.length === 0 &&
   counted >= certainCount &&
   counted <= certainCount + uncertainCount;
-print({ machine: machine(), ...Object.fromEntries(counts), counted, leftOver, isRight }, args.json);
+printResult(
+  { machine: describeMachine(), ...Object.fromEntries(counts), counted, leftOver, isRight },
+  args.json,
+);
 await Promise.all(clusters.map((cluster) => cluster.stop()));
 process.exit(isRight ? 0 : 1);

@@ -17,14 +17,14 @@ export interface FaultCounts {
 }
 
 export class FaultCounter {
-  #sum: FaultCounts = { kills: 0, quits: 0, restarts: 0, stops: 0, partitions: 0, disturbedLinks: 0 };
+  #counts: FaultCounts = { kills: 0, quits: 0, restarts: 0, stops: 0, partitions: 0, disturbedLinks: 0 };
 
-  get sum(): FaultCounts {
-    return this.#sum;
+  get counts(): FaultCounts {
+    return this.#counts;
   }
 
-  add(what: keyof FaultCounts, count = 1): void {
-    this.#sum = { ...this.#sum, [what]: this.#sum[what] + count };
+  add(kind: keyof FaultCounts, count = 1): void {
+    this.#counts = { ...this.#counts, [kind]: this.#counts[kind] + count };
   }
 }
 
@@ -32,13 +32,13 @@ export class FaultCounter {
 export type Pause = (ms: number) => Promise<void>;
 
 export interface TortureTarget {
-  readonly damage: FaultCounts;
+  readonly faultCounts: FaultCounts;
   /** The exit reasons of processes that ended unexpectedly. The list must stay empty. */
-  readonly deaths: readonly string[];
+  readonly unexpectedExits: readonly string[];
   /** Starts everything. Resolves when clients may connect. */
   start(): Promise<void>;
-  /** Creates a client that fails over between nodes. `first` is the node that it tries first, numbered from 0. */
-  client(timeoutMs: number, first?: number): Promise<ClusterClient>;
+  /** Creates a client that fails over between nodes. `firstNode` is the node that it tries first, numbered from 0. */
+  createClient(timeoutMs: number, firstNode?: number): Promise<ClusterClient>;
   /** Injects one fault and repairs it. Resolves with a short description of the fault once everything runs again. */
   injectFault(random: Random, pause: Pause): Promise<string>;
   /** Creates a client that uses only the given node, numbered from 0, even while that node is partitioned. */

@@ -7,7 +7,7 @@ import { at, defined, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { CliProcess } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { attack } from './nemesis.ts';
+import { runRandomAttack } from './nemesis.ts';
 import { NodeProcesses } from './nodes.ts';
 import { type FaultCounts, FaultCounter, type Pause, type TortureTarget } from './target.ts';
 
@@ -16,7 +16,8 @@ const FREEZE_MS_MAX = 1500;
 const DOWN_MS_MAX = 1000;
 const EVENTS_MAX = 200;
 
-export type Mode = 'process' | 'processes' | 'threads';
+/** `process` runs the whole cluster in one process, `processes` one process per node, and `threads` one thread per node. */
+export type TargetMode = 'process' | 'processes' | 'threads';
 
 export interface TargetOptions {
   readonly nodeCount: number;
@@ -28,7 +29,7 @@ export interface TargetOptions {
   readonly snapshotEntries: number;
 }
 
-export function makeTarget(mode: Mode, options: TargetOptions): TortureTarget {
+export function createTarget(mode: TargetMode, options: TargetOptions): TortureTarget {
   switch (mode) {
     case 'process':
       return new ServeTarget(options);
@@ -43,7 +44,7 @@ export function makeTarget(mode: Mode, options: TargetOptions): TortureTarget {
 
 /** Runs `oxide-kv serve`, and kills the whole process. */
 class ServeTarget implements TortureTarget {
-  readonly deaths: string[] = [];
+  readonly unexpectedExits: string[] = [];
   readonly #options: TargetOptions;
   readonly #faultCounter = new FaultCounter();
   #basePort = 0;
@@ -53,8 +54,8 @@ class ServeTarget implements TortureTarget {
     this.#options = options;
   }
 
-  get damage(): FaultCounts {
-    return this.#faultCounter.sum;
+  get faultCounts(): FaultCounts {
+    return this.#faultCounter.counts;
   }
 
   async start(): Promise<void> {
@@ -62,8 +63,8 @@ class ServeTarget implements TortureTarget {
     await this.#spawn();
   }
 
-  client(timeoutMs: number, first = 0): Promise<ClusterClient> {
-    return connect(rotate(this.#endpoints(), first), { timeoutMs });
+  createClient(timeoutMs: number, firstNode = 0): Promise<ClusterClient> {
+    return connect(rotate(this.#getEndpoints(), firstNode), { timeoutMs });
   }
 
   async injectFault(): Promise<string> {
@@ -75,7 +76,7 @@ class ServeTarget implements TortureTarget {
   }
 
   connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
-    return connect([at(this.#endpoints(), node)], { timeoutMs });
+    return connect([at(this.#getEndpoints(), node)], { timeoutMs });
   }
 
   getRecentEvents(): readonly string[] {
@@ -91,12 +92,12 @@ class ServeTarget implements TortureTarget {
     const args = ['serve', '--json', '--events', '--strict-ports', '--data', directory];
     args.push('--nodes', String(nodeCount), '--client-port', String(this.#basePort));
     this.#child = new CliProcess(args, {
-      onUnexpectedExit: (reason) => this.deaths.push(`"serve" ${reason}`),
+      onUnexpectedExit: (reason) => this.unexpectedExits.push(`"serve" ${reason}`),
     });
     await this.#child.waitForOutput(/\n/);
   }
 
-  #endpoints(): readonly string[] {
+  #getEndpoints(): readonly string[] {
     return Array.from({ length: this.#options.nodeCount }, (_, i) => `${HOST}:${this.#basePort + i}`);
   }
 }
@@ -110,12 +111,12 @@ class NodesTarget implements TortureTarget {
     this.#options = options;
   }
 
-  get damage(): FaultCounts {
-    return this.#running().damage;
+  get faultCounts(): FaultCounts {
+    return this.#getNodes().faultCounts;
   }
 
-  get deaths(): readonly string[] {
-    return this.#running().deaths;
+  get unexpectedExits(): readonly string[] {
+    return this.#getNodes().unexpectedExits;
   }
 
   async start(): Promise<void> {
@@ -123,36 +124,36 @@ class NodesTarget implements TortureTarget {
     this.#nodes = await NodeProcesses.start({ ...this.#options, random });
   }
 
-  client(timeoutMs: number, first = 0): Promise<ClusterClient> {
-    return connect(rotate(this.#running().endpoints, first), { timeoutMs });
+  createClient(timeoutMs: number, firstNode = 0): Promise<ClusterClient> {
+    return connect(rotate(this.#getNodes().endpoints, firstNode), { timeoutMs });
   }
 
   async injectFault(random: Random, pause: Pause): Promise<string> {
-    const what = await attack(this.#running(), random, pause);
-    await this.#running().repair();
-    return what;
+    const description = await runRandomAttack(this.#getNodes(), random, pause);
+    await this.#getNodes().repair();
+    return description;
   }
 
   connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
-    return connect([at(this.#running().endpoints, node)], { timeoutMs });
+    return connect([at(this.#getNodes().endpoints, node)], { timeoutMs });
   }
 
   getRecentEvents(): readonly string[] {
-    return this.#running().lines;
+    return this.#getNodes().outputLines;
   }
 
   async stop(): Promise<void> {
     await this.#nodes?.close();
   }
 
-  #running(): NodeProcesses {
+  #getNodes(): NodeProcesses {
     return defined(this.#nodes, 'the running nodes');
   }
 }
 
 /** Runs the cluster of the JS API in this process, and terminates or freezes its threads. */
 class ThreadsTarget implements TortureTarget {
-  readonly deaths: string[] = [];
+  readonly unexpectedExits: string[] = [];
   readonly #options: TargetOptions;
   readonly #faultCounter = new FaultCounter();
   readonly #events: string[] = [];
@@ -162,8 +163,8 @@ class ThreadsTarget implements TortureTarget {
     this.#options = options;
   }
 
-  get damage(): FaultCounts {
-    return this.#faultCounter.sum;
+  get faultCounts(): FaultCounts {
+    return this.#faultCounter.counts;
   }
 
   async start(): Promise<void> {
@@ -178,35 +179,36 @@ class ThreadsTarget implements TortureTarget {
     await cluster.leader();
   }
 
-  async client(timeoutMs: number): Promise<ClusterClient> {
-    return this.#running().client({ timeoutMs });
+  async createClient(timeoutMs: number): Promise<ClusterClient> {
+    return this.#getCluster().client({ timeoutMs });
   }
 
   async injectFault(random: Random, pause: Pause): Promise<string> {
-    const { nodes } = this.#running();
+    const { nodes } = this.#getCluster();
     for (const { id, state } of nodes)
-      if (state !== 'running') this.deaths.push(`thread ${id} is ${state} before it was touched`);
-    const first = random.int(0, nodes.length - 1);
+      if (state !== 'running')
+        this.unexpectedExits.push(`thread ${id} is ${state} although no fault was injected`);
+    const firstVictim = random.int(0, nodes.length - 1);
     if (random.chance(0.25)) {
       const frozenMs = random.int(50, FREEZE_MS_MAX);
-      at(nodes, first).freeze();
+      at(nodes, firstVictim).freeze();
       this.#faultCounter.add('stops');
       await pause(frozenMs);
-      at(nodes, first).thaw();
+      at(nodes, firstVictim).thaw();
       return `freeze of one thread for ${frozenMs} ms`;
     }
-    const killed = random.chance(0.3) ? nodes.length : random.int(1, Math.max(1, nodes.length - 1));
-    const victims = Array.from({ length: killed }, (_, i) => at(nodes, (first + i) % nodes.length));
+    const killCount = random.chance(0.3) ? nodes.length : random.int(1, Math.max(1, nodes.length - 1));
+    const victims = Array.from({ length: killCount }, (_, i) => at(nodes, (firstVictim + i) % nodes.length));
     await Promise.all(victims.map((node) => node.crash()));
-    this.#faultCounter.add('kills', killed);
+    this.#faultCounter.add('kills', killCount);
     await pause(random.int(0, DOWN_MS_MAX) * random.int(0, 1));
     await Promise.all(victims.map((node) => node.restart()));
-    this.#faultCounter.add('restarts', killed);
-    return `crash of ${killed} of ${nodes.length} threads`;
+    this.#faultCounter.add('restarts', killCount);
+    return `crash of ${killCount} of ${nodes.length} threads`;
   }
 
   async connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
-    const cluster = this.#running();
+    const cluster = this.#getCluster();
     return cluster.client({ timeoutMs, node: at(cluster.nodes, node).id });
   }
 
@@ -218,12 +220,12 @@ class ThreadsTarget implements TortureTarget {
     await this.#cluster?.stop();
   }
 
-  #running(): ClusterHandle {
+  #getCluster(): ClusterHandle {
     return defined(this.#cluster, 'the running cluster');
   }
 }
 
-function rotate(endpoints: readonly string[], first: number): readonly string[] {
-  const start = first % endpoints.length;
+function rotate(endpoints: readonly string[], firstIndex: number): readonly string[] {
+  const start = firstIndex % endpoints.length;
   return [...endpoints.slice(start), ...endpoints.slice(0, start)];
 }

@@ -12,123 +12,130 @@ import { FaultCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-run.ts';
 import { parseHistory } from '../support/history.ts';
 
-type Rows = Map<string, string>;
+type KeyValues = Map<string, string>;
 
-type Flaw = 'none' | 'loses' | 'reads stale' | 'applies twice' | 'lies about failure' | 'dies';
+type Flaw =
+  | 'none'
+  | 'loses writes'
+  | 'serves stale reads'
+  | 'applies writes twice'
+  | 'reports applied writes as failed'
+  | 'exits unexpectedly';
 
 /** An in-memory store whose three nodes share their data. A fault triggers the store's flaw. */
 class FakeStore implements TortureTarget {
-  readonly deaths: string[] = [];
+  readonly unexpectedExits: string[] = [];
   readonly #flaw: Flaw;
-  readonly #damage = new FaultCounter();
-  #rows: Rows = new Map();
+  readonly #faultCounter = new FaultCounter();
+  #data: KeyValues = new Map();
   /** The stale data that node 2 still serves. */
-  #stale: Rows | undefined;
+  #staleData: KeyValues | undefined;
   #writeCount = 0;
 
   constructor(flaw: Flaw) {
     this.#flaw = flaw;
   }
 
-  get damage(): FaultCounter['sum'] {
-    return this.#damage.sum;
+  get faultCounts(): FaultCounter['counts'] {
+    return this.#faultCounter.counts;
   }
 
   async start(): Promise<void> {}
 
   /** A client without `firstNode` is the one that checks liveness, so its writes never fail. */
-  async client(_timeoutMs: number, firstNode?: number): Promise<ClusterClient> {
+  async createClient(_timeoutMs: number, firstNode?: number): Promise<ClusterClient> {
     if (firstNode !== undefined) return this.connectToNode(0);
-    return clientOf({ rows: () => this.#rows, write: (change) => change(this.#rows) });
+    return createFakeClient({ getData: () => this.#data, write: (change) => change(this.#data) });
   }
 
   async connectToNode(node: number): Promise<ClusterClient> {
-    const isDeposed = node === 2 && this.#flaw === 'reads stale';
-    const rows = (): Rows => (isDeposed ? (this.#stale ?? this.#rows) : this.#rows);
-    return clientOf({ rows, write: (change) => this.#write(change) });
+    const isDeposed = node === 2 && this.#flaw === 'serves stale reads';
+    const getData = (): KeyValues => (isDeposed ? (this.#staleData ?? this.#data) : this.#data);
+    return createFakeClient({ getData, write: (change) => this.#write(change) });
   }
 
   async injectFault(): Promise<string> {
-    this.#damage.add('kills');
-    if (this.#flaw === 'dies') this.deaths.push('node 1 ended by itself');
-    if (this.#flaw === 'reads stale') this.#stale = new Map(this.#rows);
-    if (this.#flaw !== 'loses') return 'nothing';
-    const before = new Map(this.#rows);
+    this.#faultCounter.add('kills');
+    if (this.#flaw === 'exits unexpectedly') this.unexpectedExits.push('node 1 ended by itself');
+    if (this.#flaw === 'serves stale reads') this.#staleData = new Map(this.#data);
+    if (this.#flaw !== 'loses writes') return 'nothing';
+    const dataBeforeFault = new Map(this.#data);
     await new Promise((resolve) => setTimeout(resolve, 50));
-    this.#rows = before;
+    this.#data = dataBeforeFault;
     return 'nothing';
   }
 
   getRecentEvents(): readonly string[] {
-    return ['what the store said'];
+    return ['a recent event'];
   }
 
   async stop(): Promise<void> {}
 
-  #write(change: (rows: Rows) => void): void {
+  #write(change: (data: KeyValues) => void): void {
     this.#writeCount += 1;
-    const isChosen = this.#writeCount % 20 === 0;
-    if (isChosen && this.#flaw === 'applies twice') {
-      setTimeout(() => change(this.#rows), 15);
+    const isFaultyWrite = this.#writeCount % 20 === 0;
+    if (isFaultyWrite && this.#flaw === 'applies writes twice') {
+      setTimeout(() => change(this.#data), 15);
     }
-    change(this.#rows);
-    if (isChosen && this.#flaw === 'lies about failure') throw new OxideError('unavailable', 'no leader');
-    if (isChosen && this.#flaw === 'none') throw new OxideError('unknown', 'no answer');
+    change(this.#data);
+    if (isFaultyWrite && this.#flaw === 'reports applied writes as failed')
+      throw new OxideError('unavailable', 'no leader');
+    if (isFaultyWrite && this.#flaw === 'none') throw new OxideError('unknown', 'no response');
   }
 }
 
-function text(data: string | Uint8Array | undefined): string | undefined {
+function toOptionalText(data: string | Uint8Array | undefined): string | undefined {
   return typeof data === 'object' ? decodeUtf8(data) : data;
 }
 
-function name(data: string | Uint8Array): string {
-  return text(data) ?? '';
+function toText(data: string | Uint8Array): string {
+  return toOptionalText(data) ?? '';
 }
 
 async function yieldToEventLoop(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-function clientOf(store: {
-  readonly rows: () => Rows;
-  readonly write: (change: (rows: Rows) => void) => void;
+function createFakeClient(store: {
+  readonly getData: () => KeyValues;
+  readonly write: (change: (data: KeyValues) => void) => void;
 }): ClusterClient {
-  const { rows, write } = store;
+  const { getData, write } = store;
   const get = async (key: string | Uint8Array): Promise<Buffer | undefined> => {
     await yieldToEventLoop();
-    const value = rows().get(name(key));
+    const value = getData().get(toText(key));
     return value === undefined ? undefined : Buffer.from(value);
   };
   return {
     get,
-    getText: async (key) => text(await get(key)),
+    getText: async (key) => toOptionalText(await get(key)),
     async set(key, value) {
       await yieldToEventLoop();
-      write((all) => void all.set(name(key), name(value)));
+      write((data) => void data.set(toText(key), toText(value)));
       return 1;
     },
     async delete(key) {
       await yieldToEventLoop();
-      const existed = rows().has(name(key));
-      write((all) => void all.delete(name(key)));
+      const existed = getData().has(toText(key));
+      write((data) => void data.delete(toText(key)));
       return existed;
     },
     clear: () => Promise.reject(new Error('Not part of this store')),
     increment: () => Promise.reject(new Error('Not part of this store')),
     async cas(key, expected, value) {
       await yieldToEventLoop();
-      if (rows().get(name(key)) !== text(expected ?? undefined)) return false;
-      write((all) => void all.set(name(key), name(value)));
+      if (getData().get(toText(key)) !== toOptionalText(expected ?? undefined)) return false;
+      write((data) => void data.set(toText(key), toText(value)));
       return true;
     },
     scan: (prefix) =>
       new PagedScan(async function* page() {
         await yieldToEventLoop();
-        const found = [...rows()].filter(([key]) => key.startsWith(name(prefix)));
+        const matches = [...getData()].filter(([key]) => key.startsWith(toText(prefix)));
         const fields = { createRevision: 2, modRevision: 2, version: 1, lease: 0n };
         yield {
           revision: 2,
-          keyValues: found.map(([key, value]) => ({ key, value: encodeUtf8(value), ...fields })),
+          keyValues: matches.map(([key, value]) => ({ key, value: encodeUtf8(value), ...fields })),
         };
       }),
     async *watch() {},
@@ -142,14 +149,14 @@ function clientOf(store: {
 async function runTorture(
   flaw: Flaw,
   history: string = '',
-): Promise<{ result: TortureResult; said: string }> {
-  const said: string[] = [];
-  const shape = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
-  const listener = { log: (line: string) => void said.push(line), status: () => undefined };
-  const options = { ...shape, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, history };
+): Promise<{ result: TortureResult; output: string }> {
+  const logLines: string[] = [];
+  const baseOptions = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
+  const listener = { log: (line: string) => void logLines.push(line), showStatus: () => undefined };
+  const options = { ...baseOptions, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, history };
   const result = await torture(options, listener, undefined, () => new FakeStore(flaw));
   for (const path of result.kept) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
-  return { result, said: said.join('\n') };
+  return { result, output: logLines.join('\n') };
 }
 
 test('torture() of a correct store finds no violation, checks every operation, and saves the history', async () => {
@@ -169,35 +176,35 @@ test('torture() of a correct store finds no violation, checks every operation, a
   const history = parseHistory(readFileSync(path));
   expect(history).toHaveLength(result.checked);
   // A process whose operation has an unknown outcome never appears again.
-  const silenced = new Set<number>();
+  const retiredProcesses = new Set<number>();
   for (const { process, outcome } of history) {
-    expect(silenced).not.toContain(process);
-    if (outcome === 'unknown') silenced.add(process);
+    expect(retiredProcesses).not.toContain(process);
+    if (outcome === 'unknown') retiredProcesses.add(process);
   }
-  expect(silenced.size).toBe(unknown);
+  expect(retiredProcesses.size).toBe(unknown);
 });
 
 test.each([
-  ['loses', /was acknowledged|no order/],
-  ['reads stale', /was acknowledged|no order/],
-  ['applies twice', /was acknowledged|no order/],
-  ['lies about failure', /refused as without effect|no order/],
-  ['dies', /^node 1 ended by itself$/],
+  ['loses writes', /was acknowledged|no order/],
+  ['serves stale reads', /was acknowledged|no order/],
+  ['applies writes twice', /was acknowledged|no order/],
+  ['reports applied writes as failed', /which was rejected|no order/],
+  ['exits unexpectedly', /^node 1 ended by itself$/],
 ] as const)(
   'torture() of a store that %s reports the violation and keeps the evidence',
   async (flaw, pattern) => {
-    const { result, said } = await runTorture(flaw);
+    const { result, output } = await runTorture(flaw);
     expect(result.violations.join('\n')).toMatch(pattern);
     expect(result.cycles).toBeLessThan(30);
-    expect(said).toContain('WRONG: ');
-    expect(said).toContain('  what the store said');
+    expect(output).toContain('WRONG: ');
+    expect(output).toContain('  a recent event');
     expect(result.kept).toHaveLength(2);
   },
 );
 
 test('torture() stops early with a partial result when it is aborted', async () => {
-  const interrupted = new AbortController();
-  const shape = {
+  const controller = new AbortController();
+  const baseOptions = {
     mode: 'processes',
     nodes: 3,
     clients: 2,
@@ -205,9 +212,9 @@ test('torture() stops early with a partial result when it is aborted', async () 
     dataDir: '',
     history: '',
   } as const;
-  const listener = { log: () => interrupted.abort(), status: () => undefined };
-  const options = { ...shape, seconds: 600, cycles: 0, seed: 1 };
-  const result = await torture(options, listener, interrupted.signal, () => new FakeStore('none'));
+  const listener = { log: () => controller.abort(), showStatus: () => undefined };
+  const options = { ...baseOptions, seconds: 600, cycles: 0, seed: 1 };
+  const result = await torture(options, listener, controller.signal, () => new FakeStore('none'));
   expect(result.cycles).toBe(1);
   expect(result.checked).toBeGreaterThan(0);
 });

@@ -13,15 +13,15 @@ import { Random } from '../../src/lib/random.ts';
 import { HistoryClients, readGroup } from './clients.ts';
 import { HistoryChecker } from './history-checker.ts';
 import { Ledger } from './ledger.ts';
-import { type OutageReport, Outages } from './outages.ts';
+import { type OutageReport, OutageTracker } from './outages.ts';
 import { type OperationCounts, Recorder } from './recorder.ts';
-import { type Summary, summarize } from './report.ts';
+import { type Percentiles, summarize } from './report.ts';
 import type { FaultCounts, TortureTarget } from './target.ts';
-import { type Mode, makeTarget } from './targets.ts';
+import { type TargetMode, createTarget } from './targets.ts';
 import { Writers, checkLedger } from './writers.ts';
 
 export interface TortureOptions {
-  readonly mode: Mode;
+  readonly mode: TargetMode;
   readonly nodes: number;
   readonly seconds: number;
   /** The run stops early after this many faults. 0 means no limit. */
@@ -38,7 +38,9 @@ export interface TortureOptions {
 
 export interface TortureResult {
   readonly seconds: number;
+  /** The number of faults that were injected and repaired. */
   readonly cycles: number;
+  /** The number of injected faults of each kind. */
   readonly damage: FaultCounts;
   /** The operations in the recorded history. */
   readonly operations: OperationCounts;
@@ -51,72 +53,75 @@ export interface TortureResult {
   /** Descriptions of lost, stale, invented or duplicated writes, and of unexpected exits. The list must be empty. */
   readonly violations: readonly string[];
   /** The time from the repair of a fault to the first acknowledged write of a new client. */
-  readonly recoveryMs: Summary;
+  readonly recoveryMs: Percentiles;
   readonly outages: OutageReport;
   /** The paths that were kept for inspection, because of a violation or on request. */
   readonly kept: readonly string[];
 }
 
 /** Receives the output of a run in progress. */
-export interface Listener {
+export interface ProgressListener {
   /** Reports an event. */
   readonly log: (line: string) => void;
   /** Reports the current status, several times a second. */
-  readonly status: (line: string) => void;
+  readonly showStatus: (line: string) => void;
 }
 
 const CLIENT_TIMEOUT_MS = 2000;
 /** Clients use these timeouts in turn. Short ones produce many unknown outcomes, and long ones exercise failover. */
 const HISTORY_TIMEOUTS_MS: readonly number[] = [200, 400, 800, 2000];
-const AUDIT_TIMEOUT_MS = 30_000;
+const CHECK_TIMEOUT_MS = 30_000;
 const LEDGER_WRITERS = 2;
-const QUIET_MS_MAX = 600;
-const STATUS_MS = 250;
+const FAULT_INTERVAL_MS_MAX = 600;
+const STATUS_INTERVAL_MS = 250;
 const VIOLATIONS_MAX = 100;
 /** After a recovery that takes longer than this, the store's recent events are printed. */
-const SLOW_MS = 5000;
+const SLOW_RECOVERY_MS = 5000;
 const EVENTS_MAX = 400;
 /** How long a retired group of keys waits before its final read and check, so that faults happen in between. */
-const SETTLE_MS = 10_000;
+const FINAL_READ_DELAY_MS = 10_000;
 
 /**
  * Runs until the time is up or the first violation is found.
  *
  * @param signal ends the run early, with a partial result
- * @param makeStore creates the store under test
+ * @param createStore creates the store under test
  */
 export async function torture(
   options: TortureOptions,
-  listener: Listener,
+  listener: ProgressListener,
   signal: AbortSignal = new AbortController().signal,
-  makeStore: typeof makeTarget = makeTarget,
+  createStore: typeof createTarget = createTarget,
 ): Promise<TortureResult> {
   const isTemporary = options.dataDir === '';
   const parent = isTemporary ? tmpdir() : options.dataDir;
   mkdirSync(parent, { recursive: true });
   // The directory is always new, because the checks know nothing of what an earlier run wrote.
   const directory = mkdtempSync(join(parent, 'oxide-kv-torture-'));
-  const history = options.history === '' ? join(directory, 'history.jsonl') : options.history;
+  const historyPath = options.history === '' ? join(directory, 'history.jsonl') : options.history;
   const { nodes: nodeCount, seed, snapshotEntries } = options;
-  const target = makeStore(options.mode, { nodeCount, directory, seed, snapshotEntries });
-  let isKept = !isTemporary;
+  const target = createStore(options.mode, { nodeCount, directory, seed, snapshotEntries });
+  let shouldKeepDirectory = !isTemporary;
   try {
     await target.start();
-    const tortureRun = new TortureRun({ options, target, history, listener, signal });
+    const tortureRun = new TortureRun({ options, target, historyPath, listener, signal });
     const result = await tortureRun.run();
-    isKept ||= result.violations.length > 0;
-    const kept = [...(options.history === '' && !isKept ? [] : [history]), ...(isKept ? [directory] : [])];
+    shouldKeepDirectory ||= result.violations.length > 0;
+    const kept = [
+      ...(options.history === '' && !shouldKeepDirectory ? [] : [historyPath]),
+      ...(shouldKeepDirectory ? [directory] : []),
+    ];
     return { ...result, kept };
   } finally {
     await target.stop();
-    if (!isKept) rmSync(directory, { recursive: true, force: true });
+    if (!shouldKeepDirectory) rmSync(directory, { recursive: true, force: true });
   }
 }
 
 class TortureRun {
   readonly #options: TortureOptions;
   readonly #target: TortureTarget;
-  readonly #listener: Listener;
+  readonly #listener: ProgressListener;
   readonly #signal: AbortSignal;
   readonly #recorder: Recorder;
   readonly #checker = new HistoryChecker();
@@ -124,53 +129,56 @@ class TortureRun {
   readonly #violations: string[] = [];
   readonly #recoveriesMs: number[] = [];
   readonly #startedMs: number = performance.now();
-  readonly #outages: Outages = new Outages(this.#startedMs);
+  readonly #outages: OutageTracker = new OutageTracker(this.#startedMs);
   #cycles = 0;
   #activity = 'starting';
 
   constructor(parts: {
     readonly options: TortureOptions;
     readonly target: TortureTarget;
-    readonly history: string;
-    readonly listener: Listener;
+    readonly historyPath: string;
+    readonly listener: ProgressListener;
     readonly signal: AbortSignal;
   }) {
     this.#options = parts.options;
     this.#target = parts.target;
     this.#listener = parts.listener;
     this.#signal = parts.signal;
-    this.#recorder = new Recorder(parts.history);
+    this.#recorder = new Recorder(parts.historyPath);
   }
 
   async run(): Promise<Omit<TortureResult, 'kept'>> {
-    const status = setInterval(() => this.#listener.status(this.#formatStatus()), STATUS_MS);
-    const acknowledged = (): void => this.#outages.recordWrite(performance.now());
+    const statusTimer = setInterval(
+      () => this.#listener.showStatus(this.#formatStatus()),
+      STATUS_INTERVAL_MS,
+    );
+    const onAcknowledged = (): void => this.#outages.recordWrite(performance.now());
     try {
       const seed = String(this.#options.seed);
       const clients = new HistoryClients({
         recorder: this.#recorder,
         clients: await this.#createClients(),
         seed,
-        acknowledged,
+        onAcknowledged,
       });
       const writers = new Writers({
         ledger: this.#ledger,
         clients: await Promise.all(
-          Array.from({ length: LEDGER_WRITERS }, (_, i) => this.#target.client(CLIENT_TIMEOUT_MS, i)),
+          Array.from({ length: LEDGER_WRITERS }, (_, i) => this.#target.createClient(CLIENT_TIMEOUT_MS, i)),
         ),
         seed,
-        acknowledged,
+        onAcknowledged,
       });
       await this.#injectFaultsUntilDone(writers);
       const outages = this.#outages.report(performance.now());
-      this.#activity = 'the last reads';
+      this.#activity = 'final reads';
       await Promise.all([clients.stop(), writers.stop()]);
       this.#recordViolations(writers.violations);
-      await this.#attempt('reading at the end', () => this.#readEverything());
+      await this.#runStep('reading at the end', () => this.#runFinalChecks());
       await this.#recorder.close();
-      return this.#result(outages);
+      return this.#buildResult(outages);
     } finally {
-      clearInterval(status);
+      clearInterval(statusTimer);
     }
   }
 
@@ -180,7 +188,7 @@ class TortureRun {
     return Promise.all(
       Array.from({ length: count }, async (_, i) => {
         const timeoutMs = at(HISTORY_TIMEOUTS_MS, (i >> 1) % HISTORY_TIMEOUTS_MS.length);
-        if (i % 2 === 0) return this.#target.client(timeoutMs, i);
+        if (i % 2 === 0) return this.#target.createClient(timeoutMs, i);
         return this.#target.connectToNode((i >> 1) % nodes, timeoutMs);
       }),
     );
@@ -190,9 +198,9 @@ class TortureRun {
     const { seconds, cycles, seed } = this.#options;
     const random = new Random(seed);
     while (!this.#isOver(seconds, cycles)) {
-      this.#activity = 'calm';
-      await this.#pause(random.int(50, QUIET_MS_MAX));
-      await this.#attempt('a disturbance', () => this.#cycle(random.fork(String(this.#cycles))));
+      this.#activity = 'between faults';
+      await this.#pause(random.int(50, FAULT_INTERVAL_MS_MAX));
+      await this.#runStep('a fault cycle', () => this.#runFaultCycle(random.fork(String(this.#cycles))));
       this.#recordViolations(writers.violations);
       if (this.#violations.length > 0) return;
     }
@@ -203,31 +211,31 @@ class TortureRun {
     return performance.now() - this.#startedMs >= seconds * 1000;
   }
 
-  async #cycle(random: Random): Promise<void> {
-    this.#activity = 'disturbing';
-    const beganMs = performance.now();
-    const what = await this.#target.injectFault(random, (ms) => this.#pause(ms));
+  async #runFaultCycle(random: Random): Promise<void> {
+    this.#activity = 'injecting a fault';
+    const faultStartMs = performance.now();
+    const faultDescription = await this.#target.injectFault(random, (ms) => this.#pause(ms));
     const repairedMs = performance.now();
-    this.#activity = `recovering from ${what}`;
-    await this.#proveAlive();
-    const aliveMs = performance.now();
-    const recoveryMs = aliveMs - repairedMs;
+    this.#activity = `recovering from ${faultDescription}`;
+    await this.#waitUntilWritable();
+    const availableAtMs = performance.now();
+    const recoveryMs = availableAtMs - repairedMs;
     this.#recoveriesMs.push(recoveryMs);
     this.#cycles += 1;
     this.#activity = 'reading';
-    const foundViolations = await this.#checkLedger();
-    await this.#checkRetiredGroups(aliveMs - SETTLE_MS);
-    const seconds = ((aliveMs - this.#startedMs) / 1000).toFixed(1);
+    const violations = await this.#checkLedger();
+    await this.#checkRetiredGroups(availableAtMs - FINAL_READ_DELAY_MS);
+    const seconds = ((availableAtMs - this.#startedMs) / 1000).toFixed(1);
     this.#listener.log(
-      `${seconds} s  ${what}; runs after ${Math.round(repairedMs - beganMs)} ms, writes ${Math.round(recoveryMs)} ms later`,
+      `${seconds} s  ${faultDescription}; runs after ${Math.round(repairedMs - faultStartMs)} ms, writes ${Math.round(recoveryMs)} ms later`,
     );
-    this.#recordViolations(foundViolations);
-    if (recoveryMs > SLOW_MS) this.#logRecentEvents();
+    this.#recordViolations(violations);
+    if (recoveryMs > SLOW_RECOVERY_MS) this.#logRecentEvents();
   }
 
-  /** Proves that the store is available with a write from a new client. */
-  async #proveAlive(): Promise<void> {
-    const client = await this.#target.client(AUDIT_TIMEOUT_MS);
+  /** Resolves once a write from a new client is acknowledged. */
+  async #waitUntilWritable(): Promise<void> {
+    const client = await this.#target.createClient(CHECK_TIMEOUT_MS);
     try {
       await client.set('alive', String(performance.now()));
     } finally {
@@ -243,7 +251,7 @@ class TortureRun {
 
   /** Reads the groups that were retired before `untilMs` one last time, and checks them. */
   async #checkRetiredGroups(untilMs: number): Promise<void> {
-    const groups = this.#recorder.takeComplete(untilMs);
+    const groups = this.#recorder.takeCompleteGroups(untilMs);
     if (groups.length === 0) return;
     await this.#readThroughEveryNode(async (reader, node) => {
       for (const group of groups) await readGroup(this.#recorder, group, reader, -1 - node);
@@ -251,13 +259,13 @@ class TortureRun {
     for (const group of groups) this.#recordViolations(this.#checker.check(group));
   }
 
-  async #readEverything(): Promise<void> {
+  async #runFinalChecks(): Promise<void> {
     this.#recordViolations(await this.#checkLedger());
-    const groups = this.#recorder.takeAll();
+    const groups = this.#recorder.takeAllGroups();
     await this.#readThroughEveryNode(async (reader, node) => {
       for (const group of groups) await readGroup(this.#recorder, group, reader, -1 - node);
     });
-    this.#activity = 'judging';
+    this.#activity = 'checking';
     for (const group of groups) this.#recordViolations(this.#checker.check(group));
     this.#recordViolations(this.#checker.checkDeferred(() => this.#signal.aborted));
   }
@@ -267,7 +275,7 @@ class TortureRun {
   ): Promise<readonly T[]> {
     const nodes = Array.from({ length: this.#options.nodes }, (_, node) => node);
     const readers = await Promise.all(
-      nodes.map((node) => this.#target.connectToNode(node, AUDIT_TIMEOUT_MS)),
+      nodes.map((node) => this.#target.connectToNode(node, CHECK_TIMEOUT_MS)),
     );
     try {
       return await Promise.all(readers.map(read));
@@ -276,22 +284,25 @@ class TortureRun {
     }
   }
 
-  /** Records a store that does not recover or respond as a violation, so that the run still ends with a report. */
-  async #attempt(what: string, run: () => Promise<void>): Promise<void> {
+  /**
+   * Runs one step. A failure, such as a store that does not recover, is recorded as a violation, so that the run still ends with
+   * a report.
+   */
+  async #runStep(description: string, run: () => Promise<void>): Promise<void> {
     try {
       await run();
     } catch (error) {
-      this.#recordViolations([`${what} (${this.#activity}) failed: ${getErrorMessage(error)}`]);
+      this.#recordViolations([`${description} (${this.#activity}) failed: ${getErrorMessage(error)}`]);
     }
-    this.#recordViolations(this.#target.deaths.filter((death) => !this.#violations.includes(death)));
+    this.#recordViolations(this.#target.unexpectedExits.filter((exit) => !this.#violations.includes(exit)));
   }
 
-  #recordViolations(foundViolations: readonly string[]): void {
-    const fresh = foundViolations.filter((text) => !this.#violations.includes(text));
-    if (fresh.length === 0) return;
+  #recordViolations(violations: readonly string[]): void {
+    const newViolations = violations.filter((text) => !this.#violations.includes(text));
+    if (newViolations.length === 0) return;
     const isFirst = this.#violations.length === 0;
-    this.#violations.push(...fresh);
-    for (const text of fresh.slice(0, VIOLATIONS_MAX)) this.#listener.log(`WRONG: ${text}`);
+    this.#violations.push(...newViolations);
+    for (const text of newViolations.slice(0, VIOLATIONS_MAX)) this.#listener.log(`WRONG: ${text}`);
     if (isFirst) this.#logRecentEvents();
   }
 
@@ -300,23 +311,23 @@ class TortureRun {
   }
 
   #formatStatus(): string {
-    const { kills, restarts, stops, partitions } = this.#target.damage;
+    const { kills, restarts, stops, partitions } = this.#target.faultCounts;
     const { ok, failed, unknown } = this.#recorder.counts;
     const seconds = Math.round((performance.now() - this.#startedMs) / 1000);
     return (
       `${seconds}/${this.#options.seconds} s  ${kills} kills, ${restarts} restarts, ${stops} stops, ` +
-      `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checked} checked  ${this.#activity}`
+      `${partitions} partitions  ${ok} ok, ${failed} failed, ${unknown} unknown, ${this.#checker.checkedCount} checked  ${this.#activity}`
     );
   }
 
-  #result(outages: OutageReport): Omit<TortureResult, 'kept'> {
+  #buildResult(outages: OutageReport): Omit<TortureResult, 'kept'> {
     return {
       seconds: Math.round((performance.now() - this.#startedMs) / 1000),
       cycles: this.#cycles,
-      damage: this.#target.damage,
+      damage: this.#target.faultCounts,
       operations: this.#recorder.counts,
-      checked: this.#checker.checked,
-      undecided: this.#checker.undecided,
+      checked: this.#checker.checkedCount,
+      undecided: this.#checker.undecidedCount,
       ledgerWrites: this.#ledger.totals.acknowledged,
       violations: this.#violations.slice(0, VIOLATIONS_MAX),
       recoveryMs: summarize(this.#recoveriesMs),
@@ -327,13 +338,13 @@ class TortureRun {
   /** Waits, and returns early if the run is aborted. */
   #pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const end = (): void => {
+      const finish = (): void => {
         clearTimeout(timer);
-        this.#signal.removeEventListener('abort', end);
+        this.#signal.removeEventListener('abort', finish);
         resolve();
       };
-      const timer = setTimeout(end, this.#signal.aborted ? 0 : ms);
-      this.#signal.addEventListener('abort', end);
+      const timer = setTimeout(finish, this.#signal.aborted ? 0 : ms);
+      this.#signal.addEventListener('abort', finish);
     });
   }
 }

@@ -5,12 +5,15 @@ import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { type Ledger, type Outcome, buildValue } from './ledger.ts';
+import { type Ledger, type WriteOutcome, buildValue } from './ledger.ts';
 
 const KEYS_PER_WRITER = 4;
-/** The number of key generations that one scan reads. The result stays far below the limit of a scan. */
+/**
+ * A writer moves to a new generation of keys after a write with an unknown outcome. One scan reads a block of this many
+ * generations, which stays far below `SCAN_LIMIT`.
+ */
 const GENERATIONS_PER_BLOCK = 100;
-const ROWS_MAX = 10_000;
+const SCAN_LIMIT = 10_000;
 /** The pause after a write that was not acknowledged. */
 const PAUSE_MS = 20;
 
@@ -21,9 +24,9 @@ export class Writers {
   readonly #ledger: Ledger;
   readonly #clients: readonly ClusterClient[];
   readonly #violations: string[] = [];
-  readonly #acknowledged: () => void;
-  readonly #running: Promise<unknown>;
-  #listeners: (() => void)[] = [];
+  readonly #onAcknowledged: () => void;
+  readonly #writeLoops: Promise<unknown>;
+  #acknowledgementWaiters: (() => void)[] = [];
   #isStopping = false;
 
   /** Starts one writer for each client, and takes ownership of the clients. */
@@ -33,21 +36,25 @@ export class Writers {
     readonly seed: string;
     /** The number of writes that one writer has in flight, each to a different key. Default: 1. */
     readonly lanes?: number;
-    readonly acknowledged?: () => void;
+    readonly onAcknowledged?: () => void;
   }) {
-    const { ledger, clients, seed, lanes = 1, acknowledged = () => undefined } = options;
-    this.#acknowledged = acknowledged;
+    const { ledger, clients, seed, lanes = 1, onAcknowledged = () => undefined } = options;
+    this.#onAcknowledged = onAcknowledged;
     this.#ledger = ledger;
     this.#clients = clients;
-    this.#running = Promise.all(
+    this.#writeLoops = Promise.all(
       clients.flatMap((client, writer) =>
         Array.from({ length: lanes }, (_, lane) =>
-          this.#write(client, `${KEY_PREFIX}${writer}/${lane}`, new Random(`${seed}/${writer}/${lane}`)),
+          this.#runWriteLoop(
+            client,
+            `${KEY_PREFIX}${writer}/${lane}`,
+            new Random(`${seed}/${writer}/${lane}`),
+          ),
         ),
       ),
     );
     // `stop()` reports the error.
-    this.#running.catch(() => undefined);
+    this.#writeLoops.catch(() => undefined);
   }
 
   /** The lost or duplicated writes that a failed compare-and-set has revealed. */
@@ -55,29 +62,28 @@ export class Writers {
     return this.#violations;
   }
 
-  /** Resolves with the next acknowledged write. */
-  nextAcknowledgement(): Promise<void> {
-    return new Promise((resolve) => this.#listeners.push(resolve));
+  waitForAcknowledgement(): Promise<void> {
+    return new Promise((resolve) => this.#acknowledgementWaiters.push(resolve));
   }
 
   /** Waits for pending writes and closes the clients. Rejects if a writer got an unexpected error. */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    await this.#running;
+    await this.#writeLoops;
     await Promise.all(this.#clients.map((client) => client.close()));
   }
 
-  async #write(client: ClusterClient, lane: string, random: Random): Promise<void> {
+  async #runWriteLoop(client: ClusterClient, lanePrefix: string, random: Random): Promise<void> {
     let generation = 0;
     while (!this.#isStopping) {
       const block = Math.floor(generation / GENERATIONS_PER_BLOCK);
-      const key = `${lane}/${block}/${generation}/${random.int(1, KEYS_PER_WRITER)}`;
+      const key = `${lanePrefix}/${block}/${generation}/${random.int(1, KEYS_PER_WRITER)}`;
       const outcome = await this.#writeOnce(client, key, random.chance(0.25));
       if (outcome === 'acknowledged') {
-        const listeners = this.#listeners;
-        this.#listeners = [];
-        for (const listener of listeners) listener();
-        this.#acknowledged();
+        const waiters = this.#acknowledgementWaiters;
+        this.#acknowledgementWaiters = [];
+        for (const resolve of waiters) resolve();
+        this.#onAcknowledged();
       } else if (!this.#isStopping) {
         // A write with an unknown outcome may still be applied later, so the writer moves on to new keys.
         if (outcome === 'unknown') generation += 1;
@@ -86,45 +92,47 @@ export class Writers {
     }
   }
 
-  async #writeOnce(client: ClusterClient, key: string, asCas: boolean): Promise<Outcome> {
+  async #writeOnce(client: ClusterClient, key: string, shouldUseCas: boolean): Promise<WriteOutcome> {
     const ledger = this.#ledger;
-    const before = asCas ? ledger.getCertainWrite(key) : undefined;
-    const seq = ledger.begin(key);
+    const previousSeq = shouldUseCas ? ledger.getCertainSeq(key) : undefined;
+    const seq = ledger.beginWrite(key);
     const value = buildValue(key, seq);
     try {
-      if (before === undefined) await client.set(key, value);
-      else if (!(await client.cas(key, buildValue(key, before), value))) {
+      if (previousSeq === undefined) await client.set(key, value);
+      else if (!(await client.cas(key, buildValue(key, previousSeq), value))) {
         // No other client writes this key, so the comparison fails only if our own write was lost or applied twice.
-        this.#violations.push(`${key}: write ${seq} does not find write ${before}, which was acknowledged`);
-        ledger.settle(key, seq, 'refused');
-        return 'refused';
+        this.#violations.push(
+          `${key}: write ${seq} does not find write ${previousSeq}, which was acknowledged`,
+        );
+        ledger.finishWrite(key, seq, 'rejected');
+        return 'rejected';
       }
-      ledger.settle(key, seq, 'acknowledged');
+      ledger.finishWrite(key, seq, 'acknowledged');
       return 'acknowledged';
     } catch (error) {
       const outcome = classifyError(error);
-      ledger.settle(key, seq, outcome);
+      ledger.finishWrite(key, seq, outcome);
       return outcome;
     }
   }
 }
 
 /** Every error code except `unknown` and `closed` guarantees that the write had no effect. */
-function classifyError(error: unknown): 'unknown' | 'refused' {
+function classifyError(error: unknown): 'unknown' | 'rejected' {
   if (!(error instanceof OxideError)) throw error;
-  return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'refused';
+  return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'rejected';
 }
 
 /** Reads all keys through `client` while the writers continue, and returns the violations. */
 export async function checkLedger(client: ClusterClient, ledger: Ledger): Promise<readonly string[]> {
-  const floors = new Map(ledger.keys.map((key) => [key, ledger.floor(key)]));
-  const found = new Map<string | undefined, string | undefined>();
+  const floors = new Map(ledger.keys.map((key) => [key, ledger.getMinSeq(key)]));
+  const storedValues = new Map<string | undefined, string | undefined>();
   for (const block of new Set(ledger.keys.map(getBlockPrefix))) {
-    const rows = await client.scan(block, { limit: ROWS_MAX });
-    for (const row of rows) found.set(decodeUtf8(row.key), decodeUtf8(row.value));
+    const keyValues = await client.scan(block, { limit: SCAN_LIMIT });
+    for (const keyValue of keyValues) storedValues.set(decodeUtf8(keyValue.key), decodeUtf8(keyValue.value));
   }
-  const wrong = [...floors].map(([key, floor]) => ledger.checkRead(key, found.get(key), floor));
-  return wrong.filter((text) => text !== undefined);
+  const violations = [...floors].map(([key, floor]) => ledger.checkRead(key, storedValues.get(key), floor));
+  return violations.filter((text) => text !== undefined);
 }
 
 /** Returns the prefix that a key shares with its block. */

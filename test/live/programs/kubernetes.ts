@@ -6,9 +6,9 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
-import { type Program, killLeader, until } from './program.ts';
+import { type Program, killLeader, waitUntil } from './program.ts';
 
-const OBJECTS = 240;
+const OBJECT_COUNT = 240;
 const START_MS_MAX = 60_000;
 const OBJECTS_PATH = '/api/v1/namespaces/default/configmaps';
 const TOKEN = 'token';
@@ -30,8 +30,8 @@ async function readBody(message: IncomingMessage): Promise<string> {
 
 export const KUBERNETES: Program = {
   name: 'kube-apiserver',
-  needs: ['kube-apiserver'],
-  hint: 'micromamba create -n kubernetes -c conda-forge kubernetes-server',
+  requiredCommands: ['kube-apiserver'],
+  installHint: 'micromamba create -n kubernetes -c conda-forge kubernetes-server',
 
   async run(nodes, directory) {
     const { privateKey, publicKey } = generateKeyPairSync('rsa', {
@@ -39,19 +39,19 @@ export const KUBERNETES: Program = {
       publicKeyEncoding: { type: 'spki', format: 'pem' },
       privateKeyEncoding: { type: 'pkcs8', format: 'pem' },
     });
-    const file = (name: string, text: string): string => {
+    const createFile = (name: string, text: string): string => {
       writeFileSync(join(directory, name), text);
       return join(directory, name);
     };
     const port = await findFreePorts(1);
-    const publicFile = file('accounts.pub', publicKey);
+    const publicKeyPath = createFile('accounts.pub', publicKey);
     const server = new CliProcess(
       [
         `--etcd-servers=${nodes.endpoints.map((endpoint) => `http://${endpoint}`).join(',')}`,
         '--service-account-issuer=https://kubernetes.default.svc',
-        `--service-account-signing-key-file=${file('accounts.key', privateKey)}`,
-        `--service-account-key-file=${publicFile}`,
-        `--token-auth-file=${file('tokens.csv', `${TOKEN},admin,1,"system:masters"\n`)}`,
+        `--service-account-signing-key-file=${createFile('accounts.key', privateKey)}`,
+        `--service-account-key-file=${publicKeyPath}`,
+        `--token-auth-file=${createFile('tokens.csv', `${TOKEN},admin,1,"system:masters"\n`)}`,
         `--cert-dir=${directory}`,
         '--bind-address=127.0.0.1',
         `--secure-port=${port}`,
@@ -65,35 +65,38 @@ export const KUBERNETES: Program = {
       const startMs = performance.now();
       const isReady = async (): Promise<boolean> =>
         (await readBody(await sendRequest(port, 'GET', '/readyz'))) === 'ok';
-      await until('the API server is ready', isReady, START_MS_MAX);
+      await waitUntil('the API server is ready', isReady, START_MS_MAX);
       const readyMs = performance.now() - startMs;
-      const watched: string[] = [];
+      const watchedNames: string[] = [];
       const watch = await sendRequest(port, 'GET', `${OBJECTS_PATH}?watch=1`);
-      let rest = '';
+      let partialLine = '';
       watch.setEncoding('utf8').on('data', (chunk: string) => {
-        const lines = (rest + chunk).split('\n');
-        rest = lines.pop() ?? '';
-        watched.push(...lines.flatMap((line) => /"name":"(x\d+)"/.exec(line)?.[1] ?? []));
+        const lines = (partialLine + chunk).split('\n');
+        partialLine = lines.pop() ?? '';
+        watchedNames.push(...lines.flatMap((line) => /"name":"(x\d+)"/.exec(line)?.[1] ?? []));
       });
       const longestMs = await createObjects(port, () => killLeader(nodes));
-      const wanted = Array.from({ length: OBJECTS }, (_, i) => `x${i}`);
-      await until('the watch is complete', () => watched.length >= OBJECTS, 5_000);
+      const expectedNames = Array.from({ length: OBJECT_COUNT }, (_, i) => `x${i}`);
+      await waitUntil('the watch is complete', () => watchedNames.length >= OBJECT_COUNT, 5_000);
       watch.destroy();
-      if (watched.join() !== wanted.join())
-        throw new Error(`The watch told of other objects: ${watched.join()}`);
-      return `ready after ${Math.round(readyMs)} ms; ${OBJECTS} objects created and watched, the longest took ${Math.round(longestMs)} ms`;
+      if (watchedNames.join() !== expectedNames.join())
+        throw new Error(`The watch reported unexpected objects: ${watchedNames.join()}`);
+      return `ready after ${Math.round(readyMs)} ms; ${OBJECT_COUNT} objects created and watched, the longest took ${Math.round(longestMs)} ms`;
     } finally {
       await server.stop('SIGKILL');
     }
   },
 };
 
-/** Creates the objects, and returns the duration of the slowest request in milliseconds. */
-async function createObjects(port: number, onThird: () => Promise<void>): Promise<number> {
+/**
+ * Creates the objects, and calls `injectFault` after a third of them. Returns the duration of the slowest request in
+ * milliseconds.
+ */
+async function createObjects(port: number, injectFault: () => Promise<void>): Promise<number> {
   let longestMs = 0;
-  let killed: Promise<void> | undefined;
-  for (let i = 0; i < OBJECTS; i++) {
-    if (i === OBJECTS / 3) killed = onThird();
+  let pendingFault: Promise<void> | undefined;
+  for (let i = 0; i < OBJECT_COUNT; i++) {
+    if (i === OBJECT_COUNT / 3) pendingFault = injectFault();
     const object = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: `x${i}` } };
     const startMs = performance.now();
     const response = await sendRequest(port, 'POST', OBJECTS_PATH, object);
@@ -101,6 +104,6 @@ async function createObjects(port: number, onThird: () => Promise<void>): Promis
     if (response.statusCode !== 201) throw new Error(`Object ${i}: ${response.statusCode} ${text}`);
     longestMs = Math.max(longestMs, performance.now() - startMs);
   }
-  await killed;
+  await pendingFault;
   return longestMs;
 }

@@ -15,12 +15,12 @@ interface Etcd3 {
     put(key: string): { value(value: string): Promise<unknown> };
     revoke(): Promise<void>;
   };
-  stm(options: { readonly retries: number }): { transact(act: (tx: Etcd3) => Promise<void>): Promise<void> };
+  stm(options: { readonly retries: number }): { transact(body: (tx: Etcd3) => Promise<void>): Promise<void> };
   close(): void;
 }
 
 interface Watcher {
-  on(event: 'put', hear: (row: { readonly key: Buffer }) => void): void;
+  on(event: 'put', listener: (keyValue: { readonly key: Buffer }) => void): void;
   cancel(): Promise<void>;
 }
 
@@ -31,45 +31,47 @@ interface Keyv {
   disconnect(): unknown;
 }
 
-const PUTS = 300;
+const PUT_COUNT = 300;
 
 /** Loads a package. It is not a dependency of this project, so its types are not available. */
-function load(name: string, version: string): unknown {
+function loadPackage(name: string, version: string): unknown {
   const folder = installPackage(name, version);
   return createRequire(join(folder, 'package.json'))(folder);
 }
 
-function expectEqual(what: string, found: unknown, wanted: unknown): void {
-  if (JSON.stringify(found) !== JSON.stringify(wanted))
-    throw new Error(`${what}: ${JSON.stringify(found)} instead of ${JSON.stringify(wanted)}`);
+function expectEqual(description: string, actual: unknown, expected: unknown): void {
+  if (JSON.stringify(actual) !== JSON.stringify(expected))
+    throw new Error(`${description}: ${JSON.stringify(actual)} instead of ${JSON.stringify(expected)}`);
 }
 
 export const ETCD3: Program = {
   name: 'npm etcd3',
-  needs: ['npm'],
-  hint: 'it comes with Node.js',
+  requiredCommands: ['npm'],
+  installHint: 'it comes with Node.js',
 
   async run(nodes) {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
-    const { Etcd3: Client } = load('etcd3', '1.1.2') as { readonly Etcd3: new (options: object) => Etcd3 };
+    const { Etcd3: Client } = loadPackage('etcd3', '1.1.2') as {
+      readonly Etcd3: new (options: object) => Etcd3;
+    };
     const client = new Client({ hosts: nodes.endpoints.map((endpoint) => `http://${endpoint}`) });
     try {
-      const watched: string[] = [];
+      const watchedKeys: string[] = [];
       const watcher = await client.watch().prefix('w/').create();
-      watcher.on('put', ({ key }) => void watched.push(key.toString()));
-      const wanted = Array.from({ length: PUTS }, (_, i) => `w/${String(i).padStart(3, '0')}`);
-      let killed: Promise<void> | undefined;
+      watcher.on('put', ({ key }) => void watchedKeys.push(key.toString()));
+      const expectedKeys = Array.from({ length: PUT_COUNT }, (_, i) => `w/${String(i).padStart(3, '0')}`);
+      let pendingKill: Promise<void> | undefined;
       let longestMs = 0;
-      for (const [i, key] of wanted.entries()) {
-        if (i === PUTS / 3) killed = killLeader(nodes);
+      for (const [i, key] of expectedKeys.entries()) {
+        if (i === PUT_COUNT / 3) pendingKill = killLeader(nodes);
         const startMs = performance.now();
         await client.put(key).value(i);
         longestMs = Math.max(longestMs, performance.now() - startMs);
       }
-      await killed;
-      expectEqual('keys', await client.getAll().prefix('w/').keys(), wanted);
+      await pendingKill;
+      expectEqual('keys', await client.getAll().prefix('w/').keys(), expectedKeys);
       const lock = await client.lock('lock').ttl(5).acquire();
-      const isRefused = await client
+      const isRejected = await client
         .lock('lock')
         .ttl(5)
         .acquire()
@@ -77,20 +79,20 @@ export const ETCD3: Program = {
           () => false,
           () => true,
         );
-      expectEqual('a second lock is refused', isRefused, true);
+      expectEqual('a second lock is rejected', isRejected, true);
       await lock.release();
       const lease = client.lease(5);
       await lease.put('leased').value('x');
       await lease.revoke();
-      expectEqual('a key without its lease', await client.get('leased').string(), null);
+      expectEqual('a key whose lease was revoked', await client.get('leased').string(), null);
       await client.put('count').value(0);
-      const add = async (tx: Etcd3): Promise<void> =>
+      const increment = async (tx: Etcd3): Promise<void> =>
         void (await tx.put('count').value(Number(await tx.get('count').number()) + 1));
-      await Promise.all([1, 2, 3, 4].map(() => client.stm({ retries: 20 }).transact(add)));
+      await Promise.all([1, 2, 3, 4].map(() => client.stm({ retries: 20 }).transact(increment)));
       expectEqual('the sum of four transactions', await client.get('count').number(), 4);
-      expectEqual('what the watch has heard', watched, wanted);
+      expectEqual('the keys that the watch reported', watchedKeys, expectedKeys);
       await watcher.cancel();
-      return `${PUTS} puts, the longest took ${Math.round(longestMs)} ms; watch, lock, lease and transactions work`;
+      return `${PUT_COUNT} puts, the longest took ${Math.round(longestMs)} ms; watch, lock, lease and transactions work`;
     } finally {
       client.close();
     }
@@ -99,12 +101,14 @@ export const ETCD3: Program = {
 
 export const KEYV: Program = {
   name: 'npm @keyv/etcd',
-  needs: ['npm'],
-  hint: 'it comes with Node.js',
+  requiredCommands: ['npm'],
+  installHint: 'it comes with Node.js',
 
   async run(nodes) {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
-    const { KeyvEtcd } = load('@keyv/etcd', '2.1.1') as { readonly KeyvEtcd: new (url: string) => Keyv };
+    const { KeyvEtcd } = loadPackage('@keyv/etcd', '2.1.1') as {
+      readonly KeyvEtcd: new (url: string) => Keyv;
+    };
     const store = new KeyvEtcd(`http://${nodes.endpoints[0]}`);
     await store.set('a', '1');
     expectEqual('a value', await store.get('a'), '1');

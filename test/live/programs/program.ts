@@ -5,9 +5,8 @@ import type { NodeProcesses } from '../nodes.ts';
 
 export interface Program {
   readonly name: string;
-  /** The commands that the program needs. `hint` says how to install them. */
-  readonly needs: readonly string[];
-  readonly hint: string;
+  readonly requiredCommands: readonly string[];
+  readonly installHint: string;
   /**
    * Runs the program while the leader is killed.
    *
@@ -19,31 +18,35 @@ export interface Program {
 }
 
 /** Returns the required commands that are not installed. */
-export function findMissingCommands({ needs }: Program): readonly string[] {
-  return needs.filter((command) => spawnSync(command, ['--version']).error !== undefined);
+export function findMissingCommands({ requiredCommands }: Program): readonly string[] {
+  return requiredCommands.filter((command) => spawnSync(command, ['--version']).error !== undefined);
 }
 
 export async function killLeader(nodes: NodeProcesses): Promise<void> {
   let leader: number | undefined;
   // On a busy machine the nodes may not report a leader at once.
-  await until('a node leads', async () => (leader = await nodes.leader()) !== undefined, 10_000);
+  await waitUntil(
+    'a leader is elected',
+    async () => (leader = await nodes.findLeader()) !== undefined,
+    10_000,
+  );
   await nodes.kill(defined(leader, 'leader'));
 }
 
-/** Polls until a condition holds, treating errors as false. Throws after `withinMs`. */
-export async function until(
-  what: string,
+/** Polls until a condition holds, treating errors as false. Throws after `timeoutMs`. */
+export async function waitUntil(
+  description: string,
   isMet: () => boolean | Promise<boolean>,
-  withinMs: number,
+  timeoutMs: number,
 ): Promise<void> {
-  const endMs = performance.now() + withinMs;
+  const deadlineMs = performance.now() + timeoutMs;
   for (;;) {
     try {
       if (await isMet()) return;
     } catch (error) {
-      if (performance.now() > endMs) throw error;
+      if (performance.now() > deadlineMs) throw error;
     }
-    if (performance.now() > endMs) throw new Error(`Not within ${withinMs} ms: ${what}`);
+    if (performance.now() > deadlineMs) throw new Error(`Not within ${timeoutMs} ms: ${description}`);
     await new Promise((resolve) => void setTimeout(resolve, 100));
   }
 }
