@@ -4,14 +4,29 @@ import { describeCertExpiry } from '../../src/net/cert-expiry.ts';
 import { EXPIRED, NODE } from '../support/certificates.ts';
 
 test.each([
-  ['one for a century, three weeks before its end', NODE, '2119-12-10', undefined],
-  ['one for a century, ten days before', NODE, '2119-12-22', 'expires at 2120-01-01T00:00:00.000Z'],
-  ['one for a day, in the afternoon', EXPIRED, '2020-01-01T18:00Z', undefined],
-  ['one for a day, late in the evening', EXPIRED, '2020-01-01T23:00Z', 'expires at 2020-01-02T00:00:00.000Z'],
-  ['one for a day, on the next', EXPIRED, '2020-01-02T01:00Z', 'has expired at 2020-01-02T00:00:00.000Z'],
-  ['none', {}, '2020-01-02T01:00Z', undefined],
-])('describeCertExpiry() of a certificate: %s', (_name, certificates, date, says) => {
+  ['valid for a century, three weeks before it expires', NODE, '2119-12-10', undefined],
+  [
+    'valid for a century, ten days before it expires',
+    NODE,
+    '2119-12-22',
+    'expires at 2120-01-01T00:00:00.000Z',
+  ],
+  ['valid for a day, six hours before it expires', EXPIRED, '2020-01-01T18:00Z', undefined],
+  [
+    'valid for a day, one hour before it expires',
+    EXPIRED,
+    '2020-01-01T23:00Z',
+    'expires at 2020-01-02T00:00:00.000Z',
+  ],
+  [
+    'valid for a day, one hour after it expired',
+    EXPIRED,
+    '2020-01-02T01:00Z',
+    'has expired at 2020-01-02T00:00:00.000Z',
+  ],
+  ['none configured', {}, '2020-01-02T01:00Z', undefined],
+])('describeCertExpiry() of a certificate: %s', (_name, certificates, date, expectedText) => {
   const problem = describeCertExpiry(certificates, Date.parse(date));
-  if (says === undefined) expect(problem).toBeUndefined();
-  else expect(problem).toContain(`Its certificate for clients ${says}`);
+  if (expectedText === undefined) expect(problem).toBeUndefined();
+  else expect(problem).toContain(`Its certificate for clients ${expectedText}`);
 });

@@ -11,7 +11,7 @@ import {
   createNumberedEnvelope,
 } from '../conformance/transport.ts';
 
-/** One run of a node. */
+/** A node that records the envelopes it receives. A restart replaces it with a new instance. */
 class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
   readonly transport: ChannelTransport;
@@ -52,17 +52,17 @@ describeTransport('ChannelTransport', openRig);
 
 /** A port that delivers frames only when the test says so. */
 class FakePort implements FramePort {
-  readonly posted: Uint8Array[] = [];
+  readonly postedFrames: Uint8Array[] = [];
   isClosed = false;
-  #listener: ((frame: unknown) => void) | undefined;
+  #onMessage: ((frame: unknown) => void) | undefined;
   #onClose: (() => void) | undefined;
 
   postMessage(frame: Uint8Array): void {
-    this.posted.push(frame);
+    this.postedFrames.push(frame);
   }
 
   on(event: 'message' | 'close', listener: (frame?: unknown) => void): void {
-    if (event === 'message') this.#listener = listener;
+    if (event === 'message') this.#onMessage = listener;
     else this.#onClose = () => listener();
   }
 
@@ -70,12 +70,12 @@ class FakePort implements FramePort {
     this.isClosed = true;
   }
 
-  hear(frame: unknown): void {
-    this.#listener?.(frame);
+  emitMessage(frame: unknown): void {
+    this.#onMessage?.(frame);
   }
 
   /** Simulates that the other end has closed. */
-  end(): void {
+  emitClose(): void {
     this.#onClose?.();
   }
 }
@@ -85,65 +85,64 @@ function createFakeNode(): {
   readonly port: FakePort;
   readonly transport: ChannelTransport;
   readonly received: number[];
-  /** The peers that were reported as disconnected. */
-  readonly lost: number[];
+  readonly disconnectedPeers: number[];
 } {
   const received: number[] = [];
-  const lost: number[] = [];
+  const disconnectedPeers: number[] = [];
   const port = new FakePort();
   const transport = new ChannelTransport({
     onReceive: (_from, envelopes) => void received.push(...envelopes.map(readEnvelopeNumber)),
-    onDisconnected: (peer) => void lost.push(peer),
+    onDisconnected: (peer) => void disconnectedPeers.push(peer),
   });
   transport.connect(2, port);
-  return { port, transport, received, lost };
+  return { port, transport, received, disconnectedPeers };
 }
 
 describe('ChannelTransport', () => {
   test('reports once that the current port has closed, and ignores replaced ports', () => {
-    const { port, transport, lost } = createFakeNode();
-    const next = new FakePort();
-    transport.connect(2, next);
-    port.end();
-    expect(lost).toEqual([]);
-    next.end();
-    next.end();
-    expect(lost).toEqual([2]);
+    const { port, transport, disconnectedPeers } = createFakeNode();
+    const secondPort = new FakePort();
+    transport.connect(2, secondPort);
+    port.emitClose();
+    expect(disconnectedPeers).toEqual([]);
+    secondPort.emitClose();
+    secondPort.emitClose();
+    expect(disconnectedPeers).toEqual([2]);
     transport.send(2, [createNumberedEnvelope(1)]);
-    expect(next.posted).toEqual([]);
-    const last = new FakePort();
-    transport.connect(2, last);
+    expect(secondPort.postedFrames).toEqual([]);
+    const thirdPort = new FakePort();
+    transport.connect(2, thirdPort);
     transport.close();
-    last.end();
-    expect(lost).toEqual([2]);
+    thirdPort.emitClose();
+    expect(disconnectedPeers).toEqual([2]);
   });
 });
 
 describe('ChannelTransport with malformed frames', () => {
   test.each<readonly [string, unknown]>([
     ['text', 'hello'],
-    ['nothing', undefined],
+    ['undefined', undefined],
     ['an array', [1, 2, 3]],
     ['an empty frame', new Uint8Array(0)],
     ['zeros', new Uint8Array(100)],
   ])('ignores %s', (_name, frame) => {
     const { port, received } = createFakeNode();
-    port.hear(frame);
-    port.hear(packFrame([createNumberedEnvelope(5)]));
+    port.emitMessage(frame);
+    port.emitMessage(packFrame([createNumberedEnvelope(5)]));
     expect(received).toEqual([5]);
   });
 
   test('ignores the whole of a frame that is truncated at any offset', () => {
     const { port, received } = createFakeNode();
     const frame = packFrame([createNumberedEnvelope(1), createNumberedEnvelope(2)]);
-    for (let end = 0; end < frame.length; end++) port.hear(frame.subarray(0, end));
+    for (let end = 0; end < frame.length; end++) port.emitMessage(frame.subarray(0, end));
     expect(received).toEqual([]);
   });
 
   test('receives nothing more from a port that was replaced', () => {
     const { port, transport, received } = createFakeNode();
     transport.connect(2, new FakePort());
-    port.hear(packFrame([createNumberedEnvelope(1)]));
+    port.emitMessage(packFrame([createNumberedEnvelope(1)]));
     expect(received).toEqual([]);
   });
 });

@@ -20,10 +20,10 @@ import { createGetRequest } from '../support/requests.ts';
 
 /** Decodes the messages, and returns the items of each. */
 function decodeAll<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
-  const all: T[][] = [];
-  const splitter = new MessageSplitter(2 ** 31, (message) => all.push([...decode(message)]));
+  const itemLists: T[][] = [];
+  const splitter = new MessageSplitter(2 ** 31, (message) => itemLists.push([...decode(message)]));
   for (const message of messages) splitter.push(message);
-  return all;
+  return itemLists;
 }
 
 test('the items of clients and nodes round-trip in one message', () => {
@@ -51,8 +51,8 @@ test('a long list is split into several messages, in order', () => {
   const parts = decodeAll(encodeClientItems(requests), decodeClientItems);
   expect(parts.length).toBeGreaterThan(1);
   expect(parts.flat()).toEqual(requests);
-  const orders = Array.from({ length: 10_000 }, (_, id): ClientItem => ({ kind: 'more', id }));
-  expect(decodeAll(encodeClientItems(orders), decodeClientItems).map(({ length }) => length)).toEqual([
+  const smallItems = Array.from({ length: 10_000 }, (_, id): ClientItem => ({ kind: 'more', id }));
+  expect(decodeAll(encodeClientItems(smallItems), decodeClientItems).map(({ length }) => length)).toEqual([
     1808, 4096, 4096,
   ]);
 });
@@ -60,11 +60,11 @@ test('a long list is split into several messages, in order', () => {
 test('an older client decodes an error code of a later version as `unknown`', () => {
   const code = at(ERROR_CODES, ERROR_CODES.length - 1);
   const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: createErrorReply(code, '') }]);
-  const later = message?.slice(PREFIX_BYTES) ?? expect.fail();
-  const codeOffset = later.lastIndexOf(ERROR_CODES.length - 1);
-  expect(decodeNodeItems(later)).toMatchObject([{ reply: { code } }]);
-  later[codeOffset] = 100;
-  expect(decodeNodeItems(later)).toMatchObject([{ reply: { kind: 'error', code: 'unknown' } }]);
+  const payload = message?.slice(PREFIX_BYTES) ?? expect.fail();
+  const codeOffset = payload.lastIndexOf(ERROR_CODES.length - 1);
+  expect(decodeNodeItems(payload)).toMatchObject([{ reply: { code } }]);
+  payload[codeOffset] = 100;
+  expect(decodeNodeItems(payload)).toMatchObject([{ reply: { kind: 'error', code: 'unknown' } }]);
 });
 
 test.each(['test', 'Zürich\n', '\ud800', ''])(

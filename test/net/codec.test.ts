@@ -31,8 +31,9 @@ import { scaleIterations } from '../support/iterations.ts';
 import { findTypeError } from './ill-typed.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const MAX = Number.MAX_SAFE_INTEGER;
-const KIND = 0x21;
+const MAX_SAFE = Number.MAX_SAFE_INTEGER;
+/** The first byte of a frame of envelopes. */
+const ENVELOPES_TAG = 0x21;
 const SHARD = 0;
 const NO_BYTES = new Uint8Array(0);
 const TEXT_CHARS_MAX = 1_024;
@@ -109,11 +110,11 @@ const STATUS: NodeStatus = {
   snapshotIndex: 50,
   storage: 'ok',
   problems: ['It is refused by n2', 'It refuses n3'],
-  revision: MAX,
+  revision: MAX_SAFE,
   compactedRevision: 7,
   engine: { kind: 'memory', versions: 12, bytes: 2 ** 33 },
 };
-const TREE: NodeStatus['engine'] = {
+const LSM_STATUS: NodeStatus['engine'] = {
   kind: 'lsm',
   memtableBytes: 1,
   memtableBytesMax: 2,
@@ -147,8 +148,8 @@ const ERROR_CODES: readonly ErrorCode[] = [
 
 const REPLIES: readonly Reply[] = [
   { kind: 'ok', index: 0 },
-  { kind: 'ok', index: MAX },
-  createPutReply(7, MAX),
+  { kind: 'ok', index: MAX_SAFE },
+  createPutReply(7, MAX_SAFE),
   createDeleteReply(4_294_967_296, true),
   createUnmetReply(3),
   createUnmetReply(3, encodeUtf8('now')),
@@ -167,12 +168,12 @@ const REPLIES: readonly Reply[] = [
       raft: { ...STATUS.raft, role: 'preCandidate', leader: 0, deadlineMs: Infinity, peers: [], votes: [] },
     },
   },
-  { kind: 'status', status: { ...STATUS, engine: TREE } },
+  { kind: 'status', status: { ...STATUS, engine: LSM_STATUS } },
   {
     kind: 'status',
     status: {
       ...STATUS,
-      engine: { ...TREE, levels: [], compacting: 'L0 4 + L1 6 → L1', pressurePercent: 40 },
+      engine: { ...LSM_STATUS, levels: [], compacting: 'L0 4 + L1 6 → L1', pressurePercent: 40 },
     },
   },
   ...HOSTILE_BYTES.map((value): Reply => {
@@ -186,7 +187,7 @@ const REPLIES: readonly Reply[] = [
     };
     return { kind: 'read', index: 5, result: { kind: 'page', revision: 9, rows: [keyValue], more: true } };
   }),
-  { kind: 'done', index: 5, result: { kind: 'leaseRevoke', revision: MAX, id: 7n } },
+  { kind: 'done', index: 5, result: { kind: 'leaseRevoke', revision: MAX_SAFE, id: 7n } },
   ...ERROR_CODES.map((code): Reply => ({ kind: 'error', code, message: `No: "${code}" 🦀` })),
   { kind: 'error', code: 'not_leader', message: '', leader: { id: 3, client: '127.0.0.1:9003' } },
   { kind: 'error', code: 'not_leader', message: 'x'.repeat(TEXT_CHARS_MAX), leader: { id: 3, client: '' } },
@@ -209,14 +210,14 @@ const MESSAGES: readonly Message[] = [
   { ...HEADER, kind: 'voteReply', pre: false, granted: true },
   { ...HEADER, kind: 'append', prev: { index: 10, term: 4 }, entries: ENTRIES, commit: 9, round: 3 },
   { ...HEADER, kind: 'append', prev: { index: 0, term: 0 }, entries: [], commit: 0, round: 0 },
-  { ...HEADER, kind: 'appendReply', match: MAX, round: 3 },
+  { ...HEADER, kind: 'appendReply', match: MAX_SAFE, round: 3 },
   { ...HEADER, kind: 'appendReject', rejected: 10, hint: { index: 8, term: 3 }, round: 3 },
   { ...HEADER, kind: 'appendReject', rejected: 10, hint: { index: 8, term: 3 }, round: 3, lost: true },
   { ...HEADER, kind: 'heartbeat', commit: 9, round: 4 },
   { ...HEADER, kind: 'heartbeatReply', round: 4 },
 ];
 
-const PART: Extract<Envelope, { kind: 'snapshotPart' }> = {
+const SNAPSHOT_PART: Extract<Envelope, { kind: 'snapshotPart' }> = {
   kind: 'snapshotPart',
   term: 5,
   transfer: 3,
@@ -242,19 +243,24 @@ const HELLO: Extract<Envelope, { kind: 'hello' }> = {
   yours: 0,
 };
 const SNAPSHOT_OUTCOMES: readonly SnapshotOutcome[] = ['installed', 'tooLarge', 'damaged', 'unreadable'];
-const SENT: readonly Envelope[] = [
+const ALL_ENVELOPES: readonly Envelope[] = [
   ...MESSAGES.map((message): Envelope => ({ kind: 'raft', message })),
   HELLO,
   { ...HELLO, founders: [], since: 0, engine: 'lsm', greeted: 5, settled: true },
-  { kind: 'refusal', why: 'n2 is on a new data directory', index: MAX, run: 7 },
+  { kind: 'refusal', why: 'n2 is on a new data directory', index: MAX_SAFE, run: 7 },
   { kind: 'refusal', why: '', index: 0, run: 0 },
   { kind: 'alarm', why: 'the disk failed' },
   { kind: 'audit', index: 7, hash: '' },
-  PART,
-  { ...PART, offset: PART.totalBytes, partCrc32: 0, bytes: NO_BYTES },
-  { ...PART, totalBytes: MAX, offset: 0 },
+  SNAPSHOT_PART,
+  { ...SNAPSHOT_PART, offset: SNAPSHOT_PART.totalBytes, partCrc32: 0, bytes: NO_BYTES },
+  { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, offset: 0 },
   { kind: 'snapshotAck', term: 5, transfer: 3, offset: 262_148 },
-  ...SNAPSHOT_OUTCOMES.map((outcome): Envelope => ({ kind: 'snapshotEnd', term: MAX, transfer: 1, outcome })),
+  ...SNAPSHOT_OUTCOMES.map((outcome): Envelope => ({
+    kind: 'snapshotEnd',
+    term: MAX_SAFE,
+    transfer: 1,
+    outcome,
+  })),
   ...REQUESTS.map((request, id): Envelope => ({ kind: 'forward', id, request })),
   ...REPLIES.map((reply, id): Envelope => ({ kind: 'forwarded', id, reply })),
 ];
@@ -264,7 +270,7 @@ const REQUEST_ITEMS: readonly ClientItem[] = [
   { kind: 'watch', id: 0, watch: { range: { start: 'a', end: 'b' }, after: undefined, prevKv: true } },
   {
     kind: 'watch',
-    id: MAX,
+    id: MAX_SAFE,
     watch: { range: { start: '', end: undefined }, after: 7, skip: 3, prevKv: false },
   },
   { kind: 'more', id: 1 },
@@ -277,7 +283,7 @@ const EVENTS: readonly WatchEvent[] = [
   { kind: 'error', code: 'unavailable', message: 'No leader is known' },
 ];
 const REPLY_ITEMS: readonly NodeItem[] = [
-  ...REPLIES.map((reply, i) => ({ kind: 'reply', id: MAX - i, reply }) as const),
+  ...REPLIES.map((reply, i) => ({ kind: 'reply', id: MAX_SAFE - i, reply }) as const),
   ...EVENTS.map((event, id) => ({ kind: 'event', id, event }) as const),
 ];
 
@@ -286,12 +292,12 @@ function createAddRequest(node: number, address: string): Request {
 }
 
 /** A raw field is a number, a string, bytes, or the length of a list. */
-type Raw = number | string | Uint8Array | { readonly count: number };
+type RawField = number | string | Uint8Array | { readonly count: number };
 
 /** Encodes a frame of one envelope from raw fields, as a careless or hostile peer would. */
-function encodeRawFrame(...fields: readonly Raw[]): Uint8Array {
+function encodeRawFrame(...fields: readonly RawField[]): Uint8Array {
   const writer = new BinaryWriter();
-  writer.byte(KIND);
+  writer.byte(ENVELOPES_TAG);
   writer.count(1);
   for (const field of [SHARD, ...fields]) {
     if (typeof field === 'number') writer.natural(field);
@@ -311,21 +317,21 @@ function toPlainObjects(envelopes: readonly Envelope[] | undefined): unknown {
   });
 }
 
-const read = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES_CODEC.decodeIfValid(frame));
+const decodePlain = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES_CODEC.decodeIfValid(frame));
 
 describe('ENVELOPES', () => {
   it('round-trips every envelope, alone and in one frame', () => {
-    for (const envelope of SENT)
-      expect(read(ENVELOPES_CODEC.encode([envelope]))).toEqual(toPlainObjects([envelope]));
-    expect(read(ENVELOPES_CODEC.encode(SENT))).toEqual(toPlainObjects(SENT));
+    for (const envelope of ALL_ENVELOPES)
+      expect(decodePlain(ENVELOPES_CODEC.encode([envelope]))).toEqual(toPlainObjects([envelope]));
+    expect(decodePlain(ENVELOPES_CODEC.encode(ALL_ENVELOPES))).toEqual(toPlainObjects(ALL_ENVELOPES));
     expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([]))).toEqual([]);
   });
 
   it('decodes from the middle of a larger buffer, and from a Buffer', () => {
-    const frame = ENVELOPES_CODEC.encode(SENT);
+    const frame = ENVELOPES_CODEC.encode(ALL_ENVELOPES);
     const largerBuffer = new Uint8Array(frame.length + 20).fill(0xee);
     largerBuffer.set(frame, 7);
-    expect(read(largerBuffer.subarray(7, 7 + frame.length))).toEqual(toPlainObjects(SENT));
+    expect(decodePlain(largerBuffer.subarray(7, 7 + frame.length))).toEqual(toPlainObjects(ALL_ENVELOPES));
     expect(
       ENVELOPES_CODEC.decodeIfValid(
         Buffer.from(ENVELOPES_CODEC.encode(MESSAGES.map((message) => ({ kind: 'raft', message })))),
@@ -356,29 +362,31 @@ describe('FROM_CLIENT', () => {
     const [item] =
       CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) ??
       [];
-    const arrived = item?.kind === 'request' ? item.request : undefined;
-    expect(arrived?.kind === 'write' && equalBytes(arrived.command, request.command)).toBe(true);
+    const decodedRequest = item?.kind === 'request' ? item.request : undefined;
+    expect(decodedRequest?.kind === 'write' && equalBytes(decodedRequest.command, request.command)).toBe(
+      true,
+    );
   });
 
   it.each<[string, Request]>([
     ['a command', { kind: 'write', command: new Uint8Array(COMMAND_BYTES_MAX + 1) }],
     ['a node id', { kind: 'transferLeader', to: LIMITS.nodeIdMax + 1 }],
     ['an address', createAddRequest(4, 'x'.repeat(LIMITS.addressCharsMax + 1))],
-    ['a node that is changed', createAddRequest(LIMITS.nodeIdMax + 1, '')],
-    ['node 0 that is changed', createAddRequest(0, '')],
+    ['the id of an added node', createAddRequest(LIMITS.nodeIdMax + 1, '')],
+    ['the id of an added node (0)', createAddRequest(0, '')],
     [
-      'a number of changes',
+      'the number of changes',
       {
         kind: 'changeMembers',
         changes: Array.from({ length: LIMITS.memberChangesMax + 1 }, () => ({ kind: 'remove', node: 1 })),
       },
     ],
-  ])('rejects the whole frame if %s exceeds its limit', (_, request) => {
-    const good: ClientItem = { kind: 'request', id: 1, request: { kind: 'status' } };
-    expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([good]))).toEqual([good]);
+  ])('rejects the whole frame if %s is out of range', (_, request) => {
+    const validItem: ClientItem = { kind: 'request', id: 1, request: { kind: 'status' } };
+    expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([validItem]))).toEqual([validItem]);
     expect(
       CLIENT_FRAME_CODEC.decodeIfValid(
-        CLIENT_FRAME_CODEC.encode([good, { kind: 'request', id: 2, request }]),
+        CLIENT_FRAME_CODEC.encode([validItem, { kind: 'request', id: 2, request }]),
       ),
     ).toBeUndefined();
   });
@@ -413,7 +421,7 @@ describe('FROM_NODE', () => {
 describe('an encoded frame', () => {
   it('fills its own ArrayBuffer exactly', () => {
     for (const frame of [
-      ENVELOPES_CODEC.encode(SENT),
+      ENVELOPES_CODEC.encode(ALL_ENVELOPES),
       CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS),
       NODE_FRAME_CODEC.encode(REPLY_ITEMS),
     ]) {
@@ -423,7 +431,7 @@ describe('an encoded frame', () => {
     }
   });
 
-  it('is not changed by the next one', () => {
+  it('is not overwritten when the next frame is encoded', () => {
     const frame = CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS);
     const before = Buffer.from(frame).toString('hex');
     NODE_FRAME_CODEC.encode(REPLY_ITEMS);
@@ -433,59 +441,59 @@ describe('an encoded frame', () => {
   it('is rejected by the decoder of another kind of frame', () => {
     expect(ENVELOPES_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS))).toBeUndefined();
     expect(CLIENT_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode(REPLY_ITEMS))).toBeUndefined();
-    expect(NODE_FRAME_CODEC.decodeIfValid(ENVELOPES_CODEC.encode(SENT))).toBeUndefined();
+    expect(NODE_FRAME_CODEC.decodeIfValid(ENVELOPES_CODEC.encode(ALL_ENVELOPES))).toBeUndefined();
   });
 
   it('is rejected when it is truncated or has trailing bytes', () => {
-    for (const envelope of SENT) {
-      const part = ENVELOPES_CODEC.encode([envelope]);
-      for (let length = 0; length < part.length; length++) {
-        if (ENVELOPES_CODEC.decodeIfValid(part.subarray(0, length)) !== undefined)
+    for (const envelope of ALL_ENVELOPES) {
+      const singleFrame = ENVELOPES_CODEC.encode([envelope]);
+      for (let length = 0; length < singleFrame.length; length++) {
+        if (ENVELOPES_CODEC.decodeIfValid(singleFrame.subarray(0, length)) !== undefined)
           expect.fail(`accepted ${length} bytes of ${envelope.kind}`);
       }
     }
-    const frame = ENVELOPES_CODEC.encode(SENT);
-    const longer = new Uint8Array(frame.length + 1);
-    longer.set(frame);
-    expect(ENVELOPES_CODEC.decodeIfValid(longer)).toBeUndefined();
+    const frame = ENVELOPES_CODEC.encode(ALL_ENVELOPES);
+    const paddedFrame = new Uint8Array(frame.length + 1);
+    paddedFrame.set(frame);
+    expect(ENVELOPES_CODEC.decodeIfValid(paddedFrame)).toBeUndefined();
   });
 });
 
 describe('ENVELOPES.decodeIfValid()', () => {
   it.each<[string, Envelope]>([
     ['node 0', { kind: 'raft', message: { ...HEADER, from: 0, kind: 'heartbeat', commit: 9, round: 4 } }],
-    ['a checksum over 32 bits', { ...PART, crc32: 2 ** 32 }],
-    ['a checksum of a part over 32 bits', { ...PART, partCrc32: 2 ** 32 }],
+    ['a checksum over 32 bits', { ...SNAPSHOT_PART, crc32: 2 ** 32 }],
+    ['a checksum of a part over 32 bits', { ...SNAPSHOT_PART, partCrc32: 2 ** 32 }],
     [
       'a part over its limit',
-      { ...PART, totalBytes: MAX, bytes: new Uint8Array(LIMITS.snapshotPartBytesMax + 1) },
+      { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, bytes: new Uint8Array(LIMITS.snapshotPartBytesMax + 1) },
     ],
     ['text that is too long', { ...HELLO, client: 'x'.repeat(TEXT_CHARS_MAX + 1) }],
-    ['founder 0', { ...HELLO, founders: [1, 0] }],
-    ['more founders than any cluster has', { ...HELLO, founders: Array<number>(1001).fill(1) }],
-  ])('rejects %s', (_, odd) => {
-    expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([odd]))).toBeUndefined();
+    ['an initial member with id 0', { ...HELLO, founders: [1, 0] }],
+    ['more initial members than any cluster has', { ...HELLO, founders: Array<number>(1001).fill(1) }],
+  ])('rejects %s', (_, invalidEnvelope) => {
+    expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([invalidEnvelope]))).toBeUndefined();
   });
 
   const [ENTRY] = ENTRIES;
   const TAIL = encodeUtf8('tail');
-  it.each<[string, readonly Raw[]]>([
+  it.each<[string, readonly RawField[]]>([
     ['no fields', []],
     ['an unknown envelope', [99, 1, 2, 3]],
     ['an unknown message', [1, 99, 0, 1, 2, 5]],
-    ['a field too few', [1, 6, 0, 1, 2, 5, 9]],
-    ['a field too many', [1, 6, 0, 1, 2, 5, 9, 4, 0]],
-    ['a flag that is a number', [1, 2, 1, 2, 5, 0, 2]],
+    ['a missing field', [1, 6, 0, 1, 2, 5, 9]],
+    ['an extra field', [1, 6, 0, 1, 2, 5, 9, 4, 0]],
+    ['a boolean that is neither 0 nor 1', [1, 2, 1, 2, 5, 0, 2]],
     ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4]],
-    ['bytes that are no entries', [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3]],
+    ['bytes that are not log entries', [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3]],
     ['entries that do not follow prev', [1, 3, 1, 2, 5, 9, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3]],
-    ['a length beyond the bytes', [9, 1, 2, { count: 5 }, 1, 2, 3, 4]],
+    ['a length that exceeds the remaining bytes', [9, 1, 2, { count: 5 }, 1, 2, 3, 4]],
     ['an unknown error code', [10, 1, 9, 0, 99, '']],
-    ['a part beyond its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL]],
-    ['an offer beyond its snapshot', [6, 5, 3, 100, 4, 4, 0, 5, 0, NO_BYTES]],
-    ['an unknown end of a transfer', [8, 5, 3, 4]],
-    ['more founders than it names', [2, 'c', { count: 3 }, 1, 2]],
-    ['a list of four billion', [2, 'c', { count: 0xffff_ffff }, 1, 2]],
+    ['a part that extends beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 1, 0, TAIL]],
+    ['an empty part at an offset beyond the end of its snapshot', [6, 5, 3, 100, 4, 4, 0, 5, 0, NO_BYTES]],
+    ['an unknown outcome of a snapshot transfer', [8, 5, 3, 4]],
+    ['fewer initial members than their count announces', [2, 'c', { count: 3 }, 1, 2]],
+    ['a list that announces four billion items', [2, 'c', { count: 0xffff_ffff }, 1, 2]],
   ])('rejects %s', (_, fields) => {
     expect(ENVELOPES_CODEC.decodeIfValid(encodeRawFrame(...fields))).toBeUndefined();
   });
@@ -502,23 +510,26 @@ describe('ENVELOPES.decodeIfValid()', () => {
   });
 
   it.each<[string, readonly number[]]>([
-    ['nothing', []],
-    ['no list', [KIND]],
+    ['an empty frame', []],
+    ['a frame that ends after its tag', [ENVELOPES_TAG]],
     ['another version', [0x31, 0, 0, 0, 0]],
-    ['a second list', [KIND, 0, 0, 0, 0, 0]],
-    ['a frame of four billion', [KIND, 0xff, 0xff, 0xff, 0xff]],
-    ['another shard', [KIND, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
-    ['a number in a longer form than it needs', [KIND, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
-    ['a number without an end', [KIND, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3]],
-    ['an unsafe integer', [KIND, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
+    ['a trailing byte after the list', [ENVELOPES_TAG, 0, 0, 0, 0, 0]],
+    ['a frame that announces four billion envelopes', [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff]],
+    ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
+    ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
+    [
+      'a varint that does not end in time',
+      [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3],
+    ],
+    ['an unsafe integer', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
   ])('rejects %s', (_, raw) => {
-    expect(ENVELOPES_CODEC.decode(Uint8Array.of(KIND, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(Uint8Array.of(ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decodeIfValid(Uint8Array.from(raw))).toBeUndefined();
   });
 
   it('rejects input that is not a byte array', () => {
-    for (const odd of [undefined, null, 'text', [0x21, 0, 0, 0, 0], new ArrayBuffer(5)])
-      expect(ENVELOPES_CODEC.decodeIfValid(odd)).toBeUndefined();
+    for (const input of [undefined, null, 'text', [0x21, 0, 0, 0, 0], new ArrayBuffer(5)])
+      expect(ENVELOPES_CODEC.decodeIfValid(input)).toBeUndefined();
   });
 
   it('rejects an unknown role', () => {
@@ -535,7 +546,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
   });
 
   it('returns byte strings as views of the frame', () => {
-    const frame = ENVELOPES_CODEC.encode([PART]);
+    const frame = ENVELOPES_CODEC.encode([SNAPSHOT_PART]);
     const [part] = ENVELOPES_CODEC.decode(frame);
     expect(part?.kind === 'snapshotPart' && part.bytes.buffer === frame.buffer).toBe(true);
   });
@@ -544,16 +555,16 @@ describe('ENVELOPES.decodeIfValid()', () => {
 describe('every decoder', () => {
   it('rejects mutated and random frames, or decodes them to values that can be encoded again', () => {
     const random = new Random('frame fuzz');
-    const codecs = [
-      createFuzzTarget(SENT, ENVELOPES_CODEC.encode, ENVELOPES_CODEC.decodeIfValid),
+    const targets = [
+      createFuzzTarget(ALL_ENVELOPES, ENVELOPES_CODEC.encode, ENVELOPES_CODEC.decodeIfValid),
       createFuzzTarget(REQUEST_ITEMS, CLIENT_FRAME_CODEC.encode, CLIENT_FRAME_CODEC.decodeIfValid),
       createFuzzTarget(REPLY_ITEMS, NODE_FRAME_CODEC.encode, NODE_FRAME_CODEC.decodeIfValid),
     ];
     const rounds = scaleIterations(100_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
-      const codec = codecs[round % codecs.length];
-      if (codec?.acceptsMutated(random) === true) acceptedCount += 1;
+      const target = targets[round % targets.length];
+      if (target?.acceptsMutated(random) === true) acceptedCount += 1;
     }
     expect(acceptedCount).toBeGreaterThan(rounds / 100);
     expect(acceptedCount).toBeLessThan(0.9 * rounds);
@@ -576,12 +587,12 @@ function createFuzzTarget<T>(
       const bytes = mutate(random, seeds);
       const decoded = decode(bytes);
       if (decoded === undefined) return false;
-      const once = encode(decoded);
-      const reencoded = encode(decode(once) ?? []);
-      if (Buffer.compare(once, reencoded) !== 0)
+      const encoded = encode(decoded);
+      const reencoded = encode(decode(encoded) ?? []);
+      if (Buffer.compare(encoded, reencoded) !== 0)
         expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
-      const wrong = findTypeError(decoded);
-      if (wrong !== undefined) expect.fail(`${wrong}: ${Buffer.from(bytes).toString('hex')}`);
+      const typeError = findTypeError(decoded);
+      if (typeError !== undefined) expect.fail(`${typeError}: ${Buffer.from(bytes).toString('hex')}`);
       return true;
     },
   };

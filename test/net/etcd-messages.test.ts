@@ -10,7 +10,7 @@ import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
 type AnyMessage = Declaration & ProtobufCodec<unknown> & JsonCodec<unknown>;
-const ALL: readonly AnyMessage[] = Object.values(messages);
+const ALL_MESSAGES: readonly AnyMessage[] = Object.values(messages);
 const {
   Compare,
   HashKVResponse,
@@ -23,15 +23,15 @@ const {
   WatchResponse,
 } = messages;
 
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
-const unhex = (digits: string): Uint8Array => Buffer.from(digits.replaceAll(' ', ''), 'hex');
+const toHex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+const fromHex = (digits: string): Uint8Array => Buffer.from(digits.replaceAll(' ', ''), 'hex');
 
 describe('in Protobuf', () => {
   test('fields have etcd’s numbers and wire types', () => {
     const put = { key: 'foo', value: 'bar', lease: -2n, prev_kv: true };
-    expect(hex(PutRequest.encode(put))).toBe('0a03666f6f120362617218feffffffffffffffff012001');
-    expect(hex(Compare.encode({ target: 'VALUE', range_end: 'b' }))).toBe('100382040162');
-    expect(hex(WatchResponse.encode({ watch_id: -1, events: [{ type: 'DELETE' }] }))).toBe(
+    expect(toHex(PutRequest.encode(put))).toBe('0a03666f6f120362617218feffffffffffffffff012001');
+    expect(toHex(Compare.encode({ target: 'VALUE', range_end: 'b' }))).toBe('100382040162');
+    expect(toHex(WatchResponse.encode({ watch_id: -1, events: [{ type: 'DELETE' }] }))).toBe(
       '10ffffffffffffffffff015a020801',
     );
   });
@@ -39,7 +39,7 @@ describe('in Protobuf', () => {
   test('space is reserved in front of a message, and earlier messages are not overwritten', () => {
     const parts = Array.from({ length: 2_000 }, (_, i) => PutRequest.encode({ key: `key ${i}` }, 5));
     for (const [i, part] of parts.entries()) {
-      expect(hex(part.subarray(0, 5))).toBe('0000000000');
+      expect(toHex(part.subarray(0, 5))).toBe('0000000000');
       expect(PutRequest.decode(part.subarray(5)).key).toBe(`key ${i}`);
     }
     const large = '\x07'.repeat(1_500_000);
@@ -49,26 +49,28 @@ describe('in Protobuf', () => {
 
   test('missing fields are zero, unknown fields are skipped, and the last duplicate wins', () => {
     const zero = { TTL: 0, ID: 0n };
-    expect(LeaseGrantRequest.decode(unhex(''))).toEqual(zero);
-    expect(LeaseGrantRequest.decode(unhex('1801 21 0102030405060708 2a03010203 35 01020304'))).toEqual(zero);
-    expect(LeaseGrantRequest.decode(unhex('0801 0802'))).toEqual({ TTL: 2, ID: 0n });
+    expect(LeaseGrantRequest.decode(fromHex(''))).toEqual(zero);
+    expect(LeaseGrantRequest.decode(fromHex('1801 21 0102030405060708 2a03010203 35 01020304'))).toEqual(
+      zero,
+    );
+    expect(LeaseGrantRequest.decode(fromHex('0801 0802'))).toEqual({ TTL: 2, ID: 0n });
   });
 
   test('a repeated enum may be packed or unpacked, and may have unknown values', () => {
     for (const bytes of ['2a03 00 01 07', '2800 2801 2807', '2800 2a02 01 07'])
-      expect(WatchCreateRequest.decode(unhex(bytes)).filters).toEqual(['NOPUT', 'NODELETE', 7]);
-    expect(RangeRequest.decode(unhex('2809')).sort_order).toBe(9);
-    const { sort_order: large } = RangeRequest.decode(unhex('28 89808080808080808001'));
-    expect(hex(RangeRequest.encode({ sort_order: large }))).toBe('2809');
+      expect(WatchCreateRequest.decode(fromHex(bytes)).filters).toEqual(['NOPUT', 'NODELETE', 7]);
+    expect(RangeRequest.decode(fromHex('2809')).sort_order).toBe(9);
+    const { sort_order: truncatedOrder } = RangeRequest.decode(fromHex('28 89808080808080808001'));
+    expect(toHex(RangeRequest.encode({ sort_order: truncatedOrder }))).toBe('2809');
   });
 
   test('an unsafe integer is clamped to the safe range, while an id keeps all its bits', () => {
-    const most = 'ffffffffffffffff7f';
-    expect(LeaseGrantRequest.decode(unhex(`08${most} 10${most}`))).toEqual({
+    const maxInt64 = 'ffffffffffffffff7f';
+    expect(LeaseGrantRequest.decode(fromHex(`08${maxInt64} 10${maxInt64}`))).toEqual({
       TTL: Number.MAX_SAFE_INTEGER,
       ID: 2n ** 63n - 1n,
     });
-    expect(LeaseGrantRequest.decode(unhex('08 80808080808080808001')).TTL).toBe(-Number.MAX_SAFE_INTEGER);
+    expect(LeaseGrantRequest.decode(fromHex('08 80808080808080808001')).TTL).toBe(-Number.MAX_SAFE_INTEGER);
   });
 });
 
@@ -88,12 +90,12 @@ describe('in JSON', () => {
   });
 
   test('accepts both spellings of a field, integers with or without quotes, and enums by number', () => {
-    const wanted = RangeRequest.decode(
+    const expected = RangeRequest.decode(
       RangeRequest.encode({ range_end: 'b', limit: 5, sort_order: 'DESCEND' }),
     );
-    expect(RangeRequest.fromJson({ range_end: 'Yg==', limit: '5', sort_order: 'DESCEND' })).toEqual(wanted);
+    expect(RangeRequest.fromJson({ range_end: 'Yg==', limit: '5', sort_order: 'DESCEND' })).toEqual(expected);
     expect(RangeRequest.fromJson({ rangeEnd: 'Yg', limit: 5, sortOrder: 2, key: null, x: 1 })).toEqual(
-      wanted,
+      expected,
     );
   });
 
@@ -104,8 +106,8 @@ describe('in JSON', () => {
     [{ TTL: '' }, 'TTL is "", expected an integer, in quotes if it is above 2^53'],
     [[], 'the message is a list, expected an object'],
     [null, 'the message is null, expected an object'],
-  ])('%j is rejected', (json, why) => {
-    expect(() => LeaseGrantRequest.fromJson(json)).toThrow(new OxideError('bad_request', why));
+  ])('%j is rejected', (json, expectedMessage) => {
+    expect(() => LeaseGrantRequest.fromJson(json)).toThrow(new OxideError('bad_request', expectedMessage));
   });
 
   test('base64 may have line breaks', () => {
@@ -120,13 +122,13 @@ describe('in JSON', () => {
 /** Runs a check on random values of random messages. */
 function checkRandomValues(
   seed: string,
-  most: number,
-  run: (message: AnyMessage, value: object, random: Random) => void,
+  iterations: number,
+  check: (message: AnyMessage, value: object, random: Random) => void,
 ): void {
   const random = new Random(seed);
-  for (let left = scaleIterations(most); left > 0; left--) {
-    const message = random.pick(ALL);
-    run(message, Object(generateValue(message, random)), random);
+  for (let remaining = scaleIterations(iterations); remaining > 0; remaining--) {
+    const message = random.pick(ALL_MESSAGES);
+    check(message, Object(generateValue(message, random)), random);
   }
 }
 
@@ -146,31 +148,30 @@ describe('with random values', () => {
       const bytes = message.encode(value);
       expect(message.decode(bytes)).toEqual(value);
       const json: unknown = JSON.parse(JSON.stringify(message.toJson(value)));
-      expect(hex(message.encode(Object(message.fromJson(json))))).toBe(hex(bytes));
+      expect(toHex(message.encode(Object(message.fromJson(json))))).toBe(toHex(bytes));
     });
   });
 
-  /* Each value is corrupted in ten ways. */
   test('corrupted Protobuf is rejected, or decodes to a value that can be encoded', () => {
     checkRandomValues('broken bytes', 25_000, (message, value, random) => {
-      const whole = message.encode(value);
-      for (let way = 0; way < 10; way++) {
-        const bytes = Uint8Array.from(whole.subarray(0, random.int(1, 400)));
+      const original = message.encode(value);
+      for (let attempt = 0; attempt < 10; attempt++) {
+        const bytes = Uint8Array.from(original.subarray(0, random.int(1, 400)));
         for (let i = random.int(1, 4); i > 0 && bytes.length > 0; i--)
           bytes[random.int(0, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
-        const read = tryRead(() => message.decode(bytes));
-        if (read !== undefined) message.decode(message.encode(Object(read)));
+        const decoded = tryRead(() => message.decode(bytes));
+        if (decoded !== undefined) message.decode(message.encode(Object(decoded)));
       }
     });
   });
 
   test('corrupted JSON is rejected, or decodes to a value that can be encoded', () => {
     checkRandomValues('broken JSON', 25_000, (message, value, random) => {
-      const whole = message.toJson(value);
-      for (let way = 0; way < 10; way++) {
-        const json = corruptJson(whole, random);
-        const read = tryRead(() => message.fromJson(json));
-        if (read !== undefined) message.fromJson(message.toJson(Object(read)));
+      const original = message.toJson(value);
+      for (let attempt = 0; attempt < 10; attempt++) {
+        const json = corruptJson(original, random);
+        const decoded = tryRead(() => message.fromJson(json));
+        if (decoded !== undefined) message.fromJson(message.toJson(Object(decoded)));
       }
     });
   });
@@ -195,7 +196,7 @@ function encodeDelimited(tag: number, content: Uint8Array): Uint8Array {
   ]);
 }
 
-const STRANGE: readonly unknown[] = [
+const UNEXPECTED_VALUES: readonly unknown[] = [
   null,
   true,
   -1,
@@ -222,7 +223,7 @@ const STRANGE: readonly unknown[] = [
 
 /** Returns a copy of `json` in which some values are replaced by unexpected ones. */
 function corruptJson(json: unknown, random: Random): unknown {
-  if (random.chance(0.15)) return random.pick(STRANGE);
+  if (random.chance(0.15)) return random.pick(UNEXPECTED_VALUES);
   if (Array.isArray(json)) return json.map((each) => corruptJson(each, random));
   if (typeof json !== 'object' || json === null) return json;
   return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, corruptJson(value, random)]));

@@ -53,10 +53,11 @@ describe('LinkTable', () => {
     const random = new Random(7);
     links.set(1, 2, { ...HEALTHY, loss });
     const count = 20_000;
-    let lost = 0;
-    for (let i = 0; i < count; i++) if (links.sampleDelayMs(1, 2, random) === Infinity) lost += 1;
-    const spread = 5 * Math.sqrt(count * loss * (1 - loss));
-    expect(Math.abs(lost - count * loss)).toBeLessThanOrEqual(spread);
+    let lostCount = 0;
+    for (let i = 0; i < count; i++) if (links.sampleDelayMs(1, 2, random) === Infinity) lostCount += 1;
+    // Allow five standard deviations of the binomial distribution.
+    const tolerance = 5 * Math.sqrt(count * loss * (1 - loss));
+    expect(Math.abs(lostCount - count * loss)).toBeLessThanOrEqual(tolerance);
   });
 
   test('makes the same decisions for the same seed', () => {

@@ -8,14 +8,14 @@ import { readEnvelopeNumber, createNumberedEnvelope } from '../conformance/trans
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 /** Node 1, which is connected to node 2. The test fires its timers. */
-class Rig {
+class Fixture {
   readonly links = new LinkTable();
   readonly timers: { readonly delayMs: number; readonly run: () => void }[] = [];
   /** The numbers of the envelopes that reached the inner transport. */
-  readonly sent: number[] = [];
+  readonly sentNumbers: number[] = [];
   readonly transport = new FaultyTransport({
     self: 1,
-    inner: { send: (_to, envelopes) => void this.sent.push(...envelopes.map(readEnvelopeNumber)) },
+    inner: { send: (_to, envelopes) => void this.sentNumbers.push(...envelopes.map(readEnvelopeNumber)) },
     links: this.links,
     random: new Random(1),
     setTimer: (delayMs, run) => void this.timers.push({ delayMs, run }),
@@ -28,45 +28,45 @@ class Rig {
 
 describe('FaultyTransport', () => {
   test('sends nothing over a cut link, counts the failed sends, and sends again once the link is healed', () => {
-    const { links, transport, sent } = new Rig();
+    const { links, transport, sentNumbers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
     links.set(1, 2, HEALTHY);
     transport.send(2, [createNumberedEnvelope(2)]);
-    expect(sent).toEqual([2]);
+    expect(sentNumbers).toEqual([2]);
     expect(transport.traffic.get(2)?.failedCount).toBe(1);
   });
 
   test('a cut stops frames in flight, in its own direction only', () => {
-    const { links, transport, sent } = new Rig();
+    const { links, transport, sentNumbers } = new Fixture();
     links.set(2, 1, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
-    expect([transport.canReceive(2), sent]).toEqual([false, [1]]);
+    expect([transport.canReceive(2), sentNumbers]).toEqual([false, [1]]);
     links.set(2, 1, HEALTHY);
     expect(transport.canReceive(2)).toBe(true);
   });
 
-  test('loses the given share of frames', () => {
-    const { links, transport, sent } = new Rig();
+  test('drops the configured fraction of frames', () => {
+    const { links, transport, sentNumbers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, loss: 0.3 });
     for (let i = 0; i < 2000; i++) transport.send(2, [createNumberedEnvelope(i)]);
-    expect(sent.length).toBeGreaterThan(1300);
-    expect(sent.length).toBeLessThan(1500);
+    expect(sentNumbers.length).toBeGreaterThan(1300);
+    expect(sentNumbers.length).toBeLessThan(1500);
   });
 
   test('delays a copy of the envelopes by the delay of the link', () => {
-    const { links, transport, sent, timers } = new Rig();
+    const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     const envelopes: Envelope[] = [createNumberedEnvelope(1)];
     transport.send(2, envelopes);
     envelopes.push(createNumberedEnvelope(2));
-    expect([sent, timers.map(({ delayMs }) => delayMs)]).toEqual([[], [40]]);
+    expect([sentNumbers, timers.map(({ delayMs }) => delayMs)]).toEqual([[], [40]]);
     timers[0]?.run();
-    expect(sent).toEqual([1]);
+    expect(sentNumbers).toEqual([1]);
   });
 
   test('loses a delayed frame when the link is cut or the peer reconnects meanwhile', () => {
-    const { links, transport, sent, timers } = new Rig();
+    const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 40 });
     transport.send(2, [createNumberedEnvelope(1)]);
     transport.send(2, [createNumberedEnvelope(2)]);
@@ -75,23 +75,23 @@ describe('FaultyTransport', () => {
     links.set(1, 2, HEALTHY);
     transport.handleConnected(2);
     timers[1]?.run();
-    expect([timers.length, sent]).toEqual([2, []]);
+    expect([timers.length, sentNumbers]).toEqual([2, []]);
   });
 
   test('delays a bounded number of frames', () => {
-    const { links, transport, sent, timers } = new Rig();
+    const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 1000 });
     for (let i = 0; i < 5000; i++) transport.send(2, [createNumberedEnvelope(i)]);
     expect(timers).toHaveLength(4096);
     for (const { run } of timers.splice(0)) run();
-    expect(sent).toHaveLength(4096);
+    expect(sentNumbers).toHaveLength(4096);
     transport.send(2, [createNumberedEnvelope(1)]);
     expect(timers).toHaveLength(1);
   });
 
-  test('leaves a member that is outside the link table to the inner transport', () => {
-    const { transport, sent } = new Rig();
+  test('passes frames for a node outside the link table straight to the inner transport', () => {
+    const { transport, sentNumbers } = new Fixture();
     transport.send(NODES_MAX + 1, [createNumberedEnvelope(1)]);
-    expect(sent).toEqual([1]);
+    expect(sentNumbers).toEqual([1]);
   });
 });

@@ -6,17 +6,17 @@ import { postFrame } from '../../src/net/frame-port.ts';
 
 test.each([
   [100, 'copied'],
-  [100_000, 'handed over'],
-] as const)('a frame of %i bytes is %s', async (bytes, how) => {
+  [100_000, 'transferred'],
+] as const)('a frame of %i bytes is %s', async (byteCount, mode) => {
   const { port1, port2 } = new MessageChannel();
-  const frame = Uint8Array.from({ length: bytes }, (_, i) => i % 251);
+  const frame = Uint8Array.from({ length: byteCount }, (_, i) => i % 251);
   const expected = frame.slice();
-  const arrived = new Promise<unknown>((resolve) => {
+  const receivedFrame = new Promise<unknown>((resolve) => {
     port2.once('message', resolve);
   });
   postFrame(port1, frame);
-  expect(frame.length).toBe(how === 'copied' ? bytes : 0);
-  expect(await arrived).toEqual(expected);
+  expect(frame.length).toBe(mode === 'copied' ? byteCount : 0);
+  expect(await receivedFrame).toEqual(expected);
   port1.close();
 });
 

@@ -2,9 +2,10 @@
 import { makeEntry } from '../../src/raft/entry.ts';
 
 /** These fields may hold any number. All other number fields are safe non-negative integers. */
-const ANY_NUMBER = new Set(['deadlineMs', 'leaseUntilMs']);
+const FLOAT_FIELDS = new Set(['deadlineMs', 'leaseUntilMs']);
 /** These fields of queries and results may be negative, because the store validates them. */
-const SIGNED = /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
+const SIGNED_FIELD_PATTERN =
+  /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
 
 const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
   makeEntry({ term: 1, index: 1, kind: 'noop', payload: new Uint8Array(0) }),
@@ -13,10 +14,10 @@ const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
 /** Describes the first type error in a decoded value, if there is one. */
 export function findTypeError(value: unknown, name = ''): string | undefined {
   if (typeof value === 'number') {
-    const isRight = ANY_NUMBER.has(name)
+    const isValid = FLOAT_FIELDS.has(name)
       ? !Number.isNaN(value)
-      : Number.isSafeInteger(value) && (value >= 0 || SIGNED.test(name));
-    return isRight ? undefined : `${name} is ${value}`;
+      : Number.isSafeInteger(value) && (value >= 0 || SIGNED_FIELD_PATTERN.test(name));
+    return isValid ? undefined : `${name} is ${value}`;
   }
   if (['string', 'boolean', 'bigint', 'undefined'].includes(typeof value)) return undefined;
   if (value instanceof Uint8Array) return undefined;
@@ -26,10 +27,10 @@ export function findTypeError(value: unknown, name = ''): string | undefined {
   if (prototype === ENTRY_PROTOTYPE) return undefined;
   if (value instanceof Map) return findTypeError([...value], name);
   if (prototype !== Object.prototype && prototype !== Array.prototype)
-    return `${name} has a strange prototype`;
+    return `${name} has an unexpected prototype`;
   for (const [key, child] of Object.entries(value)) {
-    const wrong = findTypeError(child, key);
-    if (wrong !== undefined) return wrong;
+    const typeError = findTypeError(child, key);
+    if (typeError !== undefined) return typeError;
   }
   return undefined;
 }

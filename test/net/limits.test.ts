@@ -18,9 +18,9 @@ import { scaleIterations } from '../support/iterations.ts';
 
 const { keyBytesMax, requestBytesMax } = LIMITS;
 const { addressCharsMax, memberChangesMax, nodeIdMax } = LIMITS;
-const bytes = (length: number): Uint8Array => new Uint8Array(length);
+const createBytes = (length: number): Uint8Array => new Uint8Array(length);
 
-function createAddRequests(count: number, addressChars: number): LeaderRequest {
+function createAddMembersRequest(count: number, addressChars: number): LeaderRequest {
   const address = 'x'.repeat(addressChars);
   const changes = Array.from({ length: count }, (_, i) => ({ kind: 'add', node: i + 1, address }) as const);
   return { kind: 'changeMembers', changes };
@@ -29,91 +29,95 @@ function createAddRequests(count: number, addressChars: number): LeaderRequest {
 const CASES: readonly {
   readonly name: string;
   readonly request: LeaderRequest;
-  readonly says: string | undefined;
+  readonly error: string | undefined;
 }[] = [
-  { name: 'get, key at the limit', request: createGetRequest(toLatin1(bytes(keyBytesMax))), says: undefined },
   {
-    name: 'get, key over it',
-    request: createGetRequest(toLatin1(bytes(keyBytesMax + 1))),
-    says: 'Key has 65537 bytes, the limit is 65536',
+    name: 'get, key at the limit',
+    request: createGetRequest(toLatin1(createBytes(keyBytesMax))),
+    error: undefined,
+  },
+  {
+    name: 'get, key over the limit',
+    request: createGetRequest(toLatin1(createBytes(keyBytesMax + 1))),
+    error: 'Key has 65537 bytes, the limit is 65536',
   },
   {
     name: 'delete, key at the limit',
     request: createWriteRequest(createDelete('k'.repeat(keyBytesMax))),
-    says: undefined,
+    error: undefined,
   },
   {
-    name: 'delete, key over it',
+    name: 'delete, key over the limit',
     request: createWriteRequest(createDelete('k'.repeat(keyBytesMax + 1))),
-    says: 'Key has',
+    error: 'Key has',
   },
   {
     name: 'set at both limits',
     request: createWriteRequest(
       createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax)),
     ),
-    says: undefined,
+    error: undefined,
   },
   {
-    name: 'set, key over',
+    name: 'set, key over the limit',
     request: createWriteRequest(createPut('k'.repeat(keyBytesMax + 1), '')),
-    says: 'Key has',
+    error: 'Key has',
   },
   {
-    name: 'set, value over',
+    name: 'set, value over the limit',
     request: createWriteRequest(createPut('', 'v'.repeat(requestBytesMax + 1))),
-    says: 'Request has 1572865 bytes, the limit is 1572864',
+    error: 'Request has 1572865 bytes, the limit is 1572864',
   },
   {
-    name: 'cas of nothing',
+    name: 'cas with an empty key and value',
     request: createWriteRequest(createCas('', undefined, '')),
-    says: undefined,
+    error: undefined,
   },
   {
     name: 'cas, whole request at the limit',
     request: createWriteRequest(
       createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001)),
     ),
-    says: undefined,
+    error: undefined,
   },
   {
-    name: 'cas, whole request over it',
+    name: 'cas, whole request over the limit',
     request: createWriteRequest(
       createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000)),
     ),
-    says: 'Request has 1572865 bytes, the limit is 1572864',
+    error: 'Request has 1572865 bytes, the limit is 1572864',
   },
-  { name: 'openSession', request: OPEN_SESSION, says: undefined },
-  { name: 'transferLeader to anybody', request: { kind: 'transferLeader', to: 0 }, says: undefined },
+  { name: 'openSession', request: OPEN_SESSION, error: undefined },
+  { name: 'transferLeader to any node', request: { kind: 'transferLeader', to: 0 }, error: undefined },
   {
     name: 'transferLeader at the limit',
     request: { kind: 'transferLeader', to: nodeIdMax },
-    says: undefined,
+    error: undefined,
   },
   ...[-1, 1.5, nodeIdMax + 1].map((to) => ({
     name: `transferLeader to ${to}`,
     request: { kind: 'transferLeader', to } as const,
-    says: 'Node id is',
+    error: 'Node id is',
   })),
   {
-    name: 'changes at the limits',
-    request: createAddRequests(memberChangesMax, addressCharsMax),
-    says: undefined,
+    name: 'member changes at the limits',
+    request: createAddMembersRequest(memberChangesMax, addressCharsMax),
+    error: undefined,
   },
   {
-    name: 'changes, too many',
-    request: createAddRequests(memberChangesMax + 1, 0),
-    says: 'Request has 31 changes, the limit is 30',
+    name: 'too many member changes',
+    request: createAddMembersRequest(memberChangesMax + 1, 0),
+    error: 'Request has 31 changes, the limit is 30',
   },
   {
-    name: 'changes, address over',
-    request: createAddRequests(1, addressCharsMax + 1),
-    says: 'Address has 257 characters, the limit is 256',
+    name: 'member change, address over the limit',
+    request: createAddMembersRequest(1, addressCharsMax + 1),
+    error: 'Address has 257 characters, the limit is 256',
   },
   ...[0, -1, 1.5, nodeIdMax + 1].map((node) => ({
     name: `removal of ${node}`,
     request: { kind: 'changeMembers', changes: [{ kind: 'remove', node }] } as const,
-    says: 'Node id is',
+    error: 'Node id is',
   })),
 ];
 
@@ -131,10 +135,10 @@ function isDecodable(request: LeaderRequest): boolean {
 }
 
 describe('validateRequest()', () => {
-  test.each(CASES)('$name', ({ request, says }) => {
+  test.each(CASES)('$name', ({ request, error }) => {
     const rejection = validateRequest(request);
-    if (says === undefined) expect(rejection).toBeUndefined();
-    else expect(rejection).toMatchObject({ code: 'too_large', message: expect.stringContaining(says) });
+    if (error === undefined) expect(rejection).toBeUndefined();
+    else expect(rejection).toMatchObject({ code: 'too_large', message: expect.stringContaining(error) });
   });
 
   // Only validateRequest() checks the size of operations and queries, not the decoder of the frame.
@@ -164,15 +168,15 @@ describe('a write that a node accepts', () => {
     ].map(({ command }) => command);
     const machine = new StateMachine(new MemoryEngine());
     const rounds = scaleIterations(50_000);
-    let takenCount = 0;
+    let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
       const command = at(seeds, random.int(0, seeds.length - 1)).slice(0, random.int(0, 60));
       for (let i = random.int(0, 3); i > 0 && command.length > 0; i--)
         command[random.int(0, command.length - 1)] = random.int(0, 255);
       if (validateRequest({ kind: 'write', command }) !== undefined) continue;
-      takenCount += 1;
-      machine.apply(takenCount, command);
+      acceptedCount += 1;
+      machine.apply(acceptedCount, command);
     }
-    expect(takenCount).toBeGreaterThan(rounds / 50);
+    expect(acceptedCount).toBeGreaterThan(rounds / 50);
   });
 });

@@ -4,18 +4,20 @@ import { expect, test, vi } from 'vitest';
 import { listenOn } from '../../src/net/listen.ts';
 import { HOST, TestNode } from './test-node.ts';
 
-test('listenOn() says why a port cannot be opened, whether the system or Node.js refuses it', async () => {
+test('listenOn() says why a port cannot be opened, whether the system or Node.js rejects it', async () => {
   const server = createServer();
   const port = await listenOn(server, { host: HOST, port: 0 });
-  const next = createServer();
+  const secondServer = createServer();
   const expectedError = { name: 'ListenError', code: 'EADDRINUSE' };
-  await expect(listenOn(next, { host: HOST, port })).rejects.toMatchObject(expectedError);
-  const beyond = listenOn(createServer(), { host: HOST, port: 65_536 });
-  await expect(beyond).rejects.toThrow(`Cannot listen on ${HOST}:65536: the highest port is 65535`);
+  await expect(listenOn(secondServer, { host: HOST, port })).rejects.toMatchObject(expectedError);
+  const outOfRangeAttempt = listenOn(createServer(), { host: HOST, port: 65_536 });
+  await expect(outOfRangeAttempt).rejects.toThrow(
+    `Cannot listen on ${HOST}:65536: the highest port is 65535`,
+  );
   // The second server can listen once the port is released.
   await promisify(server.close.bind(server))();
-  expect(await listenOn(next, { host: HOST, port })).toBe(port);
-  next.close();
+  expect(await listenOn(secondServer, { host: HOST, port })).toBe(port);
+  secondServer.close();
 });
 
 test('the port for other nodes stays open when a connection cannot be accepted', async () => {

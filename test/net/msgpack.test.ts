@@ -21,15 +21,15 @@ const ENTRIES = [8, 9].map((index) =>
 );
 const ACK: Envelope = { kind: 'snapshotAck', term: 1, transfer: 2, offset: 3 };
 
-function nameKind(sent: Envelope): string {
-  if (sent.kind === 'raft') return `raft ${sent.message.kind}`;
-  if (sent.kind === 'forward') return `forward ${sent.request.kind}`;
-  return sent.kind === 'forwarded' ? `forwarded ${sent.reply.kind}` : sent.kind;
+function describeKind(sample: Envelope): string {
+  if (sample.kind === 'raft') return `raft ${sample.message.kind}`;
+  if (sample.kind === 'forward') return `forward ${sample.request.kind}`;
+  return sample.kind === 'forwarded' ? `forwarded ${sample.reply.kind}` : sample.kind;
 }
 
 const random = new Random('msgpack');
 const SAMPLES = Array.from({ length: 2000 }, () => generateValue(envelope, random));
-const BY_KIND = new Map(SAMPLES.map((sample) => [nameKind(sample), sample]));
+const SAMPLE_BY_KIND = new Map(SAMPLES.map((sample) => [describeKind(sample), sample]));
 
 /** Yields each tuple that results from replacing one item, at any depth, or from making one array shorter or longer. */
 function* mutate(tuple: unknown): Generator {
@@ -39,19 +39,20 @@ function* mutate(tuple: unknown): Generator {
   yield items.slice(0, -1);
   yield [...items, 0];
   for (const [index, item] of items.entries())
-    for (const other of mutate(item)) yield items.with(index, other);
+    for (const mutatedItem of mutate(item)) yield items.with(index, mutatedItem);
 }
 
 describe('a frame', () => {
   test('round-trips every kind of message', () => {
     // 11 Raft messages, 7 requests, 7 replies, and 7 other envelopes.
-    expect(BY_KIND.size).toBe(32);
-    for (const sent of SAMPLES) {
-      const arrived = defined(unpackFrame(packFrame([sent])), nameKind(sent));
-      expect(toLatin1(ENVELOPES_CODEC.encode(arrived))).toBe(toLatin1(ENVELOPES_CODEC.encode([sent])));
+    expect(SAMPLE_BY_KIND.size).toBe(32);
+    for (const sample of SAMPLES) {
+      const decoded = defined(unpackFrame(packFrame([sample])), describeKind(sample));
+      expect(toLatin1(ENVELOPES_CODEC.encode(decoded))).toBe(toLatin1(ENVELOPES_CODEC.encode([sample])));
     }
-    for (const sent of BY_KIND.values())
-      if (nameKind(sent) !== 'raft append') expect(unpackFrame(packFrame([sent]))).toStrictEqual([sent]);
+    for (const sample of SAMPLE_BY_KIND.values())
+      if (describeKind(sample) !== 'raft append')
+        expect(unpackFrame(packFrame([sample]))).toStrictEqual([sample]);
   });
 
   test('is standard MessagePack, with the entries as the bytes that the log holds', () => {
@@ -64,11 +65,11 @@ describe('a frame', () => {
   });
 
   test('does not depend on the frames before it', () => {
-    const frames = SAMPLES.slice(0, 200).map((sent) => packFrame([sent]));
-    const again = SAMPLES.slice(0, 200)
+    const frames = SAMPLES.slice(0, 200).map((sample) => packFrame([sample]));
+    const reversedFrames = SAMPLES.slice(0, 200)
       .toReversed()
-      .map((sent) => packFrame([sent]));
-    expect(again.toReversed().map(toLatin1)).toEqual(frames.map(toLatin1));
+      .map((sample) => packFrame([sample]));
+    expect(reversedFrames.toReversed().map(toLatin1)).toEqual(frames.map(toLatin1));
   });
 
   test.each([10, 100_000, 1_100_000])('of %i bytes has its own memory, and is not overwritten', (size) => {
@@ -76,15 +77,15 @@ describe('a frame', () => {
     const frame = packFrame([{ kind: 'forward', id: 1, request: { kind: 'write', command } }]);
     expect(packFrame([ACK]).buffer.byteLength).toBe(6);
     expect(frame.buffer.byteLength).toBe(frame.length);
-    const [arrived] = unpackFrame(frame) ?? [];
-    assert(arrived?.kind === 'forward' && arrived.request.kind === 'write', 'The write arrives');
-    expect(Buffer.compare(arrived.request.command, command)).toBe(0);
-    expect(arrived.request.command.buffer).toBe(frame.buffer);
+    const [decoded] = unpackFrame(frame) ?? [];
+    assert(decoded?.kind === 'forward' && decoded.request.kind === 'write', 'The write arrives');
+    expect(Buffer.compare(decoded.request.command, command)).toBe(0);
+    expect(decoded.request.command.buffer).toBe(frame.buffer);
   });
 });
 
-describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
-  const frame = packFrame([sent]);
+describe.each([...SAMPLE_BY_KIND])('a hostile frame of the kind %s', (_, sample) => {
+  const frame = packFrame([sample]);
 
   test('is rejected when it is truncated or has trailing bytes', () => {
     for (let length = 0; length < frame.length; length++)
@@ -95,24 +96,24 @@ describe.each([...BY_KIND])('a hostile frame of the kind %s', (_, sent) => {
   test('is accepted only if the binary codec accepts its message, and nothing in it is ignored', () => {
     for (const tuple of mutate(plainPackr.unpack(frame))) {
       const hostileFrame = pack(tuple);
-      const arrived = unpackFrame(hostileFrame);
-      if (arrived === undefined) continue;
-      const checked = ENVELOPES_CODEC.decode(ENVELOPES_CODEC.encode(arrived));
-      expect(toLatin1(packFrame(checked))).toBe(toLatin1(hostileFrame));
+      const decoded = unpackFrame(hostileFrame);
+      if (decoded === undefined) continue;
+      const roundTripped = ENVELOPES_CODEC.decode(ENVELOPES_CODEC.encode(decoded));
+      expect(toLatin1(packFrame(roundTripped))).toBe(toLatin1(hostileFrame));
     }
   });
 
   test('never throws, whichever bytes are damaged', () => {
     for (let round = 0; round < 300; round++) {
       const damaged = frame.slice();
-      for (let left = random.int(1, 3); left > 0; left--)
+      for (let remaining = random.int(1, 3); remaining > 0; remaining--)
         damaged[random.int(0, Math.min(frame.length - 1, 100))] = random.int(0, 255);
       expect(() => unpackFrame(damaged)).not.toThrow();
     }
   });
 });
 
-/** A forwarded read-only transaction that contains others, `depth` levels deep. */
+/** Packs a forwarded read-only transaction that contains others, `depth` levels deep. */
 function packNestedTransaction(depth: number): Uint8Array {
   let txn: unknown[] = [0x13, [], [], []];
   for (let level = 0; level < depth; level++) txn = [0x13, [], [txn], []];

@@ -15,96 +15,100 @@ import { scaleIterations, useMoreIterations } from '../support/iterations.ts';
 
 useMoreIterations();
 
-const OWN = { protocol: 5, id: 1, runId: 5, version: '0.9.0' };
+const OWN_HANDSHAKE = { protocol: 5, id: 1, runId: 5, version: '0.9.0' };
 /** The checksum takes one byte for its tag and five for its value. */
 const CHECKSUM_BYTES = 6;
 
 /** Recomputes the checksum of a damaged message. */
 function fixChecksum(message: Uint8Array): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
-  let rest = crc32(message, start);
-  for (let i = 1; i < CHECKSUM_BYTES; i++, rest = Math.floor(rest / 0x80))
-    message[PREFIX_BYTES + i] = (rest % 0x80) | (i < CHECKSUM_BYTES - 1 ? 0x80 : 0);
+  let remainingBits = crc32(message, start);
+  for (let i = 1; i < CHECKSUM_BYTES; i++, remainingBits = Math.floor(remainingBits / 0x80))
+    message[PREFIX_BYTES + i] = (remainingBits % 0x80) | (i < CHECKSUM_BYTES - 1 ? 0x80 : 0);
   return message;
 }
 
-function damage(random: Random, bytes: Uint8Array, start: number): void {
+function corruptBytes(random: Random, bytes: Uint8Array, start: number): void {
   for (let i = random.int(1, 3); i > 0 && bytes.length > start; i--)
     bytes[random.int(start, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
 }
 
 /** Feeds corrupted input to one end of a call, and returns the number of batches that it accepted. */
-function feedCorruptedInput(random: Random, role: 'server' | 'client', words: readonly Uint8Array[]): number {
+function feedCorruptedInput(
+  random: Random,
+  role: 'server' | 'client',
+  batches: readonly Uint8Array[],
+): number {
   const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
-  let heardCount = 0;
+  let acceptedCount = 0;
   const call = new PeerCall(Object.assign(wire, { bytesRead: 1 }), role, {
     onHandshake: (peer) => {
-      if (role === 'server') call.sendHandshake(OWN);
+      if (role === 'server') call.sendHandshake(OWN_HANDSHAKE);
       return peer !== undefined && random.chance(0.95);
     },
     onReceive: (envelopes) => {
-      heardCount += 1;
+      acceptedCount += 1;
       call.send(envelopes);
     },
   });
-  if (role === 'client') call.sendHandshake(OWN);
-  const first = role === 'server' ? { ':method': 'POST', ':scheme': 'http' } : { ':status': '200' };
-  const head = {
-    ...first,
+  if (role === 'client') call.sendHandshake(OWN_HANDSHAKE);
+  const pseudoHeaders = role === 'server' ? { ':method': 'POST', ':scheme': 'http' } : { ':status': '200' };
+  const headers = {
+    ...pseudoHeaders,
     ':path': '/oxide_kv.Peers/Talk',
     'oxide-kv-peer': `4 2 ${random.int(0, 9)} 0.9.0`,
   };
-  const fields = Object.entries(head).flatMap(([name, value]) =>
+  const fields = Object.entries(headers).flatMap(([name, value]) =>
     role === 'client' && name === ':path' ? [] : [{ name, value }],
   );
   const frames = [settings(), frame(FrameType.headers, Flag.endHeaders, 1, encodeFields(fields))];
-  for (const word of words) {
-    const message = Uint8Array.from(word);
+  for (const batch of batches) {
+    const message = Uint8Array.from(batch);
     if (random.chance(0.5)) {
-      damage(random, message, PREFIX_BYTES + CHECKSUM_BYTES);
+      corruptBytes(random, message, PREFIX_BYTES + CHECKSUM_BYTES);
       fixChecksum(message);
     }
     if (random.chance(0.1)) writePrefix(message, random.pick([0, 3, message.length, 2 ** 31]));
     frames.push(frame(FrameType.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
   }
   const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
-  if (random.chance(0.3)) damage(random, bytes, 0);
-  const cut = random.int(0, bytes.length);
-  for (const part of [bytes.subarray(0, cut), bytes.subarray(cut)]) wire.emit('data', part);
+  if (random.chance(0.3)) corruptBytes(random, bytes, 0);
+  const splitOffset = random.int(0, bytes.length);
+  for (const part of [bytes.subarray(0, splitOffset), bytes.subarray(splitOffset)]) wire.emit('data', part);
   wire.destroy();
-  return heardCount;
+  return acceptedCount;
 }
 
 describe('PeerCall', () => {
   test.each(['server', 'client'] as const)('a %s never throws on corrupted input', async (role) => {
     const random = new Random(`broken calls of a ${role}`);
-    const words = Array.from({ length: 200 }, () => encodeBatch([generateValue(envelope, random)])).filter(
+    const batches = Array.from({ length: 200 }, () => encodeBatch([generateValue(envelope, random)])).filter(
       ({ length }) => length < 5_000,
     );
     const rounds = scaleIterations(40_000);
-    let heardCount = 0;
+    let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
-      heardCount += feedCorruptedInput(random, role, [
-        random.pick(words),
-        random.pick(words),
-        random.pick(words),
+      acceptedCount += feedCorruptedInput(random, role, [
+        random.pick(batches),
+        random.pick(batches),
+        random.pick(batches),
       ]);
       // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }
-    expect(heardCount).toBeGreaterThan(rounds / 2);
-    expect(heardCount).toBeLessThan(2.5 * rounds);
+    expect(acceptedCount).toBeGreaterThan(rounds / 2);
+    expect(acceptedCount).toBeLessThan(2.5 * rounds);
   });
 });
 
 describe('a batch', () => {
   test('decodes to what was sent, and is rejected if it was damaged', () => {
     const random = new Random('batches');
-    for (let left = scaleIterations(5_000); left > 0; left--) {
+    for (let remaining = scaleIterations(5_000); remaining > 0; remaining--) {
       const envelopes = [generateValue(envelope, random), generateValue(envelope, random)];
       const message = Uint8Array.from(encodeBatch(envelopes).subarray(PREFIX_BYTES));
-      const read = decodeBatch(message);
-      expect(read && ENVELOPES_CODEC.encode(read)).toEqual(ENVELOPES_CODEC.encode(envelopes));
+      const decoded = decodeBatch(message);
+      expect(decoded && ENVELOPES_CODEC.encode(decoded)).toEqual(ENVELOPES_CODEC.encode(envelopes));
       const bit = random.int(0, 8 * message.length - 1);
       message[bit >> 3] = (message[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       expect(decodeBatch(message)).toBeUndefined();

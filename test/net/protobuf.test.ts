@@ -12,19 +12,21 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
-const ours = createProtobufCodec(envelope);
-const theirs = protobuf
+const ownCodec = createProtobufCodec(envelope);
+const protobufjsType = protobuf
   .parse(generateProtoFile('oxide_kv', 'Envelope', envelope))
   .root.lookupType('Envelope');
 
 describe('the .proto file of the messages between nodes', () => {
   test('lets protobufjs decode what we encode', () => {
-    const sent: Envelope = {
+    const original: Envelope = {
       kind: 'raft',
       message: { kind: 'vote', from: 1, to: 2, term: 2 ** 40, pre: true, last: { index: 7, term: 0 } },
     };
-    const read = theirs.toObject(theirs.decode(ours.encode(sent)), { longs: Number });
-    expect(read).toEqual({
+    const decoded = protobufjsType.toObject(protobufjsType.decode(ownCodec.encode(original)), {
+      longs: Number,
+    });
+    expect(decoded).toEqual({
       raft: { message: { vote: { from: 1, to: 2, term: 2 ** 40, pre: true, last: { index: 7 } } } },
     });
   });
@@ -32,30 +34,30 @@ describe('the .proto file of the messages between nodes', () => {
   test('lets protobufjs encode everything that we decode', () => {
     const random = new Random('protobufjs');
     const kinds = new Set<unknown>();
-    for (let left = scaleIterations(10_000); left > 0; left--) {
+    for (let remaining = scaleIterations(10_000); remaining > 0; remaining--) {
       const value = generateValue(envelope, random);
       kinds.add(value.kind);
       // Converting to a plain object drops any field that the .proto file does not declare.
-      const read = theirs.toObject(theirs.decode(ours.encode(value)));
-      const written = theirs.encode(theirs.fromObject(read)).finish();
-      expect(toLatin1(ENVELOPES_CODEC.encode([ours.decode(written)]))).toBe(
+      const decoded = protobufjsType.toObject(protobufjsType.decode(ownCodec.encode(value)));
+      const reencoded = protobufjsType.encode(protobufjsType.fromObject(decoded)).finish();
+      expect(toLatin1(ENVELOPES_CODEC.encode([ownCodec.decode(reencoded)]))).toBe(
         toLatin1(ENVELOPES_CODEC.encode([value])),
       );
     }
-    expect(kinds.size).toBe(defined(theirs.oneofs['kind'], 'union').fieldsArray.length);
+    expect(kinds.size).toBe(defined(protobufjsType.oneofs['kind'], 'union').fieldsArray.length);
   });
 });
 
-test('a corrupted message is rejected without any other error', () => {
+test('decoding a corrupted message throws nothing but an OxideError', () => {
   const random = new Random('broken envelopes');
-  for (let left = scaleIterations(10_000); left > 0; left--) {
-    const whole = ours.encode(generateValue(envelope, random));
-    for (let way = 0; way < 10; way++) {
-      const bytes = Uint8Array.from(whole.subarray(0, random.int(1, 2_000)));
+  for (let remaining = scaleIterations(10_000); remaining > 0; remaining--) {
+    const original = ownCodec.encode(generateValue(envelope, random));
+    for (let attempt = 0; attempt < 10; attempt++) {
+      const bytes = Uint8Array.from(original.subarray(0, random.int(1, 2_000)));
       for (let i = random.int(1, 4); i > 0; i--)
         bytes[random.int(0, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
       try {
-        ours.decode(bytes);
+        ownCodec.decode(bytes);
       } catch (error) {
         if (!(error instanceof OxideError)) throw error;
       }

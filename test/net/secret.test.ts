@@ -17,14 +17,14 @@ import { findFreePorts } from '../support/ports.ts';
 import { HOST, TestNode, openRig } from './test-node.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
-const OTHER = new Uint8Array(32).fill(8);
+const OTHER_SECRET = new Uint8Array(32).fill(8);
 
 describeTransport('SocketTransport with a secret', () => openRig(SECRET));
 
-const closers: (() => Promise<unknown>)[] = [];
+const cleanups: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
-  await Promise.all(closers.splice(0).map((close) => close()));
+  await Promise.all(cleanups.splice(0).map((close) => close()));
 });
 
 /** Starts nodes 1 and 2, which dial each other. Each has its own secret, or none. */
@@ -34,7 +34,7 @@ async function startPair(
   const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
   const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
   const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { secret: secrets[1] });
-  for (const { transport } of [first, second]) closers.push(() => transport.close());
+  for (const { transport } of [first, second]) cleanups.push(() => transport.close());
   return [first, second];
 }
 
@@ -42,11 +42,11 @@ async function startPair(
 async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
   const parts: Buffer[] = [];
   const proxyPort = await findFreePorts(1);
-  const proxy = createServer((from) => {
-    const to = connect({ host: HOST, port });
-    for (const socket of [from, to]) socket.on('error', () => socket.destroy());
-    from.on('data', (chunk: Buffer) => parts.push(chunk));
-    from.pipe(to).pipe(from);
+  const proxy = createServer((downstream) => {
+    const upstream = connect({ host: HOST, port });
+    for (const socket of [downstream, upstream]) socket.on('error', () => socket.destroy());
+    downstream.on('data', (chunk: Buffer) => parts.push(chunk));
+    downstream.pipe(upstream).pipe(downstream);
   });
   proxy.listen(proxyPort, HOST);
   await once(proxy, 'listening');
@@ -76,7 +76,7 @@ async function sendAndClose(port: number, bytes: Uint8Array): Promise<void> {
 
 describe('a secret', () => {
   test.each([
-    ['another secret', OTHER, 'it has another secret', 'it has another secret', 'another secret'],
+    ['another secret', OTHER_SECRET, 'it has another secret', 'it has another secret', 'another secret'],
     [
       'no secret',
       undefined,
@@ -84,42 +84,47 @@ describe('a secret', () => {
       'it closes the connection before the handshake: does it have a secret, which this node lacks?',
       'no secret',
     ],
-  ])('keeps out a node with %s, and both are told why', async (_name, secret, one, other, what) => {
-    const [first, second] = await startPair(SECRET, secret);
-    await eventually(() => {
-      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([one]);
-      expect(second.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([other]);
-      expect(first.strangers).toContain(what);
-    });
-    first.transport.send(2, [createNumberedEnvelope(1)]);
-    second.transport.send(1, [createNumberedEnvelope(1)]);
-    expect([first.connected, first.received, second.received]).toEqual([[], [], []]);
-  });
+  ])(
+    'rejects a node with %s, and both nodes report why',
+    async (_name, secret, firstReason, secondReason, rejectionReason) => {
+      const [first, second] = await startPair(SECRET, secret);
+      await eventually(() => {
+        expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([firstReason]);
+        expect(second.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([
+          secondReason,
+        ]);
+        expect(first.authFailures).toContain(rejectionReason);
+      });
+      first.transport.send(2, [createNumberedEnvelope(1)]);
+      second.transport.send(1, [createNumberedEnvelope(1)]);
+      expect([first.connectedPeers, first.received, second.received]).toEqual([[], [], []]);
+    },
+  );
 
   test('encrypts the traffic, and makes replaying it useless', async () => {
     const port = await findFreePorts(1);
     const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
-    closers.push(() => callee.transport.close());
+    cleanups.push(() => callee.transport.close());
     const recording = await recordTraffic(callee, port);
     expect(recording.includes('oxide-kv-peer')).toBe(false);
     await sendAndClose(port, recording);
-    expect(callee.connected).toEqual([2]);
-    expect(callee.strangers).toEqual(['another secret']);
+    expect(callee.connectedPeers).toEqual([2]);
+    expect(callee.authFailures).toEqual(['another secret']);
   });
 
   test('admits nodes, however many other connections are silent or stall in the handshake', async () => {
     const port = await findFreePorts(1);
     const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
-    closers.push(() => callee.transport.close());
-    const silent = Array.from({ length: 200 }, (_, i) => {
+    cleanups.push(() => callee.transport.close());
+    const silentSockets = Array.from({ length: 200 }, (_, i) => {
       const socket = connect({ host: HOST, port });
       socket.on('error', () => socket.destroy());
       if (i % 2 === 0) socket.write(Uint8Array.of(0x16, 3, 1, 0, 100, 1));
       return socket;
     });
-    closers.push(async () => silent.forEach((socket) => socket.destroy()));
+    cleanups.push(async () => silentSockets.forEach((socket) => socket.destroy()));
     const caller = await TestNode.open(2, await findFreePorts(1), { id: 1, port }, { secret: SECRET });
-    closers.push(() => caller.transport.close());
+    cleanups.push(() => caller.transport.close());
     await eventually(() => {
       caller.transport.send(1, [createNumberedEnvelope(7)]);
       expect(callee.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
@@ -129,15 +134,15 @@ describe('a secret', () => {
   test('a corrupted handshake closes only its own connection', async () => {
     const port = await findFreePorts(1);
     const callee = await TestNode.open(1, port, undefined, { secret: SECRET });
-    closers.push(() => callee.transport.close());
+    cleanups.push(() => callee.transport.close());
     const recording = await recordTraffic(callee, port);
     const random = new Random('broken handshakes');
-    for (let left = scaleIterations(2_000); left > 0; left--) {
+    for (let remaining = scaleIterations(2_000); remaining > 0; remaining--) {
       const bytes = Buffer.from(recording);
       for (let i = random.int(1, 4); i > 0; i--) bytes[random.int(0, 300)] = random.int(0, 255);
       await sendAndClose(port, bytes.subarray(0, random.int(1, bytes.length)));
     }
-    expect(callee.connected).toEqual([2]);
+    expect(callee.connectedPeers).toEqual([2]);
     await recordTraffic(callee, port);
   });
 });

@@ -13,33 +13,33 @@ import { findFreePorts } from '../support/ports.ts';
 
 export const HOST = '127.0.0.1';
 
-/** Creates the address of a peer on this machine. */
+/** Describes a peer that listens on this machine. */
 export function createLocalPeer(id: number, port: number): SocketPeer {
   return { id, address: { host: HOST, port } };
 }
 
-let nextRun = 1;
+let nextRunId = 1;
 /** The id of a node whose `hello` is never accepted, as if it belonged to another cluster. */
 export const UNKNOWN_NODE_ID = 66;
 
-/** One run of a node that has one peer. */
+/** A node with at most one initial peer, which records what its transport reports. A restart replaces it with a new instance. */
 export class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];
-  readonly connected: number[] = [];
-  readonly disconnected: number[];
-  /** What each caller without the right secret had instead. */
-  readonly strangers: string[];
+  readonly connectedPeers: number[] = [];
+  readonly disconnectedPeers: number[];
+  /** The reason for each connection that was rejected because it lacked the right secret. */
+  readonly authFailures: string[];
   readonly transport: SocketTransport;
 
   private constructor(
     transport: SocketTransport,
-    seen: Pick<TestNode, 'received' | 'connected' | 'disconnected' | 'strangers'>,
+    records: Pick<TestNode, 'received' | 'connectedPeers' | 'disconnectedPeers' | 'authFailures'>,
   ) {
     this.transport = transport;
-    this.received = seen.received;
-    this.connected = seen.connected;
-    this.disconnected = seen.disconnected;
-    this.strangers = seen.strangers;
+    this.received = records.received;
+    this.connectedPeers = records.connectedPeers;
+    this.disconnectedPeers = records.disconnectedPeers;
+    this.authFailures = records.authFailures;
   }
 
   static async open(
@@ -50,20 +50,20 @@ export class TestNode {
       handshakeMs: handshakeTimeoutMs = 5000,
       pingMs: pingIntervalMs = 500,
       secret,
-      saysHello = false,
+      shouldSendHello = false,
     }: {
       readonly handshakeMs?: number;
       readonly pingMs?: number;
       readonly secret?: Uint8Array | undefined;
       /** Whether to send a `hello` on each new connection, as real nodes do. */
-      readonly saysHello?: boolean;
+      readonly shouldSendHello?: boolean;
     } = {},
   ): Promise<TestNode> {
     const received: { readonly from: number; readonly envelope: Envelope }[] = [];
-    const connected: number[] = [];
-    const disconnected: number[] = [];
-    const strangers: string[] = [];
-    const own: { transport?: SocketTransport } = {};
+    const connectedPeers: number[] = [];
+    const disconnectedPeers: number[] = [];
+    const authFailures: string[] = [];
+    const transportRef: { transport?: SocketTransport } = {};
     const transport = await SocketTransport.listen({
       self,
       host: HOST,
@@ -72,21 +72,21 @@ export class TestNode {
       handshakeTimeoutMs,
       pingIntervalMs,
       secret,
-      onUnauthenticated: (_, what) => void strangers.push(what),
-      runId: nextRun++,
+      onUnauthenticated: (_, reason) => void authFailures.push(reason),
+      runId: nextRunId++,
       isAccepted: (id) => id !== UNKNOWN_NODE_ID,
       createDuplicateRejection: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
       onConnected: (id) => {
-        connected.push(id);
-        if (saysHello) own.transport?.send(id, [HELLO]);
+        connectedPeers.push(id);
+        if (shouldSendHello) transportRef.transport?.send(id, [HELLO]);
       },
-      onDisconnected: (id) => void disconnected.push(id),
+      onDisconnected: (id) => void disconnectedPeers.push(id),
       onReceive: (from, envelopes) => {
         for (const envelope of envelopes) received.push({ from, envelope });
       },
     });
-    own.transport = transport;
-    return new TestNode(transport, { received, connected, disconnected, strangers });
+    transportRef.transport = transport;
+    return new TestNode(transport, { received, connectedPeers, disconnectedPeers, authFailures });
   }
 }
 
@@ -99,11 +99,11 @@ export async function openRig(secret?: Uint8Array): Promise<TransportFixture> {
   const ports = { 1: await findFreePorts(1), 2: await findFreePorts(1) };
   const open = (id: 1 | 2): Promise<TestNode> => {
     const peer = id === 1 ? 2 : 1;
-    return TestNode.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, saysHello: true });
+    return TestNode.open(id, ports[id], { id: peer, port: ports[peer] }, { secret, shouldSendHello: true });
   };
   const nodes = { 1: await open(1), 2: await open(2) };
   /** Waits until a probe gets through in each direction, and then removes the probes from the received messages. */
-  const settle = async (): Promise<void> => {
+  const waitUntilConnected = async (): Promise<void> => {
     await eventually(() => {
       nodes[1].transport.send(2, [HELLO]);
       nodes[2].transport.send(1, [HELLO]);
@@ -121,14 +121,14 @@ export async function openRig(secret?: Uint8Array): Promise<TransportFixture> {
     });
     for (const node of [nodes[1], nodes[2]]) node.received.length = 0;
   };
-  await settle();
+  await waitUntilConnected();
   return {
     transport: (id) => nodes[id].transport,
     received: (id) => nodes[id].received.filter((each) => !isProbe(each)),
     restart: async (id) => {
       await nodes[id].transport.close();
       nodes[id] = await open(id);
-      await settle();
+      await waitUntilConnected();
     },
     stop: (id) => nodes[id].transport.close(),
     close: async () => {

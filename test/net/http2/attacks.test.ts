@@ -20,7 +20,7 @@ const windowUpdate = frame(FrameType.windowUpdate, 0, 0, uint32(1));
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
 /** The number of frames that arrive at a time. */
-const BATCH = 50;
+const BATCH_SIZE = 50;
 
 /**
  * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and its error code.
@@ -28,12 +28,12 @@ const BATCH = 50;
 function flood(
   conversation: Conversation,
   countMax: number,
-  next: (i: number) => Buffer,
+  createFrame: (i: number) => Buffer,
 ): readonly [count: number, code: number | undefined] {
-  for (let i = 0; i < countMax; i += BATCH) {
-    const batch = Array.from({ length: BATCH }, (_, k) => next(i + k));
+  for (let i = 0; i < countMax; i += BATCH_SIZE) {
+    const batch = Array.from({ length: BATCH_SIZE }, (_, k) => createFrame(i + k));
     const code = findEndCode(conversation.send(...batch));
-    if (code !== undefined) return [i + BATCH, code];
+    if (code !== undefined) return [i + BATCH_SIZE, code];
   }
   return [countMax, undefined];
 }
@@ -44,26 +44,26 @@ describe('a flood closes the connection:', () => {
     ['settings (CVE-2019-9515)', 100, () => settings()],
     ['empty data (CVE-2019-9518)', 10_000, () => frame(FrameType.data, 0, 1)],
     ['priorities (CVE-2019-9513)', 10_000, () => frame(FrameType.priority, 0, 1, Buffer.alloc(5))],
-    ['windows that are widened by a byte', 10_000, () => windowUpdate],
+    ['window updates of one byte', 10_000, () => windowUpdate],
     ['frames of unknown types', 10_000, () => frame(99, 0, 1)],
     [
       'resets (CVE-2023-44487)',
       2_000,
       (i) => Buffer.concat([head(3 + 2 * i), frame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
     ],
-  ])('%s', (_name, count, next) => {
+  ])('%s', (_name, budget, createFrame) => {
     const startMs = performance.now();
     const conversation = openConversation();
     conversation.send(head(1));
-    const [sentCount, code] = flood(conversation, 50 * count, next);
+    const [sentCount, code] = flood(conversation, 50 * budget, createFrame);
     expect(code).toBe(enhanceYourCalm);
-    expect(sentCount).toBeGreaterThan(count * 0.9);
+    expect(sentCount).toBeGreaterThan(budget * 0.9);
     // The budget refills by one frame per millisecond.
-    expect(sentCount).toBeLessThan(count + BATCH + performance.now() - startMs);
+    expect(sentCount).toBeLessThan(budget + BATCH_SIZE + performance.now() - startMs);
     expect(conversation.events).toContain('1 close');
   });
 
-  test('but all calls that have a response may be cancelled at once, as watches are', () => {
+  test('unless it only cancels calls that already have a response, such as watches', () => {
     const conversation = openConversation();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.send(...ids.map((id) => head(id)));
@@ -73,10 +73,10 @@ describe('a flood closes the connection:', () => {
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
 
-  test('but each response earns the budget for the frames that clients send in return', () => {
+  test('unless its frames accompany responses, each of which adds to the budget', () => {
     const conversation = openConversation();
     const [, code] = flood(conversation, 8000, (i) => {
-      if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
+      if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
       return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, windowUpdate]);
     });
     expect(code).toBeUndefined();
@@ -85,13 +85,13 @@ describe('a flood closes the connection:', () => {
 
 describe('work that is started and then abandoned', () => {
   test.each<[string, Buffer]>([
-    ['a window widened by nothing', frame(FrameType.windowUpdate, 0, 1, uint32(0))],
+    ['a window update of zero', frame(FrameType.windowUpdate, 0, 1, uint32(0))],
     ['a window that is too large', frame(FrameType.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
-    ['data behind the end', frame(FrameType.data, 0, 1, Buffer.alloc(1))],
-    ['a priority that is too short', frame(FrameType.priority, 0, 1, Buffer.alloc(4))],
-  ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, provocation) => {
+    ['data after the end of the stream', frame(FrameType.data, 0, 1, Buffer.alloc(1))],
+    ['a PRIORITY frame that is too short', frame(FrameType.priority, 0, 1, Buffer.alloc(4))],
+  ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, invalidFrame) => {
     // The server closes the connection instead of resetting the stream.
-    expect(findEndCode(openConversation().send(head(1, endStream), provocation))).toBeDefined();
+    expect(findEndCode(openConversation().send(head(1, endStream), invalidFrame))).toBeDefined();
   });
 
   test('is also counted when a request is malformed', () => {
@@ -106,7 +106,7 @@ describe('header fields', () => {
     conversation.send(frame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
     const [count, code] = flood(conversation, 1000, () => frame(FrameType.continuation, 0, 1, field));
-    expect([count, code]).toEqual([2 * BATCH, enhanceYourCalm]);
+    expect([count, code]).toEqual([2 * BATCH_SIZE, enhanceYourCalm]);
   });
 
   test('cannot be continued forever with empty frames', () => {
@@ -118,8 +118,8 @@ describe('header fields', () => {
   test('cannot be amplified by short references to a large field', () => {
     const conversation = openConversation();
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
-    const large = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
-    const bomb = Buffer.concat([large, Buffer.alloc(10_000, 0x80 | 62)]);
+    const largeField = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
+    const bomb = Buffer.concat([largeField, Buffer.alloc(10_000, 0x80 | 62)]);
     expect(findEndCode(conversation.send(frame(FrameType.headers, endHeaders, 1, bomb)))).toBe(
       enhanceYourCalm,
     );
@@ -139,7 +139,7 @@ describe('a client that reads nothing', () => {
     expect(conversation.connection.unsentBytes).toBe(0);
   });
 
-  test('gets at most one piece of a response into its socket', () => {
+  test('causes at most one chunk of a response to be buffered in the socket', () => {
     const conversation = openConversation({}, false);
     conversation.takeAll();
     conversation.send(
@@ -158,7 +158,7 @@ describe('a client that reads nothing', () => {
     // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
     const [, code] = flood(conversation, 2000, (i) => {
-      if (i % BATCH === 0) for (const stream of conversation.streams.values()) stream.end(fields);
+      if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(fields);
       return head(1 + 2 * i, endStream);
     });
     expect(conversation.socket.writableLength).toBeLessThan(18_000_000);

@@ -15,14 +15,15 @@ const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 /** Creates the frames that a client or a server sends in a valid exchange. */
 function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
-  const fields = role === 'server' ? head(stream) : frame(FrameType.headers, endHeaders, stream, RESPONSE);
+  const headersFrame =
+    role === 'server' ? head(stream) : frame(FrameType.headers, endHeaders, stream, RESPONSE);
   return [
     settings(
       [Setting.initialWindowSize, random.pick([0, 10, 100_000])],
       [Setting.headerTableSize, 0],
       [Setting.maxFrameSize, 20_000],
     ),
-    fields,
+    headersFrame,
     frame(FrameType.data, padded, stream, Buffer.from('\x02some data..')),
     frame(FrameType.windowUpdate, 0, random.pick([0, stream]), uint32(100_000)),
     frame(FrameType.ping, 0, 0, Buffer.alloc(8)),
@@ -52,15 +53,15 @@ function createRandomListener(random: Random, stream: Http2Stream | undefined): 
   };
   runRandomAction();
   let isClosed = false;
-  const hear = (): void => {
-    assert(!isClosed, 'A closed stream is told something');
+  const onEvent = (): void => {
+    assert(!isClosed, 'A listener was called after its stream had closed');
     runRandomAction();
   };
   const onClose = (): void => {
-    hear();
+    onEvent();
     isClosed = true;
   };
-  return { onHeaders: hear, onData: hear, onEnd: hear, onClose };
+  return { onHeaders: onEvent, onData: onEvent, onEnd: onEvent, onClose };
 }
 
 /** Feeds corrupted frames to one end of a connection, and returns whether it closed the connection. */
@@ -75,16 +76,16 @@ function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean
     for (let i = 0; i < 3; i++) connection.request(request, createRandomListener(random, undefined));
   const frames = createValidFrames(random, role);
   for (let i = random.int(0, 3); i > 0; i--) {
-    const one = random.pick(frames);
-    one[random.int(0, one.length - 1)] = random.int(0, 255);
+    const corruptedFrame = random.pick(frames);
+    corruptedFrame[random.int(0, corruptedFrame.length - 1)] = random.int(0, 255);
     if (random.chance(0.3)) frames.splice(random.int(0, frames.length - 1), 1);
-    if (random.chance(0.2)) frames.push(one);
+    if (random.chance(0.2)) frames.push(corruptedFrame);
   }
   const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
-  const cut = random.int(0, bytes.length);
-  socket.emit('data', bytes.subarray(0, cut));
+  const splitOffset = random.int(0, bytes.length);
+  socket.emit('data', bytes.subarray(0, splitOffset));
   connection.flush();
-  socket.emit('data', bytes.subarray(cut));
+  socket.emit('data', bytes.subarray(splitOffset));
   connection.flush();
   const hasEnded = socket.writableEnded;
   socket.destroy();

@@ -11,7 +11,7 @@ import { Http2Connection, type Http2Stream, type StreamListener } from '../../..
 import { REQUEST } from '../../support/http2-frames.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
-const HEAD = encodeFields([
+const RESPONSE_HEADERS = encodeFields([
   { name: ':status', value: '200' },
   { name: 'content-type', value: 'application/grpc' },
 ]);
@@ -19,7 +19,7 @@ const TRAILERS = encodeFields([{ name: 'grpc-status', value: '0' }]);
 
 /** Responds to a request with its own body, followed by trailers. */
 function echo(stream: Http2Stream): StreamListener {
-  stream.sendHeaders(HEAD);
+  stream.sendHeaders(RESPONSE_HEADERS);
   return {
     onData: (chunk) => stream.write(chunk),
     onEnd: () => stream.end(TRAILERS),
@@ -28,26 +28,26 @@ function echo(stream: Http2Stream): StreamListener {
 }
 
 /** Calls back with the whole body of a request. */
-function collectBody(then: (body: Buffer) => void): StreamListener {
+function collectBody(onBody: (body: Buffer) => void): StreamListener {
   const chunks: Uint8Array[] = [];
   return {
     onData: (chunk) => void chunks.push(chunk),
-    onEnd: () => then(Buffer.concat(chunks)),
+    onEnd: () => onBody(Buffer.concat(chunks)),
     onClose: () => undefined,
   };
 }
 
 let server: Server;
 let port: number;
-let open: (stream: Http2Stream, fields: readonly HeaderField[]) => StreamListener;
+let handleStream: (stream: Http2Stream, fields: readonly HeaderField[]) => StreamListener;
 const connections: Http2Connection[] = [];
-const closers: (() => void)[] = [];
+const cleanups: (() => void)[] = [];
 
 beforeEach(async () => {
-  open = echo;
+  handleStream = echo;
   server = createServer((socket) => {
     connections.push(
-      new Http2Connection(socket, { role: 'server', onRequest: (...request) => open(...request) }),
+      new Http2Connection(socket, { role: 'server', onRequest: (...request) => handleStream(...request) }),
     );
   });
   await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
@@ -56,7 +56,7 @@ beforeEach(async () => {
 });
 
 afterEach(async () => {
-  for (const close of closers.splice(0)) close();
+  for (const close of cleanups.splice(0)) close();
   for (const connection of connections.splice(0)) connection.finish();
   await new Promise((resolve) => void server.close(resolve));
 });
@@ -65,98 +65,100 @@ afterEach(async () => {
 function openSession(settings: Settings = {}): ClientHttp2Session {
   // The limit is in megabytes, and it includes what the client sends.
   const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
-  closers.push(() => client.destroy());
+  cleanups.push(() => client.destroy());
   return client;
 }
 
-async function fetch(
+async function post(
   client: ClientHttp2Session,
   body: Buffer,
-): Promise<{ head: object; body: Buffer; trailers: object }> {
+): Promise<{ headers: object; body: Buffer; trailers: object }> {
   const request = client.request({ ':method': 'POST', ':path': '/a', te: 'trailers' });
   const chunks: Buffer[] = [];
-  let [head, trailers] = [{}, {}];
-  request.on('response', (fields) => (head = { ...fields }));
+  let [headers, trailers] = [{}, {}];
+  request.on('response', (fields) => (headers = { ...fields }));
   request.on('trailers', (fields) => (trailers = { ...fields }));
   request.on('data', (chunk: Buffer) => chunks.push(chunk));
   request.end(body);
   await new Promise((resolve, reject) => request.on('close', resolve).on('error', reject));
-  return { head, body: Buffer.concat(chunks), trailers };
+  return { headers, body: Buffer.concat(chunks), trailers };
 }
 
 describe('node:http2', () => {
   test('receives a response with trailers', async () => {
-    const response = await fetch(openSession(), Buffer.from('hello'));
+    const response = await post(openSession(), Buffer.from('hello'));
     expect(response.body.toString()).toBe('hello');
-    expect(response.head).toMatchObject({ ':status': 200, 'content-type': 'application/grpc' });
+    expect(response.headers).toMatchObject({ ':status': 200, 'content-type': 'application/grpc' });
     expect(response.trailers).toMatchObject({ 'grpc-status': '0' });
   });
 
   test('works without a dynamic header table and with small windows', async () => {
     const client = openSession({ headerTableSize: 0, initialWindowSize: 100, maxFrameSize: 20_000 });
     const body = Buffer.alloc(5000, 'x');
-    for (const response of await Promise.all([fetch(client, body), fetch(client, body)]))
+    for (const response of await Promise.all([post(client, body), post(client, body)]))
       expect(response.body.equals(body)).toBe(true);
   });
 
   test('receives many large responses intact', async () => {
     const client = openSession();
     const bodies = Array.from({ length: 8 }, (_, i) => Buffer.alloc(1_500_000 + i, i));
-    const responses = await Promise.all(bodies.map((body) => fetch(client, body)));
+    const responses = await Promise.all(bodies.map((body) => post(client, body)));
     expect(responses.map(({ body }, i) => body.equals(bodies[i] ?? body.subarray(1)))).not.toContain(false);
   });
 
   test('can receive a response before it has sent the whole request', async () => {
-    open = (stream) => {
+    handleStream = (stream) => {
       stream.end(encodeFields([{ name: ':status', value: '413' }]));
       return collectBody(() => undefined);
     };
     const client = openSession();
     const request = client.request({ ':method': 'POST', ':path': '/' });
     request.write(Buffer.alloc(100_000));
-    const status = await new Promise((resolve) => request.on('response', (head) => resolve(head[':status'])));
+    const status = await new Promise((resolve) =>
+      request.on('response', (headers) => resolve(headers[':status'])),
+    );
     expect(status).toBe(413);
     await new Promise((resolve) => request.on('close', resolve));
     expect(request.rstCode).toBe(constants.NGHTTP2_NO_ERROR);
-    open = echo;
-    expect((await fetch(client, Buffer.from('next'))).body.toString()).toBe('next');
+    handleStream = echo;
+    expect((await post(client, Buffer.from('next'))).body.toString()).toBe('next');
   });
 
-  test('is told when the server stops, and still receives its pending responses', async () => {
+  test('receives GOAWAY when the server stops, and still receives its pending responses', async () => {
     const client = openSession();
     const serverStream = new Promise<Http2Stream>((resolve) => {
-      open = (stream) => {
+      handleStream = (stream) => {
         resolve(stream);
         return collectBody(() => undefined);
       };
     });
-    const response = fetch(client, Buffer.alloc(0));
+    const response = post(client, Buffer.alloc(0));
     const stream = await serverStream;
-    const farewell = new Promise((resolve) => client.on('goaway', resolve));
+    const goAwayCode = new Promise((resolve) => client.on('goaway', resolve));
     connections[0]?.finish();
-    expect(await farewell).toBe(constants.NGHTTP2_NO_ERROR);
-    stream.sendHeaders(HEAD);
+    expect(await goAwayCode).toBe(constants.NGHTTP2_NO_ERROR);
+    stream.sendHeaders(RESPONSE_HEADERS);
     stream.end(TRAILERS);
     expect((await response).trailers).toMatchObject({ 'grpc-status': '0' });
   });
 });
 
-const same = (bytes: Buffer): Buffer => bytes;
+const identity = (bytes: Buffer): Buffer => bytes;
 
 function createGrpcClient(): Client {
   const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure());
-  closers.push(() => client.close());
+  cleanups.push(() => client.close());
   return client;
 }
 
 /** Calls a method with one message, which is sent as it is. */
-function call(
+function callUnary(
   client: Client,
   message: Buffer,
-  done: (response: Buffer | Error | undefined) => void,
+  onResponse: (response: Buffer | Error | undefined) => void,
 ): ClientUnaryCall {
-  return client.makeUnaryRequest('/Echo/Once', same, same, message, (error, response) =>
-    done(error ?? response),
+  return client.makeUnaryRequest('/Echo/Once', identity, identity, message, (error, response) =>
+    onResponse(error ?? response),
   );
 }
 
@@ -164,33 +166,35 @@ describe('@grpc/grpc-js', () => {
   test('makes unary calls, also concurrently', async () => {
     const client = createGrpcClient();
     const messages = Array.from({ length: 300 }, (_, i) => Buffer.from(`message ${i}`));
-    const responses = messages.map((message) => new Promise((resolve) => call(client, message, resolve)));
+    const responses = messages.map(
+      (message) => new Promise((resolve) => callUnary(client, message, resolve)),
+    );
     expect(await Promise.all(responses)).toEqual(messages);
   });
 
   test('streams in both directions', async () => {
-    const stream = createGrpcClient().makeBidiStreamRequest('/Echo/Stream', same, same);
-    const heard: string[] = [];
+    const stream = createGrpcClient().makeBidiStreamRequest('/Echo/Stream', identity, identity);
+    const receivedMessages: string[] = [];
     stream.on('data', (message: Buffer) => {
-      heard.push(message.toString());
-      if (heard.length === 100) stream.end();
+      receivedMessages.push(message.toString());
+      if (receivedMessages.length === 100) stream.end();
     });
     for (let i = 0; i < 100; i++) stream.write(Buffer.from(`${i}`));
     const status = await new Promise((resolve) => stream.on('status', resolve));
     expect(status).toMatchObject({ code: 0 });
-    expect(heard).toEqual(Array.from({ length: 100 }, (_, i) => `${i}`));
+    expect(receivedMessages).toEqual(Array.from({ length: 100 }, (_, i) => `${i}`));
   });
 
   test('cancels a call, which notifies the server’s listener', async () => {
     const client = createGrpcClient();
     let request: ClientUnaryCall | undefined;
     const closed = new Promise<void>((resolve) => {
-      open = () => {
+      handleStream = () => {
         request?.cancel();
         return { ...collectBody(() => undefined), onClose: resolve };
       };
     });
-    const response = new Promise((resolve) => (request = call(client, Buffer.alloc(1), resolve)));
+    const response = new Promise((resolve) => (request = callUnary(client, Buffer.alloc(1), resolve)));
     await closed;
     expect(await response).toMatchObject({ code: 1 });
   });
@@ -207,17 +211,21 @@ describe('command-line clients', () => {
   });
 
   test('h2load', requirePrograms('h2load'), async () => {
-    const load = ['--clients=3', '--max-concurrent-streams=50', '--requests=3000'];
-    const { stdout } = await run('h2load', [...load, '--header-table-size=0', `http://127.0.0.1:${port}/`]);
+    const loadArgs = ['--clients=3', '--max-concurrent-streams=50', '--requests=3000'];
+    const { stdout } = await run('h2load', [
+      ...loadArgs,
+      '--header-table-size=0',
+      `http://127.0.0.1:${port}/`,
+    ]);
     expect(stdout).toContain('3000 succeeded, 0 failed');
   });
 
   test('etcdctl', requirePrograms('etcdctl'), async () => {
     const authorities = new Set<string | undefined>();
-    open = (stream, fields) => {
+    handleStream = (stream, fields) => {
       authorities.add(fields.find(({ name }) => name === ':authority')?.value);
       return collectBody(() => {
-        stream.sendHeaders(HEAD);
+        stream.sendHeaders(RESPONSE_HEADERS);
         // This is the prefix of an empty gRPC message.
         stream.write(Buffer.alloc(5));
         stream.end(TRAILERS);
@@ -232,7 +240,7 @@ describe('command-line clients', () => {
 /** Connects our own client, and returns it with its socket. */
 async function dial(): Promise<{ readonly client: Http2Connection; readonly socket: Socket }> {
   const socket = connectSocket(port, '127.0.0.1');
-  closers.push(() => socket.destroy());
+  cleanups.push(() => socket.destroy());
   const client = new Http2Connection(socket, { role: 'client' });
   await new Promise((resolve) => socket.once('data', resolve));
   return { client, socket };
@@ -241,13 +249,13 @@ async function dial(): Promise<{ readonly client: Http2Connection; readonly sock
 /** Sends a request with a body, and returns the events that its listener received. */
 function sendRequest(client: Http2Connection, body: Buffer): Promise<readonly string[]> {
   return new Promise((resolve) => {
-    const heard: string[] = [];
-    let bytes = 0;
+    const events: string[] = [];
+    let receivedBytes = 0;
     const stream = client.request(encodeFields(REQUEST), {
-      onHeaders: (fields) => void heard.push(fields.map(({ name, value }) => `${name}=${value}`).join()),
-      onData: (chunk) => void (bytes += chunk.length),
-      onEnd: () => void heard.push(`${bytes} bytes`),
-      onClose: () => resolve([...heard, 'closed']),
+      onHeaders: (fields) => void events.push(fields.map(({ name, value }) => `${name}=${value}`).join()),
+      onData: (chunk) => void (receivedBytes += chunk.length),
+      onEnd: () => void events.push(`${receivedBytes} bytes`),
+      onClose: () => resolve([...events, 'closed']),
     });
     stream.write(body);
     stream.end();
@@ -270,35 +278,35 @@ describe('our own client', () => {
   });
 
   test('is notified of resets, and of the end of the connection', async () => {
-    open = (stream) => collectBody(() => stream.reset(Http2Code.refusedStream));
+    handleStream = (stream) => collectBody(() => stream.reset(Http2Code.refusedStream));
     const { client, socket } = await dial();
     expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
-    open = () => collectBody(() => socket.destroy());
+    handleStream = () => collectBody(() => socket.destroy());
     expect(await sendRequest(client, Buffer.alloc(1))).toEqual(['closed']);
   });
 
   test('waits for a paused listener without blocking other streams', async () => {
-    const paused = new Promise<{ stream: Http2Stream; bytes: () => number }>((resolve) => {
-      open = (stream) => {
-        let bytes = 0;
+    const pausedStream = new Promise<{ stream: Http2Stream; getReceivedBytes: () => number }>((resolve) => {
+      handleStream = (stream) => {
+        let receivedBytes = 0;
         stream.pause();
-        resolve({ stream, bytes: () => bytes });
+        resolve({ stream, getReceivedBytes: () => receivedBytes });
         return {
-          onData: (chunk) => void (bytes += chunk.length),
-          onEnd: () => stream.end(HEAD),
+          onData: (chunk) => void (receivedBytes += chunk.length),
+          onEnd: () => stream.end(RESPONSE_HEADERS),
           onClose: () => undefined,
         };
       };
     });
     const { client } = await dial();
-    const slow = sendRequest(client, Buffer.alloc(10_000_000));
-    const { stream, bytes } = await paused;
-    open = echo;
+    const slowResponse = sendRequest(client, Buffer.alloc(10_000_000));
+    const { stream, getReceivedBytes } = await pausedStream;
+    handleStream = echo;
     for (let i = 0; i < 10; i++)
       expect(await sendRequest(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
-    expect(bytes()).toBe(4_194_304);
+    expect(getReceivedBytes()).toBe(4_194_304);
     stream.resume();
-    expect(await slow).toEqual([OK_HEADERS[0], '0 bytes', 'closed']);
-    expect(bytes()).toBe(10_000_000);
+    expect(await slowResponse).toEqual([OK_HEADERS[0], '0 bytes', 'closed']);
+    expect(getReceivedBytes()).toBe(10_000_000);
   });
 });

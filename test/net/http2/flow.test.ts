@@ -10,30 +10,30 @@ import { REQUEST, frame, openConversation, head } from '../../support/http2-fram
 
 /** This is more than the initial flow-control window of a stream. */
 const RESPONSE_BYTES = 5_000_000;
-const HEAD = encodeFields([{ name: ':status', value: '200' }]);
+const RESPONSE_HEADERS = encodeFields([{ name: ':status', value: '200' }]);
 
-/** Calls back after a few turns. */
-function runSoon(random: Random, then: () => void): void {
-  const wait = (turns: number): void => void (turns === 0 ? then() : setImmediate(wait, turns - 1));
+/** Calls back after a random number of event loop turns, from 0 to 4. */
+function runSoon(random: Random, callback: () => void): void {
+  const wait = (turns: number): void => void (turns === 0 ? callback() : setImmediate(wait, turns - 1));
   wait(random.int(0, 4));
 }
 
 /** Creates both ends of a byte stream that sometimes delays writes and splits them in two. */
 function createSocketPair(random: Random): readonly [Duplex, Duplex] {
-  const end = (other: () => Duplex): Duplex =>
+  const createEnd = (getOtherEnd: () => Duplex): Duplex =>
     new Duplex({
       read: () => undefined,
       write: (chunk: Buffer, _encoding, done) =>
         runSoon(random, () => {
-          const cut = random.int(0, chunk.length);
-          for (const part of [chunk.subarray(0, cut), chunk.subarray(cut)])
-            if (part.length > 0) other().push(part);
+          const splitOffset = random.int(0, chunk.length);
+          for (const part of [chunk.subarray(0, splitOffset), chunk.subarray(splitOffset)])
+            if (part.length > 0) getOtherEnd().push(part);
           done();
         }),
     });
-  const near: Duplex = end(() => far);
-  const far: Duplex = end(() => near);
-  return [near, far];
+  const clientEnd: Duplex = createEnd(() => serverEnd);
+  const serverEnd: Duplex = createEnd(() => clientEnd);
+  return [clientEnd, serverEnd];
 }
 
 /**
@@ -60,20 +60,20 @@ function createPausingReader(
 
 /** Writes `bytes` bytes in several pieces, and then ends the stream. */
 function writeInPieces(random: Random, stream: Http2Stream, bytes: number): void {
-  const piece = Math.min(bytes, random.int(1, 500_000));
-  stream.write(Buffer.alloc(piece));
-  if (bytes > piece) runSoon(random, () => writeInPieces(random, stream, bytes - piece));
+  const pieceBytes = Math.min(bytes, random.int(1, 500_000));
+  stream.write(Buffer.alloc(pieceBytes));
+  if (bytes > pieceBytes) runSoon(random, () => writeInPieces(random, stream, bytes - pieceBytes));
   else stream.end();
 }
 
 /** Sends a request of `bytes` bytes, and resolves with the length of the response when the stream closes. */
 function sendRequest(client: Http2Connection, random: Random, bytes: number): Promise<number> {
   return new Promise((resolve) => {
-    let heardBytes = 0;
+    let receivedBytes = 0;
     const stream = client.request(encodeFields(REQUEST), {
-      onData: (chunk) => void (heardBytes += chunk.length),
+      onData: (chunk) => void (receivedBytes += chunk.length),
       onEnd: () => undefined,
-      onClose: () => resolve(heardBytes),
+      onClose: () => resolve(receivedBytes),
     });
     writeInPieces(random, stream, bytes);
   });
@@ -82,40 +82,40 @@ function sendRequest(client: Http2Connection, random: Random, bytes: number): Pr
 test('all data arrives, even while other streams are paused or cancelled', async () => {
   for (let seed = scaleIterations(22); seed > 0; seed--) {
     const random = new Random(`flow ${seed}`);
-    const [near, far] = createSocketPair(random);
-    let givenUpCount = 0;
+    const [clientSocket, serverSocket] = createSocketPair(random);
+    let cancelledCount = 0;
     const shouldRead = (): boolean => {
-      const isTired = random.chance(0.002);
-      if (isTired) givenUpCount += 1;
-      return !isTired;
+      const shouldCancel = random.chance(0.002);
+      if (shouldCancel) cancelledCount += 1;
+      return !shouldCancel;
     };
     const respond = (stream: Http2Stream): void => {
-      stream.sendHeaders(HEAD);
+      stream.sendHeaders(RESPONSE_HEADERS);
       writeInPieces(random, stream, RESPONSE_BYTES);
     };
-    void new Http2Connection(far, {
+    void new Http2Connection(serverSocket, {
       role: 'server',
       onRequest: (stream) => createPausingReader(random, stream, shouldRead, () => respond(stream)),
     });
-    const client = new Http2Connection(near, { role: 'client' });
+    const client = new Http2Connection(clientSocket, { role: 'client' });
     // The requests begin before the server's settings have arrived.
     const pendingResponses = Array.from({ length: 10 }, () =>
       sendRequest(client, random, random.int(1, 6_000_000)),
     );
     const responses = await Promise.all(pendingResponses);
-    expect(responses.filter((bytes) => bytes === RESPONSE_BYTES)).toHaveLength(10 - givenUpCount);
+    expect(responses.filter((bytes) => bytes === RESPONSE_BYTES)).toHaveLength(10 - cancelledCount);
   }
 });
 
 test('discarded data and padding do not exhaust the connection’s window', () => {
   const conversation = openConversation();
-  const padded = frame(FrameType.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
+  const paddedFrame = frame(FrameType.data, Flag.padded, 1, Buffer.alloc(16_384, 255));
   conversation.send(head(1));
   let [sentBytes, creditBytes] = [0, 0];
   for (let i = 0; i < 3000; i++) {
     if (i === 100) conversation.streams.get(1)?.reset(Http2Code.cancelled);
     sentBytes += 16_384;
-    for (const { type, stream, payload } of conversation.send(padded))
+    for (const { type, stream, payload } of conversation.send(paddedFrame))
       if (type === FrameType.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
   }
   expect(sentBytes - creditBytes).toBeLessThanOrEqual(8_388_608);

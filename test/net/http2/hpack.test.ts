@@ -11,7 +11,7 @@ function formatFields(fields: readonly HeaderField[]): readonly string[] {
 }
 
 /** Decodes the blocks in order, as one connection would. */
-function read(...blocks: readonly string[]): readonly (readonly string[])[] {
+function decodeBlocks(...blocks: readonly string[]): readonly (readonly string[])[] {
   const reader = new FieldReader();
   return blocks.map((block) => formatFields(reader.read(Buffer.from(block.replaceAll(' ', ''), 'hex'))));
 }
@@ -46,7 +46,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
       '8286 84be 5808 6e6f 2d63 6163 6865',
       '8287 85bf 400a 6375 7374 6f6d 2d6b 6579 0c63 7573 746f 6d2d 7661 6c75 65',
     ];
-    expect(read(...blocks)).toEqual(requests);
+    expect(decodeBlocks(...blocks)).toEqual(requests);
   });
 
   test('C.4, in Huffman code', () => {
@@ -55,7 +55,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
       '8286 84be 5886 a8eb 1064 9cbf',
       '8287 85bf 4088 25a8 49e9 5ba9 7d7f 8925 a849 e95b b8e8 b4bf',
     ];
-    expect(read(...blocks)).toEqual(requests);
+    expect(decodeBlocks(...blocks)).toEqual(requests);
   });
 
   test('C.6, with evictions from a table of 256 bytes', () => {
@@ -66,7 +66,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
     ];
     const locationHeader = 'location: https://www.example.com';
     const date = 'date: Mon, 21 Oct 2013 20:13:21 GMT';
-    expect(read(...blocks)).toEqual([
+    expect(decodeBlocks(...blocks)).toEqual([
       [':status: 302', 'cache-control: private', date, locationHeader],
       [':status: 307', 'cache-control: private', date, locationHeader],
       [
@@ -83,56 +83,79 @@ describe('FieldReader reads the examples of RFC 7541', () => {
 
 describe('FieldReader', () => {
   test('knows the static table', () => {
-    const places = [1, 8, 16, 38, 61].map((index) => (0x80 + index).toString(16));
-    expect(read(places.join(''))).toEqual([
+    const indexedFields = [1, 8, 16, 38, 61].map((index) => (0x80 + index).toString(16));
+    expect(decodeBlocks(indexedFields.join(''))).toEqual([
       [':authority: ', ':status: 200', 'accept-encoding: gzip, deflate', 'host: ', 'www-authenticate: '],
     ]);
   });
 
   test('empties the table when its size is 0, or when a field is larger than the table', () => {
     const reader = new FieldReader();
-    const kept = Buffer.from([0x40, 1, 97, 1, 98]);
-    const large = Buffer.concat([Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]), Buffer.alloc(4128, 'x')]);
-    const newest = Buffer.of(0x80 | 62);
-    expect(formatFields(reader.read(Buffer.concat([kept, newest])))).toEqual(['a: b', 'a: b']);
+    const indexedLiteral = Buffer.from([0x40, 1, 97, 1, 98]);
+    const oversizedLiteral = Buffer.concat([
+      Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]),
+      Buffer.alloc(4128, 'x'),
+    ]);
+    const newestEntryRef = Buffer.of(0x80 | 62);
+    expect(formatFields(reader.read(Buffer.concat([indexedLiteral, newestEntryRef])))).toEqual([
+      'a: b',
+      'a: b',
+    ]);
     expect(reader.read(Buffer.of(0x20))).toEqual([]);
-    expect(() => reader.read(newest)).toThrow('Index is in neither the static nor the dynamic table');
-    reader.read(Buffer.concat([Buffer.of(0x3f, 0xe1, 0x1f), kept]));
-    expect(reader.read(large)).toHaveLength(1);
-    expect(() => reader.read(newest)).toThrow(Http2Error);
+    expect(() => reader.read(newestEntryRef)).toThrow('Index is in neither the static nor the dynamic table');
+    reader.read(Buffer.concat([Buffer.of(0x3f, 0xe1, 0x1f), indexedLiteral]));
+    expect(reader.read(oversizedLiteral)).toHaveLength(1);
+    expect(() => reader.read(newestEntryRef)).toThrow(Http2Error);
   });
 
   test('caches a repeated block only if it always decodes to the same fields', () => {
-    const [one, two, newest, fixed] = ['4001 61 01 31', '4001 61 01 32', 'be', '82 84 0001 62 01 33'];
-    const fixedLines = [':method: GET', ':path: /', 'b: 3'];
-    const blocks = [fixed, one, newest, fixed, two, newest, ...Array.from({ length: 9 }, () => fixed)];
-    expect(read(...blocks)).toEqual([
-      fixedLines,
+    const [addA1, addA2, newestRef, staticBlock] = [
+      '4001 61 01 31',
+      '4001 61 01 32',
+      'be',
+      '82 84 0001 62 01 33',
+    ];
+    const staticLines = [':method: GET', ':path: /', 'b: 3'];
+    const blocks = [
+      staticBlock,
+      addA1,
+      newestRef,
+      staticBlock,
+      addA2,
+      newestRef,
+      ...Array.from({ length: 9 }, () => staticBlock),
+    ];
+    expect(decodeBlocks(...blocks)).toEqual([
+      staticLines,
       ['a: 1'],
       ['a: 1'],
-      fixedLines,
+      staticLines,
       ['a: 2'],
       ['a: 2'],
-      ...Array.from({ length: 9 }, () => fixedLines),
+      ...Array.from({ length: 9 }, () => staticLines),
     ]);
   });
 
   const { compression, protocol, enhanceYourCalm } = Http2Code;
   test.each<[string, number[], number]>([
     ['a table that is larger than we allow', [0x3f, 0xe2, 0x1f], compression],
-    ['a table that changes its size behind a field', [0x82, 0x20], compression],
-    ['a field without a place', [0x80], compression],
-    ['a name without a place', [0x7f, 0x00, 0x00], compression],
-    ['a text that is longer than the block', [0x40, 2, 97], compression],
-    ['a number without an end', [0xff, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00], compression],
-    ['a number that is cut off', [0xff], compression],
+    ['a table size update after a field', [0x82, 0x20], compression],
+    ['a field with index 0', [0x80], compression],
+    ['a name index beyond both tables', [0x7f, 0x00, 0x00], compression],
+    ['a string that is longer than the block', [0x40, 2, 97], compression],
+    ['an integer with too many continuation bytes', [0xff, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00], compression],
+    ['a truncated integer', [0xff], compression],
     ['a value that is missing', [0x40, 1, 97], compression],
-    ['a text in Huffman code with the end in it', [0x40, 1, 97, 0x84, 0xff, 0xff, 0xff, 0xff], compression],
-    ['one filled up with more than seven bits', [0x40, 1, 97, 0x82, 0x1f, 0xff], compression],
-    ['one filled up with zeros', [0x40, 1, 97, 0x81, 0x18], compression],
+    [
+      'a Huffman string that contains the EOS symbol',
+      [0x40, 1, 97, 0x84, 0xff, 0xff, 0xff, 0xff],
+      compression,
+    ],
+    ['Huffman padding of more than seven bits', [0x40, 1, 97, 0x82, 0x1f, 0xff], compression],
+    ['Huffman padding of zeros', [0x40, 1, 97, 0x81, 0x18], compression],
     ['an empty name', [0x40, 0, 0], protocol],
     ['a space in a name', [0x40, 3, 97, 32, 98, 0], protocol],
-    ['a zero in a value', [0x41, 1, 0], protocol],
+    ['a NUL byte in a value', [0x41, 1, 0], protocol],
     ['fields of more than 64 KiB', Array.from({ length: 2000 }, () => 0x90), enhanceYourCalm],
   ])('rejects %s', (_name, block, code) => {
     expect(getErrorCode(Uint8Array.from(block))).toBe(code);
@@ -145,8 +168,8 @@ test('decodeHuffman() knows the codes of all bytes', () => {
     '/8f//Y///+L///4////k///+X///5v///n///+j//+r////z///6f///q////9///+v///7P///t///+7///7////w////H///8v////v///z////T///9f///2////f///+P///5////r///+1P4/n/r/yr8f6/r+/n/f0suwAImWm3HXn7n3//IP+/8/9Q3b1/BhxY8mXNn0adWvZt3b+HHl+c/3/3//w/+f/kX/9HGSQss05unWimo9faxCbe/jz69//7/n/7/9////z//m//9L//n//6P//T//9T//1f//s//+t//9r//7f//3P//u///e///r//+////Z///b//6///4P//7v//w///i///H//+T//uf/+x//+X//2f//zf//n///v//9r//u//9P//t//+5//+j//9P//e///V//7v//vf//4f/9///3///1///s//8H//h//+D//xf//t//+H//93//7//+r//4v//j//+T//+H//y///N///H///g///4f/+v//j//8///8v//o///2f//8X///H///yf//97///v///8v//+P//+3//l//4///+b///wf//+H///n///8X//+X//k//8v///R///0////7///4////J///5f/+z///P//t//83//0//+f//0f//z//+r//6///93//+////T///X///q///p///1///+b///s///7f///P///6P///T///6v///X////3///s///9v///u///9////w///7vw==',
     'base64',
   );
-  const all = Uint8Array.from({ length: 256 }, (_, byte) => byte);
-  expect(decodeHuffman(encoded, 0, encoded.length)).toBe(toLatin1(all));
+  const allBytes = Uint8Array.from({ length: 256 }, (_, byte) => byte);
+  expect(decodeHuffman(encoded, 0, encoded.length)).toBe(toLatin1(allBytes));
 });
 
 test('encodeFields() writes blocks that decode the same in any state of the reader', () => {
@@ -167,16 +190,23 @@ test('encodeFields() writes blocks that decode the same in any state of the read
 
 test('FieldReader throws only Http2Error on corrupted blocks', () => {
   const random = new Random('header fields');
-  const field = (): HeaderField => ({
+  const generateField = (): HeaderField => ({
     name: random.pick([':path', ':method', 'te', 'user-agent', 'x']),
     value: random.pick(['GET', 'trailers', '/etcdserverpb.KV/Range', 'grpc-go/1.59.0']),
   });
-  const huffman = Buffer.from('418cf1e3c2e5f23a6ba0ab90f4ff408825a849e95ba97d7f8925a849e95bb8e8b4bf', 'hex');
+  const huffmanBlock = Buffer.from(
+    '418cf1e3c2e5f23a6ba0ab90f4ff408825a849e95ba97d7f8925a849e95bb8e8b4bf',
+    'hex',
+  );
   const rounds = scaleIterations(250_000);
-  let refusedCount = 0;
+  let rejectedCount = 0;
   let reader = new FieldReader();
   for (let round = 0; round < rounds; round++) {
-    const parts = [encodeFields([field(), field()]), huffman, Buffer.of(random.int(0x80, 0xff))];
+    const parts = [
+      encodeFields([generateField(), generateField()]),
+      huffmanBlock,
+      Buffer.of(random.int(0x80, 0xff)),
+    ];
     const block = Buffer.concat(random.toShuffled(parts));
     // This also covers literals that are added to the table.
     if (random.chance(0.5)) block[0] = (block[0] ?? 0) | 0x40;
@@ -185,12 +215,12 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
       reader.read(random.chance(0.2) ? block.subarray(0, random.int(0, block.length)) : block);
     } catch (error) {
       if (!(error instanceof Http2Error)) throw error;
-      refusedCount += 1;
+      rejectedCount += 1;
       reader = new FieldReader();
     }
   }
-  expect(refusedCount).toBeGreaterThan(rounds / 5);
-  expect(refusedCount).toBeLessThan(0.95 * rounds);
+  expect(rejectedCount).toBeGreaterThan(rounds / 5);
+  expect(rejectedCount).toBeLessThan(0.95 * rounds);
 }, 60_000);
 
 test('FieldReader caches a copy of a block, not a view of the chunk around it', () => {
