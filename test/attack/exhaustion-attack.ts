@@ -10,7 +10,13 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { type Entry } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
-import { type MessageBody, Solo, newDisk, createPutEntries, snapshotPart } from '../node/solo.ts';
+import {
+  type MessageBody,
+  SoloNode,
+  createDisk,
+  createPutEntries,
+  createSnapshotPart,
+} from '../node/solo.ts';
 import { MEMORY_NODE, TREE_NODE } from './node-scenarios.ts';
 import { Violation } from './oracle.ts';
 
@@ -41,8 +47,8 @@ export function attackByExhaustion(seed: number | string): void {
 class ExhaustionAttack {
   readonly #random: Random;
   readonly #kind: typeof MEMORY_NODE;
-  #fs: CrashFileSystem = newDisk();
-  #solo: Solo | undefined;
+  #fs: CrashFileSystem = createDisk();
+  #solo: SoloNode | undefined;
   /** The state that the node has acknowledged: its last term, its vote in that term, and its last log index. */
   #acknowledged = { term: 0, vote: 0, match: 0 };
   /* These fields describe the current leader, whose log has every entry. */
@@ -103,8 +109,8 @@ class ExhaustionAttack {
   }
 
   #start(): void {
-    const start = (): Solo =>
-      new Solo({
+    const start = (): SoloNode =>
+      new SoloNode({
         fs: this.#fs,
         openStore: this.#kind.openStore,
         segmentBytesMax: 100,
@@ -139,7 +145,7 @@ class ExhaustionAttack {
   }
 
   #compact(): void {
-    this.#solo?.ask({ kind: 'compact' });
+    this.#solo?.submit({ kind: 'compact' });
     this.#runTurn(1);
   }
 
@@ -175,7 +181,7 @@ class ExhaustionAttack {
     this.#appendToLeaderLog(3);
     this.#commitIndex = this.#log.length;
     const position = this.#getPosition(this.#commitIndex);
-    this.#solo?.deliver(this.#leader, snapshotPart(this.#term, position));
+    this.#solo?.deliver(this.#leader, createSnapshotPart(this.#term, position));
   }
 
   #getPosition(index: number): LogPosition {
@@ -188,7 +194,7 @@ class ExhaustionAttack {
 
   /** Runs one turn of the node, and records what it acknowledges. */
   #runTurn(afterMs: number): void {
-    for (const { to, envelope } of this.#solo?.turn(afterMs) ?? []) this.#handleMessage(to, envelope);
+    for (const { to, envelope } of this.#solo?.runTurns(afterMs) ?? []) this.#handleMessage(to, envelope);
     if (this.#solo?.node.mustRestart === true) return this.#start();
     if (this.#solo?.node.observe().storage === 'failed')
       throw new Violation('resource exhaustion stopped the node permanently');

@@ -10,7 +10,7 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { Solo } from '../node/solo.ts';
+import { SoloNode } from '../node/solo.ts';
 import { TINY_LSM_OPTIONS } from './checkpoint-scenarios.ts';
 import { type Scenario, type Oracle, Violation } from './oracle.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -49,11 +49,11 @@ export const TREE_NODE: StoreKind = {
 
 /** Drives a node that is the only member of its cluster. */
 class SingleNode {
-  readonly #solo: Solo;
+  readonly #solo: SoloNode;
 
   constructor(kind: StoreKind, fs: FileSystem) {
-    this.#solo = new Solo({
-      through: fs,
+    this.#solo = new SoloNode({
+      wrappedFs: fs,
       openStore: kind.openStore,
       voters: [1],
       ...(kind.isLarge !== true && {
@@ -65,10 +65,10 @@ class SingleNode {
 
   /** Sends several requests at once, and returns their replies in order. */
   send(requests: readonly Request[]): readonly Reply[] {
-    const replies = requests.map((request) => this.#solo.ask(request));
+    const replies = requests.map((request) => this.#solo.submit(request));
     for (let turns = 0; replies.some(({ length }) => length === 0); turns++) {
       if (turns > TURNS_MAX) throw new Violation('a request got no response');
-      this.#solo.turn(turns === 0 ? 1 : WAIT_MS_MAX / TURNS_MAX);
+      this.#solo.runTurns(turns === 0 ? 1 : WAIT_MS_MAX / TURNS_MAX);
     }
     return replies.flat();
   }
@@ -79,7 +79,7 @@ class SingleNode {
       if (this.#solo.node.status().storage !== 'ok')
         throw new OxideError('storage_failed', 'The node cannot become leader');
       if (turns > TURNS_MAX) throw new Violation('a single node never becomes leader');
-      this.#solo.turn(WAIT_MS_MAX / 10);
+      this.#solo.runTurns(WAIT_MS_MAX / 10);
     }
   }
 

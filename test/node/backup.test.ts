@@ -14,7 +14,7 @@ import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
-const TINY: StorageChoice = {
+const TINY_LSM: StorageChoice = {
   kind: 'lsm',
   options: {
     ...DEFAULT_LSM_OPTIONS,
@@ -24,7 +24,7 @@ const TINY: StorageChoice = {
     level0Tables: 2,
   },
 };
-const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
+const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];
 
 /** Starts a single-node cluster with some history. */
 function startWithHistory(storage: StorageChoice): {
@@ -45,7 +45,7 @@ function startWithHistory(storage: StorageChoice): {
   return { network, write };
 }
 
-function read(
+function queryHash(
   network: NodeNetwork,
   query: { readonly kind: 'hash'; readonly revision: number },
 ): QueryResult {
@@ -54,14 +54,14 @@ function read(
 }
 
 /** Reads a backup to its end. */
-function readBackup(backup: Backup, meanwhile: () => void = () => undefined): BoltReader {
+function readBackup(backup: Backup, betweenSteps: () => void = () => undefined): BoltReader {
   const parts: Uint8Array[] = [];
   for (;;) {
     const step = backup.next();
     if (step?.kind === 'error') expect.fail(step.message);
     if (step !== undefined) parts.push(step.bytes.slice());
     if (step?.remainingBytes === 0) break;
-    meanwhile();
+    betweenSteps();
   }
   backup.close();
   const file = concatBytes(parts);
@@ -70,21 +70,21 @@ function readBackup(backup: Backup, meanwhile: () => void = () => undefined): Bo
 }
 
 /** Computes the hash as etcd does. Of the versions up to the compacted revision, only the newest one of a key counts. */
-function computeHash(file: BoltReader, compacted: number): number {
-  const newest = new Map(
+function computeHash(file: BoltReader, compactedRevision: number): number {
+  const newestRevisions = new Map(
     Array.from(file.readBucket('key'), decodeVersionRow).map(({ key, revision }) => [key, revision]),
   );
   let hash = crc32c(encodeUtf8('key'));
-  for (const row of file.readBucket('key')) {
-    const { key, revision } = decodeVersionRow(row);
-    if (revision <= compacted && newest.get(key) !== revision) continue;
-    hash = crc32c(row.value, 0, row.value.length, crc32c(row.key, 0, row.key.length, hash));
+  for (const record of file.readBucket('key')) {
+    const { key, revision } = decodeVersionRow(record);
+    if (revision <= compactedRevision && newestRevisions.get(key) !== revision) continue;
+    hash = crc32c(record.value, 0, record.value.length, crc32c(record.key, 0, record.key.length, hash));
   }
   return hash;
 }
 
 test('a backup on a disk that is too full suggests export, and the node keeps running', () => {
-  const { network } = startWithHistory(TINY);
+  const { network } = startWithHistory(TINY_LSM);
   const { fs, running } = network.host(1);
   fs.capacityBytes = fs.usedBytes + 100;
   expect(() => readBackup(running.openBackup())).toThrow(/too full .* use "oxide-kv export"/);
@@ -95,16 +95,16 @@ test('a backup on a disk that is too full suggests export, and the node keeps ru
 describe.each(STORES)('a backup of $kind', (storage) => {
   test('contains the history as of its start, while the node continues to write', () => {
     const { network, write } = startWithHistory(storage);
-    for (const back of [150, 40, 0]) {
-      write({ kind: 'compact', revision: network.host(1).running.summary.revision - back });
-      const expected = read(network, { kind: 'hash', revision: 0 });
+    for (const retainedRevisions of [150, 40, 0]) {
+      write({ kind: 'compact', revision: network.host(1).running.summary.revision - retainedRevisions });
+      const expected = queryHash(network, { kind: 'hash', revision: 0 });
       if (expected.kind !== 'hash') expect.fail(expected.kind);
-      let count = 0;
+      let stepCount = 0;
       const file = readBackup(network.host(1).running.openBackup(), () => {
-        count += 1;
-        write(createPut(`key ${count % 100}`, 'later'));
-        if (count === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
-        if (count % 4 === 0) write({ kind: 'compact', revision: expected.revision + count - 2 });
+        stepCount += 1;
+        write(createPut(`key ${stepCount % 100}`, 'later'));
+        if (stepCount === 3) write({ kind: 'deleteRange', range: ALL_KEYS, prevKv: false });
+        if (stepCount % 4 === 0) write({ kind: 'compact', revision: expected.revision + stepCount - 2 });
       });
       expect(computeHash(file, expected.compactedRevision)).toBe(expected.hash);
     }
@@ -125,25 +125,25 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     const meta = new Map(
       Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]),
     );
-    const compacted = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
+    const encodedRevision120 = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
     expect(Object.fromEntries(meta)).toMatchObject({
       confState: '{"voters":[1],"learners":[],"auto_leave":false}',
-      finishedCompactRev: compacted,
-      scheduledCompactRev: compacted,
+      finishedCompactRev: encodedRevision120,
+      scheduledCompactRev: encodedRevision120,
       term: `${'\0'.repeat(7)}\x01`,
     });
   });
 
-  test('fails when the node stops, and so does any other backup', () => {
+  test('is limited to four at a time, and fails when the node stops', () => {
     const { network } = startWithHistory(storage);
     const node = network.host(1).running;
     const backups = Array.from({ length: 5 }, () => node.openBackup());
     expect(backups[4]?.next()).toMatchObject({ kind: 'error', code: 'overloaded' });
     backups[0]?.close();
-    const next = node.openBackup();
-    expect(next.next()?.kind).not.toBe('error');
+    const replacement = node.openBackup();
+    expect(replacement.next()?.kind).not.toBe('error');
     node.stop();
-    for (const backup of [next, ...backups.slice(1), node.openBackup()])
+    for (const backup of [replacement, ...backups.slice(1), node.openBackup()])
       expect(backup.next()).toMatchObject({ kind: 'error' });
   });
 });

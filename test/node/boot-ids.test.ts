@@ -44,16 +44,16 @@ describe('BootIds', () => {
   test('increments the age of the boot id every five minutes, but only while the log grows', () => {
     const fs = createDisk();
     const bootIds = new BootIds(fs, 'data', 7);
-    const grows = (nowMs: number, last: number): boolean => {
-      const isDue = bootIds.shouldIncrementAge(nowMs, last);
-      if (isDue) bootIds.incrementAge(nowMs, last);
+    const ageIfDue = (nowMs: number, lastIndex: number): boolean => {
+      const isDue = bootIds.shouldIncrementAge(nowMs, lastIndex);
+      if (isDue) bootIds.incrementAge(nowMs, lastIndex);
       return isDue;
     };
-    expect(grows(0, 10)).toBe(false);
-    expect(grows(4 * MINUTE_MS, 20)).toBe(false);
-    expect(grows(5 * MINUTE_MS, 20)).toBe(true);
-    expect(grows(11 * MINUTE_MS, 20)).toBe(false);
-    expect(grows(12 * MINUTE_MS, 21)).toBe(true);
+    expect(ageIfDue(0, 10)).toBe(false);
+    expect(ageIfDue(4 * MINUTE_MS, 20)).toBe(false);
+    expect(ageIfDue(5 * MINUTE_MS, 20)).toBe(true);
+    expect(ageIfDue(11 * MINUTE_MS, 20)).toBe(false);
+    expect(ageIfDue(12 * MINUTE_MS, 21)).toBe(true);
     expect(bootIds.all).toEqual([{ generation: 1, age: 2, run: 7 }]);
     expect(readBootIds(fs, 'data')).toEqual(bootIds.all);
   });
@@ -62,17 +62,17 @@ describe('BootIds', () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(seed);
       let fs = createDisk();
-      const told: number[] = [];
+      const returnedRuns: number[] = [];
       for (let run = 1; run <= 4; run++) {
-        const atCall = fs.callCount + random.int(1, 6);
-        fs.intercept = (call) => (call.number === atCall ? { kind: 'powerCut' } : undefined);
+        const powerCutCall = fs.callCount + random.int(1, 6);
+        fs.intercept = (call) => (call.number === powerCutCall ? { kind: 'powerCut' } : undefined);
         try {
           const { all } = new BootIds(fs, 'data', run);
           expect(
-            all.map((life) => life.run),
+            all.map((bootId) => bootId.run),
             `seed ${seed}`,
-          ).toEqual(expect.arrayContaining(told));
-          told.push(run);
+          ).toEqual(expect.arrayContaining(returnedRuns));
+          returnedRuns.push(run);
         } catch (error) {
           expect(error).toMatchObject({ name: 'PowerCut' });
         }

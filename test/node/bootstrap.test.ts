@@ -26,12 +26,12 @@ test('the first initial member does not disturb the leader when it restarts', ()
   const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
   network.run(30);
   network.crash(1);
-  const next = network.runUntilElected();
-  const { term } = next.running.status().raft;
+  const newLeader = network.runUntilElected();
+  const { term } = newLeader.running.status().raft;
   network.start(1);
   network.run(network.nowMs + 1000);
-  expect(network.runUntilElected().id).toBe(next.id);
-  expect(next.running.status().raft.term).toBe(term);
+  expect(network.runUntilElected().id).toBe(newLeader.id);
+  expect(newLeader.running.status().raft.term).toBe(term);
 });
 
 /** Returns whether node 1 leads at any time in the next ten seconds. */
@@ -40,7 +40,7 @@ function becomesLeader(network: NodeNetwork): boolean {
 }
 
 /** Adds nodes 2 and 3 to a cluster of one. */
-function grow(network: NodeNetwork): void {
+function addTwoNodes(network: NodeNetwork): void {
   for (const id of [2, 3]) {
     network.join();
     const changes = [{ kind: 'add', node: id, address: '' }] as const;
@@ -52,7 +52,7 @@ function grow(network: NodeNetwork): void {
 }
 
 describe('the only initial member of a cluster that has grown since, after it lost its disk', () => {
-  const LISTENS_MS = 3000;
+  const SOLE_VOTER_WAIT_MS = 3000;
 
   /** Creates a cluster that grew from node 1 to nodes 1, 2 and 3. Node 1 is down, and its data directory is gone. */
   function createGrownCluster(): NodeNetwork {
@@ -60,11 +60,11 @@ describe('the only initial member of a cluster that has grown since, after it lo
       nodes: 1,
       seed: 7,
       shouldElectAtOnce: true,
-      soleVoterWaitMs: LISTENS_MS,
+      soleVoterWaitMs: SOLE_VOTER_WAIT_MS,
     });
     expect(network.runUntilElected().id).toBe(1);
-    expect(network.nowMs).toBeGreaterThanOrEqual(LISTENS_MS);
-    grow(network);
+    expect(network.nowMs).toBeGreaterThanOrEqual(SOLE_VOTER_WAIT_MS);
+    addTwoNodes(network);
     network.wipe(1);
     return network;
   }
@@ -117,18 +117,18 @@ describe('the only initial member of a cluster that has grown since, after it lo
     const network = new NodeNetwork({ nodes: 1, seed: 7, shouldElectAtOnce: true });
     network.runUntilElected();
     network.backUp(1);
-    grow(network);
+    addTwoNodes(network);
     network.crash(1);
-    const other = network.runUntilElected();
+    const leader = network.runUntilElected();
     network.restoreBackup(1);
     network.isolate(1);
     network.start(1);
     expect(becomesLeader(network)).toBe(true);
     network.heal();
-    const why = /^It has stopped: n[23] leads term \d+, and /;
+    const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
     expect(network.runUntil(() => network.host(1).running.observe().storage === 'failed', 10_000)).toBe(true);
-    expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(why)]);
-    expect(network.ask(other.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({ kind: 'done' });
+    expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
+    expect(network.ask(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({ kind: 'done' });
     network.crash(1);
     expect(() => network.start(1)).toThrow(/^Cannot open "data", whose data contradict those of other nodes/);
   });

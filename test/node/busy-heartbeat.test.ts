@@ -6,13 +6,13 @@ import { createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { type Version, isTombstone } from '../../src/storage/version-engine.ts';
-import { Solo, createPutEntries } from './solo.ts';
+import { SoloNode, createPutEntries } from './solo.ts';
 
-const KEYS = 2048;
+const KEY_COUNT = 2048;
 
 /** Creates a node whose engine takes `putMs` for each change that matches `isSlow`. */
-function createBusyNode(putMs: number, isSlow: (version: Version) => boolean): Solo {
-  const solo: Solo = new Solo({
+function createBusyNode(putMs: number, isSlow: (version: Version) => boolean): SoloNode {
+  const solo: SoloNode = new SoloNode({
     openStore: (fs, path) => {
       const store = new MemoryStore({ fs, directory: `${path}/snapshots` });
       const put = store.engine.put.bind(store.engine);
@@ -28,28 +28,30 @@ function createBusyNode(putMs: number, isSlow: (version: Version) => boolean): S
 
 test('a leader that deletes many keys keeps sending heartbeats, and gives its followers time for the same work', () => {
   const solo = createBusyNode(0.5, isTombstone);
-  const term = solo.lead();
-  const acknowledge = (): ReturnType<Solo['turn']> => {
-    solo.turn();
+  const term = solo.becomeLeader();
+  const acknowledge = (): ReturnType<SoloNode['runTurns']> => {
+    solo.runTurns();
     const { last } = solo.node.status().raft;
     solo.deliverRaft(2, { kind: 'appendReply', term, match: last.index, round: 0 });
-    return solo.turn();
+    return solo.runTurns();
   };
-  for (let key = 0; key < KEYS; key++) solo.ask(createWriteRequest(createPut(`k${key}`, 'v')));
+  for (let key = 0; key < KEY_COUNT; key++) solo.submit(createWriteRequest(createPut(`k${key}`, 'v')));
   acknowledge();
-  expect(solo.node.status().keys).toBe(KEYS);
+  expect(solo.node.status().keys).toBe(KEY_COUNT);
 
-  solo.ask(createWriteRequest({ kind: 'deleteRange', range: createPrefixRange(''), prevKv: false }));
-  const sent = acknowledge();
+  solo.submit(createWriteRequest({ kind: 'deleteRange', range: createPrefixRange(''), prevKv: false }));
+  const sentMessages = acknowledge();
   const { commit } = solo.node.status().raft;
-  const sign = { kind: 'raft', message: { kind: 'heartbeat', term, from: 1, to: 2, commit, round: 0 } };
-  const heard = sent.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
-  expect(heard.filter((envelope) => isDeepStrictEqual(envelope, sign)).length).toBeGreaterThan(1);
+  const heartbeat = { kind: 'raft', message: { kind: 'heartbeat', term, from: 1, to: 2, commit, round: 0 } };
+  const envelopesToN2 = sentMessages.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
+  expect(envelopesToN2.filter((envelope) => isDeepStrictEqual(envelope, heartbeat)).length).toBeGreaterThan(
+    1,
+  );
 
   // The followers are silent for as long as the leader was busy, and it stays leader.
-  for (let i = 0; i < 10; i++) solo.turn(100);
+  for (let i = 0; i < 10; i++) solo.runTurns(100);
   expect(solo.node.status().raft.role).toBe('leader');
-  for (let i = 0; i < 5; i++) solo.turn(100);
+  for (let i = 0; i < 5; i++) solo.runTurns(100);
   expect(solo.node.status().raft.role).toBe('follower');
 });
 
@@ -66,6 +68,6 @@ test('a node applies slow entries a few at a time, and handles messages from its
   });
   solo.node.turn(solo.nowMs);
   expect(solo.node.status().raft).toMatchObject({ commit: 8, applied: 3 });
-  solo.turn();
+  solo.runTurns();
   expect(solo.node.status().raft.applied).toBe(8);
 });

@@ -4,31 +4,34 @@ import { createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { createGetRequest, extractValue } from '../support/requests.ts';
-import { Solo, createHello } from './solo.ts';
+import { SoloNode, createHello } from './solo.ts';
 
 describe('a node after a handshake', () => {
   test.each([
     [0, true],
     [5, false],
-  ])('votes for another initial member when a peer reports its removal at index %i: %s', (yours, votes) => {
-    const solo = new Solo();
-    for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), yours });
-    solo.deliverRaft(3, { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } });
-    solo.turn();
-    expect(solo.node.status().raft.vote).toBe(votes ? 3 : 0);
-    solo.node.stop();
-  });
+  ])(
+    'votes for another initial member when a peer reports its removal at index %i: %s',
+    (yours, shouldVote) => {
+      const solo = new SoloNode();
+      for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), yours });
+      solo.deliverRaft(3, { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } });
+      solo.runTurns();
+      expect(solo.node.status().raft.vote).toBe(shouldVote ? 3 : 0);
+      solo.node.stop();
+    },
+  );
 
   test('does not vote for a node whose late hello confirms only an earlier boot', () => {
-    const solo = new Solo();
+    const solo = new SoloNode();
     const vote = { kind: 'vote', term: 1, pre: false, last: { index: 0, term: 0 } } as const;
     solo.deliver(3, { ...createHello(3), greeted: solo.node.runId + 1 });
     solo.deliverRaft(3, vote);
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status().raft.vote).toBe(0);
     solo.deliver(3, createHello(3));
     solo.deliverRaft(3, vote);
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status().raft.vote).toBe(3);
     solo.node.stop();
   });
@@ -48,24 +51,24 @@ describe('handshakes in a cluster', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     network.runUntilElected();
     expect(network.ask(1, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
-    const other = network.leader?.id === 3 ? 2 : 3;
-    network.wipe(other);
-    network.start(other);
+    const wipedNode = network.leader?.id === 3 ? 2 : 3;
+    network.wipe(wipedNode);
+    network.start(wipedNode);
     network.run(network.nowMs + 5000);
-    const { raft, keys } = network.host(other).running.status();
+    const { raft, keys } = network.host(wipedNode).running.status();
     expect([raft.commit, keys]).toEqual([0, 0]);
-    const rest = [1, 2, 3].filter((id) => id !== other);
-    for (const id of rest) {
-      const refusals = network
+    const remainingNodes = [1, 2, 3].filter((id) => id !== wipedNode);
+    for (const id of remainingNodes) {
+      const rejections = network
         .host(id)
         .takeEvents()
         .filter(({ kind }) => kind === 'rejectPeer');
-      expect(refusals[0]?.text).toContain(`refuses n${other}`);
+      expect(rejections[0]?.text).toContain(`refuses n${wipedNode}`);
     }
-    for (const id of rest) network.crash(id);
-    for (const id of rest) network.start(id);
+    for (const id of remainingNodes) network.crash(id);
+    for (const id of remainingNodes) network.start(id);
     network.run(network.nowMs + 5000);
-    expect(network.host(other).running.status().raft.commit).toBe(0);
-    expect(extractValue(network.ask(rest[0] ?? 0, createGetRequest('a')))).toBe('1');
+    expect(network.host(wipedNode).running.status().raft.commit).toBe(0);
+    expect(extractValue(network.ask(remainingNodes[0] ?? 0, createGetRequest('a')))).toBe('1');
   });
 });

@@ -7,29 +7,29 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
-import { Solo, newDisk } from './solo.ts';
+import { SoloNode, createDisk } from './solo.ts';
 
 /** This is longer than the interval between two checks of the directory. */
-const SOON_MS = 600;
+const PAST_NEXT_CHECK_MS = 600;
 const FOLDERS: readonly string[] = ['wal', 'snapshots', 'lsm'];
 const GET: Request = createGetRequest('a');
 
-function start(fs: CrashFileSystem, engine: EngineKind, seed: number): Solo {
-  const solo = new Solo({
+function startNode(fs: CrashFileSystem, engine: EngineKind, seed: number): SoloNode {
+  const solo = new SoloNode({
     fs,
     seed,
     voters: [1],
     openStore: (disk, directory) => openStore({ fs: disk, directory, choice: { kind: engine } }),
   });
-  solo.turn(10_000);
+  solo.runTurns(10_000);
   return solo;
 }
 
-const set = (value: string): Request => createWriteRequest(createPut('a', value));
+const putRequest = (value: string): Request => createWriteRequest(createPut('a', value));
 
-function sendRequest(solo: Solo, request: Request): Reply | undefined {
-  const replies = solo.ask(request);
-  solo.turn();
+function sendRequest(solo: SoloNode, request: Request): Reply | undefined {
+  const replies = solo.submit(request);
+  solo.runTurns();
   return replies[0];
 }
 
@@ -42,64 +42,64 @@ function copyTree(fs: CrashFileSystem, from: string, to: string): void {
 }
 
 describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
-  const refused = { kind: 'error', code: 'storage_full', message: expect.stringContaining('was deleted') };
+  const rejection = { kind: 'error', code: 'storage_full', message: expect.stringContaining('was deleted') };
 
   test('rejects writes and serves reads while its directory is gone', () => {
-    const fs = newDisk();
-    const solo = start(fs, engine, 1);
-    expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
+    const fs = createDisk();
+    const solo = startNode(fs, engine, 1);
+    expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });
     fs.rename('data', 'aside');
-    solo.turn(SOON_MS);
-    for (const request of [set('2'), createWriteRequest(createDelete('a'))])
-      expect(sendRequest(solo, request)).toMatchObject(refused);
-    const compaction = solo.ask({ kind: 'compact' });
-    solo.turn(SOON_MS);
-    expect(compaction).toEqual([]);
+    solo.runTurns(PAST_NEXT_CHECK_MS);
+    for (const request of [putRequest('2'), createWriteRequest(createDelete('a'))])
+      expect(sendRequest(solo, request)).toMatchObject(rejection);
+    const compactionReplies = solo.submit({ kind: 'compact' });
+    solo.runTurns(PAST_NEXT_CHECK_MS);
+    expect(compactionReplies).toEqual([]);
     expect(extractValue(sendRequest(solo, GET))).toBe('1');
     expect(solo.node.status()).toMatchObject({
       storage: 'short',
       problems: [expect.stringContaining('its data directory was deleted or replaced')],
     });
     fs.rename('aside', 'data');
-    solo.turn(SOON_MS);
-    expect(sendRequest(solo, set('3'))).toMatchObject({ kind: 'done' });
+    solo.runTurns(PAST_NEXT_CHECK_MS);
+    expect(sendRequest(solo, putRequest('3'))).toMatchObject({ kind: 'done' });
     expect(solo.node.status()).toMatchObject({ storage: 'ok', problems: [] });
   });
 
   test('does not assume that its directory is back when it has no file descriptor to check', () => {
-    const fs = newDisk();
-    const solo = start(fs, engine, 1);
+    const fs = createDisk();
+    const solo = startNode(fs, engine, 1);
     fs.rename('data', 'aside');
-    solo.turn(SOON_MS);
+    solo.runTurns(PAST_NEXT_CHECK_MS);
     fs.intercept = ({ kind }) => (kind === 'list' ? { kind: 'error', errno: 'EMFILE' } : undefined);
-    solo.turn(SOON_MS);
-    expect(sendRequest(solo, set('1'))).toMatchObject(refused);
+    solo.runTurns(PAST_NEXT_CHECK_MS);
+    expect(sendRequest(solo, putRequest('1'))).toMatchObject(rejection);
   });
 
   test('detects that its directory was replaced by a copy', () => {
-    const fs = newDisk();
-    const solo = start(fs, engine, 1);
-    expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
+    const fs = createDisk();
+    const solo = startNode(fs, engine, 1);
+    expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });
     copyTree(fs, 'data', 'copy');
     fs.rename('data', 'aside');
     fs.rename('copy', 'data');
-    sendRequest(solo, set('2'));
-    solo.turn(SOON_MS);
-    expect(sendRequest(solo, set('3'))).toMatchObject(refused);
+    sendRequest(solo, putRequest('2'));
+    solo.runTurns(PAST_NEXT_CHECK_MS);
+    expect(sendRequest(solo, putRequest('3'))).toMatchObject(rejection);
   });
 
   test('stops when another process has started on its directory, which keeps every acknowledged write', () => {
-    const fs = newDisk();
-    const solo = start(fs, engine, 1);
-    expect(sendRequest(solo, set('1'))).toMatchObject({ kind: 'done' });
-    const other = start(fs, engine, 2);
-    solo.turn(SOON_MS);
-    for (const request of [set('2'), GET])
+    const fs = createDisk();
+    const solo = startNode(fs, engine, 1);
+    expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });
+    const secondProcess = startNode(fs, engine, 2);
+    solo.runTurns(PAST_NEXT_CHECK_MS);
+    for (const request of [putRequest('2'), GET])
       expect(sendRequest(solo, request)).toMatchObject({ kind: 'error', code: 'storage_failed' });
     expect(solo.node.status().problems).toEqual([
       'It has stopped: Another process has started on "data", whose lock was removed: only one process may write there, so this one stops',
     ]);
-    expect(extractValue(sendRequest(other, GET))).toBe('1');
-    expect(sendRequest(other, set('3'))).toMatchObject({ kind: 'done' });
+    expect(extractValue(sendRequest(secondProcess, GET))).toBe('1');
+    expect(sendRequest(secondProcess, putRequest('3'))).toMatchObject({ kind: 'done' });
   });
 });

@@ -16,14 +16,14 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { getStride } from '../support/iterations.ts';
-import { createHello, newDisk } from './solo.ts';
+import { createHello, createDisk } from './solo.ts';
 
 type Hello = Extract<Envelope, { readonly kind: 'hello' }>;
 
-const THREE = bootstrapConfig([1, 2, 3]);
+const INITIAL_CONFIG = bootstrapConfig([1, 2, 3]);
 
 /** Creates the handshakes of node 1 for a given configuration. */
-function open(
+function openHandshakes(
   fs: FileSystem,
   options: { readonly voters?: readonly number[]; readonly config?: Config; readonly index?: number } = {},
 ): Handshakes {
@@ -38,13 +38,13 @@ function open(
     heartbeatMs: 50,
     getEngineKind: () => 'memory',
   });
-  handshakes.setConfig(options.config ?? THREE, options.index ?? 0, true);
+  handshakes.setConfig(options.config ?? INITIAL_CONFIG, options.index ?? 0, true);
   return handshakes;
 }
 
 /** Returns the configuration after some changes, each committed before the next. */
 function applyChanges(changes: readonly (readonly [number, MemberChange])[]): Config {
-  let config = THREE;
+  let config = INITIAL_CONFIG;
   for (const [index, change] of changes) {
     const next = applyMemberChanges(config, [change], index);
     if (!next.ok) throw new Error(next.problem);
@@ -77,44 +77,50 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 }
 
 function createDurableDisk(): CrashFileSystem {
-  const fs = newDisk();
+  const fs = createDisk();
   for (const directory of ['.', 'data']) fs.syncDirectory(directory);
   return fs;
 }
 
 describe('an initial member that lost its disk', () => {
   test('is rejected even by nodes that it never connected to before', () => {
-    const joining = { ...createHello(2), founders: [] };
-    expect(getRejectReason(open(createDurableDisk()), 2, joining)).toMatch(/^n2 is on a new data directory/);
-    const again = applyChanges([
+    const joiningHello = { ...createHello(2), founders: [] };
+    expect(getRejectReason(openHandshakes(createDurableDisk()), 2, joiningHello)).toMatch(
+      /^n2 is on a new data directory/,
+    );
+    const readdedConfig = applyChanges([
       [5, remove(2)],
       [9, add(2)],
     ]);
     expect(
-      getRejectReason(open(createDurableDisk(), { config: again, index: 9 }), 2, joining),
+      getRejectReason(
+        openHandshakes(createDurableDisk(), { config: readdedConfig, index: 9 }),
+        2,
+        joiningHello,
+      ),
     ).toBeUndefined();
   });
 
   test('is told that it was removed, and when it was added again', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     expect(handshakes.createHello(2, '').yours).toBe(0);
-    const without = applyChanges([[5, remove(2)]]);
-    handshakes.setConfig(without, 5, false);
-    expect(handshakes.createHello(2, '').yours, 'the removal may be taken back').toBe(0);
-    handshakes.setConfig(without, 5, true);
+    const removedConfig = applyChanges([[5, remove(2)]]);
+    handshakes.setConfig(removedConfig, 5, false);
+    expect(handshakes.createHello(2, '').yours, 'the removal may be rolled back').toBe(0);
+    handshakes.setConfig(removedConfig, 5, true);
     expect(handshakes.createHello(2, '').yours).toBe(5);
-    const again = applyChanges([
+    const readdedConfig = applyChanges([
       [5, remove(2)],
       [9, add(2)],
     ]);
-    handshakes.setConfig(again, 9, false);
+    handshakes.setConfig(readdedConfig, 9, false);
     expect(handshakes.createHello(2, '').yours).toBe(9);
   });
 });
 
 describe('Handshakes', () => {
   test('sends hellos to every peer until both sides have accepted one', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     expect(handshakes.takeDuePeers(0)).toEqual([2, 3]);
     expect(handshakes.isAccepted(2)).toBe(false);
     const hello = handshakes.createHello(2, 'here:1');
@@ -132,46 +138,46 @@ describe('Handshakes', () => {
       settled: false,
       yours: 0,
     });
-    const first = { ...createHello(2), client: 'there:2', greeted: 0 };
-    expect(getRejectReason(handshakes, 2, first)).toBeUndefined();
+    const firstHello = { ...createHello(2), client: 'there:2', greeted: 0 };
+    expect(getRejectReason(handshakes, 2, firstHello)).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.getHello(2)?.client).toBe('there:2');
     expect(handshakes.createHello(2, '')).toMatchObject({ greeted: 7, settled: false });
     expect(handshakes.takeDuePeers(1000)).toEqual([2, 3]);
-    expect(getRejectReason(handshakes, 2, { ...first, greeted: 5 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...firstHello, greeted: 5 })).toBeUndefined();
     expect(handshakes.createHello(2, '')).toMatchObject({ greeted: 7, settled: true });
     expect(handshakes.takeDuePeers(2000)).toEqual([3]);
   });
 
   test('resends a hello after a heartbeat interval, and then backs off', () => {
-    const handshakes = open(createDurableDisk());
-    const times: number[] = [];
+    const handshakes = openHandshakes(createDurableDisk());
+    const sendTimesMs: number[] = [];
     for (let nowMs = 0; nowMs < 1000; nowMs++)
-      if (handshakes.takeDuePeers(nowMs).includes(2)) times.push(nowMs);
-    expect(times).toEqual([0, 50, 150, 350, 550, 750, 950]);
+      if (handshakes.takeDuePeers(nowMs).includes(2)) sendTimesMs.push(nowMs);
+    expect(sendTimesMs).toEqual([0, 50, 150, 350, 550, 750, 950]);
     expect(handshakes.deadlineMs).toBe(1150);
     handshakes.onConnected(2);
     expect(handshakes.takeDuePeers(1000)).toEqual([2]);
   });
 
   test('restarts the handshake on a new connection', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
-    const before = handshakes.getConnectionNumber(2);
+    const previousNumber = handshakes.getConnectionNumber(2);
     handshakes.onConnected(2);
     expect(handshakes.isAccepted(2)).toBe(false);
     expect(handshakes.takeDuePeers(0)).toEqual([3, 2]);
-    expect(handshakes.getConnectionNumber(2)).not.toBe(before);
+    expect(handshakes.getConnectionNumber(2)).not.toBe(previousNumber);
   });
 
   test('logs the reason for a rejection once, however often the node connects', () => {
-    const handshakes = open(createDurableDisk());
-    const news = [1, 2, 3].map((time) => {
+    const handshakes = openHandshakes(createDurableDisk());
+    const isNewFlags = [1, 2, 3].map((attempt) => {
       handshakes.onConnected(2);
-      const cluster = time === 3 ? 'third' : 'other';
+      const cluster = attempt === 3 ? 'third' : 'other';
       return handshakes.handleHello(2, { ...createHello(2), cluster }).isNew;
     });
-    expect(news).toEqual([true, false, true]);
+    expect(isNewFlags).toEqual([true, false, true]);
   });
 
   test.each<[string, Partial<Hello>, string]>([
@@ -192,31 +198,31 @@ describe('Handshakes', () => {
       { engine: 'lsm' },
       'n2 uses the storage engine "lsm", but n1 uses "memory": start n2 with --engine memory on an empty directory',
     ],
-  ])('rejects a node %s, and records nothing about it', (_name, odd, says) => {
+  ])('rejects a node %s, and records nothing about it', (_name, overrides, expectedReason) => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
+    const handshakes = openHandshakes(fs);
     const { callCount } = fs;
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), ...odd })).toBe(says);
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), ...overrides })).toBe(expectedReason);
     expect(handshakes.isAccepted(2)).toBe(false);
     expect(fs.callCount).toBe(callCount);
   });
 
   test('rejects a peer on a new data directory, even after a restart, and accepts its old directory again', () => {
     const fs = createDurableDisk();
-    open(fs).handleHello(2, createHello(2, 'first'));
+    openHandshakes(fs).handleHello(2, createHello(2, 'first'));
     const disk = crashWorstCase(fs);
-    for (let life = 0; life < 3; life++) {
-      const handshakes = open(disk);
+    for (let boot = 0; boot < 3; boot++) {
+      const handshakes = openHandshakes(disk);
       expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBe(
         'n2 is on a new data directory, so it has lost its votes and acknowledgements: remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
       );
       expect(handshakes.isAccepted(2)).toBe(false);
     }
     const config = bootstrapConfig([1, 2, 3], new Map([[2, '10.0.0.2:8001']]));
-    expect(getRejectReason(open(disk, { config }), 2, createHello(2, 'second'))).toContain(
+    expect(getRejectReason(openHandshakes(disk, { config }), 2, createHello(2, 'second'))).toContain(
       ': remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 10.0.0.2:8001"',
     );
-    const handshakes = open(disk);
+    const handshakes = openHandshakes(disk);
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
     // The peer is wiped while its handshake is still valid.
@@ -226,19 +232,19 @@ describe('Handshakes', () => {
 
   test('rejects a peer on an old copy of its directory, however often either node restarts', () => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
-    for (const lives of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
-      expect(getRejectReason(handshakes, 2, { ...createHello(2), lives })).toBeUndefined();
+    const handshakes = openHandshakes(fs);
+    for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
+      expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: bootIds })).toBeUndefined();
     // The copy was made during the second boot.
-    for (const lives of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
-      for (const each of [handshakes, open(fs.copy())]) {
-        each.onConnected(2);
-        expect(getRejectReason(each, 2, { ...createHello(2), lives })).toBe(
+    for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
+      for (const instance of [handshakes, openHandshakes(fs.copy())]) {
+        instance.onConnected(2);
+        expect(getRejectReason(instance, 2, { ...createHello(2), lives: bootIds })).toBe(
           'n2 runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ' +
             'stop it, and if there is no newer one, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
-        expect(each.isAccepted(2)).toBe(false);
-        expect(each.listProblems(0)).toEqual([
+        expect(instance.isAccepted(2)).toBe(false);
+        expect(instance.listProblems(0)).toEqual([
           expect.stringMatching(/^It refuses n2: n2 runs on an old copy/),
         ]);
       }
@@ -254,28 +260,30 @@ describe('Handshakes', () => {
   });
 
   test('rejects a copy of a directory whose boot id has aged since the copy was made', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, { ...createHello(2), lives: [{ generation: 1, age: 3, run: 7 }] });
     handshakes.onConnected(2);
-    const copied = { generation: 1, age: 2, run: 7 };
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copied] })).toBeDefined();
-    const next = { generation: 2, age: 0, run: 8 };
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copied, next] })).toBeDefined();
+    const copiedBootId = { generation: 1, age: 2, run: 7 };
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId] })).toBeDefined();
+    const nextBootId = { generation: 2, age: 0, run: 8 };
     expect(
-      getRejectReason(handshakes, 2, { ...createHello(2), lives: [{ ...copied, age: 3 }, next] }),
+      getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId, nextBootId] }),
+    ).toBeDefined();
+    expect(
+      getRejectReason(handshakes, 2, { ...createHello(2), lives: [{ ...copiedBootId, age: 3 }, nextBootId] }),
     ).toBeUndefined();
   });
 
   test('accepts a peer whose directory no longer keeps the boot id that this node knows', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, { ...createHello(2), lives: createBootIds(3, 4) });
-    const lives = createBootIds(3, 4, 5, 6).slice(2);
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives })).toBeUndefined();
+    const bootIds = createBootIds(3, 4, 5, 6).slice(2);
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: bootIds })).toBeUndefined();
   });
 
   test('accepts a restarted peer on a full disk, and records its boot id once there is space', () => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
+    const handshakes = openHandshakes(fs);
     handshakes.handleHello(2, { ...createHello(2), lives: createBootIds(3) });
     fs.capacityBytes = fs.usedBytes;
     expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4) })).toBeUndefined();
@@ -284,12 +292,15 @@ describe('Handshakes', () => {
     fs.capacityBytes = Infinity;
     handshakes.handleHello(3, createHello(3));
     expect(
-      getRejectReason(open(crashWorstCase(fs)), 2, { ...createHello(2), lives: createBootIds(3, 5) }),
+      getRejectReason(openHandshakes(crashWorstCase(fs)), 2, {
+        ...createHello(2),
+        lives: createBootIds(3, 5),
+      }),
     ).toBeDefined();
   });
 
   test('temporarily reports a second process that uses the id of a running node', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNew: true });
     expect(handshakes.rejectDuplicate(2, 9, 2000)).toMatchObject({ isNew: false });
@@ -302,17 +313,17 @@ describe('Handshakes', () => {
 
   test('records each peer durably before accepting it', () => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
+    const handshakes = openHandshakes(fs);
     handshakes.handleHello(2, createHello(2, 'a'));
     handshakes.handleHello(3, createHello(3, 'b'));
-    const again = open(crashWorstCase(fs));
-    expect(getRejectReason(again, 2, createHello(2, 'x'))).toBeDefined();
-    expect(getRejectReason(again, 3, createHello(3, 'x'))).toBeDefined();
+    const restarted = openHandshakes(crashWorstCase(fs));
+    expect(getRejectReason(restarted, 2, createHello(2, 'x'))).toBeDefined();
+    expect(getRejectReason(restarted, 3, createHello(3, 'x'))).toBeDefined();
   });
 
   test('writes nothing for a peer that is already recorded', () => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
+    const handshakes = openHandshakes(fs);
     handshakes.handleHello(2, createHello(2));
     const { callCount } = fs;
     handshakes.handleHello(2, createHello(2));
@@ -321,7 +332,7 @@ describe('Handshakes', () => {
 
   test.each(['EIO', 'ENOSPC'] as const)('does not accept a peer that it could not record: %s', (errno) => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
+    const handshakes = openHandshakes(fs);
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno } : undefined);
     expect(() => handshakes.handleHello(2, createHello(2))).toThrow(StorageError);
     expect(handshakes.isAccepted(2)).toBe(false);
@@ -335,62 +346,64 @@ describe('Handshakes', () => {
         'data/peers.json',
         Uint8Array.from(text, (c) => c.charCodeAt(0)),
       );
-      expect(() => open(fs)).toThrow(CorruptionError);
+      expect(() => openHandshakes(fs)).toThrow(CorruptionError);
     },
   );
 
-  const pin = { id: 2, since: 0, incarnation: 'x', generation: 1, age: 0, run: 0 };
+  const peerRecord = { id: 2, since: 0, incarnation: 'x', generation: 1, age: 0, run: 0 };
   test.each([
     { founders: [0], peers: [] },
     { founders: ['1'], peers: [] },
     { founders: [1] },
     { founders: [1], peers: {} },
     { founders: [1], peers: [null] },
-    { founders: [1], peers: [{ ...pin, id: 0 }] },
-    { founders: [1], peers: [{ ...pin, since: -1 }] },
-    { founders: [1], peers: [{ ...pin, incarnation: 7 }] },
-    { founders: [1], peers: [{ ...pin, generation: 0 }] },
-    { founders: [1], peers: [{ ...pin, run: undefined }] },
+    { founders: [1], peers: [{ ...peerRecord, id: 0 }] },
+    { founders: [1], peers: [{ ...peerRecord, since: -1 }] },
+    { founders: [1], peers: [{ ...peerRecord, incarnation: 7 }] },
+    { founders: [1], peers: [{ ...peerRecord, generation: 0 }] },
+    { founders: [1], peers: [{ ...peerRecord, run: undefined }] },
   ])('rejects a peers.json with invalid fields: %j', (fields) => {
     const fs = createDurableDisk();
     writeSealedJson(fs, 'data', 'peers.json', fields);
-    expect(() => open(fs)).toThrow(CorruptionError);
+    expect(() => openHandshakes(fs)).toThrow(CorruptionError);
   });
 
   test('detects a single flipped bit in peers.json', () => {
     const fs = createDurableDisk();
-    open(fs).handleHello(2, createHello(2, 'first'));
-    const whole = fs.peekFile('data/peers.json');
-    expect(decodeUtf8(whole)).toContain('"first"');
-    for (let bit = 0; bit < 8 * whole.length; bit += getStride()) {
-      const bytes = whole.slice();
+    openHandshakes(fs).handleHello(2, createHello(2, 'first'));
+    const original = fs.peekFile('data/peers.json');
+    expect(decodeUtf8(original)).toContain('"first"');
+    for (let bit = 0; bit < 8 * original.length; bit += getStride()) {
+      const bytes = original.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       fs.overwriteFile('data/peers.json', bytes);
-      expect(() => open(fs), `bit ${bit}`).toThrow(CorruptionError);
-      expect(() => open(fs), `bit ${bit}`).toThrow(/^Cannot read "data\/peers.json": /);
+      expect(() => openHandshakes(fs), `bit ${bit}`).toThrow(CorruptionError);
+      expect(() => openHandshakes(fs), `bit ${bit}`).toThrow(/^Cannot read "data\/peers.json": /);
     }
-    fs.overwriteFile('data/peers.json', whole);
-    expect(getRejectReason(open(fs), 2, createHello(2, 'second'))).toContain('is on a new data directory');
+    fs.overwriteFile('data/peers.json', original);
+    expect(getRejectReason(openHandshakes(fs), 2, createHello(2, 'second'))).toContain(
+      'is on a new data directory',
+    );
   });
 
   test('accepts a node id with many digits', () => {
     const fs = createDurableDisk();
-    open(fs, { config: applyChanges([[10, add(2_000_000_000)]]) }).handleHello(
+    openHandshakes(fs, { config: applyChanges([[10, add(2_000_000_000)]]) }).handleHello(
       2_000_000_000,
       createHello(2_000_000_000),
     );
-    expect(() => open(fs)).not.toThrow();
+    expect(() => openHandshakes(fs)).not.toThrow();
   });
 });
 
 describe('Handshakes during membership changes', () => {
-  const joining = { ...createHello(4, 'new'), founders: [] };
+  const joiningHello = { ...createHello(4, 'new'), founders: [] };
 
   test('accepts a node that waits to be added, and records nothing about it', () => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
+    const handshakes = openHandshakes(fs);
     const { callCount } = fs;
-    expect(handshakes.handleHello(4, joining)).toEqual({
+    expect(handshakes.handleHello(4, joiningHello)).toEqual({
       rejection: undefined,
       isAccepted: true,
       isNew: false,
@@ -402,15 +415,17 @@ describe('Handshakes during membership changes', () => {
 
   test('repeats the handshake with a node that was added, and then records its directory', () => {
     const fs = createDurableDisk();
-    const handshakes = open(fs);
-    handshakes.handleHello(4, joining);
+    const handshakes = openHandshakes(fs);
+    handshakes.handleHello(4, joiningHello);
     handshakes.setConfig(applyChanges([[10, add(4)]]), 10, false);
     expect(handshakes.isAccepted(4)).toBe(false);
     expect(handshakes.takeDuePeers(0)).toContain(4);
-    handshakes.handleHello(4, joining);
-    const again = open(crashWorstCase(fs), { config: applyChanges([[10, add(4)]]), index: 10 });
-    expect(getRejectReason(again, 4, { ...joining, incarnation: 'other' })).toContain('a new data directory');
-    expect(getRejectReason(again, 4, joining)).toBeUndefined();
+    handshakes.handleHello(4, joiningHello);
+    const restarted = openHandshakes(crashWorstCase(fs), { config: applyChanges([[10, add(4)]]), index: 10 });
+    expect(getRejectReason(restarted, 4, { ...joiningHello, incarnation: 'other' })).toContain(
+      'a new data directory',
+    );
+    expect(getRejectReason(restarted, 4, joiningHello)).toBeUndefined();
   });
 
   test('does not record a late hello from a replaced machine as that of the new one', () => {
@@ -418,7 +433,7 @@ describe('Handshakes during membership changes', () => {
       [10, remove(2)],
       [20, { kind: 'addLearner', node: 2, address: '' }],
     ]);
-    const handshakes = open(createDurableDisk(), { config, index: 20 });
+    const handshakes = openHandshakes(createDurableDisk(), { config, index: 20 });
     handshakes.handleHello(2, createHello(2, 'old'));
     handshakes.onConnected(2);
     expect(getRejectReason(handshakes, 2, { ...createHello(2, 'new'), founders: [] })).toBeUndefined();
@@ -430,89 +445,89 @@ describe('Handshakes during membership changes', () => {
 
   test('forgets the directory of a member that was removed and added again', () => {
     const fs = createDurableDisk();
-    open(fs).handleHello(2, createHello(2, 'first'));
+    openHandshakes(fs).handleHello(2, createHello(2, 'first'));
     // A node that missed both the removal and the addition sees only that the member was added at another index.
-    const again = open(fs, {
+    const restarted = openHandshakes(fs, {
       config: applyChanges([
         [10, remove(2)],
         [20, add(2)],
       ]),
       index: 20,
     });
-    expect(getRejectReason(again, 2, { ...createHello(2, 'second'), founders: [] })).toBeUndefined();
-    expect(getRejectReason(again, 2, createHello(2, 'first'))).toContain('a new data directory');
+    expect(getRejectReason(restarted, 2, { ...createHello(2, 'second'), founders: [] })).toBeUndefined();
+    expect(getRejectReason(restarted, 2, createHello(2, 'first'))).toContain('a new data directory');
   });
 
   test("remembers a member's directory id while its removal may be rolled back", () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2, 'first'));
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
     expect(handshakes.isAccepted(2)).toBe(true);
-    handshakes.setConfig(THREE, 0, true);
+    handshakes.setConfig(INITIAL_CONFIG, 0, true);
     expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toContain('a new data directory');
   });
 
   test('tells a node of its removal only once that is committed, and logs it once', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, false);
     expect(getRejectReason(handshakes, 2, createHello(2))).toBeUndefined();
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, true);
     expect(handshakes.isAccepted(2)).toBe(false);
     expect(handshakes.members).toEqual([3]);
-    const told = { kind: 'refusal', why: 'n2 is no longer a member of this cluster', index: 11, run: 7 };
+    const rejection = { kind: 'refusal', why: 'n2 is no longer a member of this cluster', index: 11, run: 7 };
     expect(handshakes.handleHello(2, createHello(2))).toEqual({
-      rejection: told,
+      rejection: rejection,
       isAccepted: true,
       isNew: true,
     });
     expect(handshakes.handleHello(2, createHello(2))).toEqual({
-      rejection: told,
+      rejection: rejection,
       isAccepted: true,
       isNew: false,
     });
   });
 
   test('tells no node that it is not a member while the configuration may be rolled back', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     // Another leader may have committed a different configuration at the same index.
     handshakes.setConfig(applyChanges([[10, add(5)]]), 10, false);
-    expect(getRejectReason(handshakes, 4, { ...joining, since: 10 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 10 })).toBeUndefined();
     handshakes.setConfig(applyChanges([[10, add(5)]]), 10, true);
-    expect(getRejectReason(handshakes, 4, { ...joining, since: 10 })).toContain('no longer a member');
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 10 })).toContain('no longer a member');
     // An intended removal is not a problem.
     expect(handshakes.listProblems(0)).toEqual([]);
-    expect(getRejectReason(handshakes, 4, { ...joining, since: 11 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 11 })).toBeUndefined();
   });
 
   test('accepts a node whose addition this node does not know yet, and records nothing', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2, 'first'));
     expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), since: 20 })).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
-    expect(getRejectReason(handshakes, 4, { ...joining, since: 30 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 30 })).toBeUndefined();
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
 
   test('counts a rejection from a member with a newer configuration, but not from one with an older one', () => {
-    const refusal = { kind: 'refusal', why: 'go', index: 5, run: 5 } as const;
-    const behind = open(createDurableDisk(), { index: 4 });
-    expect(behind.recordRejection(2, refusal)).toBe(true);
+    const rejection = { kind: 'refusal', why: 'go', index: 5, run: 5 } as const;
+    const nodeBehind = openHandshakes(createDurableDisk(), { index: 4 });
+    expect(nodeBehind.recordRejection(2, rejection)).toBe(true);
     // Without a handshake, the peer may belong to another cluster.
-    expect(behind.isRejected).toBe(false);
-    behind.handleHello(2, createHello(2));
-    expect(behind.isRejected).toBe(true);
-    expect(behind.recordRejection(2, refusal)).toBe(false);
-    behind.setConfig(THREE, 6, true);
-    expect(behind.isRejected).toBe(false);
-    const ahead = open(createDurableDisk(), { index: 6 });
-    ahead.handleHello(2, createHello(2));
-    expect(ahead.recordRejection(2, refusal)).toBe(false);
-    expect(ahead.isRejected).toBe(false);
+    expect(nodeBehind.isRejected).toBe(false);
+    nodeBehind.handleHello(2, createHello(2));
+    expect(nodeBehind.isRejected).toBe(true);
+    expect(nodeBehind.recordRejection(2, rejection)).toBe(false);
+    nodeBehind.setConfig(INITIAL_CONFIG, 6, true);
+    expect(nodeBehind.isRejected).toBe(false);
+    const nodeAhead = openHandshakes(createDurableDisk(), { index: 6 });
+    nodeAhead.handleHello(2, createHello(2));
+    expect(nodeAhead.recordRejection(2, rejection)).toBe(false);
+    expect(nodeAhead.isRejected).toBe(false);
   });
 
   test('if a non-member sends messages without a hello, restarts the handshake after a delay', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.onConnected(7);
     for (let nowMs = 0; nowMs < 10_000; nowMs++) handshakes.takeDuePeers(nowMs);
     expect(handshakes.takeDuePeers(20_000)).toEqual([2, 3]);
@@ -523,7 +538,7 @@ describe('Handshakes during membership changes', () => {
   });
 
   test('tracks a bounded number of non-members, and every member', () => {
-    const handshakes = open(createDurableDisk());
+    const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     for (let id = 100; id < 300; id++) handshakes.handleHello(id, { ...createHello(id), founders: [] });
     expect([handshakes.isAccepted(100), handshakes.isAccepted(299), handshakes.isAccepted(2)]).toEqual([
@@ -535,10 +550,10 @@ describe('Handshakes during membership changes', () => {
 
   test('keeps the initial members of a directory, whatever the options of a later start say', () => {
     const fs = createDurableDisk();
-    open(fs);
-    expect(open(crashWorstCase(fs), { voters: [1, 2, 3, 4] }).initialMembers).toEqual([1, 2, 3]);
-    const joined = createDurableDisk();
-    open(joined, { voters: [] });
-    expect(open(joined).initialMembers).toEqual([]);
+    openHandshakes(fs);
+    expect(openHandshakes(crashWorstCase(fs), { voters: [1, 2, 3, 4] }).initialMembers).toEqual([1, 2, 3]);
+    const joinedDisk = createDurableDisk();
+    openHandshakes(joinedDisk, { voters: [] });
+    expect(openHandshakes(joinedDisk).initialMembers).toEqual([]);
   });
 });

@@ -12,18 +12,18 @@ import { makeEntry } from '../../src/raft/entry.ts';
 import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { scanSegment } from '../../src/storage/wal/segment.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, newDisk, createPutEntries } from './solo.ts';
+import { SoloNode, createDisk, createPutEntries } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-const set = (key: string): Request => createWriteRequest(createPut(key, 'v'));
-const FIRST = 'data/wal/000001.wal';
+const putRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'));
+const FIRST_SEGMENT = 'data/wal/000001.wal';
 
 /** Flips a bit in one record of a segment. Records are numbered from 0. */
-function damage(fs: CrashFileSystem, record: number, path = FIRST): void {
+function damageRecord(fs: CrashFileSystem, recordIndex: number, path = FIRST_SEGMENT): void {
   const bytes = fs.peekFile(path);
   const { records } = scanSegment(bytes, Number(/(\d+)\.wal/.exec(path)?.[1]));
-  const payload = records[record]?.payload;
+  const payload = records[recordIndex]?.payload;
   expect(payload).toBeDefined();
   if (payload !== undefined) payload[payload.length - 1] = (payload.at(-1) ?? 0) ^ 1;
   fs.overwriteFile(path, bytes);
@@ -33,7 +33,7 @@ const OPTIONS = { directory: 'data', safetyHooks: SAFETY_HOOKS, canRestoreFromPe
 
 /** Creates a disk with entries 1 to 4 of terms 1 and 2, one per write, followed by a vote in term 3. */
 function createDiskWithFourEntries(): CrashFileSystem {
-  const fs = newDisk();
+  const fs = createDisk();
   fs.syncDirectory('.');
   fs.syncDirectory('data');
   const checkpoints = { position: { index: 0, term: 0 } };
@@ -78,12 +78,12 @@ function append(store: LogStore, term: number, from: number, to: number, segment
 describe('LogStore.open() of a damaged log', () => {
   test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
     const fs = createDiskWithFourEntries();
-    damage(fs, 1);
-    const { hardState, entries, lost, damage: why } = reopen(fs);
+    damageRecord(fs, 1);
+    const { hardState, entries, lost, damage: damageMessage } = reopen(fs);
     expect(hardState).toEqual({ term: 3, vote: 3, commit: 0 });
     expect(entries.map(({ index }) => index)).toEqual([1]);
     expect(lost).toEqual({ index: 4, term: 3 });
-    expect(why).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
+    expect(damageMessage).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
     expect(fs.list('data/damaged')).toEqual(['000001.wal']);
     expect(reopen(fs)).toMatchObject({
       hardState: { term: 3, vote: 3 },
@@ -94,19 +94,19 @@ describe('LogStore.open() of a damaged log', () => {
 
   test('does not know where the log ended if no append follows the damage', () => {
     const fs = createDiskWithFourEntries();
-    damage(fs, 3);
+    damageRecord(fs, 3);
     expect(reopen(fs)).toMatchObject({ hardState: { term: 3, vote: 3 }, lost: { index: Infinity, term: 3 } });
     expect(reopen(fs).lost).toEqual({ index: Infinity, term: 3 });
   });
 
   test('fails if no peer can restore the log', () => {
     const fs = createDiskWithFourEntries();
-    damage(fs, 1);
-    const before = fs.peekFile(FIRST);
+    damageRecord(fs, 1);
+    const bytesBefore = fs.peekFile(FIRST_SEGMENT);
     expect(() => reopen(fs, false)).toThrow(CorruptionError);
     expect(() => reopen(fs, false)).toThrow(/offset \d+/);
-    expect([fs.peekFile(FIRST), fs.exists('data/lost.json'), fs.exists('data/damaged')]).toEqual([
-      before,
+    expect([fs.peekFile(FIRST_SEGMENT), fs.exists('data/lost.json'), fs.exists('data/damaged')]).toEqual([
+      bytesBefore,
       false,
       false,
     ]);
@@ -114,7 +114,7 @@ describe('LogStore.open() of a damaged log', () => {
 
   test('forgets the loss once the entries are restored', () => {
     const fs = createDiskWithFourEntries();
-    damage(fs, 1);
+    damageRecord(fs, 1);
     reopen(fs);
     const checkpoints = { position: { index: 0, term: 0 } };
     const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
@@ -127,9 +127,9 @@ describe('LogStore.open() of a damaged log', () => {
     expect(fs.exists('data/lost.json')).toBe(false);
   });
 
-  test('does not add a loss that was repaired to the next one', () => {
+  test('does not carry a repaired loss over to the next loss', () => {
     const fs = createDiskWithFourEntries();
-    damage(fs, 3);
+    damageRecord(fs, 3);
     const checkpoints = { position: { index: 0, term: 0 } };
     const { store, recovered } = LogStore.open({
       ...OPTIONS,
@@ -140,14 +140,14 @@ describe('LogStore.open() of a damaged log', () => {
     expect(recovered.lost).toEqual({ index: Infinity, term: 3 });
     for (let index = 4; index <= 6; index++) append(store, 4, index, index);
     store.close();
-    damage(fs, 2);
+    damageRecord(fs, 2);
     expect(reopen(fs).lost).toEqual({ index: 6, term: 4 });
   });
 
   test.each([1, 2, 3])(
-    'drops replaced entries of term %i that come back right after the snapshot',
+    'drops replaced entries of term %i that the damage would restore right after the snapshot',
     (term) => {
-      const fs = newDisk();
+      const fs = createDisk();
       const checkpoints = { position: { index: 0, term: 0 } };
       const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints });
       append(store, term, 1, 2);
@@ -159,8 +159,8 @@ describe('LogStore.open() of a damaged log', () => {
       store.compact(2);
       store.close();
       expect(fs.list('data/wal')).toEqual(['000002.wal']);
-      damage(fs, 2, 'data/wal/000002.wal');
-      for (let start = 0; start < 2; start++) {
+      damageRecord(fs, 2, 'data/wal/000002.wal');
+      for (let restart = 0; restart < 2; restart++) {
         const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
         opened.store.close();
         expect(opened.recovered).toMatchObject({ entries: [], lost: { index: 4, term: 4 } });
@@ -172,7 +172,7 @@ describe('LogStore.open() of a damaged log', () => {
     'keeps the entries after the snapshot during a repair, with commit index %i',
     (commit) => {
       const fs = createDiskWithFourEntries();
-      damage(fs, 1);
+      damageRecord(fs, 1);
       const checkpoints = { position: { index: 0, term: 0 } };
       const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
       // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
@@ -199,19 +199,19 @@ describe('LogStore.open() of a damaged log', () => {
   );
 
   test('loses nothing more in a power cut at any call', () => {
-    for (let n = 1; ; n++) {
+    for (let callNumber = 1; ; callNumber++) {
       const fs = createDiskWithFourEntries();
-      damage(fs, 1);
-      fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
+      damageRecord(fs, 1);
+      fs.intercept = nthCall(fs.callCount + callNumber, { kind: 'powerCut' });
       try {
         reopen(fs);
-        expect(n).toBeGreaterThan(20);
+        expect(callNumber).toBeGreaterThan(20);
         break;
       } catch (error) {
-        expect(error, `call ${n}`).toBeInstanceOf(PowerCut);
+        expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
       }
-      const { hardState, entries, lost } = reopen(fs.crash(new Random(n)));
-      expect([hardState, entries.length, lost], `call ${n}`).toEqual([
+      const { hardState, entries, lost } = reopen(fs.crash(new Random(callNumber)));
+      expect([hardState, entries.length, lost], `call ${callNumber}`).toEqual([
         { term: 3, vote: 3, commit: 0 },
         1,
         { index: 4, term: 3 },
@@ -222,54 +222,54 @@ describe('LogStore.open() of a damaged log', () => {
 
 describe('Node with a damaged log', () => {
   test('does not start if it is the only voter', () => {
-    const solo = new Solo({ voters: [1] });
-    solo.turn(10_000);
+    const solo = new SoloNode({ voters: [1] });
+    solo.runTurns(10_000);
     for (const key of ['a', 'b', 'c']) {
-      solo.ask(set(key));
-      solo.turn();
+      solo.submit(putRequest(key));
+      solo.runTurns();
     }
     solo.node.stop();
-    damage(solo.fs, 1);
-    expect(() => new Solo({ fs: solo.fs, voters: [1] })).toThrow(CorruptionError);
+    damageRecord(solo.fs, 1);
+    expect(() => new SoloNode({ fs: solo.fs, voters: [1] })).toThrow(CorruptionError);
   });
 
   test('neither votes nor starts an election, and reports why', () => {
-    const solo = new Solo({ fs: createDiskWithFourEntries() });
+    const solo = new SoloNode({ fs: createDiskWithFourEntries() });
     solo.node.stop();
-    damage(solo.fs, 1);
-    const again = new Solo({ fs: solo.fs, seed: 2 }).completeHandshakes();
-    const events = again.node.takeEvents().map(({ text }) => text);
+    damageRecord(solo.fs, 1);
+    const restarted = new SoloNode({ fs: solo.fs, seed: 2 }).completeHandshakes();
+    const events = restarted.node.takeEvents().map(({ text }) => text);
     expect(events.join()).toMatch(
       /cut before damage.*does not vote until a leader has brought its log up to entry 4/,
     );
-    again.deliverRaft(2, { kind: 'vote', term: 4, pre: false, last: { index: 1, term: 1 } });
-    const sent = again.turn(60_000);
-    const granted = sent.filter(
+    restarted.deliverRaft(2, { kind: 'vote', term: 4, pre: false, last: { index: 1, term: 1 } });
+    const sentMessages = restarted.runTurns(60_000);
+    const grantedVotes = sentMessages.filter(
       ({ envelope }) =>
         envelope.kind === 'raft' && envelope.message.kind === 'voteReply' && envelope.message.granted,
     );
-    expect(granted).toEqual([]);
-    expect(again.node.status().raft.role).toBe('follower');
+    expect(grantedVotes).toEqual([]);
+    expect(restarted.node.status().raft.role).toBe('follower');
   });
 
   test('is repaired by its peers, and then takes part in elections again', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 12 });
     network.runUntilElected();
     const leader = network.leader?.id ?? 0;
-    const rotten = leader === 1 ? 2 : 1;
-    for (let i = 0; i < 20; i++) expect(network.ask(leader, set(`k${i}`)).kind).toBe('done');
+    const damagedNode = leader === 1 ? 2 : 1;
+    for (let i = 0; i < 20; i++) expect(network.ask(leader, putRequest(`k${i}`)).kind).toBe('done');
     network.run(network.nowMs + 500);
-    network.crash(rotten);
-    const { fs } = network.host(rotten);
+    network.crash(damagedNode);
+    const { fs } = network.host(damagedNode);
     const directory = fs.list('.').find((name) => fs.exists(`${name}/wal`)) ?? '.';
-    damage(fs, 5, `${directory}/wal/000001.wal`);
-    expect(network.start(rotten)).toBe(true);
+    damageRecord(fs, 5, `${directory}/wal/000001.wal`);
+    expect(network.start(damagedNode)).toBe(true);
     network.run(network.nowMs + 2000);
-    const healed = network.host(rotten).running;
-    expect(healed.status().raft.last).toEqual(network.host(leader).running.status().raft.last);
-    expect(healed.stateHash).toBe(network.host(leader).running.stateHash);
+    const repairedNode = network.host(damagedNode).running;
+    expect(repairedNode.status().raft.last).toEqual(network.host(leader).running.status().raft.last);
+    expect(repairedNode.stateHash).toBe(network.host(leader).running.stateHash);
     network.crash(leader);
     network.runUntilElected();
-    expect(network.ask(rotten, set('after')).kind).toBe('done');
+    expect(network.ask(damagedNode, putRequest('after')).kind).toBe('done');
   });
 });

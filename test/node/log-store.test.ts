@@ -20,11 +20,11 @@ import { nthCall } from '../support/disk-faults.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const CONFIG = bootstrapConfig([1, 2, 3]);
-const HARD: HardState = { term: 1, vote: 2, commit: 0 };
+const HARD_STATE: HardState = { term: 1, vote: 2, commit: 0 };
 /** The serialized state of a state machine that has applied nothing. */
-const EMPTY = new StateMachine(new MemoryEngine()).formatStateLines();
+const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();
 
-function newDisk(): CrashFileSystem {
+function createDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory('data/wal');
   fs.makeDirectory('data/snapshots');
@@ -32,7 +32,7 @@ function newDisk(): CrashFileSystem {
   return fs;
 }
 
-interface Recovered extends RecoveredLog {
+interface RecoveredState extends RecoveredLog {
   readonly base: LogPosition;
   readonly snapshot: Checkpoint | undefined;
 }
@@ -40,13 +40,13 @@ interface Recovered extends RecoveredLog {
 /** The durable parts of a replica, which are its log and its checkpoints. */
 class Replica {
   readonly checkpoints: Checkpoints;
-  readonly recovered: Recovered;
+  readonly recovered: RecoveredState;
   readonly #log: LogStore;
 
   constructor(fs: FileSystem, segmentBytesMax: number | undefined) {
-    const memory = new MemoryStore({ fs, directory: 'data/snapshots' });
-    const snapshot = memory.newestCheckpoint;
-    this.checkpoints = new Checkpoints(memory);
+    const memoryStore = new MemoryStore({ fs, directory: 'data/snapshots' });
+    const snapshot = memoryStore.newestCheckpoint;
+    this.checkpoints = new Checkpoints(memoryStore);
     const { store, recovered } = LogStore.open({
       fs,
       directory: 'data',
@@ -67,8 +67,8 @@ class Replica {
     return this.checkpoints.position.index;
   }
 
-  write(each: Write): void {
-    this.#log.write(each);
+  write(write: Write): void {
+    this.#log.write(write);
   }
 
   sync(): void {
@@ -84,7 +84,7 @@ class Replica {
     while (this.#log.hasSegmentsToRemove) this.#log.removeNextSegment();
   }
 
-  /** @returns whether there is more to remove */
+  /** Removes at most one segment that ends at or before `index`, and returns whether there is more to remove. */
   compactSlice(index: number): boolean {
     this.#log.compact(index);
     return this.#log.hasSegmentsToRemove;
@@ -95,17 +95,17 @@ class Replica {
   }
 }
 
-function open(
+function openReplica(
   fs: FileSystem,
   segmentBytesMax?: number,
-): { readonly store: Replica; readonly recovered: Recovered } {
+): { readonly store: Replica; readonly recovered: RecoveredState } {
   const store = new Replica(fs, segmentBytesMax);
   return { store, recovered: store.recovered };
 }
 
 /** Recovers the log, and closes it again. */
-function recover(fs: FileSystem): Recovered {
-  const { store, recovered } = open(fs);
+function recover(fs: FileSystem): RecoveredState {
+  const { store, recovered } = openReplica(fs);
   store.close();
   return recovered;
 }
@@ -116,38 +116,50 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 }
 
 /** Creates the entries `from` to `to`, each with a payload that names its term and index. */
-function entries(term: number, from: number, to: number): readonly Entry[] {
+function createEntries(term: number, from: number, to: number): readonly Entry[] {
   return Array.from({ length: to - from + 1 }, (_, i) =>
     makeEntry({ term, index: from + i, kind: 'command', payload: encodeUtf8(`${from + i}@${term}`) }),
   );
 }
 
 let seq = 0;
-function write(fields: Omit<Write, 'seq' | 'mark'>): Write {
+function createWrite(fields: Omit<Write, 'seq' | 'mark'>): Write {
   seq += 1;
   return { seq, mark: { acceptedTerm: 0, index: 0 }, ...fields };
 }
 
-function append(store: Replica, term: number, from: number, to: number, hardState: HardState = HARD): void {
-  store.write(write({ hardState, append: { after: from - 1, entries: entries(term, from, to) } }));
+function append(
+  store: Replica,
+  term: number,
+  from: number,
+  to: number,
+  hardState: HardState = HARD_STATE,
+): void {
+  store.write(
+    createWrite({ hardState, append: { after: from - 1, entries: createEntries(term, from, to) } }),
+  );
   store.sync();
 }
 
 /** Formats the recovered entries. For example, `5@2` is entry 5 of term 2. */
-function log(recovered: Recovered): readonly string[] {
+function formatLog(recovered: RecoveredState): readonly string[] {
   return recovered.entries.map(({ index, term, payload }) => {
     expect(Buffer.from(payload).toString()).toBe(`${index}@${term}`);
     return `${index}@${term}`;
   });
 }
 
-function names(term: number, from: number, to: number): readonly string[] {
-  return entries(term, from, to).map(({ index }) => `${index}@${term}`);
+/** Formats the entries `from` to `to` of a term as `formatLog()` does. */
+function formatRange(term: number, from: number, to: number): readonly string[] {
+  return createEntries(term, from, to).map(({ index }) => `${index}@${term}`);
 }
 
 /** Installs a peer's snapshot of an empty state machine, and returns its serialized state. */
-function install({ checkpoints }: Replica, { index, term }: LogPosition): readonly string[] | undefined {
-  const bytes = buildSnapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY);
+function installSnapshot(
+  { checkpoints }: Replica,
+  { index, term }: LogPosition,
+): readonly string[] | undefined {
+  const bytes = buildSnapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY_STATE);
   const machine = new StateMachine(checkpoints.engine);
   checkpoints.install(deliverSnapshot(checkpoints, { index, term }, bytes), machine);
   return checkpoints.state;
@@ -155,7 +167,7 @@ function install({ checkpoints }: Replica, { index, term }: LogPosition): readon
 
 describe('LogStore', () => {
   test('opens an empty directory as an empty log', () => {
-    const { store, recovered } = open(newDisk());
+    const { store, recovered } = openReplica(createDisk());
     expect(recovered).toEqual({
       hardState: { term: 0, vote: 0, commit: 0 },
       base: { index: 0, term: 0 },
@@ -167,46 +179,46 @@ describe('LogStore', () => {
   });
 
   test('keeps hard state and entries through a power cut, and nothing that was not synced', () => {
-    const fs = newDisk();
-    const { store } = open(fs);
+    const fs = createDisk();
+    const { store } = openReplica(fs);
     append(store, 1, 1, 3, { term: 1, vote: 3, commit: 0 });
-    store.write(write({ hardState: { term: 4, vote: 2, commit: 3 } }));
+    store.write(createWrite({ hardState: { term: 4, vote: 2, commit: 3 } }));
     store.sync();
-    store.write(write({ append: { after: 3, entries: entries(4, 4, 4) } }));
+    store.write(createWrite({ append: { after: 3, entries: createEntries(4, 4, 4) } }));
     const recovered = recover(crashWorstCase(fs));
     expect(recovered.hardState).toEqual({ term: 4, vote: 2, commit: 3 });
-    expect(log(recovered)).toEqual(names(1, 1, 3));
+    expect(formatLog(recovered)).toEqual(formatRange(1, 1, 3));
   });
 
   test('repeats the last hard state in a write that has none', () => {
-    const fs = newDisk();
-    const { store } = open(fs);
-    store.write(write({ hardState: { term: 7, vote: 3, commit: 0 } }));
-    store.write(write({ append: { after: 0, entries: entries(7, 1, 1) } }));
+    const fs = createDisk();
+    const { store } = openReplica(fs);
+    store.write(createWrite({ hardState: { term: 7, vote: 3, commit: 0 } }));
+    store.write(createWrite({ append: { after: 0, entries: createEntries(7, 1, 1) } }));
     store.sync();
     expect(recover(crashWorstCase(fs)).hardState).toEqual({ term: 7, vote: 3, commit: 0 });
   });
 
   test('does not bring back a suffix that was replaced', () => {
-    const fs = newDisk();
-    const { store } = open(fs);
+    const fs = createDisk();
+    const { store } = openReplica(fs);
     append(store, 1, 1, 5);
     append(store, 2, 3, 4, { term: 2, vote: 1, commit: 0 });
-    expect(log(recover(crashWorstCase(fs)))).toEqual(['1@1', '2@1', '3@2', '4@2']);
+    expect(formatLog(recover(crashWorstCase(fs)))).toEqual(['1@1', '2@1', '3@2', '4@2']);
   });
 
   test('does not bring back a suffix that was truncated without replacement', () => {
-    const fs = newDisk();
-    const { store } = open(fs);
+    const fs = createDisk();
+    const { store } = openReplica(fs);
     append(store, 1, 1, 5);
-    store.write(write({ append: { after: 2, entries: [] } }));
+    store.write(createWrite({ append: { after: 2, entries: [] } }));
     store.sync();
-    expect(log(recover(crashWorstCase(fs)))).toEqual(['1@1', '2@1']);
+    expect(formatLog(recover(crashWorstCase(fs)))).toEqual(['1@1', '2@1']);
   });
 
   test('repeats the hard state in each new segment, so that the last segment and a snapshot suffice for recovery', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 300);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 300);
     for (let i = 1; i <= 40; i++) append(store, 1, i, i, { term: 1, vote: 2, commit: i - 1 });
     expect(fs.list('data/wal').length).toBeGreaterThan(5);
     store.saveSnapshot({ index: 40, term: 1 }, CONFIG, []);
@@ -215,83 +227,83 @@ describe('LogStore', () => {
     const recovered = recover(crashWorstCase(fs));
     expect(recovered.hardState).toEqual({ term: 1, vote: 2, commit: 40 });
     expect(recovered.base).toEqual({ index: 40, term: 1 });
-    expect(log(recovered)).toEqual([]);
+    expect(formatLog(recovered)).toEqual([]);
   });
 
   test('compaction removes only segments that a snapshot covers completely', () => {
-    for (let floor = 0; floor <= 30; floor++) {
-      const fs = newDisk();
-      const { store } = open(fs, 300);
+    for (let compactIndex = 0; compactIndex <= 30; compactIndex++) {
+      const fs = createDisk();
+      const { store } = openReplica(fs, 300);
       for (let i = 1; i <= 40; i++) append(store, 1, i, i);
       store.saveSnapshot({ index: 30, term: 1 }, CONFIG, []);
-      const before = store.walBytes;
-      store.compact(floor);
-      if (floor === 30) expect(store.walBytes).toBeLessThan(before / 2);
-      const { store: again, recovered } = open(crashWorstCase(fs));
-      expect(log(recovered)).toEqual(names(1, 31, 40));
-      expect(again.snapshotIndex).toBe(30);
+      const bytesBefore = store.walBytes;
+      store.compact(compactIndex);
+      if (compactIndex === 30) expect(store.walBytes).toBeLessThan(bytesBefore / 2);
+      const { store: reopened, recovered } = openReplica(crashWorstCase(fs));
+      expect(formatLog(recovered)).toEqual(formatRange(1, 31, 40));
+      expect(reopened.snapshotIndex).toBe(30);
       // The next entry is appended after the recovered ones.
-      append(again, 1, 41, 41);
+      append(reopened, 1, 41, 41);
     }
   });
 
   test('compaction removes one segment at a time, oldest first, and continues after a restart', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 300);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 300);
     for (let i = 1; i <= 100; i++) append(store, 1, i, i);
     store.saveSnapshot({ index: 90, term: 1 }, CONFIG, []);
-    const before = fs.list('data/wal');
-    expect(before.length).toBeGreaterThan(15);
+    const segmentsBefore = fs.list('data/wal');
+    expect(segmentsBefore.length).toBeGreaterThan(15);
     expect(store.compactSlice(90)).toBe(true);
-    expect(fs.list('data/wal')).toEqual(before.slice(1));
-    const after = crashWorstCase(fs);
-    const { store: again, recovered } = open(after, 300);
-    expect(log(recovered)).toEqual(names(1, 91, 100));
-    expect(again.compactSlice(90)).toBe(true);
-    again.compact(90);
-    expect(after.list('data/wal').length).toBeLessThan(before.length / 2);
-    expect(log(recover(crashWorstCase(after)))).toEqual(names(1, 91, 100));
+    expect(fs.list('data/wal')).toEqual(segmentsBefore.slice(1));
+    const crashedDisk = crashWorstCase(fs);
+    const { store: reopened, recovered } = openReplica(crashedDisk, 300);
+    expect(formatLog(recovered)).toEqual(formatRange(1, 91, 100));
+    expect(reopened.compactSlice(90)).toBe(true);
+    reopened.compact(90);
+    expect(crashedDisk.list('data/wal').length).toBeLessThan(segmentsBefore.length / 2);
+    expect(formatLog(recover(crashWorstCase(crashedDisk)))).toEqual(formatRange(1, 91, 100));
   });
 
   test('compaction after a truncation keeps the earlier entries that are still needed', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 300);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 300);
     for (let i = 1; i <= 20; i++) append(store, 1, i, i);
     append(store, 2, 11, 11, { term: 2, vote: 1, commit: 0 });
     for (let i = 12; i <= 25; i++) append(store, 2, i, i, { term: 2, vote: 1, commit: 0 });
     store.saveSnapshot({ index: 9, term: 1 }, CONFIG, []);
     store.compact(9);
-    expect(log(recover(crashWorstCase(fs)))).toEqual(['10@1', ...names(2, 11, 25)]);
+    expect(formatLog(recover(crashWorstCase(fs)))).toEqual(['10@1', ...formatRange(2, 11, 25)]);
   });
 
   test('a later segment may replace a suffix that begins in a deleted segment', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 100);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 100);
     append(store, 1, 1, 15);
     append(store, 1, 16, 16);
     append(store, 2, 15, 18, { term: 2, vote: 1, commit: 14 });
     store.saveSnapshot({ index: 17, term: 2 }, CONFIG, []);
     store.compact(15);
     expect(fs.list('data/wal')[0]).toBe('000002.wal');
-    expect(log(recover(crashWorstCase(fs)))).toEqual(['18@2']);
+    expect(formatLog(recover(crashWorstCase(fs)))).toEqual(['18@2']);
   });
 
   test.each(['a crash', 'a full disk'])(
     'compaction keeps term and vote, though %s has left the newest segment without a record',
-    (what) => {
-      let fs = newDisk();
-      let { store } = open(fs, 100);
+    (cause) => {
+      let fs = createDisk();
+      let { store } = openReplica(fs, 100);
       const hard = { term: 7, vote: 3, commit: 0 };
       append(store, 1, 1, 5, hard);
       fs.intercept = ({ kind, path }) => {
         const isRecord = kind === 'write' && path.endsWith('2.wal') && fs.peekFile(path).length > 0;
         if (!isRecord) return undefined;
-        return what === 'a crash' ? { kind: 'powerCut' } : { kind: 'error', errno: 'ENOSPC' };
+        return cause === 'a crash' ? { kind: 'powerCut' } : { kind: 'error', errno: 'ENOSPC' };
       };
       expect(() => append(store, 1, 6, 6, hard)).toThrow();
-      if (what === 'a crash') {
+      if (cause === 'a crash') {
         fs = crashWorstCase(fs);
-        ({ store } = open(fs, 100));
+        ({ store } = openReplica(fs, 100));
       }
       expect(fs.list('data/wal')).toHaveLength(2);
       store.saveSnapshot({ index: 5, term: 1 }, CONFIG, []);
@@ -304,10 +316,10 @@ describe('LogStore', () => {
   test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
     'never recovers a commit index without the entries that it covers: $kind at any call',
     (fault) => {
-      let found = 0;
-      for (let call = 1; found < 8; call++) {
-        const fs = newDisk();
-        const { store } = open(fs, 100);
+      let recoveredCommit = 0;
+      for (let call = 1; recoveredCommit < 8; call++) {
+        const fs = createDisk();
+        const { store } = openReplica(fs, 100);
         append(store, 1, 1, 8, { term: 1, vote: 2, commit: 5 });
         // The next leader replaces the uncommitted entries. This write begins a new segment.
         fs.intercept = nthCall(fs.callCount + call, fault);
@@ -319,51 +331,54 @@ describe('LogStore', () => {
         fs.intercept = undefined;
         const recovered = recover(fs.crash(new Random(call), 'best'));
         const { commit } = recovered.hardState;
-        expect(log(recovered).slice(0, commit)).toEqual([...names(1, 1, 5), ...names(2, 6, commit)]);
-        found = commit;
+        expect(formatLog(recovered).slice(0, commit)).toEqual([
+          ...formatRange(1, 1, 5),
+          ...formatRange(2, 6, commit),
+        ]);
+        recoveredCommit = commit;
       }
     },
   );
 
   test('compaction goes no further than the snapshot', () => {
-    const { store } = open(newDisk());
+    const { store } = openReplica(createDisk());
     append(store, 1, 1, 5);
     store.saveSnapshot({ index: 3, term: 1 }, CONFIG, []);
     expect(() => store.compact(4)).toThrow('A checkpoint must cover');
-    expect(() => store.saveSnapshot({ index: 3, term: 1 }, CONFIG, [])).toThrow('only go forward');
+    expect(() => store.saveSnapshot({ index: 3, term: 1 }, CONFIG, [])).toThrow('index must increase');
   });
 
   test.each([
-    { keepLog: true, left: ['4@1', '5@1', '6@1'] },
-    { keepLog: false, left: ['4@1'] },
+    { keepLog: true, expectedLog: ['4@1', '5@1', '6@1'] },
+    { keepLog: false, expectedLog: ['4@1'] },
   ])(
-    'restarts the log after an installed snapshot, and keeps the later entries: $keepLog',
-    ({ keepLog, left }) => {
-      const fs = newDisk();
-      const { store } = open(fs);
+    'restarts the log after an installed snapshot, and keeps the later entries if keepLog is set: $keepLog',
+    ({ keepLog, expectedLog }) => {
+      const fs = createDisk();
+      const { store } = openReplica(fs);
       append(store, 1, 1, 6);
       const position = { index: 3, term: 1 };
-      expect(install(store, position)).toEqual(EMPTY);
-      store.write(write({ snapshot: { position, keepLog }, hardState: { ...HARD, commit: 3 } }));
-      if (!keepLog) store.write(write({ append: { after: 3, entries: entries(1, 4, 4) } }));
+      expect(installSnapshot(store, position)).toEqual(EMPTY_STATE);
+      store.write(createWrite({ snapshot: { position, keepLog }, hardState: { ...HARD_STATE, commit: 3 } }));
+      if (!keepLog) store.write(createWrite({ append: { after: 3, entries: createEntries(1, 4, 4) } }));
       store.sync();
       const recovered = recover(crashWorstCase(fs));
       expect(recovered.snapshot?.meta).toMatchObject(position);
-      expect(log(recovered)).toEqual(left);
+      expect(formatLog(recovered)).toEqual(expectedLog);
     },
   );
 
   test('a restart record stays in effect across later segments', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 300);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 300);
     append(store, 1, 1, 6);
     const position = { index: 100, term: 3 };
-    install(store, position);
+    installSnapshot(store, position);
     const hardState = { term: 3, vote: 0, commit: 100 };
-    store.write(write({ snapshot: { position, keepLog: false }, hardState }));
+    store.write(createWrite({ snapshot: { position, keepLog: false }, hardState }));
     for (let i = 101; i <= 130; i++) append(store, 3, i, i, hardState);
     store.compact(100);
-    expect(log(recover(crashWorstCase(fs)))).toEqual(names(3, 101, 130));
+    expect(formatLog(recover(crashWorstCase(fs)))).toEqual(formatRange(3, 101, 130));
   });
 
   describe('a snapshot that was installed just before a crash, and is not recorded in the log yet', () => {
@@ -371,108 +386,108 @@ describe('LogStore', () => {
     const hard = { term: 3, vote: 0, commit: 100 };
 
     test.each([
-      { name: 'is ahead of the log', term: 1, last: 50 },
-      { name: 'contradicts the log', term: 2, last: 120 },
-    ])('$name: the log permanently restarts after the snapshot', ({ term, last }) => {
-      const fs = newDisk();
-      const first = open(fs).store;
-      append(first, term, 1, last, { term, vote: 0, commit: 10 });
-      install(first, position);
+      { name: 'is ahead of the log', term: 1, lastIndex: 50 },
+      { name: 'contradicts the log', term: 2, lastIndex: 120 },
+    ])('$name: the log permanently restarts after the snapshot', ({ term, lastIndex }) => {
+      const fs = createDisk();
+      const first = openReplica(fs).store;
+      append(first, term, 1, lastIndex, { term, vote: 0, commit: 10 });
+      installSnapshot(first, position);
       const disk = crashWorstCase(fs);
-      const second = open(disk);
-      expect(log(second.recovered)).toEqual([]);
+      const second = openReplica(disk);
+      expect(formatLog(second.recovered)).toEqual([]);
       expect(second.recovered.base).toEqual(position);
       expect(second.recovered.hardState).toEqual(hard);
       append(second.store, 3, 101, 105, hard);
-      expect(log(recover(crashWorstCase(disk)))).toEqual(names(3, 101, 105));
+      expect(formatLog(recover(crashWorstCase(disk)))).toEqual(formatRange(3, 101, 105));
     });
 
     test('keeps the later entries if it agrees with the log', () => {
-      const fs = newDisk();
-      const { store } = open(fs);
+      const fs = createDisk();
+      const { store } = openReplica(fs);
       append(store, 3, 1, 120, { term: 3, vote: 1, commit: 10 });
-      install(store, position);
+      installSnapshot(store, position);
       const recovered = recover(crashWorstCase(fs));
       expect(recovered.hardState).toEqual({ term: 3, vote: 1, commit: 100 });
-      expect(log(recovered)).toEqual(names(3, 101, 120));
+      expect(formatLog(recovered)).toEqual(formatRange(3, 101, 120));
     });
 
     test('clears the vote if it has a later term than the log', () => {
-      const fs = newDisk();
-      const { store } = open(fs);
+      const fs = createDisk();
+      const { store } = openReplica(fs);
       append(store, 1, 1, 5, { term: 1, vote: 2, commit: 0 });
-      install(store, position);
+      installSnapshot(store, position);
       expect(recover(crashWorstCase(fs)).hardState).toEqual(hard);
     });
   });
 
   test('rejects a log that begins after the newest snapshot', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 300);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 300);
     for (let i = 1; i <= 40; i++) append(store, 1, i, i);
     store.saveSnapshot({ index: 30, term: 1 }, CONFIG, []);
     store.compact(30);
     store.close();
     for (const name of fs.list('data/snapshots')) fs.remove(`data/snapshots/${name}`);
-    expect(() => open(fs)).toThrow(CorruptionError);
-    expect(() => open(fs)).toThrow(/the log begins after \d+, but the newest snapshot ends at 0/);
+    expect(() => openReplica(fs)).toThrow(CorruptionError);
+    expect(() => openReplica(fs)).toThrow(/the log begins after \d+, but the newest snapshot ends at 0/);
   });
 
   test('does not report damage for a write that waited for space while a checkpoint and a new segment overtook it', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 100);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 100);
     append(store, 1, 1, 15);
     // The peers had the next entries on their disks, so those entries were committed, applied and saved in a snapshot.
     store.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
     append(store, 1, 16, 20);
     append(store, 1, 21, 21);
-    expect(log(recover(crashWorstCase(fs)))).toEqual(names(1, 19, 21));
-    const whole = newDisk();
-    const { store: other } = open(whole, 100);
-    append(other, 1, 1, 15);
-    other.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
-    append(other, 1, 16, 17);
-    append(other, 1, 18, 19);
-    expect(log(recover(crashWorstCase(whole)))).toEqual(names(1, 19, 19));
+    expect(formatLog(recover(crashWorstCase(fs)))).toEqual(formatRange(1, 19, 21));
+    const secondDisk = createDisk();
+    const { store: secondStore } = openReplica(secondDisk, 100);
+    append(secondStore, 1, 1, 15);
+    secondStore.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
+    append(secondStore, 1, 16, 17);
+    append(secondStore, 1, 18, 19);
+    expect(formatLog(recover(crashWorstCase(secondDisk)))).toEqual(formatRange(1, 19, 19));
   });
 
   test('rejects a gap between entries', () => {
-    const fs = newDisk();
-    const { store } = open(fs);
+    const fs = createDisk();
+    const { store } = openReplica(fs);
     append(store, 1, 1, 3);
     append(store, 1, 5, 6);
     store.close();
-    expect(() => open(fs)).toThrow(CorruptionError);
-    expect(() => open(fs)).toThrow('entries are missing before 5');
+    expect(() => openReplica(fs)).toThrow(CorruptionError);
+    expect(() => openReplica(fs)).toThrow('entries are missing before 5');
   });
 
   test('recovers the same log when it is opened twice', () => {
-    const fs = newDisk();
-    const { store } = open(fs, 300);
+    const fs = createDisk();
+    const { store } = openReplica(fs, 300);
     for (let i = 1; i <= 30; i++) append(store, 1, i, i);
     store.saveSnapshot({ index: 12, term: 1 }, CONFIG, ['{"a":1}']);
     store.compact(9);
-    store.write(write({ append: { after: 30, entries: entries(1, 31, 31) } }));
+    store.write(createWrite({ append: { after: 30, entries: createEntries(1, 31, 31) } }));
     for (let seed = 1; seed <= 30; seed++) {
-      const disk = clone(fs, seed);
-      const once = recover(disk);
-      const twice = recover(disk);
-      expect({ ...twice, tornWrite: once.tornWrite }).toEqual(once);
-      expect(twice.tornWrite).toBeUndefined();
+      const disk = copyWithTornTail(fs, seed);
+      const firstRecovery = recover(disk);
+      const secondRecovery = recover(disk);
+      expect({ ...secondRecovery, tornWrite: firstRecovery.tornWrite }).toEqual(firstRecovery);
+      expect(secondRecovery.tornWrite).toBeUndefined();
     }
   });
 });
 
-/** Returns a copy of the disk after a power cut. The original is unchanged. */
-function clone(fs: CrashFileSystem, seed: number): CrashFileSystem {
-  const copy = newDisk();
+/** Returns a copy of the disk whose last segment has lost up to 40 bytes, as after a torn write. The original is unchanged. */
+function copyWithTornTail(fs: CrashFileSystem, seed: number): CrashFileSystem {
+  const copy = createDisk();
   for (const directory of ['data/wal', 'data/snapshots'])
     for (const name of fs.list(directory))
       copy.overwriteFile(`${directory}/${name}`, fs.peekFile(`${directory}/${name}`));
   const random = new Random(seed);
-  const last = copy.list('data/wal').at(-1);
-  if (last === undefined) return copy;
-  const path = `data/wal/${last}`;
+  const lastSegment = copy.list('data/wal').at(-1);
+  if (lastSegment === undefined) return copy;
+  const path = `data/wal/${lastSegment}`;
   const bytes = copy.peekFile(path);
   copy.overwriteFile(path, bytes.subarray(0, bytes.length - random.int(0, 40)));
   return copy;
@@ -481,67 +496,70 @@ function clone(fs: CrashFileSystem, seed: number): CrashFileSystem {
 /** A workload for the log, which tracks what the log has reported as durable. */
 class Workload {
   readonly fs: CrashFileSystem;
-  promised: readonly string[] = [];
-  hard: HardState = { term: 0, vote: 0, commit: 0 };
-  base = 0;
+  durableEntries: readonly string[] = [];
+  durableHardState: HardState = { term: 0, vote: 0, commit: 0 };
+  snapshotIndex = 0;
 
   constructor(fs: CrashFileSystem) {
     this.fs = fs;
   }
 
-  /** Appends, truncates, saves snapshots and compacts. A write counts as promised once its sync has returned. */
+  /** Appends, truncates, saves snapshots and compacts. A write counts as durable once its sync has returned. */
   run(): void {
-    const { store } = open(this.fs, 300);
-    let expected: readonly string[] = [];
-    const promise = (hard: HardState): void => {
+    const { store } = openReplica(this.fs, 300);
+    let writtenEntries: readonly string[] = [];
+    const syncAndRecord = (hard: HardState): void => {
       store.sync();
-      this.promised = expected;
-      this.hard = hard;
+      this.durableEntries = writtenEntries;
+      this.durableHardState = hard;
     };
     for (let round = 1; round <= 12; round++) {
       const hardState = { term: round, vote: 1, commit: 0 };
-      const last = Number(expected.at(-1)?.split('@')[0] ?? this.base);
-      const after = round % 4 === 0 ? last - 2 : last;
-      const added = entries(round, after + 1, after + 4);
-      store.write(write({ hardState, append: { after, entries: added } }));
-      expected = [
-        ...expected.filter((name) => Number(name.split('@')[0]) <= after),
-        ...added.map(({ index, term }) => `${index}@${term}`),
+      const lastIndex = Number(writtenEntries.at(-1)?.split('@')[0] ?? this.snapshotIndex);
+      const after = round % 4 === 0 ? lastIndex - 2 : lastIndex;
+      const newEntries = createEntries(round, after + 1, after + 4);
+      store.write(createWrite({ hardState, append: { after, entries: newEntries } }));
+      writtenEntries = [
+        ...writtenEntries.filter((name) => Number(name.split('@')[0]) <= after),
+        ...newEntries.map(({ index, term }) => `${index}@${term}`),
       ];
-      promise(hardState);
+      syncAndRecord(hardState);
       if (round % 5 !== 0) continue;
       const index = after - 1;
-      const term = Number(expected.find((name) => name.startsWith(`${index}@`))?.split('@')[1]);
+      const term = Number(writtenEntries.find((name) => name.startsWith(`${index}@`))?.split('@')[1]);
       store.saveSnapshot({ index, term }, CONFIG, ['{"a":1}']);
-      this.base = index;
-      this.promised = expected.filter((name) => Number(name.split('@')[0]) > index);
+      this.snapshotIndex = index;
+      this.durableEntries = writtenEntries.filter((name) => Number(name.split('@')[0]) > index);
       store.compact(Math.max(0, index - 2));
-      expected = this.promised;
+      writtenEntries = this.durableEntries;
     }
   }
 
-  /** Checks that everything promised was recovered, and that no entry contradicts it. */
-  check(recovered: Recovered): void {
-    expect(recovered.base.index).toBeGreaterThanOrEqual(this.base);
-    const found = log(recovered);
+  /** Checks that everything durable was recovered, and that no entry contradicts it. */
+  check(recovered: RecoveredState): void {
+    expect(recovered.base.index).toBeGreaterThanOrEqual(this.snapshotIndex);
+    const recoveredEntries = formatLog(recovered);
     const { index } = recovered.base;
-    const promised = this.promised.filter((name) => Number(name.split('@')[0]) > index);
-    // The last write may have reached the disk without being promised, and may then have truncated promised entries.
-    if (recovered.hardState.term > this.hard.term) {
-      expect(recovered.hardState.term).toBe(this.hard.term + 1);
+    const expectedEntries = this.durableEntries.filter((name) => Number(name.split('@')[0]) > index);
+    // The last write may have reached the disk although its sync did not return, and may then have truncated durable entries.
+    if (recovered.hardState.term > this.durableHardState.term) {
+      expect(recovered.hardState.term).toBe(this.durableHardState.term + 1);
       return;
     }
-    expect(found).toEqual(promised);
-    expect(recovered.hardState).toMatchObject({ term: this.hard.term, vote: this.hard.vote });
+    expect(recoveredEntries).toEqual(expectedEntries);
+    expect(recovered.hardState).toMatchObject({
+      term: this.durableHardState.term,
+      vote: this.durableHardState.vote,
+    });
   }
 }
 
 describe('LogStore when a file system call fails', () => {
-  const calls = ((): number => {
-    const life = new Workload(newDisk());
-    const before = life.fs.callCount;
-    life.run();
-    return life.fs.callCount - before;
+  const callCount = ((): number => {
+    const workload = new Workload(createDisk());
+    const callsBefore = workload.fs.callCount;
+    workload.run();
+    return workload.fs.callCount - callsBefore;
   })();
 
   const faults: readonly Fault[] = [
@@ -552,48 +570,48 @@ describe('LogStore when a file system call fails', () => {
   ];
 
   test.each(faults)('reports the error, and loses nothing that was synced: $kind $errno', (fault) => {
-    let failed = 0;
-    for (let call = 1; call <= calls; call++) {
-      const life = new Workload(newDisk());
-      const start = life.fs.callCount;
-      life.fs.intercept = (each) => {
-        if (each.number !== start + call) return undefined;
+    let failureCount = 0;
+    for (let call = 1; call <= callCount; call++) {
+      const workload = new Workload(createDisk());
+      const callsBefore = workload.fs.callCount;
+      workload.fs.intercept = (each) => {
+        if (each.number !== callsBefore + call) return undefined;
         if (fault.kind === 'dropPages' && each.kind !== 'sync') return undefined;
         return fault.kind === 'shortWrite' && each.kind !== 'write' ? undefined : fault;
       };
       try {
-        life.run();
+        workload.run();
       } catch (error) {
         expect(error, `call ${call}`).toBeInstanceOf(StorageError);
-        failed += 1;
+        failureCount += 1;
       }
-      life.fs.intercept = undefined;
-      const disk = call % 2 === 0 ? life.fs.crash(new Random(call)) : life.fs;
-      life.check(recover(disk));
-      life.check(recover(disk));
+      workload.fs.intercept = undefined;
+      const disk = call % 2 === 0 ? workload.fs.crash(new Random(call)) : workload.fs;
+      workload.check(recover(disk));
+      workload.check(recover(disk));
     }
-    expect(failed).toBeGreaterThan(10);
+    expect(failureCount).toBeGreaterThan(10);
   });
 
   test('loses nothing that was synced when the power fails', () => {
-    for (let call = 1; call <= calls; call++) {
-      const life = new Workload(newDisk());
-      life.fs.intercept = nthCall(life.fs.callCount + call, { kind: 'powerCut' });
-      expect(() => life.run(), `call ${call}`).toThrow(PowerCut);
-      for (let seed = 1; seed <= 3; seed++) life.check(recover(life.fs.crash(new Random(seed))));
+    for (let call = 1; call <= callCount; call++) {
+      const workload = new Workload(createDisk());
+      workload.fs.intercept = nthCall(workload.fs.callCount + call, { kind: 'powerCut' });
+      expect(() => workload.run(), `call ${call}`).toThrow(PowerCut);
+      for (let seed = 1; seed <= 3; seed++) workload.check(recover(workload.fs.crash(new Random(seed))));
     }
   });
 
   test('fails every operation after a failed sync, although the next sync would succeed', () => {
-    const fs = newDisk();
-    const { store } = open(fs);
+    const fs = createDisk();
+    const { store } = openReplica(fs);
     append(store, 1, 1, 3);
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     expect(() => append(store, 1, 4, 4)).toThrow(StorageError);
     fs.intercept = undefined;
-    const syncs = fs.callCount;
+    const callsBefore = fs.callCount;
     expect(() => store.sync()).toThrow('it failed before and is not trusted');
     expect(() => append(store, 1, 5, 5)).toThrow('it failed before and is not trusted');
-    expect(fs.callCount).toBe(syncs);
+    expect(fs.callCount).toBe(callsBefore);
   });
 });

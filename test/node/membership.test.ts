@@ -14,23 +14,23 @@ import {
   encodeConfig,
 } from '../../src/raft/membership.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, createHello, withoutHandshakes, createPutEntries } from './solo.ts';
+import { SoloNode, createHello, withoutHandshakes, createPutEntries } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const add = (node: number): MemberChange => ({ kind: 'add', node, address: `host-${node}:1` });
 const remove = (node: number): MemberChange => ({ kind: 'remove', node });
 
 /** Returns the configuration after a committed change. */
-function buildConfig(step: MemberChange, index: number, before: Config): Config {
-  const next = applyMemberChanges(before, [step], index);
+function buildConfig(change: MemberChange, index: number, previousConfig: Config): Config {
+  const next = applyMemberChanges(previousConfig, [change], index);
   assert(next.ok, 'The change is possible');
   return leaveJointConfig(next.config);
 }
 
 /** Starts three initial members and elects a leader. Any further nodes wait to be added. */
-function network(seed: number, waiting = 0, snapshotEntries = 100_000): NodeNetwork {
+function startCluster(seed: number, waitingCount = 0, snapshotEntries = 100_000): NodeNetwork {
   const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries });
-  for (let i = 0; i < waiting; i++) cluster.join();
+  for (let i = 0; i < waitingCount; i++) cluster.join();
   cluster.runUntilElected();
   return cluster;
 }
@@ -40,64 +40,67 @@ function readStatus(cluster: NodeNetwork, id: number): NodeStatus {
 }
 
 /** Submits a membership change to a node, and retries while another change is in progress. */
-function change(cluster: NodeNetwork, at: number, ...changes: readonly MemberChange[]): Reply {
+function changeMembers(cluster: NodeNetwork, node: number, ...changes: readonly MemberChange[]): Reply {
   for (;;) {
-    const reply = cluster.ask(at, { kind: 'changeMembers', changes });
+    const reply = cluster.ask(node, { kind: 'changeMembers', changes });
     if (reply.kind !== 'error' || reply.code !== 'change_pending') return reply;
     cluster.run(cluster.nowMs + 50);
   }
 }
 
-function set(cluster: NodeNetwork, at: number, key: string, value = `of ${key}`): void {
-  expect(cluster.ask(at, createWriteRequest(createPut(key, value)))).toMatchObject({
+function set(cluster: NodeNetwork, node: number, key: string, value = `of ${key}`): void {
+  expect(cluster.ask(node, createWriteRequest(createPut(key, value)))).toMatchObject({
     kind: 'done',
   });
 }
 
-function get(cluster: NodeNetwork, at: number, key: string): Reply {
-  return cluster.ask(at, createGetRequest(key));
+function get(cluster: NodeNetwork, node: number, key: string): Reply {
+  return cluster.ask(node, createGetRequest(key));
 }
 
 /** Runs until all live members agree on exactly these voters, and have caught up. */
-function settle(cluster: NodeNetwork, voters: readonly number[]): void {
-  const isSettled = (): boolean =>
+function runUntilVoters(cluster: NodeNetwork, voters: readonly number[]): void {
+  const hasConverged = (): boolean =>
     cluster.up
       .filter((host) => voters.includes(host.id))
       .every(({ running }) => {
         const { config, configIndex, commit, applied } = running.status().raft;
-        const isPlain = config.outgoing.length === 0 && config.learners.length === 0;
+        const hasOnlyVoters = config.outgoing.length === 0 && config.learners.length === 0;
         return (
-          isPlain && String(config.voters) === String(voters) && commit >= configIndex && applied === commit
+          hasOnlyVoters &&
+          String(config.voters) === String(voters) &&
+          commit >= configIndex &&
+          applied === commit
         );
       });
-  expect(cluster.runUntil(isSettled, 10_000)).toBe(true);
+  expect(cluster.runUntil(hasConverged, 10_000)).toBe(true);
 }
 
-function readEventTexts(cluster: NodeNetwork, id: number, kind: string): readonly string[] {
+function takeEventTexts(cluster: NodeNetwork, id: number, kind: string): readonly string[] {
   const events = cluster.host(id).takeEvents();
   return events.filter((event) => event.kind === kind).map(({ text }) => text);
 }
 
 /** Crashes a node, and waits until the others know a leader. */
-function crash(cluster: NodeNetwork, id: number): void {
+function crashAndReelect(cluster: NodeNetwork, id: number): void {
   cluster.crash(id);
   cluster.runUntilElected();
   cluster.run(cluster.nowMs + 200);
 }
 
-function other(than: number): number {
-  return than === 1 ? 2 : 1;
+function pickOtherNode(excludedId: number): number {
+  return excludedId === 1 ? 2 : 1;
 }
 
 describe('a membership change', () => {
-  test.each([1, 2, 3])('adds a waiting node, whichever node gets the request: n%i', (at) => {
-    const cluster = network(at, 1);
+  test.each([1, 2, 3])('adds a waiting node, whichever node gets the request: n%i', (node) => {
+    const cluster = startCluster(node, 1);
     set(cluster, 1, 'before');
     cluster.run(cluster.nowMs + 2000);
     expect(readStatus(cluster, 4).raft).toMatchObject({ role: 'follower', term: 0, commit: 0 });
     expect(readStatus(cluster, 4).members).toEqual([]);
-    expect(change(cluster, at, add(4)).kind).toBe('ok');
-    settle(cluster, [1, 2, 3, 4]);
+    expect(changeMembers(cluster, node, add(4)).kind).toBe('ok');
+    runUntilVoters(cluster, [1, 2, 3, 4]);
     set(cluster, 4, 'after');
     expect(extractValue(get(cluster, 4, 'before'))).toBe('of before');
     const members = readStatus(cluster, 4).members.map(({ id, role, address }) => [id, role, address]);
@@ -108,22 +111,22 @@ describe('a membership change', () => {
       [4, 'voter', 'host-4:1'],
     ]);
     // The new node counts towards the majority, so one of the others may crash.
-    crash(cluster, at);
+    crashAndReelect(cluster, node);
     set(cluster, 4, 'with three');
-    cluster.crash(other(at));
+    cluster.crash(pickOtherNode(node));
     expect(cluster.ask(4, createGetRequest('x'))).toMatchObject({ code: 'unavailable' });
   });
 
   test('rejects each kind of invalid change with its own error code', () => {
-    const cluster = network(4, 1);
+    const cluster = startCluster(4, 1);
     const codes = [
-      change(cluster, 1, add(2)),
-      change(cluster, 2, remove(9)),
-      change(cluster, 3, remove(1), remove(2), remove(3)),
-      change(cluster, 1),
-      change(cluster, 1, remove(2), add(2)),
-      change(cluster, 1, { kind: 'promote', node: 1 }),
-      change(cluster, 1, ...Array.from({ length: 13 }, (_, i) => add(4 + i))),
+      changeMembers(cluster, 1, add(2)),
+      changeMembers(cluster, 2, remove(9)),
+      changeMembers(cluster, 3, remove(1), remove(2), remove(3)),
+      changeMembers(cluster, 1),
+      changeMembers(cluster, 1, remove(2), add(2)),
+      changeMembers(cluster, 1, { kind: 'promote', node: 1 }),
+      changeMembers(cluster, 1, ...Array.from({ length: 13 }, (_, i) => add(4 + i))),
     ].map((reply) => (reply.kind === 'error' ? reply.code : reply.kind));
     expect(codes).toEqual([
       'already_member',
@@ -137,13 +140,13 @@ describe('a membership change', () => {
     expect(readStatus(cluster, 1).raft.configIndex).toBe(0);
   });
 
-  test('rejects a typo in an address or a word, and suggests the correction', () => {
+  test('rejects an address that belongs to another node or is a client port, and suggests the right command', () => {
     const cluster = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
     for (let i = 0; i < 2; i++) cluster.join();
     for (const { running, id } of cluster.up) running.setClientAddress(`host-${id}:9`);
     cluster.runUntilElected();
-    expect(change(cluster, 1, add(4)).kind).toBe('ok');
-    const wrong: readonly (readonly [MemberChange, string])[] = [
+    expect(changeMembers(cluster, 1, add(4)).kind).toBe('ok');
+    const invalidChanges: readonly (readonly [MemberChange, string])[] = [
       [{ kind: 'add', node: 5, address: 'host-4:1' }, 'host-4:1 is the address of n4; '],
       [
         { kind: 'add', node: 5, address: 'host-2:9' },
@@ -154,112 +157,114 @@ describe('a membership change', () => {
         'host-5:9 is the client port of n5, not a peer address; ',
       ],
     ];
-    for (const at of [1, 2, 4])
-      for (const [one, problem] of wrong)
-        expect(change(cluster, at, one)).toEqual({
+    for (const node of [1, 2, 4])
+      for (const [invalidChange, problem] of invalidChanges)
+        expect(changeMembers(cluster, node, invalidChange)).toEqual({
           kind: 'error',
           code: 'bad_request',
           message: `Cannot add n5: ${problem}run "oxide-kv member add 5 ADDR" with the --addr of that node`,
         });
-    expect(change(cluster, 1, add(5)).kind).toBe('ok');
+    expect(changeMembers(cluster, 1, add(5)).kind).toBe('ok');
   });
 
   test('removes the leader, and still responds to the client that sent it the request', () => {
     for (const seed of [5, 6, 7]) {
-      const cluster = network(seed);
+      const cluster = startCluster(seed);
       const leader = cluster.runUntilElected().id;
-      const asked = other(leader);
-      const write = cluster.submit(asked, createWriteRequest(createPut('k', 'v')));
-      expect(change(cluster, asked, remove(leader)).kind).toBe('ok');
+      const contactNode = pickOtherNode(leader);
+      const write = cluster.submit(contactNode, createWriteRequest(createPut('k', 'v')));
+      expect(changeMembers(cluster, contactNode, remove(leader)).kind).toBe('ok');
       expect(cluster.runUntil(() => write.outcome !== undefined, 5000)).toBe(true);
       expect(write.outcome).toMatchObject({ kind: 'done' });
-      const rest = [1, 2, 3].filter((id) => id !== leader);
-      settle(cluster, rest);
+      const remainingNodes = [1, 2, 3].filter((id) => id !== leader);
+      runUntilVoters(cluster, remainingNodes);
       expect(cluster.runUntilElected().id).not.toBe(leader);
-      expect(readStatus(cluster, leader).members.map(({ id }) => id)).toEqual(rest);
+      expect(readStatus(cluster, leader).members.map(({ id }) => id)).toEqual(remainingNodes);
       cluster.run(cluster.nowMs + 3000);
       expect(readStatus(cluster, leader).raft.role).toBe('follower');
-      const { term } = readStatus(cluster, asked).raft;
+      const { term } = readStatus(cluster, contactNode).raft;
       cluster.run(cluster.nowMs + 3000);
-      expect(readStatus(cluster, asked).raft.term).toBe(term);
+      expect(readStatus(cluster, contactNode).raft.term).toBe(term);
     }
   });
 
   test('has an unknown outcome if the leader is lost, and may be retried', () => {
-    const cluster = network(8, 1);
+    const cluster = startCluster(8, 1);
     const leader = cluster.runUntilElected().id;
     cluster.run(cluster.nowMs + 500);
-    const asked = other(leader);
+    const contactNode = pickOtherNode(leader);
     cluster.messages.startDropping(({ envelope }) => envelope.kind === 'forwarded');
-    const submission = cluster.submit(asked, { kind: 'changeMembers', changes: [add(4)] });
+    const submission = cluster.submit(contactNode, { kind: 'changeMembers', changes: [add(4)] });
     cluster.run(cluster.nowMs + 3);
     cluster.crash(leader);
     cluster.messages.stopDropping();
     expect(cluster.runUntil(() => submission.outcome !== undefined, 10_000)).toBe(true);
     expect(submission.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
-    const again = change(cluster, asked, add(4));
-    expect(again.kind === 'ok' || (again.kind === 'error' && again.code === 'already_member')).toBe(true);
+    const retryReply = changeMembers(cluster, contactNode, add(4));
+    expect(
+      retryReply.kind === 'ok' || (retryReply.kind === 'error' && retryReply.code === 'already_member'),
+    ).toBe(true);
     cluster.start(leader);
-    settle(cluster, [1, 2, 3, 4]);
+    runUntilVoters(cluster, [1, 2, 3, 4]);
   });
 
   test('adds one node and removes another in one step', () => {
-    const cluster = network(9, 1);
-    expect(change(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
+    const cluster = startCluster(9, 1);
+    expect(changeMembers(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
     expect(cluster.runUntil(() => readStatus(cluster, 4).raft.commit > 1, 5000)).toBe(true);
     expect(readStatus(cluster, cluster.runUntilElected().id).members[3]).toMatchObject({
       id: 4,
       role: 'learner',
     });
-    expect(change(cluster, 1, { kind: 'promote', node: 4 }, remove(2)).kind).toBe('ok');
-    settle(cluster, [1, 3, 4]);
+    expect(changeMembers(cluster, 1, { kind: 'promote', node: 4 }, remove(2)).kind).toBe('ok');
+    runUntilVoters(cluster, [1, 3, 4]);
   });
 
   test('reaches a node that was away while all members that it knew were replaced', () => {
-    const cluster = network(10, 2);
-    const sleeper = other(cluster.runUntilElected().id);
-    cluster.crash(sleeper);
-    const old = [1, 2, 3].filter((id) => id !== sleeper);
-    const [first = 0, second = 0] = old;
-    for (const id of [4, 5]) expect(change(cluster, first, add(id)).kind).toBe('ok');
-    const grown = [1, 2, 3, 4, 5];
-    settle(cluster, grown);
-    expect(change(cluster, 4, remove(first)).kind).toBe('ok');
-    expect(change(cluster, 4, remove(second)).kind).toBe('ok');
-    const voters = grown.filter((id) => !old.includes(id));
-    settle(cluster, voters);
-    for (const id of old) cluster.crash(id);
-    cluster.start(sleeper);
+    const cluster = startCluster(10, 2);
+    const offlineNode = pickOtherNode(cluster.runUntilElected().id);
+    cluster.crash(offlineNode);
+    const oldMembers = [1, 2, 3].filter((id) => id !== offlineNode);
+    const [first = 0, second = 0] = oldMembers;
+    for (const id of [4, 5]) expect(changeMembers(cluster, first, add(id)).kind).toBe('ok');
+    const allNodes = [1, 2, 3, 4, 5];
+    runUntilVoters(cluster, allNodes);
+    expect(changeMembers(cluster, 4, remove(first)).kind).toBe('ok');
+    expect(changeMembers(cluster, 4, remove(second)).kind).toBe('ok');
+    const voters = allNodes.filter((id) => !oldMembers.includes(id));
+    runUntilVoters(cluster, voters);
+    for (const id of oldMembers) cluster.crash(id);
+    cluster.start(offlineNode);
     // The node's log mentions neither of the two remaining members, and one of them leads.
-    settle(cluster, voters);
-    set(cluster, sleeper, 'awake');
+    runUntilVoters(cluster, voters);
+    set(cluster, offlineNode, 'awake');
   });
 
   test('reaches a node through a snapshot, which includes the addresses of all members', () => {
-    const cluster = network(11, 1, 20);
-    const sleeper = other(cluster.runUntilElected().id);
-    cluster.crash(sleeper);
-    expect(change(cluster, other(sleeper), add(4)).kind).toBe('ok');
-    settle(cluster, [1, 2, 3, 4]);
+    const cluster = startCluster(11, 1, 20);
+    const offlineNode = pickOtherNode(cluster.runUntilElected().id);
+    cluster.crash(offlineNode);
+    expect(changeMembers(cluster, pickOtherNode(offlineNode), add(4)).kind).toBe('ok');
+    runUntilVoters(cluster, [1, 2, 3, 4]);
     for (let i = 0; i < 60; i++) set(cluster, 4, 'k', `${i}`);
     expect(
       cluster.runUntil(() => readStatus(cluster, cluster.runUntilElected().id).raft.first > 20, 5000),
     ).toBe(true);
-    cluster.start(sleeper);
-    settle(cluster, [1, 2, 3, 4]);
-    expect(readStatus(cluster, sleeper).raft.first).toBeGreaterThan(1);
-    expect(readStatus(cluster, sleeper).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
-    cluster.crash(sleeper);
-    cluster.start(sleeper);
-    expect(readStatus(cluster, sleeper).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
-    settle(cluster, [1, 2, 3, 4]);
+    cluster.start(offlineNode);
+    runUntilVoters(cluster, [1, 2, 3, 4]);
+    expect(readStatus(cluster, offlineNode).raft.first).toBeGreaterThan(1);
+    expect(readStatus(cluster, offlineNode).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
+    cluster.crash(offlineNode);
+    cluster.start(offlineNode);
+    expect(readStatus(cluster, offlineNode).members[3]).toMatchObject({ id: 4, address: 'host-4:1' });
+    runUntilVoters(cluster, [1, 2, 3, 4]);
   });
 });
 
 describe('a leadership transfer', () => {
   test('makes the named node leader, whichever node gets the request', () => {
-    const cluster = network(18);
-    for (const [asked, to] of [
+    const cluster = startCluster(18);
+    for (const [contactNode, to] of [
       [1, 3],
       [1, 2],
       [2, 1],
@@ -267,28 +272,33 @@ describe('a leadership transfer', () => {
       // The target already leads, as in a retry after a lost response.
       [1, 3],
     ] as const) {
-      expect(cluster.ask(asked, { kind: 'transferLeader', to })).toEqual({ kind: 'leader', leader: to });
+      expect(cluster.ask(contactNode, { kind: 'transferLeader', to })).toEqual({
+        kind: 'leader',
+        leader: to,
+      });
       cluster.run(cluster.nowMs + 300);
       expect(cluster.runUntilElected().id).toBe(to);
     }
   });
 
   test('chooses another node if none is named', () => {
-    const cluster = network(19);
-    const before = cluster.runUntilElected().id;
-    const reply = cluster.ask(before, { kind: 'transferLeader', to: 0 });
+    const cluster = startCluster(19);
+    const oldLeader = cluster.runUntilElected().id;
+    const reply = cluster.ask(oldLeader, { kind: 'transferLeader', to: 0 });
     expect(reply).toEqual({ kind: 'leader', leader: cluster.runUntilElected().id });
-    expect(cluster.runUntilElected().id).not.toBe(before);
+    expect(cluster.runUntilElected().id).not.toBe(oldLeader);
   });
 
   test('is rejected with a reason', () => {
-    const cluster = network(20, 1);
+    const cluster = startCluster(20, 1);
     expect(cluster.ask(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
-    expect(change(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
+    expect(changeMembers(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
     expect(cluster.ask(1, { kind: 'transferLeader', to: 4 })).toMatchObject({ code: 'bad_request' });
-    const down = other(cluster.runUntilElected().id);
-    cluster.crash(down);
-    expect(cluster.ask(cluster.runUntilElected().id, { kind: 'transferLeader', to: down })).toMatchObject({
+    const crashedNode = pickOtherNode(cluster.runUntilElected().id);
+    cluster.crash(crashedNode);
+    expect(
+      cluster.ask(cluster.runUntilElected().id, { kind: 'transferLeader', to: crashedNode }),
+    ).toMatchObject({
       code: 'unknown',
     });
     set(cluster, cluster.runUntilElected().id, 'goes on');
@@ -297,7 +307,7 @@ describe('a leadership transfer', () => {
 
 describe('compact', () => {
   test('saves a snapshot at once, discards the whole log, and loses nothing', () => {
-    const cluster = network(21);
+    const cluster = startCluster(21);
     for (let i = 0; i < 10; i++) set(cluster, 1, `k${i}`);
     cluster.run(cluster.nowMs + 200);
     const { commit } = readStatus(cluster, 1).raft;
@@ -313,119 +323,123 @@ describe('compact', () => {
 
   test('responds to all concurrent requests, even before the first write', () => {
     const cluster = new NodeNetwork({ nodes: 1, seed: 22 });
-    const asked = [1, 2, 3].map(() => cluster.submit(1, { kind: 'compact' }));
+    const submissions = [1, 2, 3].map(() => cluster.submit(1, { kind: 'compact' }));
     cluster.run(3000);
-    expect(asked.map(({ outcome }) => outcome)).toEqual(asked.map(() => ({ kind: 'ok', index: 0 })));
+    expect(submissions.map(({ outcome }) => outcome)).toEqual(
+      submissions.map(() => ({ kind: 'ok', index: 0 })),
+    );
   });
 });
 
 describe('a data directory', () => {
   test('remembers the initial members, whatever the options of a later start say', () => {
-    const { fs } = new Solo();
-    const again = new Solo({ fs, voters: [1] });
-    expect(again.node.status().raft.config.voters).toEqual([1, 2, 3]);
-    again.turn(10_000);
-    expect(again.node.status().raft.role).toBe('preCandidate');
-    const waiting = new Solo({ voters: [] });
-    expect(new Solo({ fs: waiting.fs }).node.status().raft.config.voters).toEqual([]);
+    const { fs } = new SoloNode();
+    const restarted = new SoloNode({ fs, voters: [1] });
+    expect(restarted.node.status().raft.config.voters).toEqual([1, 2, 3]);
+    restarted.runTurns(10_000);
+    expect(restarted.node.status().raft.role).toBe('preCandidate');
+    const waitingNode = new SoloNode({ voters: [] });
+    expect(new SoloNode({ fs: waitingNode.fs }).node.status().raft.config.voters).toEqual([]);
   });
 });
 
 describe('a node that was removed', () => {
   test('learns of its removal when it returns, and starts no election', () => {
-    const cluster = network(12);
+    const cluster = startCluster(12);
     const leader = cluster.runUntilElected().id;
-    const gone = other(leader);
-    cluster.crash(gone);
-    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
-    cluster.start(gone);
+    const removedNode = pickOtherNode(leader);
+    cluster.crash(removedNode);
+    expect(changeMembers(cluster, leader, remove(removedNode)).kind).toBe('ok');
+    cluster.start(removedNode);
     cluster.run(cluster.nowMs + 1000);
-    expect(readEventTexts(cluster, gone, 'rejectedByPeer')).toContain(
-      `is refused by n${leader}: n${gone} is no longer a member of this cluster`,
+    expect(takeEventTexts(cluster, removedNode, 'rejectedByPeer')).toContain(
+      `is refused by n${leader}: n${removedNode} is no longer a member of this cluster`,
     );
-    expect(readEventTexts(cluster, leader, 'rejectPeer')).toEqual([
-      `refuses n${gone}: n${gone} is no longer a member of this cluster`,
+    expect(takeEventTexts(cluster, leader, 'rejectPeer')).toEqual([
+      `refuses n${removedNode}: n${removedNode} is no longer a member of this cluster`,
     ]);
     const { term } = readStatus(cluster, leader).raft;
-    expect(countVoteRequests(cluster, gone, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
+    expect(countVoteRequests(cluster, removedNode, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
     expect(readStatus(cluster, leader).raft).toMatchObject({ role: 'leader', term });
     expect(countHellos(cluster, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
   });
 
   test('learns of its removal after a partition, even without a new connection', () => {
-    const cluster = network(13);
+    const cluster = startCluster(13);
     const leader = cluster.runUntilElected().id;
-    const gone = other(leader);
-    cluster.isolate(gone);
-    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
+    const removedNode = pickOtherNode(leader);
+    cluster.isolate(removedNode);
+    expect(changeMembers(cluster, leader, remove(removedNode)).kind).toBe('ok');
     cluster.run(cluster.nowMs + 10_000);
     cluster.heal();
     cluster.run(cluster.nowMs + 3000);
-    expect(readEventTexts(cluster, gone, 'rejectedByPeer').at(-1)).toContain(
+    expect(takeEventTexts(cluster, removedNode, 'rejectedByPeer').at(-1)).toContain(
       'is no longer a member of this cluster',
     );
-    expect(countVoteRequests(cluster, gone, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
+    expect(countVoteRequests(cluster, removedNode, () => cluster.run(cluster.nowMs + 5000))).toBe(0);
   });
 
-  test('redirects clients to other nodes at once', () => {
-    const cluster = network(18);
+  test('rejects requests at once as unavailable, so that clients try another node', () => {
+    const cluster = startCluster(18);
     const leader = cluster.runUntilElected().id;
-    const gone = other(leader);
-    cluster.crash(gone);
-    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
-    cluster.start(gone);
+    const removedNode = pickOtherNode(leader);
+    cluster.crash(removedNode);
+    expect(changeMembers(cluster, leader, remove(removedNode)).kind).toBe('ok');
+    cluster.start(removedNode);
     cluster.run(cluster.nowMs + 3000);
-    const fromMs = cluster.nowMs;
+    const startMs = cluster.nowMs;
     for (const request of [createWriteRequest(createPut('a', 'b')), createGetRequest('a')])
-      expect(cluster.ask(gone, request)).toMatchObject({
+      expect(cluster.ask(removedNode, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),
       });
-    expect(cluster.nowMs - fromMs).toBeLessThan(100);
+    expect(cluster.nowMs - startMs).toBeLessThan(100);
   });
 
   test('can be added again with its data', () => {
-    const cluster = network(14);
+    const cluster = startCluster(14);
     const leader = cluster.runUntilElected().id;
-    const gone = other(leader);
-    expect(change(cluster, leader, remove(gone)).kind).toBe('ok');
+    const removedNode = pickOtherNode(leader);
+    expect(changeMembers(cluster, leader, remove(removedNode)).kind).toBe('ok');
     cluster.run(cluster.nowMs + 1000);
-    expect(change(cluster, leader, add(gone)).kind).toBe('ok');
-    settle(cluster, [1, 2, 3]);
-    crash(cluster, leader);
-    set(cluster, gone, 'again');
+    expect(changeMembers(cluster, leader, add(removedNode)).kind).toBe('ok');
+    runUntilVoters(cluster, [1, 2, 3]);
+    crashAndReelect(cluster, leader);
+    set(cluster, removedNode, 'again');
   });
 });
 
 describe('a node that lost its directory', () => {
   test('is rejected and starts no election until it is removed and added again, and then counts towards the majority', () => {
-    const cluster = network(15);
+    const cluster = startCluster(15);
     const leader = cluster.runUntilElected().id;
     set(cluster, leader, 'a');
-    const lost = other(leader);
-    cluster.wipe(lost);
-    cluster.start(lost);
+    const wipedNode = pickOtherNode(leader);
+    cluster.wipe(wipedNode);
+    cluster.start(wipedNode);
     cluster.run(cluster.nowMs + 3000);
-    expect(readEventTexts(cluster, lost, 'rejectedByPeer')[0]).toContain(`remove n${lost} and add it again`);
-    expect(countVoteRequests(cluster, lost, () => cluster.run(cluster.nowMs + 3000))).toBe(0);
-    expect(readStatus(cluster, lost).raft.commit).toBe(0);
-    expect(change(cluster, leader, remove(lost)).kind).toBe('ok');
-    expect(change(cluster, leader, add(lost)).kind).toBe('ok');
-    settle(cluster, [1, 2, 3]);
-    expect(extractValue(get(cluster, lost, 'a'))).toBe('of a');
-    const third = [1, 2, 3].find((id) => id !== lost && id !== leader) ?? 0;
-    crash(cluster, third);
+    expect(takeEventTexts(cluster, wipedNode, 'rejectedByPeer')[0]).toContain(
+      `remove n${wipedNode} and add it again`,
+    );
+    expect(countVoteRequests(cluster, wipedNode, () => cluster.run(cluster.nowMs + 3000))).toBe(0);
+    expect(readStatus(cluster, wipedNode).raft.commit).toBe(0);
+    expect(changeMembers(cluster, leader, remove(wipedNode)).kind).toBe('ok');
+    expect(changeMembers(cluster, leader, add(wipedNode)).kind).toBe('ok');
+    runUntilVoters(cluster, [1, 2, 3]);
+    expect(extractValue(get(cluster, wipedNode, 'a'))).toBe('of a');
+    const thirdNode = [1, 2, 3].find((id) => id !== wipedNode && id !== leader) ?? 0;
+    crashAndReelect(cluster, thirdNode);
     set(cluster, leader, 'with it');
     // If the node loses its directory a second time, it is rejected again.
-    cluster.start(third);
-    cluster.wipe(lost);
-    cluster.start(lost);
+    cluster.start(thirdNode);
+    cluster.wipe(wipedNode);
+    cluster.start(wipedNode);
     cluster.run(cluster.nowMs + 2000);
-    expect(readEventTexts(cluster, third, 'rejectPeer').at(-1)).toContain('new data directory');
+    expect(takeEventTexts(cluster, thirdNode, 'rejectPeer').at(-1)).toContain('new data directory');
   });
 
   test('is reported with the remedy to remove it, unless too few voters are left to commit the removal', () => {
-    const cluster = network(5);
+    const cluster = startCluster(5);
     cluster.runUntilElected();
     const listProblemsAfterLoss = (id: number): string => {
       cluster.wipe(id);
@@ -440,29 +454,34 @@ describe('a node that lost its directory', () => {
   });
 
   test('is not credited with an acknowledgement from its earlier boot', () => {
-    const cluster = network(16);
+    const cluster = startCluster(16);
     const leader = cluster.runUntilElected().id;
-    const lost = other(leader);
+    const wipedNode = pickOtherNode(leader);
     const { messages } = cluster;
     messages.startCopying(
       ({ from, to, envelope }) =>
-        from === lost && to === leader && envelope.kind === 'raft' && envelope.message.kind === 'appendReply',
+        from === wipedNode &&
+        to === leader &&
+        envelope.kind === 'raft' &&
+        envelope.message.kind === 'appendReply',
     );
     for (let i = 0; i < 50; i++) set(cluster, leader, `k${i}`);
     messages.stopHolding();
-    const late = messages.heldMessages.slice(-1);
-    expect(late).toHaveLength(1);
-    cluster.wipe(lost);
-    expect(change(cluster, leader, remove(lost)).kind).toBe('ok');
-    expect(change(cluster, leader, { kind: 'addLearner', node: lost, address: '' }).kind).toBe('ok');
-    messages.deliver(late);
+    const lateMessages = messages.heldMessages.slice(-1);
+    expect(lateMessages).toHaveLength(1);
+    cluster.wipe(wipedNode);
+    expect(changeMembers(cluster, leader, remove(wipedNode)).kind).toBe('ok');
+    expect(changeMembers(cluster, leader, { kind: 'addLearner', node: wipedNode, address: '' }).kind).toBe(
+      'ok',
+    );
+    messages.deliver(lateMessages);
     cluster.run(cluster.nowMs + 100);
-    const progress = readStatus(cluster, leader).raft.peers.find(({ id }) => id === lost);
+    const progress = readStatus(cluster, leader).raft.peers.find(({ id }) => id === wipedNode);
     assert(progress !== undefined, 'The learner has no progress');
     expect(progress.match).toBe(0);
-    cluster.start(lost);
-    messages.deliver(late);
-    expect(cluster.runUntil(() => readStatus(cluster, lost).raft.commit > 50, 5000)).toBe(true);
+    cluster.start(wipedNode);
+    messages.deliver(lateMessages);
+    expect(cluster.runUntil(() => readStatus(cluster, wipedNode).raft.commit > 50, 5000)).toBe(true);
   });
 });
 
@@ -504,47 +523,53 @@ function countHellos(cluster: NodeNetwork, run: () => void): number {
 }
 
 test('a node that waits to be added still withholds its vote after contact with a leader from before its removal', () => {
-  const joining = new Solo({ voters: [] });
-  for (const peer of [2, 3]) joining.deliver(peer, createHello(peer));
-  joining.turn();
-  const begin = { index: 0, term: 0 };
+  const joiningNode = new SoloNode({ voters: [] });
+  for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
+  joiningNode.runTurns();
+  const logStart = { index: 0, term: 0 };
   const append = { kind: 'append', entries: [], commit: 0, round: 1 } as const;
   // Node 2 mistakes the node for the former member, and rejects its responses.
-  joining.deliverRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
-  joining.turn();
-  joining.deliverRaft(3, { ...append, term: 3, prev: { index: 9, term: 3 } });
-  joining.turn();
-  joining.deliverRaft(3, { ...append, term: 3, prev: begin, entries: createPutEntries(1, 1, 5), round: 2 });
-  joining.turn();
-  joining.turn(10_000);
-  joining.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 5, term: 1 } });
-  expect(withoutHandshakes(joining.turn())).toMatchObject([
+  joiningNode.deliverRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
+  joiningNode.runTurns();
+  joiningNode.deliverRaft(3, { ...append, term: 3, prev: { index: 9, term: 3 } });
+  joiningNode.runTurns();
+  joiningNode.deliverRaft(3, {
+    ...append,
+    term: 3,
+    prev: logStart,
+    entries: createPutEntries(1, 1, 5),
+    round: 2,
+  });
+  joiningNode.runTurns();
+  joiningNode.runTurns(10_000);
+  joiningNode.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 5, term: 1 } });
+  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([
     { message: { kind: 'voteReply', granted: false } },
   ]);
 });
 
-/** Connects a node to node 3, and returns the `since` of each hello that it sends. */
-function readHelloSince(solo: Solo): readonly number[] {
+/** Connects a node to node 3. Returns the `since` field of each hello that it sends, which is the index at which it was added. */
+function readHelloSince(solo: SoloNode): readonly number[] {
   solo.node.onConnected(3);
   return solo
-    .turn(1000)
+    .runTurns(1000)
     .flatMap(({ to, envelope }) => (to === 3 && envelope.kind === 'hello' ? [envelope.since] : []));
 }
 
 test('a node whose removal is not committed still reports when it was added, because the others may need its log', () => {
-  const removed = buildConfig(remove(1), 1, bootstrapConfig([1, 2, 3]));
-  const added = buildConfig(add(1), 2, removed);
-  const gone = buildConfig(remove(1), 3, added);
-  const solo = new Solo({ voters: [] });
+  const removedConfig = buildConfig(remove(1), 1, bootstrapConfig([1, 2, 3]));
+  const readdedConfig = buildConfig(add(1), 2, removedConfig);
+  const removedAgainConfig = buildConfig(remove(1), 3, readdedConfig);
+  const solo = new SoloNode({ voters: [] });
   solo.deliver(2, createHello(2));
-  solo.turn();
-  const entries = [removed, added, gone].map((config, i) =>
+  solo.runTurns();
+  const entries = [removedConfig, readdedConfig, removedAgainConfig].map((config, i) =>
     makeEntry({ term: 1, index: i + 1, kind: 'config', payload: encodeConfig(config) }),
   );
   solo.deliverRaft(2, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 2, round: 1, term: 1 });
-  solo.turn();
+  solo.runTurns();
   expect(readHelloSince(solo)).toEqual([2]);
-  expect(readHelloSince(new Solo({ fs: solo.fs, voters: [] }))).toEqual([2]);
+  expect(readHelloSince(new SoloNode({ fs: solo.fs, voters: [] }))).toEqual([2]);
   // The node is a member now, so both sides restart the handshake.
   solo.deliver(2, createHello(2));
   solo.deliverRaft(2, {
@@ -555,6 +580,6 @@ test('a node whose removal is not committed still reports when it was added, bec
     round: 2,
     term: 1,
   });
-  solo.turn();
+  solo.runTurns();
   expect(readHelloSince(solo)).toEqual([0]);
 });

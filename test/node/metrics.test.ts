@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { Metrics } from '../../src/node/metrics.ts';
 import type { Message } from '../../src/raft/messages.ts';
 
-const heartbeat = (round: number, term = 1): Message => ({
+const createHeartbeat = (round: number, term = 1): Message => ({
   kind: 'heartbeat',
   from: 1,
   to: 2,
@@ -11,7 +11,13 @@ const heartbeat = (round: number, term = 1): Message => ({
   commit: 0,
   round,
 });
-const reply = (round: number, term = 1): Message => ({ kind: 'heartbeatReply', from: 2, to: 1, term, round });
+const createReply = (round: number, term = 1): Message => ({
+  kind: 'heartbeatReply',
+  from: 2,
+  to: 1,
+  term,
+  round,
+});
 
 /** Returns the number of round trips to node 2, and their sum in milliseconds. */
 function summarizeRoundTrips(metrics: Metrics): readonly [count: number, ms: number] {
@@ -23,22 +29,22 @@ function summarizeRoundTrips(metrics: Metrics): readonly [count: number, ms: num
 describe('round trips', () => {
   test('are measured from a heartbeat to its own response', () => {
     const metrics = new Metrics();
-    metrics.recordSent(heartbeat(1), 100);
-    metrics.recordSent(heartbeat(2), 150);
-    metrics.recordReceived(reply(1), 170);
-    metrics.recordReceived(reply(2), 180);
+    metrics.recordSent(createHeartbeat(1), 100);
+    metrics.recordSent(createHeartbeat(2), 150);
+    metrics.recordReceived(createReply(1), 170);
+    metrics.recordReceived(createReply(2), 180);
     expect(summarizeRoundTrips(metrics)).toEqual([1, 70]);
   });
 
   test('ignore the response to a later heartbeat, or to one from another term', () => {
     const metrics = new Metrics();
-    metrics.recordSent(heartbeat(1), 0);
-    metrics.recordReceived(reply(2), 500);
+    metrics.recordSent(createHeartbeat(1), 0);
+    metrics.recordReceived(createReply(2), 500);
     expect(summarizeRoundTrips(metrics)).toEqual([0, 0]);
-    metrics.recordSent(heartbeat(3), 600);
-    metrics.recordSent(heartbeat(1, 2), 700);
-    metrics.recordReceived(reply(3), 705);
-    metrics.recordReceived(reply(1, 2), 710);
+    metrics.recordSent(createHeartbeat(3), 600);
+    metrics.recordSent(createHeartbeat(1, 2), 700);
+    metrics.recordReceived(createReply(3), 705);
+    metrics.recordReceived(createReply(1, 2), 710);
     expect(summarizeRoundTrips(metrics)).toEqual([1, 10]);
   });
 });

@@ -6,44 +6,44 @@ import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
 import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, createHello, withoutHandshakes, createPutEntries, snapshotPart } from './solo.ts';
+import { SoloNode, createHello, withoutHandshakes, createPutEntries, createSnapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
-const EIO: CallInterceptor = () => ({ kind: 'error', errno: 'EIO' });
+const FAIL_WITH_EIO: CallInterceptor = () => ({ kind: 'error', errno: 'EIO' });
 
 describe('Node with a snapshot from a leader', () => {
   test("reports the snapshot's index as applied", () => {
-    const solo = new Solo().completeHandshakes();
-    solo.deliver(2, snapshotPart(1, { index: 30, term: 1 }));
-    solo.turn();
+    const solo = new SoloNode().completeHandshakes();
+    solo.deliver(2, createSnapshotPart(1, { index: 30, term: 1 }));
+    solo.runTurns();
     expect(solo.node.status().raft).toMatchObject({ applied: 30, commit: 30 });
   });
 
   test('stops cleanly if the snapshot cannot be saved while committed entries wait after it', () => {
-    const solo = new Solo().completeHandshakes();
+    const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
     const prev = { index: 0, term: 0 };
     const entries = createPutEntries(1, 1, 5);
     solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 0, round: 1 });
-    solo.deliver(2, snapshotPart(1, { index: 3, term: 1 }));
+    solo.deliver(2, createSnapshotPart(1, { index: 3, term: 1 }));
     solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 5, round: 2 });
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
   });
 
   test("installs the later leader's snapshot if two leaders send one in the same turn", () => {
-    const solo = new Solo().completeHandshakes();
-    solo.deliver(2, snapshotPart(1, { index: 10, term: 1 }));
-    solo.deliver(3, snapshotPart(2, { index: 5, term: 1 }));
-    solo.turn();
+    const solo = new SoloNode().completeHandshakes();
+    solo.deliver(2, createSnapshotPart(1, { index: 10, term: 1 }));
+    solo.deliver(3, createSnapshotPart(2, { index: 5, term: 1 }));
+    solo.runTurns();
     expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 5 });
   });
 });
 
 describe('Node with committed entries that the leader lacks', () => {
   test('stops, keeps its data, and reports the reason to its peers, in its status, and to clients', () => {
-    const solo = new Solo().completeHandshakes();
+    const solo = new SoloNode().completeHandshakes();
     const prev = { index: 0, term: 0 };
     solo.deliverRaft(2, {
       kind: 'append',
@@ -53,8 +53,8 @@ describe('Node with committed entries that the leader lacks', () => {
       commit: 3,
       round: 1,
     });
-    solo.turn();
-    const why = 'entry 2 of term 5 in the log of n3 stands where one of term 1 is committed here';
+    solo.runTurns();
+    const reason = 'entry 2 of term 5 in the log of n3 stands where one of term 1 is committed here';
     const entries = createPutEntries(5, 2, 2);
     solo.deliverRaft(3, {
       kind: 'append',
@@ -64,32 +64,32 @@ describe('Node with committed entries that the leader lacks', () => {
       commit: 1,
       round: 1,
     });
-    const alarms = solo.turn().filter(({ envelope }) => envelope.kind === 'alarm');
-    expect(alarms).toEqual([2, 3].map((to) => ({ to, envelope: { kind: 'alarm', why } })));
+    const alarms = solo.runTurns().filter(({ envelope }) => envelope.kind === 'alarm');
+    expect(alarms).toEqual([2, 3].map((to) => ({ to, envelope: { kind: 'alarm', why: reason } })));
     expect(solo.node.status()).toMatchObject({
       storage: 'failed',
-      problems: [`It has stopped: ${why}`],
+      problems: [`It has stopped: ${reason}`],
       keys: 3,
     });
-    expect(solo.ask(createGetRequest('k1'))).toMatchObject([{ code: 'storage_failed' }]);
+    expect(solo.submit(createGetRequest('k1'))).toMatchObject([{ code: 'storage_failed' }]);
     expect(solo.node.mustRestart).toBe(false);
     // A peer that connects later gets the alarm too.
     solo.node.onConnected(2);
-    expect(solo.turn(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', why } });
+    expect(solo.runTurns(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', why: reason } });
   });
 
   test('is reported as stopped by its peers until it works again', () => {
-    const solo = new Solo().completeHandshakes();
+    const solo = new SoloNode().completeHandshakes();
     solo.deliver(2, { kind: 'alarm', why: 'its disk failed' }, { kind: 'alarm', why: 'its disk failed' });
-    solo.turn();
-    const told = solo.node.takeEvents().filter(({ kind }) => kind === 'alarm');
-    expect(told.map(({ text }) => text)).toEqual(['hears that n2 has stopped: its disk failed']);
+    solo.runTurns();
+    const alarmEvents = solo.node.takeEvents().filter(({ kind }) => kind === 'alarm');
+    expect(alarmEvents.map(({ text }) => text)).toEqual(['hears that n2 has stopped: its disk failed']);
     expect(solo.node.status().problems).toEqual(['n2 has stopped: its disk failed']);
     solo.deliver(2, {
       ...createHello(2),
       lives: [...createHello(2).lives, { generation: 2, age: 0, run: 8 }],
     });
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status().problems).toEqual([]);
   });
 });
@@ -98,150 +98,152 @@ describe('Node whose disk fails', () => {
   const SET: Request = createWriteRequest(createPut('k', 'v'));
 
   test('grants neither a vote that it could not persist nor any later vote', () => {
-    const solo = new Solo().completeHandshakes();
-    solo.fs.intercept = EIO;
+    const solo = new SoloNode().completeHandshakes();
+    solo.fs.intercept = FAIL_WITH_EIO;
     const vote = { kind: 'vote', pre: false, last: { index: 0, term: 0 } } as const;
     solo.deliverRaft(2, { ...vote, term: 1 });
-    expect(withoutHandshakes(solo.turn())).toEqual([]);
+    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
     expect(solo.node.status().storage).toBe('failed');
     solo.fs.intercept = undefined;
     solo.deliverRaft(3, { ...vote, term: 2 });
-    expect(withoutHandshakes(solo.turn(5000))).toEqual([]);
+    expect(withoutHandshakes(solo.runTurns(5000))).toEqual([]);
   });
 
   test('acknowledges nothing after a failed sync, and does not retry the sync', () => {
-    const solo = new Solo().completeHandshakes();
+    const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     const prev = { index: 0, term: 0 };
     const append = { kind: 'append', term: 1, prev, entries: createPutEntries(1, 1, 2), commit: 2 } as const;
     solo.deliverRaft(2, { ...append, round: 1 });
-    expect(withoutHandshakes(solo.turn())).toEqual([]);
+    expect(withoutHandshakes(solo.runTurns())).toEqual([]);
     solo.fs.intercept = undefined;
     const { callCount } = solo.fs;
     solo.deliverRaft(2, { ...append, round: 2 }, { kind: 'heartbeat', term: 1, commit: 2, round: 3 });
-    solo.deliver(2, snapshotPart(1, { index: 10, term: 1 }));
-    expect(withoutHandshakes(solo.turn(5000))).toEqual([]);
+    solo.deliver(2, createSnapshotPart(1, { index: 10, term: 1 }));
+    expect(withoutHandshakes(solo.runTurns(5000))).toEqual([]);
     expect(solo.node.status()).toMatchObject({ storage: 'failed', keys: 0 });
     expect(solo.fs.callCount).toBe(callCount);
   });
 
   test('tells each client whether its request may have taken effect', () => {
-    const solo = new Solo().completeHandshakes();
-    solo.lead();
-    const written = solo.ask(SET);
-    solo.turn();
-    const read = solo.ask(createGetRequest('k'));
-    solo.turn();
-    const fresh = solo.ask(SET);
-    solo.fs.intercept = EIO;
-    solo.turn();
-    const late = solo.ask(SET);
-    expect(written).toMatchObject([{ code: 'unknown' }]);
-    expect(read).toMatchObject([{ code: 'storage_failed' }]);
-    expect(fresh).toMatchObject([{ code: 'unknown' }]);
-    expect(late).toMatchObject([{ code: 'storage_failed' }]);
-    expect(solo.ask({ kind: 'status' })).toMatchObject([{ kind: 'status', status: { storage: 'failed' } }]);
+    const solo = new SoloNode().completeHandshakes();
+    solo.becomeLeader();
+    const proposedWrite = solo.submit(SET);
+    solo.runTurns();
+    const pendingRead = solo.submit(createGetRequest('k'));
+    solo.runTurns();
+    const writeDuringFailure = solo.submit(SET);
+    solo.fs.intercept = FAIL_WITH_EIO;
+    solo.runTurns();
+    const writeAfterFailure = solo.submit(SET);
+    expect(proposedWrite).toMatchObject([{ code: 'unknown' }]);
+    expect(pendingRead).toMatchObject([{ code: 'storage_failed' }]);
+    expect(writeDuringFailure).toMatchObject([{ code: 'unknown' }]);
+    expect(writeAfterFailure).toMatchObject([{ code: 'storage_failed' }]);
+    expect(solo.submit({ kind: 'status' })).toMatchObject([
+      { kind: 'status', status: { storage: 'failed' } },
+    ]);
   });
 
   test('responds to forwarded requests, even if the failure was in a snapshot', () => {
-    const solo = new Solo({ snapshotEntries: 10 }).completeHandshakes();
-    const term = solo.lead();
-    for (let i = 0; i < 10; i++) solo.ask(SET);
-    solo.turn();
+    const solo = new SoloNode({ snapshotEntries: 10 }).completeHandshakes();
+    const term = solo.becomeLeader();
+    for (let i = 0; i < 10; i++) solo.submit(SET);
+    solo.runTurns();
     solo.fs.intercept = (call) =>
       call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
-    const answers = [...withoutHandshakes(solo.turn()), ...withoutHandshakes(solo.turn())].filter(
+    const responses = [...withoutHandshakes(solo.runTurns()), ...withoutHandshakes(solo.runTurns())].filter(
       ({ kind }) => kind === 'forwarded',
     );
     expect(solo.node.status().storage).toBe('failed');
-    expect(answers).toMatchObject([{ id: 7, reply: { kind: 'error', code: 'unknown' } }]);
+    expect(responses).toMatchObject([{ id: 7, reply: { kind: 'error', code: 'unknown' } }]);
   });
 
   test('stops cleanly if it cannot record a peer', () => {
-    const solo = new Solo();
-    solo.fs.intercept = EIO;
+    const solo = new SoloNode();
+    solo.fs.intercept = FAIL_WITH_EIO;
     solo.deliver(2, createHello(2));
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status().storage).toBe('failed');
     solo.fs.intercept = undefined;
     const { callCount } = solo.fs;
     solo.deliver(3, createHello(3));
-    solo.turn();
+    solo.runTurns();
     expect(solo.fs.callCount).toBe(callCount);
   });
 
   test('stops cleanly if it cannot read the snapshot that a follower needs', () => {
-    const solo = new Solo({ snapshotEntries: 10 }).completeHandshakes();
-    const term = solo.lead();
-    for (let i = 0; i < 40; i++) solo.ask(SET);
-    solo.turn();
+    const solo = new SoloNode({ snapshotEntries: 10 }).completeHandshakes();
+    const term = solo.becomeLeader();
+    for (let i = 0; i < 40; i++) solo.submit(SET);
+    solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 41, round: 0 });
-    for (let i = 0; i < 5; i++) solo.turn();
+    for (let i = 0; i < 5; i++) solo.runTurns();
     expect(solo.node.status().snapshotIndex).toBe(41);
-    solo.fs.intercept = EIO;
+    solo.fs.intercept = FAIL_WITH_EIO;
     const hint = { index: 0, term: 0 };
     solo.deliverRaft(3, { kind: 'appendReject', term, rejected: 0, hint, round: 0 });
-    solo.turn(100);
+    solo.runTurns(100);
     expect(solo.node.status().storage).toBe('failed');
   });
 });
 
 /** Waits until a node has saved a snapshot. Returns the elapsed time, and the part of it that the node spent working. */
-function measureSnapshot(solo: Solo): { readonly tookMs: number; readonly workedMs: number } {
+function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly busyMs: number } {
   const { snapshotIndex } = solo.node.status();
-  const beganMs = solo.nowMs;
-  let workedMs = 0;
+  const startMs = solo.nowMs;
+  let busyMs = 0;
   solo.fs.intercept = ({ kind, path }) => {
     if (kind !== 'write' || !path.includes('snapshots')) return undefined;
-    workedMs += 3;
+    busyMs += 3;
     solo.nowMs += 3;
     return undefined;
   };
   // Only its own deadlines wake the node.
   for (let i = 0; i < 500 && solo.node.status().snapshotIndex === snapshotIndex; i++)
-    solo.turn(solo.isAwake ? 0 : Math.max(0, solo.node.deadlineMs - solo.nowMs));
+    solo.runTurns(solo.wantsTurn ? 0 : Math.max(0, solo.node.deadlineMs - solo.nowMs));
   solo.fs.intercept = undefined;
-  return { tookMs: solo.nowMs - beganMs, workedMs };
+  return { elapsedMs: solo.nowMs - startMs, busyMs };
 }
 
 describe('Node and its snapshots', () => {
   test('leaves more time to clients than it spends on a snapshot, unless a client waits for the snapshot', () => {
-    const solo = new Solo({ snapshotEntries: 20 }).completeHandshakes();
-    const term = solo.lead();
-    const large = createWriteRequest(createPut('k', 'v'.repeat(60_000)));
-    for (let i = 0; i < 20; i++) solo.ask(large);
-    solo.turn();
+    const solo = new SoloNode({ snapshotEntries: 20 }).completeHandshakes();
+    const term = solo.becomeLeader();
+    const largeWrite = createWriteRequest(createPut('k', 'v'.repeat(60_000)));
+    for (let i = 0; i < 20; i++) solo.submit(largeWrite);
+    solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 21, round: 0 });
-    const due = measureSnapshot(solo);
-    expect(due.workedMs).toBeGreaterThan(20);
-    expect(due.tookMs / due.workedMs).toBeGreaterThan(2.5);
-    expect(due.tookMs / due.workedMs).toBeLessThan(3.5);
-    solo.ask(large);
-    solo.turn(0);
+    const automaticSnapshot = measureSnapshot(solo);
+    expect(automaticSnapshot.busyMs).toBeGreaterThan(20);
+    expect(automaticSnapshot.elapsedMs / automaticSnapshot.busyMs).toBeGreaterThan(2.5);
+    expect(automaticSnapshot.elapsedMs / automaticSnapshot.busyMs).toBeLessThan(3.5);
+    solo.submit(largeWrite);
+    solo.runTurns(0);
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 22, round: 0 });
-    const replies = solo.ask({ kind: 'compact' });
-    const asked = measureSnapshot(solo);
-    expect(asked.tookMs / asked.workedMs).toBeLessThan(1.5);
+    const replies = solo.submit({ kind: 'compact' });
+    const requestedSnapshot = measureSnapshot(solo);
+    expect(requestedSnapshot.elapsedMs / requestedSnapshot.busyMs).toBeLessThan(1.5);
     expect(replies).toMatchObject([{ kind: 'ok', index: 22 }]);
   });
 });
 
 describe('Node and many committed entries', () => {
-  test('keeps sending heartbeats while it applies them', () => {
-    const solo = new Solo().completeHandshakes();
+  test('applies at most 4,096 of them per turn, and stays awake until all are applied', () => {
+    const solo = new SoloNode().completeHandshakes();
     const entries = createPutEntries(1, 1, 10_000);
     const prev = { index: 0, term: 0 };
     solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 10_000, round: 1 });
-    const applied: number[] = [];
+    const appliedIndexes: number[] = [];
     for (let i = 0; i < 3; i++) {
-      solo.isAwake = false;
+      solo.wantsTurn = false;
       solo.node.turn(solo.nowMs);
-      applied.push(solo.node.status().raft.applied);
-      expect(solo.isAwake).toBe(applied.at(-1) !== 10_000);
+      appliedIndexes.push(solo.node.status().raft.applied);
+      expect(solo.wantsTurn).toBe(appliedIndexes.at(-1) !== 10_000);
     }
-    expect(applied).toEqual([4096, 8192, 10_000]);
+    expect(appliedIndexes).toEqual([4096, 8192, 10_000]);
   });
 });
 
@@ -249,34 +251,34 @@ describe('Node and forwarded requests', () => {
   const SET: Request = createWriteRequest(createPut('k', 'v'));
 
   test('does not send a restarted peer the reply to a request from its earlier boot', () => {
-    const solo = new Solo().completeHandshakes();
-    const term = solo.lead();
+    const solo = new SoloNode().completeHandshakes();
+    const term = solo.becomeLeader();
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
-    solo.turn();
+    solo.runTurns();
     solo.node.onConnected(3);
     solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: SET });
-    solo.turn();
+    solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
-    const answers = solo
-      .turn()
+    const responseIds = solo
+      .runTurns()
       .flatMap(({ envelope }) => (envelope.kind === 'forwarded' ? [envelope.id] : []));
-    expect(answers).toEqual([8]);
+    expect(responseIds).toEqual([8]);
   });
 
   test('proposes a resent request only once while it is pending, so that a slow leader gets no extra work', () => {
-    const solo = new Solo().completeHandshakes();
-    const term = solo.lead();
+    const solo = new SoloNode().completeHandshakes();
+    const term = solo.becomeLeader();
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
-    solo.turn();
+    solo.runTurns();
     solo.deliver(3, { kind: 'forward', id: 7, request: SET }, { kind: 'forward', id: 7, request: SET });
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(2);
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
-    const answers = solo.turn().filter(({ envelope }) => envelope.kind === 'forwarded');
-    expect(answers).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
+    const responses = solo.runTurns().filter(({ envelope }) => envelope.kind === 'forwarded');
+    expect(responses).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
     // The response may be lost in transit.
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(3);
   });
 
@@ -285,20 +287,20 @@ describe('Node and forwarded requests', () => {
     network.runUntilElected();
     network.run(network.nowMs + 200);
     const leader = network.leader?.id ?? 0;
-    const other = leader === 1 ? 2 : 1;
+    const follower = leader === 1 ? 2 : 1;
     const { messages } = network;
     messages.startHolding(
-      ({ from, to, envelope }) => from === leader && to === other && envelope.kind === 'forwarded',
+      ({ from, to, envelope }) => from === leader && to === follower && envelope.kind === 'forwarded',
     );
-    const first = network.submit(other, SET);
+    const first = network.submit(follower, SET);
     expect(network.runUntil(() => messages.heldMessages.length === 1, 1000)).toBe(true);
-    network.crash(other);
+    network.crash(follower);
     expect(first.outcome).toBe('lost');
-    network.start(other);
+    network.start(follower);
     network.run(network.nowMs + 200);
     // The request that is forwarded now is lost, and the leader's late reply to the old one arrives.
-    network.link(other, leader, { isCut: true });
-    const second = network.submit(other, set('second'));
+    network.link(follower, leader, { isCut: true });
+    const second = network.submit(follower, putRequest('second'));
     network.run(network.nowMs + 10);
     messages.release();
     network.run(network.nowMs + 10);
@@ -306,7 +308,7 @@ describe('Node and forwarded requests', () => {
   });
 });
 
-function set(text: string): Request {
+function putRequest(text: string): Request {
   return createWriteRequest(createPut('k', text));
 }
 
@@ -319,65 +321,69 @@ describe('a cluster on slow links', () => {
       network.runUntilElected();
       for (const from of [1, 2, 3])
         for (const to of [1, 2, 3]) if (from !== to) network.link(from, to, { jitterMs: 40 });
-      const roles: string[] = [];
+      const roleChanges: string[] = [];
       network.run(network.nowMs + 1000);
       network.afterTurn = (host) => {
         const { id } = host;
-        for (const { kind, text } of host.takeEvents()) if (kind === 'role') roles.push(`n${id}: ${text}`);
+        for (const { kind, text } of host.takeEvents())
+          if (kind === 'role') roleChanges.push(`n${id}: ${text}`);
       };
       for (const host of network.hosts) host.takeEvents();
       for (let i = 0; i < 500; i++) {
         const request: Request = createWriteRequest(createPut('k', `${i}`));
         expect(network.ask((i % 3) + 1, request)).toMatchObject({ kind: 'done' });
       }
-      expect(roles).toEqual([]);
+      expect(roleChanges).toEqual([]);
     },
   );
 });
 
-describe('a cluster whose leader loses its disk', () => {
+describe('a cluster whose leader has a disk failure', () => {
   test('continues without that node, informs its clients, and accepts it again after a restart', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 9 });
     network.runUntilElected();
-    const failed = network.leader?.id ?? 0;
-    const other = failed === 1 ? 2 : 1;
-    expect(network.ask(failed, set('before')).kind).toBe('done');
-    network.host(failed).fs.intercept = (call) =>
+    const failedNode = network.leader?.id ?? 0;
+    const otherNode = failedNode === 1 ? 2 : 1;
+    expect(network.ask(failedNode, putRequest('before')).kind).toBe('done');
+    network.host(failedNode).fs.intercept = (call) =>
       call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
-    expect(network.ask(failed, set('during'))).toMatchObject({ kind: 'error', code: 'unknown' });
-    expect(network.ask(failed, set('after'))).toMatchObject({ kind: 'error', code: 'storage_failed' });
-    expect(network.host(failed).running.status()).toMatchObject({
+    expect(network.ask(failedNode, putRequest('during'))).toMatchObject({ kind: 'error', code: 'unknown' });
+    expect(network.ask(failedNode, putRequest('after'))).toMatchObject({
+      kind: 'error',
+      code: 'storage_failed',
+    });
+    expect(network.host(failedNode).running.status()).toMatchObject({
       storage: 'failed',
       raft: { role: 'follower' },
     });
-    const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== failed;
+    const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== failedNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
-    expect(network.ask(other, set('again')).kind).toBe('done');
-    network.host(failed).fs.intercept = undefined;
+    expect(network.ask(otherNode, putRequest('again')).kind).toBe('done');
+    network.host(failedNode).fs.intercept = undefined;
     network.run(network.nowMs + 3000);
-    expect(network.host(failed).running.status().storage).toBe('failed');
-    network.cutPower(failed, 'worst');
-    expect(network.start(failed)).toBe(true);
-    const isBack = (): boolean =>
-      network.host(failed).running.status().raft.applied ===
-      network.host(other).running.status().raft.applied;
-    expect(network.runUntil(isBack, 5000)).toBe(true);
-    expect(extractValue(network.ask(failed, createGetRequest('k')))).toBe('again');
+    expect(network.host(failedNode).running.status().storage).toBe('failed');
+    network.cutPower(failedNode, 'worst');
+    expect(network.start(failedNode)).toBe(true);
+    const hasCaughtUp = (): boolean =>
+      network.host(failedNode).running.status().raft.applied ===
+      network.host(otherNode).running.status().raft.applied;
+    expect(network.runUntil(hasCaughtUp, 5000)).toBe(true);
+    expect(extractValue(network.ask(failedNode, createGetRequest('k')))).toBe('again');
   });
 });
 
 describe('Node whose leader has not accepted its hello', () => {
   test('holds a write back until the handshake is complete, since the leader would drop it', () => {
-    const solo = new Solo();
+    const solo = new SoloNode();
     solo.deliver(2, { ...createHello(2), greeted: 0, settled: false });
     solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
-    solo.turn();
-    solo.ask(createWriteRequest(createPut('a', '1')));
-    const forwards = (): number =>
-      withoutHandshakes(solo.turn(50)).filter(({ kind }) => kind === 'forward').length;
-    expect(forwards()).toBe(0);
+    solo.runTurns();
+    solo.submit(createWriteRequest(createPut('a', '1')));
+    const turnAndCountForwards = (): number =>
+      withoutHandshakes(solo.runTurns(50)).filter(({ kind }) => kind === 'forward').length;
+    expect(turnAndCountForwards()).toBe(0);
     solo.deliver(2, createHello(2));
-    expect(forwards()).toBe(1);
+    expect(turnAndCountForwards()).toBe(1);
   });
 });
 
@@ -386,61 +392,61 @@ describe('Node that is quiesced, and whose leader may be dead', () => {
     ['holds back', { ...createHello(2), greeted: 0, settled: false }],
     ['forwards only once', createHello(2)],
   ])('wakes for a write that it %s', (_, hello) => {
-    const solo = new Solo();
+    const solo = new SoloNode();
     solo.deliver(2, hello);
     solo.deliver(3, createHello(3));
     solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1, quiesce: true });
-    solo.turn();
-    solo.turn(10_000);
+    solo.runTurns();
+    solo.runTurns(10_000);
     expect(solo.node.status().raft).toMatchObject({ role: 'follower', leader: 2 });
-    solo.ask(createWriteRequest(createPut('a', '1')));
-    for (let i = 0; i < 18; i++) solo.turn(50);
+    solo.submit(createWriteRequest(createPut('a', '1')));
+    for (let i = 0; i < 18; i++) solo.runTurns(50);
     expect(solo.node.status().raft.role).toBe('preCandidate');
   });
 });
 
 describe('Node that leads and commits slowly', () => {
   test('proposes the revocation of an expired lease only once, however long the commit takes', () => {
-    const solo = new Solo().completeHandshakes();
-    const term = solo.lead();
+    const solo = new SoloNode().completeHandshakes();
+    const term = solo.becomeLeader();
     const { raft } = solo.node.status();
-    const last = (): number => solo.node.status().raft.last.index;
+    const getLastIndex = (): number => solo.node.status().raft.last.index;
     const acknowledge = (match: number): void =>
       solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
     for (let i = 0; i < 100; i++)
-      solo.ask(createWriteRequest(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
-    solo.turn();
-    const written = last();
-    acknowledge(written);
+      solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
+    solo.runTurns();
+    const lastWriteIndex = getLastIndex();
+    acknowledge(lastWriteIndex);
     // The follower stays in touch for ten seconds, and acknowledges no further entry.
     for (let i = 0; i < 200; i++)
-      for (const { to, envelope } of solo.turn(50))
+      for (const { to, envelope } of solo.runTurns(50))
         if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat')
           solo.deliverRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
     expect(solo.node.status()).toMatchObject({ keys: 100, raft: { role: 'leader' } });
     // Besides the revocations, the leader logs the lease clock.
-    expect(last() - written).toBeGreaterThanOrEqual(100);
-    expect(last() - written).toBeLessThan(150);
-    acknowledge(last());
-    solo.turn();
+    expect(getLastIndex() - lastWriteIndex).toBeGreaterThanOrEqual(100);
+    expect(getLastIndex() - lastWriteIndex).toBeLessThan(150);
+    acknowledge(getLastIndex());
+    solo.runTurns();
     expect(solo.node.status().keys).toBe(0);
   });
 });
 
 describe('Node that adds a former member again', () => {
   test('does not count a late acknowledgement of its former disk, in that turn or a later one', () => {
-    const solo = new Solo().completeHandshakes();
-    const term = solo.lead();
-    const late = { kind: 'appendReply', term, match: 1, round: 0 } as const;
-    solo.deliverRaft(2, late);
+    const solo = new SoloNode().completeHandshakes();
+    const term = solo.becomeLeader();
+    const lateAck = { kind: 'appendReply', term, match: 1, round: 0 } as const;
+    solo.deliverRaft(2, lateAck);
     solo.deliver(4, { ...createHello(4), founders: [] });
-    solo.turn();
+    solo.runTurns();
     expect(solo.node.isAccepted(4)).toBe(true);
-    solo.ask({ kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '' }] });
+    solo.submit({ kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '' }] });
     for (let turn = 0; turn < 2; turn++) {
-      solo.deliverRaft(4, late);
-      solo.turn();
+      solo.deliverRaft(4, lateAck);
+      solo.runTurns();
       expect(solo.node.status().raft.peers.find(({ id }) => id === 4)).toMatchObject({ match: 0 });
     }
   });

@@ -11,17 +11,20 @@ test.each(['memory', 'lsm'] as const)(
     network.runUntilElected();
     const put = (key: string, value: string): unknown =>
       network.ask(1, createWriteRequest(createPut(key, value)));
-    let most = 0;
+    let peakMegabytes = 0;
     // These small writes ensure that half of the revisions are far less than half of the history's bytes.
     for (let i = 0; i < 2000; i++) put('small', `${i}`);
     for (let i = 0; i < 110; i++) {
       expect(put('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });
       // Each entry and each version takes a megabyte. The LSM engine keeps few of its versions in memory.
       const { raft, engine } = network.host(1).running.status();
-      const logged = Math.min(i, raft.last.index - raft.first);
-      most = Math.max(most, logged + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));
+      const loggedEntries = Math.min(i, raft.last.index - raft.first);
+      peakMegabytes = Math.max(
+        peakMegabytes,
+        loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0),
+      );
     }
-    expect(most).toBeGreaterThan(30);
-    expect(most).toBeLessThan(120);
+    expect(peakMegabytes).toBeGreaterThan(30);
+    expect(peakMegabytes).toBeLessThan(120);
   },
 );

@@ -17,9 +17,9 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
-import { Solo, newDisk } from './solo.ts';
+import { SoloNode, createDisk } from './solo.ts';
 
-const TINY: StorageChoice = {
+const TINY_LSM: StorageChoice = {
   kind: 'lsm',
   options: {
     ...DEFAULT_LSM_OPTIONS,
@@ -29,7 +29,7 @@ const TINY: StorageChoice = {
     level0Tables: 2,
   },
 };
-const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY];
+const STORES: readonly StorageChoice[] = [{ kind: 'memory' }, TINY_LSM];
 
 function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   network: NodeNetwork;
@@ -47,21 +47,21 @@ function put(key: string, value: string, lease = 0n): Operation {
 }
 
 /** Slow timers mean fewer heartbeats, so that hours of virtual time pass quickly. */
-const SLOW = { electionMs: 3000, heartbeatMs: 1000, storageStallMs: 6000 } as const;
+const SLOW_TIMERS = { electionMs: 3000, heartbeatMs: 1000, storageStallMs: 6000 } as const;
 
 function getResult(reply: Reply): OperationResult {
-  if (reply.kind !== 'done') throw new Error(`No result, but ${reply.kind}`);
+  if (reply.kind !== 'done') throw new Error(`Expected a result, but got ${reply.kind}`);
   return reply.result;
 }
 
-function operate(network: NodeNetwork, node: number, operation: Operation): OperationResult {
+function runOperation(network: NodeNetwork, node: number, operation: Operation): OperationResult {
   return getResult(network.ask(node, createWriteRequest(operation)));
 }
 
 function read(network: NodeNetwork, node: number, key: string, revision = 0): QueryResult {
   const query = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange(key), revision };
   const reply = network.ask(node, { kind: 'query', query });
-  if (reply.kind !== 'read') throw new Error(`No result, but ${reply.kind}`);
+  if (reply.kind !== 'read') throw new Error(`Expected a result, but got ${reply.kind}`);
   return reply.result;
 }
 
@@ -70,10 +70,10 @@ function readRemainingMs(
   network: NodeNetwork,
   node: number,
   id: bigint,
-  how: { readonly serializable?: true } = {},
+  options: { readonly serializable?: true } = {},
 ): number {
   const query = { kind: 'leaseTimeToLive', id, keys: false } as const;
-  const reply = network.ask(node, { kind: 'query', query, ...how });
+  const reply = network.ask(node, { kind: 'query', query, ...options });
   const result = reply.kind === 'read' ? reply.result : undefined;
   return result?.kind === 'leaseTimeToLive' ? (result.lease?.remainingMs ?? 0) : Number.NaN;
 }
@@ -81,9 +81,9 @@ function readRemainingMs(
 describe.each(STORES)('operations and queries ($kind)', (storage) => {
   test('work at any node, and can read past revisions', () => {
     const { network, leader, follower } = startCluster({ storage });
-    const first = operate(network, follower, put('color', 'green'));
+    const first = runOperation(network, follower, put('color', 'green'));
     expect(first).toMatchObject({ kind: 'put', revision: 2 });
-    expect(operate(network, leader, put('color', 'blue'))).toMatchObject({ kind: 'put', revision: 3 });
+    expect(runOperation(network, leader, put('color', 'blue'))).toMatchObject({ kind: 'put', revision: 3 });
     for (const node of [leader, follower]) {
       expect(read(network, node, 'color')).toMatchObject({
         revision: 3,
@@ -115,12 +115,12 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
 
   test('are applied once and get the same response if session and sequence number are equal', () => {
     const { network, leader } = startCluster({ storage });
-    const opened = network.ask(leader, OPEN_SESSION);
-    if (opened.kind !== 'session') throw new Error('A session was expected');
-    const session = { id: opened.id, seq: 1, ackedBelow: 0 };
+    const sessionReply = network.ask(leader, OPEN_SESSION);
+    if (sessionReply.kind !== 'session') throw new Error('A session was expected');
+    const session = { id: sessionReply.id, seq: 1, ackedBelow: 0 };
     const request = createWriteRequest(put('a', '1'), session);
-    const answer = network.ask(leader, request);
-    expect(network.ask(leader, request)).toEqual(answer);
+    const firstReply = network.ask(leader, request);
+    expect(network.ask(leader, request)).toEqual(firstReply);
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 1 }] });
   });
 
@@ -128,14 +128,16 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const { network, leader, follower } = startCluster({ storage });
     const write = (id: number, request: Request): Reply | undefined => {
       let reply: Reply | undefined;
-      network.host(id).running.submit(request, { forward: true, repeat: true }, (given) => (reply = given));
+      network
+        .host(id)
+        .running.submit(request, { forward: true, repeat: true }, (response) => (reply = response));
       network.run(network.nowMs + 1000);
       return reply;
     };
-    const opened = vi.spyOn(SessionTable.prototype, 'open');
-    onTestFinished(() => opened.mockRestore());
+    const openSpy = vi.spyOn(SessionTable.prototype, 'open');
+    onTestFinished(() => openSpy.mockRestore());
     for (const id of [leader, follower]) write(id, createWriteRequest(put('a', '1')));
-    const ids = new Set(opened.mock.calls.flat());
+    const ids = new Set(openSpy.mock.calls.flat());
     expect(ids.size).toBe(2);
     for (const id of ids) {
       const request = createWriteRequest(put('b', '1'), { id, seq: 2, ackedBelow: 0 });
@@ -163,26 +165,28 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   test('never get the id of a session that is open', () => {
     const { network, leader } = startCluster({ storage });
     const command = encodeCommand({ kind: 'openSession', id: undefined });
-    const has = vi.spyOn(SessionTable.prototype, 'has').mockReturnValueOnce(true);
-    onTestFinished(() => has.mockRestore());
+    const hasSpy = vi.spyOn(SessionTable.prototype, 'has').mockReturnValueOnce(true);
+    onTestFinished(() => hasSpy.mockRestore());
     const reply = network.ask(leader, { kind: 'write', command });
-    const [taken, free] = has.mock.calls.flat();
-    expect(free).not.toBe(taken);
-    expect(reply).toMatchObject({ kind: 'session', id: free });
+    const [takenId, freeId] = hasSpy.mock.calls.flat();
+    expect(freeId).not.toBe(takenId);
+    expect(reply).toMatchObject({ kind: 'session', id: freeId });
   });
 
   test('are rejected if their session was opened by another store', () => {
-    const [old, store] = [startCluster({ storage }), startCluster({ storage, seed: 6 })];
-    const ids = [old, store].map(({ network, leader }) => network.ask(leader, OPEN_SESSION));
-    const [id] = ids.map((reply) => (reply.kind === 'session' ? reply.id : 0));
+    const [otherCluster, cluster] = [startCluster({ storage }), startCluster({ storage, seed: 6 })];
+    const sessionReplies = [otherCluster, cluster].map(({ network, leader }) =>
+      network.ask(leader, OPEN_SESSION),
+    );
+    const [id] = sessionReplies.map((reply) => (reply.kind === 'session' ? reply.id : 0));
     const session = { id: id ?? 0, seq: 1, ackedBelow: 0 };
     const request = createWriteRequest(put('a', '1'), session);
-    expect(store.network.ask(store.leader, request)).toMatchObject({ code: 'session_expired' });
+    expect(cluster.network.ask(cluster.leader, request)).toMatchObject({ code: 'session_expired' });
   });
 
   test('are recovered from checkpoint and log after all nodes crash', () => {
     const { network, leader } = startCluster({ storage, snapshotEntries: 10 });
-    for (let i = 0; i < 60; i++) operate(network, leader, put(`k${i % 7}`, `${i} `.padEnd(100, '.')));
+    for (let i = 0; i < 60; i++) runOperation(network, leader, put(`k${i % 7}`, `${i} `.padEnd(100, '.')));
     for (const { id } of network.hosts) network.cutPower(id, 'worst');
     for (const { id } of network.hosts) network.start(id);
     network.runUntilElected();
@@ -195,33 +199,36 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
 });
 
 describe('a serializable read needs no leader, and may be stale', () => {
-  const range = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('k') };
-  const rows = [{ value: encodeUtf8('old') }];
+  const rangeQuery = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('k') };
+  const keyValues = [{ value: encodeUtf8('old') }];
   test.each<{ readonly query: Query; readonly result: object }>([
-    { query: range, result: { rows } },
-    { query: { kind: 'page', range: createSingleKeyRange('k'), revision: 0, limit: 1 }, result: { rows } },
+    { query: rangeQuery, result: { rows: keyValues } },
     {
-      query: { kind: 'txn', compares: [], success: [range], failure: [] },
-      result: { succeeded: true, responses: [{ rows }] },
+      query: { kind: 'page', range: createSingleKeyRange('k'), revision: 0, limit: 1 },
+      result: { rows: keyValues },
+    },
+    {
+      query: { kind: 'txn', compares: [], success: [rangeQuery], failure: [] },
+      result: { succeeded: true, responses: [{ rows: keyValues }] },
     },
     { query: { kind: 'leases' }, result: { ids: [7n] } },
     { query: { kind: 'leaseTimeToLive', id: 7n, keys: true }, result: { lease: { keys: ['k'] } } },
     { query: { kind: 'hash', revision: 0 }, result: { kind: 'hash' } },
   ])('$query.kind', ({ query, result }) => {
     const { network, leader, follower } = startCluster();
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 });
-    operate(network, leader, put('k', 'old', 7n));
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 });
+    runOperation(network, leader, put('k', 'old', 7n));
     network.run(network.nowMs + 500);
     // A node that cannot write either can still read its state.
     const { fs } = network.host(follower);
     fs.capacityBytes = fs.usedBytes;
-    operate(network, leader, put('other', 'new'));
+    runOperation(network, leader, put('other', 'new'));
     network.run(network.nowMs + 500);
     for (const { id } of network.hosts) if (id !== follower) network.crash(id);
     network.run(network.nowMs + 3000);
-    const askedMs = network.nowMs;
+    const startMs = network.nowMs;
     expect(network.ask(follower, { kind: 'query', query, serializable: true })).toMatchObject({ result });
-    expect(network.nowMs - askedMs).toBeLessThan(2);
+    expect(network.nowMs - startMs).toBeLessThan(2);
     expect(network.ask(follower, { kind: 'query', query })).toMatchObject({ code: 'unavailable' });
   });
 });
@@ -229,74 +236,79 @@ describe('a serializable read needs no leader, and may be stale', () => {
 describe('a leader, without any client request,', () => {
   test('revokes expired leases with their keys, including leases that another leader granted', () => {
     const { network, leader } = startCluster();
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
-    operate(network, leader, put('a', 'attached', 7n));
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
+    runOperation(network, leader, put('a', 'attached', 7n));
     network.run(network.nowMs + 2000);
-    expect(operate(network, leader, { kind: 'leaseKeepAlive', id: 7n })).toMatchObject({ ttlSeconds: 3 });
+    expect(runOperation(network, leader, { kind: 'leaseKeepAlive', id: 7n })).toMatchObject({
+      ttlSeconds: 3,
+    });
     network.run(network.nowMs + 2000);
     expect(read(network, leader, 'a')).toMatchObject({ count: 1 });
     network.crash(leader);
     expect(network.runUntil(() => (network.leader?.id ?? leader) !== leader, 20_000)).toBe(true);
-    const next = network.leader?.id ?? 0;
-    expect(read(network, next, 'a')).toMatchObject({ count: 1 });
+    const newLeader = network.leader?.id ?? 0;
+    expect(read(network, newLeader, 'a')).toMatchObject({ count: 1 });
     network.run(network.nowMs + 1500);
-    expect(read(network, next, 'a')).toMatchObject({ count: 0 });
+    expect(read(network, newLeader, 'a')).toMatchObject({ count: 0 });
   });
 
   test('logs the lease clock, so that every node knows the remaining times, even after restarts', () => {
     const { network, leader, follower } = startCluster({ snapshotEntries: 10 });
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
-    const endMs = network.nowMs + 60_000;
-    const late = (node: number): number =>
-      readRemainingMs(network, node, 7n, { serializable: true }) - (endMs - network.nowMs);
-    const expectLate = (most: number): void => {
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
+    const expiryMs = network.nowMs + 60_000;
+    // Returns how much later than the true expiry the lease expires by the clock of this node.
+    const getLagMs = (node: number): number =>
+      readRemainingMs(network, node, 7n, { serializable: true }) - (expiryMs - network.nowMs);
+    const expectLagBelow = (maxMs: number): void => {
       for (const { id } of network.up) {
-        expect(late(id)).toBeGreaterThanOrEqual(0);
-        expect(late(id)).toBeLessThan(most);
+        expect(getLagMs(id)).toBeGreaterThanOrEqual(0);
+        expect(getLagMs(id)).toBeLessThan(maxMs);
       }
     };
     network.run(network.nowMs + 5000);
-    expectLate(200);
+    expectLagBelow(200);
     network.crash(follower);
-    for (let i = 0; i < 30; i++) operate(network, leader, put('k', String(i)));
+    for (let i = 0; i < 30; i++) runOperation(network, leader, put('k', String(i)));
     network.run(network.nowMs + 5000);
     network.start(follower);
     network.run(network.nowMs + 10_000);
-    expectLate(300);
+    expectLagBelow(300);
     for (const { id } of network.hosts) network.crash(id);
-    const downMs = network.nowMs;
+    const crashedAtMs = network.nowMs;
     network.run(network.nowMs + 4000);
     for (const { id } of network.hosts) network.start(id);
     network.runUntilElected();
     // Wait until all nodes have applied their logs.
     network.run(network.nowMs + 200);
     // The allowed delay is the time without a leader, plus a second, plus a tenth of the lease's remaining time.
-    expectLate(network.nowMs - downMs + 1000 + (endMs - downMs) / 10);
+    expectLagBelow(network.nowMs - crashedAtMs + 1000 + (expiryMs - crashedAtMs) / 10);
   });
 
   test('reports the exact remaining time of a lease at every node, even before the lease clock was logged', () => {
     const { network } = startCluster();
-    operate(network, network.leader?.id ?? 0, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
+    runOperation(network, network.leader?.id ?? 0, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 500);
     for (const { id } of network.up) {
-      const leftMs = readRemainingMs(network, id, 7n);
-      expect(leftMs).toBeGreaterThan(59_000);
-      expect(leftMs).toBeLessThanOrEqual(59_500);
+      const remainingMs = readRemainingMs(network, id, 7n);
+      expect(remainingMs).toBeGreaterThan(59_000);
+      expect(remainingMs).toBeLessThanOrEqual(59_500);
     }
   });
 
   test('keeps a renewed lease for its full time if the leader crashes as it responds', () => {
     const { network, leader, follower } = startCluster();
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 50_000);
-    expect(operate(network, leader, { kind: 'leaseKeepAlive', id: 7n })).toMatchObject({ ttlSeconds: 60 });
+    expect(runOperation(network, leader, { kind: 'leaseKeepAlive', id: 7n })).toMatchObject({
+      ttlSeconds: 60,
+    });
     network.crash(leader);
     expect(readRemainingMs(network, follower, 7n)).toBeGreaterThan(59_000);
   });
 
-  test('leaves the lease clock to the next leader, even while its own disk is full', () => {
-    const { network, leader, follower } = startCluster({ raft: SLOW });
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 7200 });
+  test('adopts the lease clock of the next leader, even while its own disk is full', () => {
+    const { network, leader, follower } = startCluster({ raft: SLOW_TIMERS });
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 7200 });
     network.run(network.nowMs + 600_000);
     // After the restart, the follower falls back to the last logged clock, which is minutes old.
     network.crash(follower);
@@ -305,60 +317,60 @@ describe('a leader, without any client request,', () => {
     fs.capacityBytes = fs.usedBytes + 200;
     network.submit(leader, createWriteRequest(put('k', 'x'.repeat(3000))));
     expect(network.runUntil(() => network.leader?.id !== leader, 60_000)).toBe(true);
-    operate(network, follower, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
+    runOperation(network, follower, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
     network.run(network.nowMs + 10_000);
-    const applied = (node: number): number => network.host(node).running.observe().raft.applied;
-    const end = applied(follower);
+    const getApplied = (node: number): number => network.host(node).running.observe().raft.applied;
+    const targetIndex = getApplied(follower);
     // A new leader sends its entries once, even to a node that cannot write.
     network.submit(follower, { kind: 'transferLeader', to: 6 - leader - follower });
-    expect(network.runUntil(() => applied(leader) >= end, 20_000)).toBe(true);
+    expect(network.runUntil(() => getApplied(leader) >= targetIndex, 20_000)).toBe(true);
     // By its own clock, the former leader would revoke the lease at once if it led again.
     expect(readRemainingMs(network, leader, 8n, { serializable: true })).toBeGreaterThan(45_000);
   });
 
   test('does not revoke a lease whose renewal precedes the revocation in the log', () => {
     const { network, leader, follower } = startCluster();
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     network.run(network.nowMs + 2900);
     // Nothing is committed meanwhile, so the leader logs the revocation after a renewal that it has not applied yet.
     const others = network.hosts.map(({ id }) => id).filter((id) => id !== leader);
     for (const id of others) network.freeze(id, network.nowMs + 150);
     const renewal = createWriteRequest({ kind: 'leaseKeepAlive', id: 7n });
-    const renewed = network.submit(leader, renewal);
+    const submission = network.submit(leader, renewal);
     network.run(network.nowMs + 1000);
-    expect(renewed.outcome).toMatchObject({ kind: 'done' });
+    expect(submission.outcome).toMatchObject({ kind: 'done' });
     expect(readRemainingMs(network, follower, 7n)).toBeGreaterThan(1500);
   });
 
   test('logs the lease clock once more when it is stopped', () => {
-    const fs = newDisk();
-    const live = (): Solo => {
-      const solo = new Solo({ fs, voters: [1] });
-      solo.turn(10_000);
+    const fs = createDisk();
+    const startNode = (): SoloNode => {
+      const solo = new SoloNode({ fs, voters: [1] });
+      solo.runTurns(10_000);
       return solo;
     };
-    const first = live();
-    const replies = first.ask(createWriteRequest({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 }));
-    for (let i = 0; i < 100; i++) first.turn(1000);
+    const first = startNode();
+    const replies = first.submit(createWriteRequest({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 }));
+    for (let i = 0; i < 100; i++) first.runTurns(1000);
     expect(replies).toMatchObject([{ kind: 'done' }]);
     first.node.stop();
-    const second = live();
+    const second = startNode();
     const query = { kind: 'leaseTimeToLive', id: 7n, keys: false } as const;
-    const answers = second.ask({ kind: 'query', query });
-    second.turn();
-    const [answer] = answers;
-    if (answer?.kind !== 'read') throw new Error('A result was expected');
-    const { result } = answer;
-    const leftMs = result.kind === 'leaseTimeToLive' ? result.lease?.remainingMs : undefined;
+    const queryReplies = second.submit({ kind: 'query', query });
+    second.runTurns();
+    const [reply] = queryReplies;
+    if (reply?.kind !== 'read') throw new Error('A result was expected');
+    const { result } = reply;
+    const remainingMs = result.kind === 'leaseTimeToLive' ? result.lease?.remainingMs : undefined;
     // All 100 s count as elapsed, except for the first two, before the lease clock was first logged.
-    expect(leftMs).toBeGreaterThanOrEqual(3_500_000);
-    expect(leftMs).toBeLessThanOrEqual(3_502_000);
+    expect(remainingMs).toBeGreaterThanOrEqual(3_500_000);
+    expect(remainingMs).toBeLessThanOrEqual(3_502_000);
   });
 
   test('revokes leases even if a snapshot covers the whole log', () => {
     const { network, leader } = startCluster();
-    operate(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 1 });
-    operate(network, leader, put('a', 'attached', 7n));
+    runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 1 });
+    runOperation(network, leader, put('a', 'attached', 7n));
     expect(network.ask(leader, { kind: 'compact' })).toMatchObject({ kind: 'ok' });
     network.run(network.nowMs + 2000);
     expect(read(network, leader, 'a')).toMatchObject({ count: 0 });
@@ -366,7 +378,7 @@ describe('a leader, without any client request,', () => {
 
   test('compacts old history', () => {
     const { network, leader } = startCluster({ historyRevisions: 20 });
-    for (let i = 0; i < 100; i++) operate(network, leader, put('k', String(i)));
+    for (let i = 0; i < 100; i++) runOperation(network, leader, put('k', String(i)));
     network.run(network.nowMs + 500);
     for (const host of network.hosts) {
       const { revision, compactedRevision } = host.running.status();

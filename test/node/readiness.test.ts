@@ -5,47 +5,47 @@ import type { Reply } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { READ_NEWEST_REVISION } from '../../src/node/requests.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, createHello } from './solo.ts';
+import { SoloNode, createHello } from './solo.ts';
 
-const READY = { kind: 'ready' } as const;
+const READINESS_CHECK = { kind: 'ready' } as const;
 
 /** Starts three nodes, and returns them with the leader and a follower. */
-function network(seed: number): {
+function startCluster(seed: number): {
   readonly cluster: NodeNetwork;
   readonly leader: number;
-  readonly other: number;
+  readonly follower: number;
 } {
   const cluster = new NodeNetwork({ nodes: 3, seed, snapshotEntries: 100_000 });
   const leader = cluster.runUntilElected().id;
   cluster.run(cluster.nowMs + 500);
-  return { cluster, leader, other: leader === 1 ? 2 : 1 };
+  return { cluster, leader, follower: leader === 1 ? 2 : 1 };
 }
 
 /**
  * Returns why a node is not ready, or an empty string if it is. The reply must come within half a second plus a message delay.
  */
 function checkReadiness(cluster: NodeNetwork, id: number): string {
-  const fromMs = cluster.nowMs;
-  const reply: Reply = cluster.ask(id, READY);
-  expect(cluster.nowMs - fromMs).toBeLessThan(600);
+  const startMs = cluster.nowMs;
+  const reply: Reply = cluster.ask(id, READINESS_CHECK);
+  expect(cluster.nowMs - startMs).toBeLessThan(600);
   if (reply.kind === 'ok') return '';
   expect(reply).toMatchObject({ kind: 'error', code: 'unavailable' });
   return reply.kind === 'error' ? reply.message : reply.kind;
 }
 
 test('a member of a healthy cluster is ready, and has applied everything that was committed before the check', () => {
-  const { cluster, leader, other } = network(1);
+  const { cluster, leader, follower } = startCluster(1);
   for (let i = 0; i < 20; i++) {
     const write = cluster.ask(leader, createWriteRequest(createPut('k', String(i))));
-    const ready = cluster.ask(other, READY);
+    const ready = cluster.ask(follower, READINESS_CHECK);
     if (write.kind !== 'done' || ready.kind !== 'ok') throw new Error(`${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
   }
 });
 
 test('a partitioned leader or follower is not ready until the partition heals', () => {
-  const { cluster, leader, other } = network(2);
-  for (const id of [other, leader]) {
+  const { cluster, leader, follower } = startCluster(2);
+  for (const id of [follower, leader]) {
     cluster.isolate(id);
     // The node has not noticed the partition yet.
     expect(checkReadiness(cluster, id)).toMatch(/^It (?:has not caught up with the leader|knows no leader)/);
@@ -59,78 +59,78 @@ test('a partitioned leader or follower is not ready until the partition heals', 
 });
 
 test('a node that lost its directory is not ready until it is added again', () => {
-  const { cluster, leader, other } = network(3);
-  cluster.wipe(other);
-  cluster.start(other);
-  expect(checkReadiness(cluster, other)).not.toBe('');
+  const { cluster, leader, follower } = startCluster(3);
+  cluster.wipe(follower);
+  cluster.start(follower);
+  expect(checkReadiness(cluster, follower)).not.toBe('');
   cluster.run(cluster.nowMs + 1000);
-  expect(checkReadiness(cluster, other)).toMatch(/^It is refused by n\d: n\d is on a new data directory/);
+  expect(checkReadiness(cluster, follower)).toMatch(/^It is refused by n\d: n\d is on a new data directory/);
   expect(checkReadiness(cluster, leader)).toBe('');
 });
 
-test('a node that was removed is not ready, nor is one that waits to be added', () => {
-  const { cluster, leader, other } = network(4);
-  const waiting = cluster.join();
-  expect(checkReadiness(cluster, waiting)).toBe('It waits to be added to a cluster');
+test('a removed node is not ready, and neither is a node that waits to be added', () => {
+  const { cluster, leader, follower } = startCluster(4);
+  const joiningNode = cluster.join();
+  expect(checkReadiness(cluster, joiningNode)).toBe('It waits to be added to a cluster');
   // The node also tells clients so at once.
   for (const request of [READ_NEWEST_REVISION, createWriteRequest(createPut('k', 'v'))])
-    expect(cluster.ask(waiting, request)).toMatchObject({
+    expect(cluster.ask(joiningNode, request)).toMatchObject({
       code: 'unavailable',
       message: 'This node waits to be added to a cluster',
     });
   expect(
-    cluster.ask(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: other }] }).kind,
+    cluster.ask(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: follower }] }).kind,
   ).toBe('ok');
-  expect(checkReadiness(cluster, other)).not.toBe('');
+  expect(checkReadiness(cluster, follower)).not.toBe('');
   cluster.run(cluster.nowMs + 1000);
-  expect(checkReadiness(cluster, other)).toMatch(/no longer a member of this cluster$/);
+  expect(checkReadiness(cluster, follower)).toMatch(/no longer a member of this cluster$/);
 });
 
 test('a node with a different engine than the cluster reports the mismatch, and so does the request to add it', () => {
-  const newcomer = new Solo({ voters: [] });
+  const newcomer = new SoloNode({ voters: [] });
   newcomer.deliver(2, { ...createHello(2), engine: 'lsm' });
-  newcomer.turn();
-  const own =
+  newcomer.runTurns();
+  const problem =
     'It refuses n2: n2 uses the storage engine "lsm", but n1 uses "memory": start n1 with --engine lsm on an empty directory';
-  expect(newcomer.ask(READY)).toMatchObject([{ code: 'unavailable', message: own }]);
-  expect(newcomer.node.status().problems).toEqual([own]);
+  expect(newcomer.submit(READINESS_CHECK)).toMatchObject([{ code: 'unavailable', message: problem }]);
+  expect(newcomer.node.status().problems).toEqual([problem]);
 
-  const leader = new Solo().completeHandshakes();
-  leader.lead();
+  const leader = new SoloNode().completeHandshakes();
+  leader.becomeLeader();
   leader.deliver(4, { ...createHello(4), founders: [], engine: 'lsm' });
-  leader.turn();
-  const why =
+  leader.runTurns();
+  const reason =
     'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory';
-  expect(leader.node.status().problems).toEqual([`It refuses n4: ${why}`]);
+  expect(leader.node.status().problems).toEqual([`It refuses n4: ${reason}`]);
   const changes = [{ kind: 'add', node: 4, address: '' }] as const;
-  expect(leader.ask({ kind: 'changeMembers', changes })).toMatchObject([
-    { code: 'bad_request', message: `Cannot add n4: ${why}` },
+  expect(leader.submit({ kind: 'changeMembers', changes })).toMatchObject([
+    { code: 'bad_request', message: `Cannot add n4: ${reason}` },
   ]);
 });
 
-test('an initial member that all others reject reports that reason, and not only that it knows no leader', () => {
-  const founder = new Solo();
-  // The rejection of a non-member does not count as the reason.
-  founder.deliver(4, { ...createHello(4), cluster: 'other' });
-  founder.turn();
-  expect(founder.ask(READY)).toMatchObject([{ message: 'It knows no leader' }]);
-  founder.deliver(2, { ...createHello(2), cluster: 'other' });
-  founder.turn();
-  expect(founder.ask(READY)).toMatchObject([
+test('an initial member that rejects the handshake of a peer reports that reason, and not only that it knows no leader', () => {
+  const member = new SoloNode();
+  // A handshake that is rejected because it comes from a non-member is not reported as the reason.
+  member.deliver(4, { ...createHello(4), cluster: 'other' });
+  member.runTurns();
+  expect(member.submit(READINESS_CHECK)).toMatchObject([{ message: 'It knows no leader' }]);
+  member.deliver(2, { ...createHello(2), cluster: 'other' });
+  member.runTurns();
+  expect(member.submit(READINESS_CHECK)).toMatchObject([
     { message: 'It refuses n2: n2 belongs to another cluster: to "other", not to "test"' },
   ]);
 });
 
 test('the readiness check does not wait behind large reads', () => {
-  const solo = new Solo({ voters: [1] });
-  solo.turn(10_000);
-  solo.ask(createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
-  solo.turn();
+  const solo = new SoloNode({ voters: [1] });
+  solo.runTurns(10_000);
+  solo.submit(createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
+  solo.runTurns();
   const read = { kind: 'query', query: createRangeQuery({ start: 'k', end: 'l' }) } as const;
   const kinds: string[] = [];
-  for (const request of [...Array.from({ length: 20 }, () => read), READY])
+  for (const request of [...Array.from({ length: 20 }, () => read), READINESS_CHECK])
     solo.node.submit(request, { forward: true }, ({ kind }) => void kinds.push(kind));
-  solo.turn();
+  solo.runTurns();
   expect(kinds).toHaveLength(21);
   expect(kinds.slice(0, 5)).toContain('ok');
 });

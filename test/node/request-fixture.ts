@@ -12,13 +12,13 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 export const FIRST_ID = 1000;
 
 /** The inputs that one dispatch passed to the core, and the requests that it forwarded to the leader. */
-export interface Dispatched {
+export interface DispatchResult {
   readonly proposals: readonly { readonly id: number }[];
-  readonly reads: readonly number[];
+  readonly leaseReads: readonly number[];
   /** The reads that a majority must confirm, although lease reads are enabled. */
-  readonly rereads: readonly number[];
+  readonly quorumReads: readonly number[];
   /** The membership changes and leadership transfers. */
-  readonly orders: readonly Input[];
+  readonly adminInputs: readonly Input[];
   readonly forwards: readonly { readonly to: number; readonly id: number; readonly request: Request }[];
 }
 
@@ -38,15 +38,15 @@ export class RequestFixture {
     isLeader: false,
     backPressure: new BackPressure(0),
   };
-  #steps: Input[] = [];
-  #forwards: Dispatched['forwards'][number][] = [];
+  #coreInputs: Input[] = [];
+  #forwards: DispatchResult['forwards'][number][] = [];
   /** The reason why this node is not a member, if any. */
-  exclusion: string | undefined;
+  exclusionReason: string | undefined;
 
   constructor(timeoutMs = 500, canRead = true) {
     const node = this.#node;
     this.requests = new RequestTracker({
-      getExclusionReason: () => this.exclusion,
+      getExclusionReason: () => this.exclusionReason,
       raft: {
         get isLeader() {
           return node.isLeader;
@@ -54,7 +54,7 @@ export class RequestFixture {
         get leader() {
           return node.leader?.id ?? 0;
         },
-        step: (_nowMs, input) => void this.#steps.push(input),
+        step: (_nowMs, input) => void this.#coreInputs.push(input),
       },
       get machine() {
         return node.machine;
@@ -80,43 +80,47 @@ export class RequestFixture {
     });
   }
 
-  ask(request: LeaderRequest, forward = true, repeat = false): number {
-    const got: Reply[] = [];
-    this.replies.push(got);
-    this.requests.submit(request, { forward, repeat }, (reply) => got.push(reply));
+  /** Submits a request and returns its id. */
+  submit(request: LeaderRequest, forward = true, repeat = false): number {
+    const replies: Reply[] = [];
+    this.replies.push(replies);
+    this.requests.submit(request, { forward, repeat }, (reply) => replies.push(reply));
     return FIRST_ID + this.replies.length - 1;
   }
 
-  /** @param backPressure the state of the leader's back-pressure as of its last update */
+  /**
+   * Sets the state of the node, dispatches the pending requests, and returns what the dispatch produced.
+   * @param backPressure The state of the leader's back-pressure as of its last update.
+   */
   dispatch(
     nowMs: number,
     leader: LeaderHint | undefined,
     isLeader: boolean,
     backPressure = new BackPressure(nowMs),
-  ): Dispatched {
+  ): DispatchResult {
     Object.assign(this.#node, { leader, isLeader, backPressure });
-    this.#steps = [];
+    this.#coreInputs = [];
     this.#forwards = [];
     this.requests.dispatch(nowMs);
-    const reads = this.#steps.filter((step) => step.kind === 'read');
+    const reads = this.#coreInputs.filter((step) => step.kind === 'read');
     return {
-      proposals: this.#steps.flatMap((step) => (step.kind === 'propose' ? step.proposals : [])),
-      reads: reads.flatMap(({ ids, mode }) => (mode === 'lease' ? ids : [])),
-      rereads: reads.flatMap(({ ids, mode }) => (mode === 'lease' ? [] : ids)),
-      orders: this.#steps.filter(({ kind }) => kind === 'changeMembers' || kind === 'transfer'),
+      proposals: this.#coreInputs.flatMap((step) => (step.kind === 'propose' ? step.proposals : [])),
+      leaseReads: reads.flatMap(({ ids, mode }) => (mode === 'lease' ? ids : [])),
+      quorumReads: reads.flatMap(({ ids, mode }) => (mode === 'lease' ? [] : ids)),
+      adminInputs: this.#coreInputs.filter(({ kind }) => kind === 'changeMembers' || kind === 'transfer'),
       forwards: this.#forwards,
     };
   }
 
   /** Reports an outcome on behalf of the core. */
-  settle(outcome: RequestOutcome, nowMs = 0): void {
+  reportOutcome(outcome: RequestOutcome, nowMs = 0): void {
     this.requests.handleOutcome(outcome, nowMs);
   }
 
   /** Rejects a request on behalf of the core. */
   reject(id: number, reason: Rejection, leader?: LeaderHint): void {
     this.#node.leader = leader;
-    this.settle({ id, ok: false, reason });
+    this.reportOutcome({ id, ok: false, reason });
   }
 
   serveReads(machine: StateMachine, nowMs: () => number): void {
@@ -124,13 +128,16 @@ export class RequestFixture {
     this.requests.serveReads(nowMs);
   }
 
-  /** The outcome of the only request. It is the kind of the reply, the code of an error, or undefined without a reply. */
+  /**
+   * The outcome of the only submitted request: the kind of its reply, the code of its error, or undefined if it has no reply yet.
+   */
   get outcome(): string | undefined {
-    const [reply] = this.only;
+    const [reply] = this.soleReplies;
     return reply?.kind === 'error' ? reply.code : reply?.kind;
   }
 
-  get only(): readonly Reply[] {
+  /** The replies to the only submitted request. Asserts that there is at most one reply. */
+  get soleReplies(): readonly Reply[] {
     expect(this.replies).toHaveLength(1);
     expect(this.replies[0]?.length).toBeLessThanOrEqual(1);
     return this.replies[0] ?? [];

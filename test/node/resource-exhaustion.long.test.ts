@@ -1,6 +1,6 @@
 /**
- * Tests a resource that runs out on all nodes at once. The leader stays, reads continue, and writes resume when the resource is
- * back.
+ * Tests clusters that run out of disk space or file descriptors. The leader must keep its role, reads must continue, and writes
+ * must resume when the resource is available again.
  */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
@@ -12,17 +12,17 @@ import type { Call } from '../../src/sim/engine/disk.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../support/node-network.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { Solo, createHello, newDisk, withoutHandshakes, createPutEntries } from './solo.ts';
+import { SoloNode, createHello, createDisk, withoutHandshakes, createPutEntries } from './solo.ts';
 
 const ENGINES = [
   ['memory', { kind: 'memory' }],
   ['lsm', { kind: 'lsm', options: { ...DEFAULT_LSM_OPTIONS, memtableBytesMax: 2048, openTablesMax: 2 } }],
 ] as const;
 const GET: Request = createGetRequest('k0');
-const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
+const createPutRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));
 
 /** Starts a cluster with a leader and some data. */
-function cluster(options: Partial<NodeNetworkOptions> = {}): {
+function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   readonly network: NodeNetwork;
   readonly leader: number;
   readonly term: number;
@@ -30,16 +30,16 @@ function cluster(options: Partial<NodeNetworkOptions> = {}): {
   const network = new NodeNetwork({ nodes: 3, seed: 3, snapshotEntries: 20, trailingEntries: 5, ...options });
   network.runUntilElected();
   const leader = network.leader?.id ?? 0;
-  for (let i = 0; i < 30; i++) expect(network.ask(leader, set(`k${i}`)).kind).toBe('done');
+  for (let i = 0; i < 30; i++) expect(network.ask(leader, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
   return { network, leader, term: network.host(leader).running.status().raft.term };
 }
 
-function fill(network: NodeNetwork, ids: readonly number[], leftBytes = 0): void {
-  for (const { id, fs } of network.hosts) if (ids.includes(id)) fs.capacityBytes = fs.usedBytes + leftBytes;
+function fillDisks(network: NodeNetwork, ids: readonly number[], freeBytes = 0): void {
+  for (const { id, fs } of network.hosts) if (ids.includes(id)) fs.capacityBytes = fs.usedBytes + freeBytes;
 }
 
-function freeSpace(network: NodeNetwork): void {
+function freeDisks(network: NodeNetwork): void {
   for (const { fs } of network.hosts) fs.capacityBytes = Infinity;
 }
 
@@ -48,43 +48,47 @@ function timeRequest(
   network: NodeNetwork,
   id: number,
   request: Request,
-): { readonly reply: Reply; readonly ms: number } {
-  const beganMs = network.nowMs;
+): { readonly reply: Reply; readonly elapsedMs: number } {
+  const startMs = network.nowMs;
   const reply = network.ask(id, request);
-  return { reply, ms: network.nowMs - beganMs };
+  return { reply, elapsedMs: network.nowMs - startMs };
 }
 
 describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) => {
   test.each([3, 5])(
     'keeps its leader, serves reads at any node, and rejects writes at once (%i nodes)',
     (nodes) => {
-      const { network, leader, term } = cluster({ storage, nodes });
-      const lives = network.hosts.map(({ running }) => running);
-      fill(
+      const { network, leader, term } = startCluster({ storage, nodes });
+      const originalNodes = network.hosts.map(({ running }) => running);
+      fillDisks(
         network,
         network.hosts.map(({ id }) => id),
       );
-      const early = network.submit(leader, set('in flight'));
+      const inFlightWrite = network.submit(leader, createPutRequest('in flight'));
       for (let round = 0; round < 5; round++) {
         network.run(network.nowMs + 1000);
         for (const { id, running } of network.hosts) {
           expect(timeRequest(network, id, GET)).toMatchObject({
             reply: { kind: 'read', result: { row: { value: encodeUtf8('v'.repeat(300)) } } },
           });
-          const { reply, ms } = timeRequest(network, id, set(`refused by n${id}`));
+          const { reply, elapsedMs } = timeRequest(network, id, createPutRequest(`refused by n${id}`));
           expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
-          expect(ms).toBeLessThan(100);
+          expect(elapsedMs).toBeLessThan(100);
           expect(running.status().storage).toBe('full');
         }
         expect(network.leader?.id).toBe(leader);
       }
-      expect(early.outcome, 'nobody knows, and the client is told so').toMatchObject({ code: 'unknown' });
-      freeSpace(network);
+      expect(
+        inFlightWrite.outcome,
+        'the outcome of the in-flight write is reported as unknown',
+      ).toMatchObject({ code: 'unknown' });
+      freeDisks(network);
       network.run(network.nowMs + 700);
-      for (const { id } of network.hosts) expect(network.ask(id, set(`again ${id}`)).kind).toBe('done');
+      for (const { id } of network.hosts)
+        expect(network.ask(id, createPutRequest(`again ${id}`)).kind).toBe('done');
       network.run(network.nowMs + 1000);
       expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
-      expect(network.hosts.map(({ running }) => running)).toEqual(lives);
+      expect(network.hosts.map(({ running }) => running)).toEqual(originalNodes);
       const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
       expect(hashes.size).toBe(1);
       expect(extractValue(network.ask(leader, createGetRequest('refused by n1')))).toBe('absent');
@@ -92,56 +96,56 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
   );
 
   test('uses the reserved space to elect a leader and serve reads after a restart', () => {
-    const { network } = cluster({ storage });
-    fill(network, [1, 2, 3], 100_000);
+    const { network } = startCluster({ storage });
+    fillDisks(network, [1, 2, 3], 100_000);
     network.run(network.nowMs + 500);
     for (const id of [1, 2, 3]) network.crash(id);
     for (const id of [1, 2, 3]) expect(network.start(id)).toBe(true);
     expect(extractValue(network.ask(1, GET))).toBe('v'.repeat(300));
-    expect(network.ask(1, set('refused'))).toMatchObject({ code: 'storage_full' });
+    expect(network.ask(1, createPutRequest('refused'))).toMatchObject({ code: 'storage_full' });
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
       const request = createWriteRequest(createDelete(`k${i}`));
-      const deleted = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
-      expect(network.runUntil(() => deleted.outcome !== undefined, 5000)).toBe(true);
-      expect(deleted.outcome).toMatchObject({ kind: 'done', result: { deleted: 1 } });
+      const deletion = network.submit(1, request, { forward: true, repeat: i % 2 === 1 });
+      expect(network.runUntil(() => deletion.outcome !== undefined, 5000)).toBe(true);
+      expect(deletion.outcome).toMatchObject({ kind: 'done', result: { deleted: 1 } });
     }
   });
 });
 
 describe('a cluster in which some disks are full', () => {
   test('changes its leader only if a majority has space', () => {
-    for (const full of [1, 2]) {
-      const { network, leader } = cluster();
+    for (const fullDiskCount of [1, 2]) {
+      const { network, leader } = startCluster();
       const others = [1, 2, 3].filter((id) => id !== leader);
-      fill(network, [leader, ...others.slice(0, full - 1)]);
+      fillDisks(network, [leader, ...others.slice(0, fullDiskCount - 1)]);
       network.run(network.nowMs + 5000);
-      const now = network.leader?.id;
-      if (full === 2) expect(now).toBe(leader);
-      else expect(others).toContain(now);
+      const currentLeader = network.leader?.id;
+      if (fullDiskCount === 2) expect(currentLeader).toBe(leader);
+      else expect(others).toContain(currentLeader);
       expect(network.ask(leader, GET)).toMatchObject({ kind: 'read' });
-      expect(network.ask(leader, set('x'))).toMatchObject(
-        full === 2 ? { code: 'storage_full' } : { kind: 'done' },
+      expect(network.ask(leader, createPutRequest('x'))).toMatchObject(
+        fullDiskCount === 2 ? { code: 'storage_full' } : { kind: 'done' },
       );
     }
   });
 
   test('rejects writes while only the leader has space, and accepts them once a follower has space again', () => {
-    const { network, leader } = cluster();
+    const { network, leader } = startCluster();
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== leader);
-    fill(network, [first, second]);
+    fillDisks(network, [first, second]);
     network.run(network.nowMs + 500);
-    expect(network.ask(second, set('x'))).toMatchObject({ code: 'storage_full' });
+    expect(network.ask(second, createPutRequest('x'))).toMatchObject({ code: 'storage_full' });
     network.host(first).fs.capacityBytes = Infinity;
     network.run(network.nowMs + 700);
-    expect(network.ask(second, set('x')).kind).toBe('done');
+    expect(network.ask(second, createPutRequest('x')).kind).toBe('done');
     expect(network.leader?.id).toBe(leader);
   });
 
   test('does not transfer leadership to a node whose disk is full', () => {
-    const { network, leader } = cluster();
+    const { network, leader } = startCluster();
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== leader);
-    fill(network, [first]);
+    fillDisks(network, [first]);
     network.run(network.nowMs + 500);
     expect(network.ask(leader, { kind: 'transferLeader', to: first })).toMatchObject({
       code: 'storage_full',
@@ -150,13 +154,13 @@ describe('a cluster in which some disks are full', () => {
   });
 
   test('keeps its leader while disks fill up and are freed again', () => {
-    const { network, leader, term } = cluster();
+    const { network, leader, term } = startCluster();
     for (let i = 0; i < 10; i++) {
-      fill(network, [1, 2, 3]);
+      fillDisks(network, [1, 2, 3]);
       network.run(network.nowMs + 900);
-      freeSpace(network);
+      freeDisks(network);
       network.run(network.nowMs + 700);
-      expect(network.ask(1 + (i % 3), set(`again ${i}`)).kind).toBe('done');
+      expect(network.ask(1 + (i % 3), createPutRequest(`again ${i}`)).kind).toBe('done');
     }
     expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
   });
@@ -167,28 +171,28 @@ const needsDescriptor = ({ kind }: Call): boolean =>
 
 describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage) => {
   test('waits for a descriptor, reports the remedy, and continues by itself', () => {
-    const { network } = cluster({ storage, nodes: 1, segmentBytesMax: 2000 });
+    const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
     const { fs, running } = network.host(1);
     const filesMax = fs.openFileCount;
     fs.intercept = (call) =>
       needsDescriptor(call) && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
-    const replies = Array.from({ length: 30 }, (_one, i) => network.ask(1, set(`more ${i}`)));
+    const replies = Array.from({ length: 30 }, (_unused, i) => network.ask(1, createPutRequest(`more ${i}`)));
     expect(replies.at(-1)).toMatchObject({
       code: 'overloaded',
       message: expect.stringContaining('ulimit -n'),
     });
     expect(network.ask(1, GET).kind).toBe('read');
     expect(running.status().storage).toBe('short');
-    const told = network
+    const diskEvents = network
       .host(1)
       .takeEvents()
       .filter(({ kind }) => kind === 'disk');
-    expect(told.map(({ text }) => text)).toContainEqual(
+    expect(diskEvents.map(({ text }) => text)).toContainEqual(
       expect.stringContaining('no file descriptor is free'),
     );
     fs.intercept = undefined;
     network.run(network.nowMs + 2000);
-    expect(network.ask(1, set('after')).kind).toBe('done');
+    expect(network.ask(1, createPutRequest('after')).kind).toBe('done');
     expect(network.host(1).running).toBe(running);
     network.run(network.nowMs + 2000);
     expect(running.status().storage).toBe('ok');
@@ -198,20 +202,20 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     'continues after any single call other than a sync fails with %s',
     (errno) => {
       for (let nth = 1; nth < 400; nth += 41) {
-        const { network } = cluster({ storage, nodes: 1, segmentBytesMax: 2000 });
+        const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
         const { fs, running } = network.host(1);
-        const first = fs.callCount + nth;
+        const firstFaultyCall = fs.callCount + nth;
         const mayFail = (call: Call): boolean =>
           errno.endsWith('MFILE') || errno === 'ENFILE'
             ? needsDescriptor(call)
             : !call.kind.startsWith('sync');
-        let isDue = true;
+        let isFaultPending = true;
         fs.intercept = (call) => {
-          if (!isDue || call.number < first || !mayFail(call)) return undefined;
-          isDue = false;
+          if (!isFaultPending || call.number < firstFaultyCall || !mayFail(call)) return undefined;
+          isFaultPending = false;
           return { kind: 'error', errno };
         };
-        for (let i = 0; i < 40; i++) network.ask(1, set(`later ${i}`));
+        for (let i = 0; i < 40; i++) network.ask(1, createPutRequest(`later ${i}`));
         network.run(network.nowMs + 3000);
         // A read failed while an entry was being applied. The state in memory is incomplete, but the log has the whole entry.
         if (running.mustRestart) {
@@ -220,37 +224,41 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
           network.run(network.nowMs + 1000);
         }
         expect(network.host(1).running.status().storage, `call ${nth}`).toBe('ok');
-        expect(network.ask(1, set('after')).kind).toBe('done');
+        expect(network.ask(1, createPutRequest('after')).kind).toBe('done');
       }
     },
   );
 });
 
 test('a node that joins while its disk is full still knows after a restart that it must not vote', () => {
-  const fs = newDisk();
+  const fs = createDisk();
   fs.syncDirectory('.');
   fs.syncDirectory('data');
-  const joining = new Solo({ fs, voters: [] });
-  for (const peer of [2, 3]) joining.deliver(peer, createHello(peer));
-  joining.turn();
+  const joiningNode = new SoloNode({ fs, voters: [] });
+  for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
+  joiningNode.runTurns();
   fs.capacityBytes = fs.usedBytes;
   const prev = { index: 9, term: 1 };
-  joining.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
-  joining.turn();
-  joining.deliverRaft(3, { kind: 'append', term: 3, prev, entries: [], commit: 0, round: 1 });
-  joining.turn();
+  joiningNode.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
+  joiningNode.runTurns();
+  joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev, entries: [], commit: 0, round: 1 });
+  joiningNode.runTurns();
   fs.capacityBytes = Infinity;
-  expect(withoutHandshakes(joining.turn(1000))).toMatchObject([
+  expect(withoutHandshakes(joiningNode.runTurns(1000))).toMatchObject([
     { message: { kind: 'appendReject', lost: true } },
   ]);
-  const begin = { index: 0, term: 0 };
+  const logStart = { index: 0, term: 0 };
   const entries = createPutEntries(1, 1, 3);
-  joining.deliverRaft(3, { kind: 'append', term: 3, prev: begin, entries, commit: 0, round: 2 });
-  expect(withoutHandshakes(joining.turn())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+  joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev: logStart, entries, commit: 0, round: 2 });
+  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([
+    { message: { kind: 'appendReply', match: 3 } },
+  ]);
 
-  const again = new Solo({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
-  again.deliver(2, createHello(2));
-  again.turn(10_000);
-  again.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 3, term: 1 } });
-  expect(withoutHandshakes(again.turn())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
+  const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
+  restartedNode.deliver(2, createHello(2));
+  restartedNode.runTurns(10_000);
+  restartedNode.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 3, term: 1 } });
+  expect(withoutHandshakes(restartedNode.runTurns())).toMatchObject([
+    { message: { kind: 'voteReply', granted: false } },
+  ]);
 });

@@ -4,31 +4,54 @@ import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
-const CAUGHT: ReadonlyMap<string, { readonly script: string; readonly by: Detection }> = new Map([
-  ['snapshot-without-sessions', { script: 'node/sessions/retry-behind-a-snapshot', by: 'equal states' }],
-  ['looks-at-the-clock-once', { script: 'node/lease/clock-is-read-behind-the-value', by: 'expectation' }],
-  [
-    'gives-up-without-a-descriptor',
-    { script: 'node/storage/no-descriptor-for-a-new-segment', by: 'expectation' },
-  ],
-  ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', by: 'expectation' }],
-  ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', by: 'committed is durable' }],
-  ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'expectation' }],
-  ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', by: 'monotonic state' }],
-  ['snapshot-without-sync', { script: 'node/snapshots/named-when-it-is-whole', by: 'expectation' }],
-  ['forgets-the-directory', { script: 'node/durable-state/new-segment-has-a-name', by: 'monotonic state' }],
-  ['cuts-at-damage', { script: 'node/durable-state/damage-costs-the-vote', by: 'committed is durable' }],
-  ['cuts-only-in-memory', { script: 'node/durable-state/cut-stays-cut', by: 'log matching' }],
-  ['welcomes-old-copies', { script: 'node/durable-state/old-copy-is-refused', by: 'expectation' }],
-  ['welcomes-the-wiped', { script: 'node/durable-state/wiped-directory-is-refused', by: 'expectation' }],
-]);
+/** Maps each mutant to the script that catches it, and to the check that fails. */
+const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readonly detectedBy: Detection }> =
+  new Map([
+    [
+      'snapshot-without-sessions',
+      { script: 'node/sessions/retry-behind-a-snapshot', detectedBy: 'equal states' },
+    ],
+    [
+      'looks-at-the-clock-once',
+      { script: 'node/lease/clock-is-read-behind-the-value', detectedBy: 'expectation' },
+    ],
+    [
+      'gives-up-without-a-descriptor',
+      { script: 'node/storage/no-descriptor-for-a-new-segment', detectedBy: 'expectation' },
+    ],
+    ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
+    [
+      'ignores-a-failed-sync',
+      { script: 'node/durable-state/fsync-fails-once', detectedBy: 'committed is durable' },
+    ],
+    ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'expectation' }],
+    [
+      'log-without-sync',
+      { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'monotonic state' },
+    ],
+    ['snapshot-without-sync', { script: 'node/snapshots/named-when-it-is-whole', detectedBy: 'expectation' }],
+    [
+      'forgets-the-directory',
+      { script: 'node/durable-state/new-segment-has-a-name', detectedBy: 'monotonic state' },
+    ],
+    [
+      'cuts-at-damage',
+      { script: 'node/durable-state/damage-costs-the-vote', detectedBy: 'committed is durable' },
+    ],
+    ['cuts-only-in-memory', { script: 'node/durable-state/cut-stays-cut', detectedBy: 'log matching' }],
+    ['welcomes-old-copies', { script: 'node/durable-state/old-copy-is-refused', detectedBy: 'expectation' }],
+    [
+      'welcomes-the-wiped',
+      { script: 'node/durable-state/wiped-directory-is-refused', detectedBy: 'expectation' },
+    ],
+  ]);
 
 describe('mutants of the safety hooks', () => {
   it('every safety hook has a mutant', () => {
-    const broken = new Set(
+    const mutatedHooks = new Set(
       SAFETY_HOOK_MUTANTS.flatMap(({ safetyHooks }) => listDifferences(safetyHooks, SAFETY_HOOKS)),
     );
-    expect(Object.keys(SAFETY_HOOKS).filter((name) => !broken.has(name))).toEqual([]);
+    expect(Object.keys(SAFETY_HOOKS).filter((name) => !mutatedHooks.has(name))).toEqual([]);
   });
 
   it('every mutant has a unique name, breaks exactly one hook, and has a script', () => {
@@ -36,11 +59,16 @@ describe('mutants of the safety hooks', () => {
       expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
       expect(description, name).toMatch(/^[A-Z].*\.$/);
     }
-    expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...CAUGHT.keys()].toSorted());
+    expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual(
+      [...EXPECTED_DETECTIONS.keys()].toSorted(),
+    );
   });
 
-  it.each([...CAUGHT])('%s is caught', (name, { script, by }) => {
-    expect(runMutantScript(script, undefined), 'the script is green with the duties kept').toBeUndefined();
-    expect(runMutantScript(script, name)).toBe(by);
+  it.each([...EXPECTED_DETECTIONS])('%s is caught', (name, { script, detectedBy }) => {
+    expect(
+      runMutantScript(script, undefined),
+      'the script passes with the correct safety hooks',
+    ).toBeUndefined();
+    expect(runMutantScript(script, name)).toBe(detectedBy);
   });
 });

@@ -22,25 +22,25 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /**
- * A placeholder in a hello. It is replaced by the node's current boot number, which confirms that the peer has accepted this
- * boot.
+ * A placeholder for the `greeted` field of a hello. `deliver()` replaces it with the node's current boot number, which tells the
+ * node that the peer has accepted this boot.
  */
-const GREETED = -1;
+const CURRENT_BOOT = -1;
 
 /** Runs node 1 of a cluster. */
-export class Solo {
+export class SoloNode {
   readonly fs: CrashFileSystem;
   readonly node: Node;
   nowMs = 0;
-  isAwake = false;
-  #sent: { readonly to: number; readonly envelope: Envelope }[] = [];
-  #engine: EngineKind = 'memory';
+  wantsTurn = false;
+  #outbox: { readonly to: number; readonly envelope: Envelope }[] = [];
+  #engineKind: EngineKind = 'memory';
 
   constructor(
     options: {
       readonly fs?: CrashFileSystem;
       /** The file system that the node uses instead of `fs`. */
-      readonly through?: FileSystem;
+      readonly wrappedFs?: FileSystem;
       /** The default is the memory engine. */
       readonly openStore?: NodeEnv['openStore'];
       readonly segmentBytesMax?: number;
@@ -52,28 +52,28 @@ export class Solo {
       readonly voters?: readonly number[];
     } = {},
   ) {
-    this.fs = options.fs ?? newDisk();
+    this.fs = options.fs ?? createDisk();
     const random = new Random(options.seed ?? 1);
     this.node = new Node(
       {
-        fs: options.through ?? this.fs,
+        fs: options.wrappedFs ?? this.fs,
         transport: {
           send: (to, envelopes) => {
-            for (const envelope of envelopes) this.#sent.push({ to, envelope });
+            for (const envelope of envelopes) this.#outbox.push({ to, envelope });
           },
         },
         openStore: (disk, path) => {
           const { openStore } = options;
           const store =
             openStore?.(disk, path) ?? new MemoryStore({ fs: disk, directory: `${path}/snapshots` });
-          this.#engine = store.engine.stats.kind;
+          this.#engineKind = store.engine.stats.kind;
           return store;
         },
         random,
         ids: random,
         secureRandom: random,
         wake: () => {
-          this.isAwake = true;
+          this.wantsTurn = true;
         },
         nowMs: () => this.nowMs,
         flushReplies: () => undefined,
@@ -95,9 +95,9 @@ export class Solo {
   /** Delivers envelopes from a peer to the inbox. */
   deliver(from: number, ...envelopes: readonly Envelope[]): void {
     const { runId } = this.node;
-    const meant = (each: Envelope): Envelope =>
-      each.kind === 'hello' && each.greeted === GREETED ? { ...each, greeted: runId } : each;
-    this.node.receive(from, envelopes.map(meant));
+    const fillInBootNumber = (each: Envelope): Envelope =>
+      each.kind === 'hello' && each.greeted === CURRENT_BOOT ? { ...each, greeted: runId } : each;
+    this.node.receive(from, envelopes.map(fillInBootNumber));
   }
 
   /** Delivers Raft messages from a peer to the inbox. */
@@ -108,38 +108,40 @@ export class Solo {
     );
   }
 
-  /** Runs turns as long as the node requests them, and returns what it has sent since the last call. */
-  turn(afterMs = 1): readonly { readonly to: number; readonly envelope: Envelope }[] {
-    this.nowMs += afterMs;
+  /**
+   * Advances the clock, runs turns for as long as the node requests them, and returns what the node has sent since the last call.
+   */
+  runTurns(elapsedMs = 1): readonly { readonly to: number; readonly envelope: Envelope }[] {
+    this.nowMs += elapsedMs;
     do {
-      this.isAwake = false;
+      this.wantsTurn = false;
       this.node.turn(this.nowMs);
-    } while (this.isAwake);
-    const sent = this.#sent;
-    this.#sent = [];
+    } while (this.wantsTurn);
+    const sent = this.#outbox;
+    this.#outbox = [];
     return sent;
   }
 
   /** Completes the handshake with both peers, which use the same engine. */
   completeHandshakes(): this {
-    for (const from of [2, 3]) this.deliver(from, { ...createHello(from), engine: this.#engine });
-    this.turn();
+    for (const from of [2, 3]) this.deliver(from, { ...createHello(from), engine: this.#engineKind });
+    this.runTurns();
     return this;
   }
 
   /** Makes the node leader of the next term with the vote of node 2, and returns that term. */
-  lead(): number {
-    this.turn(10_000);
+  becomeLeader(): number {
+    this.runTurns(10_000);
     const { term } = this.node.status().raft;
     this.deliverRaft(2, { kind: 'voteReply', pre: true, granted: true, term: term + 1 });
-    this.turn();
+    this.runTurns();
     this.deliverRaft(2, { kind: 'voteReply', pre: false, granted: true, term: term + 1 });
-    this.turn();
+    this.runTurns();
     return term + 1;
   }
 
   /** Submits a request, and returns the list that collects its replies. A correct node replies exactly once. */
-  ask(request: Request, forward = true): readonly Reply[] {
+  submit(request: Request, forward = true): readonly Reply[] {
     const replies: Reply[] = [];
     this.node.submit(request, { forward }, (reply) => replies.push(reply));
     return replies;
@@ -152,7 +154,7 @@ export type MessageBody = Message extends infer M
     : never
   : never;
 
-export function newDisk(): CrashFileSystem {
+export function createDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory(`${DIRECTORY}/wal`);
   fs.makeDirectory(`${DIRECTORY}/snapshots`);
@@ -173,14 +175,14 @@ export function createHello(
     client: '',
     address: '',
     engine: 'memory',
-    greeted: GREETED,
+    greeted: CURRENT_BOOT,
     settled: true,
     yours: 0,
   };
 }
 
 /** Returns the envelopes that a node sent, except for hellos and alarms. */
-export function withoutHandshakes(sent: ReturnType<Solo['turn']>): readonly Envelope[] {
+export function withoutHandshakes(sent: ReturnType<SoloNode['runTurns']>): readonly Envelope[] {
   return sent.map(({ envelope }) => envelope).filter(({ kind }) => kind !== 'hello' && kind !== 'alarm');
 }
 
@@ -197,11 +199,11 @@ export function createPutEntries(term: number, from: number, to: number): readon
 }
 
 /** Creates a complete snapshot of an empty store, in a single part. */
-export function snapshotPart(
+export function createSnapshotPart(
   term: number,
   position: LogPosition,
 ): Extract<Envelope, { readonly kind: 'snapshotPart' }> {
-  const fs = newDisk();
+  const fs = createDisk();
   const store = new MemoryStore({ fs, directory: `${DIRECTORY}/snapshots` });
   finishCheckpoint(
     new Checkpoints(store).begin(
@@ -211,16 +213,16 @@ export function snapshotPart(
     ),
   );
   const bytes = fs.peekFile(`${DIRECTORY}/snapshots/${fs.list(`${DIRECTORY}/snapshots`).at(-1) ?? ''}`);
-  const sum = crc32(bytes);
+  const checksum = crc32(bytes);
   return {
     kind: 'snapshotPart',
     term,
     transfer: 1,
     position,
     totalBytes: bytes.length,
-    crc32: sum,
+    crc32: checksum,
     offset: 0,
-    partCrc32: sum,
+    partCrc32: checksum,
     bytes,
   };
 }

@@ -18,14 +18,14 @@ import { readManifest } from '../../src/storage/lsm/manifest.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { Solo, newDisk, createPutEntries, snapshotPart } from './solo.ts';
+import { SoloNode, createDisk, createPutEntries, createSnapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { nthCall } from '../support/disk-faults.ts';
 
-const set = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));
-const get = (key: string): Request => createGetRequest(key);
-/** These options flush data from memory to tables quickly. */
-const TREE = {
+const createPutRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));
+const createReadRequest = (key: string): Request => createGetRequest(key);
+/** An LSM engine with small limits, so that data is flushed from memory to tables quickly. */
+const LSM_STORAGE = {
   kind: 'lsm',
   options: {
     ...DEFAULT_LSM_OPTIONS,
@@ -38,17 +38,17 @@ const TREE = {
   },
 } satisfies StorageChoice;
 
-function flip(fs: CrashFileSystem, path: string, offset: number): void {
+function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
   const bytes = fs.peekFile(path).slice();
   bytes[offset] = (bytes[offset] ?? 0) ^ 4;
   fs.overwriteFile(path, bytes);
 }
 
-/** Flips a bit in every file whose name starts or ends with `part`, and returns the name of one of those files. */
-function damageData(fs: CrashFileSystem, folder: string, part: string): string {
-  const names = fs.list(folder).filter((name) => name.endsWith(part) || name.startsWith(part));
+/** Flips a bit in every file whose name starts or ends with `affix`, and returns the name of one of those files. */
+function damageData(fs: CrashFileSystem, folder: string, affix: string): string {
+  const names = fs.list(folder).filter((name) => name.endsWith(affix) || name.startsWith(affix));
   expect(names).not.toEqual([]);
-  for (const name of names) flip(fs, `${folder}/${name}`, 20);
+  for (const name of names) flipBit(fs, `${folder}/${name}`, 20);
   return names.at(-1) ?? '';
 }
 
@@ -67,12 +67,13 @@ function startClusterWithData(storage: StorageChoice): NodeNetwork {
     segmentBytesMax: 2000,
   });
   network.runUntilElected();
-  for (let i = 0; i < 100; i++) expect(ask(network, set(`k${i}`)).kind).toBe('done');
+  for (let i = 0; i < 100; i++)
+    expect(requestFromLeader(network, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
   return network;
 }
 
-function ask(network: NodeNetwork, request: Request): Reply {
+function requestFromLeader(network: NodeNetwork, request: Request): Reply {
   return network.ask(network.leader?.id ?? 1, request);
 }
 
@@ -86,7 +87,9 @@ function readEvents(network: NodeNetwork, id: number): string {
 
 /** Reads every key through a node, and returns whether any read failed. */
 function hasFailedRead(network: NodeNetwork, id: number): boolean {
-  return Array.from({ length: 100 }, (_, i) => network.ask(id, get(`k${i}`)).kind).includes('error');
+  return Array.from({ length: 100 }, (_, i) => network.ask(id, createReadRequest(`k${i}`)).kind).includes(
+    'error',
+  );
 }
 
 function expectRepaired(network: NodeNetwork, id: number): void {
@@ -98,36 +101,40 @@ function expectRepaired(network: NodeNetwork, id: number): void {
 
 describe.each([
   ['snapshot', { kind: 'memory' }],
-  ['tree', TREE],
+  ['LSM tree', LSM_STORAGE],
 ] as const)('a damaged %s', (_, storage) => {
   const folder = storage.kind === 'lsm' ? 'lsm' : 'snapshots';
   test('detected at startup: the node starts without data, and its peers repair it', () => {
     const network = startClusterWithData(storage);
     const leader = network.leader?.id ?? 0;
-    const rotten = leader === 1 ? 2 : 1;
-    const before = network.host(rotten).running.status();
-    network.crash(rotten);
-    const { fs } = network.host(rotten);
-    const home = findDataDirectory(fs);
-    const name = damageData(fs, `${home}/${folder}`, storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl');
-    expect(network.start(rotten)).toBe(true);
-    const { running } = network.host(rotten);
+    const damagedNode = leader === 1 ? 2 : 1;
+    const before = network.host(damagedNode).running.status();
+    network.crash(damagedNode);
+    const { fs } = network.host(damagedNode);
+    const dataDirectory = findDataDirectory(fs);
+    const name = damageData(
+      fs,
+      `${dataDirectory}/${folder}`,
+      storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl',
+    );
+    expect(network.start(damagedNode)).toBe(true);
+    const { running } = network.host(damagedNode);
     expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
     expect(running.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
     expect(running.observe().isAbstaining).toBe(true);
-    expect(readEvents(network, rotten)).toMatch(
+    expect(readEvents(network, damagedNode)).toMatch(
       /does not vote until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
-    expect(fs.list(`${home}/damaged-data`)).toContain(name);
+    expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
     expect(running.observe().isAbstaining).toBe(false);
-    expect(readEvents(network, rotten)).toContain('votes again: the lost entries are restored');
-    expectRepaired(network, rotten);
-    // The node counts again, so it and one other node can elect a leader and accept writes.
+    expect(readEvents(network, damagedNode)).toContain('votes again: the lost entries are restored');
+    expectRepaired(network, damagedNode);
+    // The node votes again, so it and one other node can elect a leader and accept writes.
     network.crash(network.leader?.id ?? 0);
     network.runUntilElected();
-    expect(ask(network, set('after')).kind).toBe('done');
-    expect(ask(network, get('k7')).kind).toBe('read');
+    expect(requestFromLeader(network, createPutRequest('after')).kind).toBe('done');
+    expect(requestFromLeader(network, createReadRequest('k7')).kind).toBe('read');
   });
 
   test('on a leader: another node takes over, and no acknowledged write is lost', () => {
@@ -149,17 +156,18 @@ describe.each([
     expect(network.leader?.id).not.toBe(leader);
     network.run(network.nowMs + 3000);
     expectRepaired(network, leader);
-    for (const key of ['k0', 'k50', 'k99']) expect(network.ask(leader, get(key)).kind).toBe('read');
+    for (const key of ['k0', 'k50', 'k99'])
+      expect(network.ask(leader, createReadRequest(key)).kind).toBe('read');
   });
 
   test('on the only voter: the node stops, reports the location, and changes nothing', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1, storage, snapshotEntries: 30 });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++) expect(network.ask(1, set(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 100; i++) expect(network.ask(1, createPutRequest(`k${i}`)).kind).toBe('done');
     const { fs } = network.host(1);
     const names = fs.list('data/wal');
-    const isTree = storage.kind === 'lsm';
-    damageData(fs, `${findDataDirectory(fs)}/${isTree ? 'lsm' : 'snapshots'}`, isTree ? '.sst' : '.jsonl');
+    const isLsm = storage.kind === 'lsm';
+    damageData(fs, `${findDataDirectory(fs)}/${isLsm ? 'lsm' : 'snapshots'}`, isLsm ? '.sst' : '.jsonl');
     if (storage.kind === 'memory') {
       network.crash(1);
       expect(() => network.start(1)).toThrow(CorruptionError);
@@ -176,11 +184,13 @@ describe.each([
 });
 
 /** Returns the checksum of each file in these folders of a node. */
-function readFiles(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
-  const home = findDataDirectory(fs);
+function readChecksums(fs: CrashFileSystem, folders: readonly string[]): ReadonlyMap<string, number> {
+  const dataDirectory = findDataDirectory(fs);
   const paths = folders
-    .filter((folder) => fs.exists(`${home}/${folder}`))
-    .flatMap((folder) => fs.list(`${home}/${folder}`).map((name) => `${home}/${folder}/${name}`));
+    .filter((folder) => fs.exists(`${dataDirectory}/${folder}`))
+    .flatMap((folder) =>
+      fs.list(`${dataDirectory}/${folder}`).map((name) => `${dataDirectory}/${folder}/${name}`),
+    );
   return new Map(paths.map((path) => [path, crc32(fs.peekFile(path))]));
 }
 
@@ -197,7 +207,7 @@ afterEach(() => void vi.restoreAllMocks());
 
 describe.each([
   ['memory', { kind: 'memory' }],
-  ['lsm', TREE],
+  ['lsm', LSM_STORAGE],
 ] as const)(
   'inconsistent data with valid checksums, in the engine %s',
   makeLongWhere(/lsm/),
@@ -210,9 +220,9 @@ describe.each([
       for (const id of [1, 2, 3]) {
         network.crash(id);
         const { fs } = network.host(id);
-        const before = readFiles(fs, folders);
+        const before = readChecksums(fs, folders);
         for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
-        expect(readFiles(fs, folders)).toEqual(before);
+        expect(readChecksums(fs, folders)).toEqual(before);
         expectNothingSetAside(fs);
       }
     });
@@ -221,70 +231,74 @@ describe.each([
       const network = startClusterWithData(storage);
       network.crash(1);
       const { fs } = network.host(1);
-      for (const path of readFiles(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
-      const before = readFiles(fs, folders);
+      for (const path of readChecksums(fs, folders).keys())
+        if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
+      const before = readChecksums(fs, folders);
       expect(() => network.start(1)).toThrow(CorruptionError);
       // Opening the log truncates the zeros at its end, so only the names are compared.
-      expect([...readFiles(fs, folders).keys()]).toEqual([...before.keys()]);
+      expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
       expectNothingSetAside(fs);
     });
 
     test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
       const network = startClusterWithData(storage);
-      const behind = network.leader?.id === 1 ? 2 : 1;
-      network.crash(behind);
+      const laggingNode = network.leader?.id === 1 ? 2 : 1;
+      network.crash(laggingNode);
       breakCheckpoints();
-      for (let i = 0; i < 300; i++) expect(ask(network, set(`more${i}`)).kind).toBe('done');
+      for (let i = 0; i < 300; i++)
+        expect(requestFromLeader(network, createPutRequest(`more${i}`)).kind).toBe('done');
       network.run(network.nowMs + 500);
       vi.restoreAllMocks();
-      network.start(behind);
+      network.start(laggingNode);
       network.run(network.nowMs + 3000);
-      expect(readEvents(network, behind)).toContain('stops voting and acknowledging: Cannot restore state');
-      expectNothingSetAside(network.host(behind).fs);
-      network.crash(behind);
-      expect(network.start(behind)).toBe(true);
-      expect(network.host(behind).running.status().keys).toBeGreaterThan(50);
+      expect(readEvents(network, laggingNode)).toContain(
+        'stops voting and acknowledging: Cannot restore state',
+      );
+      expectNothingSetAside(network.host(laggingNode).fs);
+      network.crash(laggingNode);
+      expect(network.start(laggingNode)).toBe(true);
+      expect(network.host(laggingNode).running.status().keys).toBeGreaterThan(50);
     });
   },
 );
 
 describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
-  const head = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
+  const appendHeader = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
 
-  function expectStop(send: (solo: Solo) => void, why: RegExp): void {
-    const solo = new Solo().completeHandshakes();
-    solo.deliver(2, snapshotPart(3, head.prev));
-    solo.turn();
-    const before = readFiles(solo.fs, ['snapshots']);
+  function expectNodeToStop(send: (solo: SoloNode) => void, reasonPattern: RegExp): void {
+    const solo = new SoloNode().completeHandshakes();
+    solo.deliver(2, createSnapshotPart(3, appendHeader.prev));
+    solo.runTurns();
+    const before = readChecksums(solo.fs, ['snapshots']);
     send(solo);
-    solo.turn();
-    expect(JSON.stringify(solo.node.status())).toMatch(why);
+    solo.runTurns();
+    expect(JSON.stringify(solo.node.status())).toMatch(reasonPattern);
     expect(solo.node.mustRestart).toBe(false);
-    expect([...readFiles(solo.fs, ['snapshots'])]).toEqual(expect.arrayContaining([...before]));
+    expect([...readChecksums(solo.fs, ['snapshots'])]).toEqual(expect.arrayContaining([...before]));
     expectNothingSetAside(solo.fs);
   }
 
   test('a committed entry that is not a command', () => {
     const entries = [makeEntry({ term: 3, index: 4, kind: 'command', payload: Uint8Array.of(0xee, 0) })];
-    expectStop((solo) => solo.deliverRaft(2, { ...head, commit: 4, entries }), /kind is 0xee/);
+    expectNodeToStop((solo) => solo.deliverRaft(2, { ...appendHeader, commit: 4, entries }), /kind is 0xee/);
   });
 
-  test('a snapshot with a line that is not a version', () => {
+  test('a snapshot with a line that is not a version of a key', () => {
     const position = { index: 9, term: 3 };
     const meta = { ...position, config: toPlainConfig(bootstrapConfig([1, 2, 3])) };
     const bytes = Buffer.concat([...encodeSnapshot(meta, [], [['{}']])]);
-    const sums = { totalBytes: bytes.length, crc32: crc32(bytes), partCrc32: crc32(bytes) };
-    const part = { ...snapshotPart(3, position), ...sums, transfer: 2, bytes };
-    expectStop((solo) => solo.deliver(2, part), /it is not a version/);
+    const sizeAndChecksums = { totalBytes: bytes.length, crc32: crc32(bytes), partCrc32: crc32(bytes) };
+    const part = { ...createSnapshotPart(3, position), ...sizeAndChecksums, transfer: 2, bytes };
+    expectNodeToStop((solo) => solo.deliver(2, part), /it is not a version/);
   });
 });
 
 /** Truncates an LSM manifest after its first record. The manifest stays valid, but no longer lists the tables. */
-function cutManifest(fs: CrashFileSystem, directory: string): void {
-  const found = readManifest({ fs, directory }) ?? expect.fail('no manifest');
-  const path = `${directory}/${formatManifestName(found.number)}`;
-  expect(found.endOffset).toBeGreaterThan(found.baseBytes);
-  fs.overwriteFile(path, fs.peekFile(path).slice(0, found.baseBytes));
+function truncateManifest(fs: CrashFileSystem, directory: string): void {
+  const manifest = readManifest({ fs, directory }) ?? expect.fail('no manifest');
+  const path = `${directory}/${formatManifestName(manifest.number)}`;
+  expect(manifest.endOffset).toBeGreaterThan(manifest.baseBytes);
+  fs.overwriteFile(path, fs.peekFile(path).slice(0, manifest.baseBytes));
 }
 
 function listTables(fs: CrashFileSystem, folder: string): readonly string[] {
@@ -296,112 +310,112 @@ describe('a manifest that is truncated at a record boundary', () => {
     const network = new NodeNetwork({
       nodes: 1,
       seed: 1,
-      storage: TREE,
+      storage: LSM_STORAGE,
       snapshotEntries: 30,
       trailingEntries: 5,
       segmentBytesMax: 2000,
     });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++) expect(network.ask(1, set(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 100; i++) expect(network.ask(1, createPutRequest(`k${i}`)).kind).toBe('done');
     network.crash(1);
     const { fs } = network.host(1);
-    const home = findDataDirectory(fs);
-    const tables = listTables(fs, `${home}/lsm`);
+    const dataDirectory = findDataDirectory(fs);
+    const tables = listTables(fs, `${dataDirectory}/lsm`);
     expect(tables.length).toBeGreaterThan(1);
-    cutManifest(fs, `${home}/lsm`);
+    truncateManifest(fs, `${dataDirectory}/lsm`);
     expect(() => network.start(1)).toThrow(CorruptionError);
-    expect(listTables(fs, `${home}/lsm`)).toEqual(tables);
+    expect(listTables(fs, `${dataDirectory}/lsm`)).toEqual(tables);
   });
 
   test('with peers: no checksum proves damage, so the node stops and keeps its tables', () => {
-    const network = startClusterWithData(TREE);
-    const rotten = network.leader?.id === 1 ? 2 : 1;
-    network.crash(rotten);
-    const { fs } = network.host(rotten);
-    const home = findDataDirectory(fs);
-    const tables = listTables(fs, `${home}/lsm`);
-    cutManifest(fs, `${home}/lsm`);
-    expect(() => network.start(rotten)).toThrow(/the log begins after/);
-    expect(listTables(fs, `${home}/lsm`)).toEqual(tables);
+    const network = startClusterWithData(LSM_STORAGE);
+    const damagedNode = network.leader?.id === 1 ? 2 : 1;
+    network.crash(damagedNode);
+    const { fs } = network.host(damagedNode);
+    const dataDirectory = findDataDirectory(fs);
+    const tables = listTables(fs, `${dataDirectory}/lsm`);
+    truncateManifest(fs, `${dataDirectory}/lsm`);
+    expect(() => network.start(damagedNode)).toThrow(/the log begins after/);
+    expect(listTables(fs, `${dataDirectory}/lsm`)).toEqual(tables);
   });
 });
 
 describe('a manifest whose last records fail their checksums, like a torn write', () => {
-  const compacting = { ...TREE, options: { ...TREE.options, level0Tables: 2 } };
+  const compactingStorage = { ...LSM_STORAGE, options: { ...LSM_STORAGE.options, level0Tables: 2 } };
 
   test.each([
-    ['it names an old checkpoint, or none', TREE],
-    ['it names tables that were merged', compacting],
+    ['it names an old checkpoint, or none', LSM_STORAGE],
+    ['it names tables that were merged', compactingStorage],
   ])('is repaired by peers if %s', makeLongWhere(/merged/), (_, storage) => {
-    for (const share of [0.3, 0.999]) {
+    for (const zeroedFraction of [0.3, 0.999]) {
       const network = startClusterWithData(storage);
-      const rotten = network.leader?.id === 1 ? 2 : 1;
-      network.crash(rotten);
-      const { fs } = network.host(rotten);
+      const damagedNode = network.leader?.id === 1 ? 2 : 1;
+      network.crash(damagedNode);
+      const { fs } = network.host(damagedNode);
       const directory = `${findDataDirectory(fs)}/lsm`;
       const { number, baseBytes, endOffset } = readManifest({ fs, directory }) ?? expect.fail('no manifest');
       const path = `${directory}/${formatManifestName(number)}`;
-      const start = baseBytes + Math.floor((endOffset - baseBytes) * (1 - share));
+      const start = baseBytes + Math.floor((endOffset - baseBytes) * (1 - zeroedFraction));
       fs.overwriteFile(path, fs.peekFile(path).slice().fill(0, start));
-      expect(network.start(rotten)).toBe(true);
+      expect(network.start(damagedNode)).toBe(true);
       network.run(network.nowMs + 3000);
-      expectRepaired(network, rotten);
+      expectRepaired(network, damagedNode);
     }
   });
 });
 
-/** Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4. */
-function createDiskWithAcknowledgedLog(): CrashFileSystem {
-  const fs = newDisk();
+/** Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4. The snapshot is then damaged. */
+function createDamagedDisk(): CrashFileSystem {
+  const fs = createDisk();
   fs.syncDirectory('.');
   fs.syncDirectory('data');
-  const solo = new Solo({ fs }).completeHandshakes();
-  const head = { kind: 'append', term: 3, round: 1, commit: 0 } as const;
-  solo.deliver(2, snapshotPart(3, { index: 3, term: 2 }));
-  solo.turn();
-  solo.deliverRaft(2, { ...head, prev: { index: 3, term: 2 }, entries: createPutEntries(3, 4, 5) });
-  solo.turn();
+  const solo = new SoloNode({ fs }).completeHandshakes();
+  const appendHeader = { kind: 'append', term: 3, round: 1, commit: 0 } as const;
+  solo.deliver(2, createSnapshotPart(3, { index: 3, term: 2 }));
+  solo.runTurns();
+  solo.deliverRaft(2, { ...appendHeader, prev: { index: 3, term: 2 }, entries: createPutEntries(3, 4, 5) });
+  solo.runTurns();
   solo.deliverRaft(3, { kind: 'vote', term: 4, pre: false, last: { index: 9, term: 3 } });
-  solo.turn(60_000);
+  solo.runTurns(60_000);
   expect(solo.node.status().raft).toMatchObject({ term: 4, last: { index: 5, term: 3 } });
   solo.node.stop();
-  flip(fs, `data/snapshots/${fs.list('data/snapshots').at(-1) ?? ''}`, 20);
+  flipBit(fs, `data/snapshots/${fs.list('data/snapshots').at(-1) ?? ''}`, 20);
   return fs;
 }
 
 describe('a node that sets its damaged data aside', () => {
   test('keeps its term, its vote, and the last index of its log', () => {
-    const fs = createDiskWithAcknowledgedLog();
-    const solo = new Solo({ fs, seed: 2 }).completeHandshakes();
+    const fs = createDamagedDisk();
+    const solo = new SoloNode({ fs, seed: 2 }).completeHandshakes();
     expect(solo.node.observe()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
     // A log that ends at index 4 lacks an acknowledged entry, and one that ends at index 5 does not.
     expect(RULES.mustAbstain({ index: 5, term: 4 }, { index: 4, term: 3 })).toBe(true);
-    const sent = solo.turn(60_000);
+    const sent = solo.runTurns(60_000);
     expect(sent.filter(({ envelope }) => envelope.kind === 'raft')).toEqual([]);
     solo.node.stop();
   });
 
   test('keeps its term, vote and last index through a power cut at any call', LONG, () => {
     for (let n = 1; ; n++) {
-      const fs = createDiskWithAcknowledgedLog();
+      const fs = createDamagedDisk();
       const log = fs.peekFile('data/wal/000001.wal').slice();
       fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
-        new Solo({ fs }).node.stop();
+        new SoloNode({ fs }).node.stop();
         expect(n).toBeGreaterThan(25);
         break;
       } catch (error) {
         expect(error, `call ${n}`).toBeInstanceOf(PowerCut);
       }
-      const after = fs.crash(new Random(n));
-      const solo = new Solo({ fs: after });
+      const crashedFs = fs.crash(new Random(n));
+      const solo = new SoloNode({ fs: crashedFs });
       const { raft, isAbstaining } = solo.node.observe();
       expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${n}`).toEqual([4, 3, true, 0]);
       solo.node.stop();
-      expect(after.exists('data/damage.json'), `call ${n}`).toBe(false);
-      expect(after.list('data/damaged-data').length, `call ${n}`).toBeGreaterThan(0);
+      expect(crashedFs.exists('data/damage.json'), `call ${n}`).toBe(false);
+      expect(crashedFs.list('data/damaged-data').length, `call ${n}`).toBeGreaterThan(0);
       // An operator can still find the original log.
-      expect(after.peekFile('data/damaged/000001.wal'), `call ${n}`).toEqual(log);
+      expect(crashedFs.peekFile('data/damaged/000001.wal'), `call ${n}`).toEqual(log);
     }
   });
 });

@@ -26,11 +26,12 @@ describe('the status of a node', () => {
     const leader = waitForLeader(network);
     expect(measureLease(network, leader)).toBeGreaterThan(100);
     expect(measureLease(network, leader)).toBeLessThanOrEqual(225);
-    const leases = (of: NodeNetwork): readonly number[] => of.hosts.map((host) => measureLease(of, host));
-    expect(leases(network).filter((ms) => ms > 0)).toHaveLength(1);
-    const plain = new NodeNetwork({ nodes: 3, seed: 1 });
-    waitForLeader(plain);
-    expect(leases(plain)).toEqual([0, 0, 0]);
+    const measureLeases = (cluster: NodeNetwork): readonly number[] =>
+      cluster.hosts.map((host) => measureLease(cluster, host));
+    expect(measureLeases(network).filter((ms) => ms > 0)).toHaveLength(1);
+    const networkWithoutLeases = new NodeNetwork({ nodes: 3, seed: 1 });
+    waitForLeader(networkWithoutLeases);
+    expect(measureLeases(networkWithoutLeases)).toEqual([0, 0, 0]);
   });
 
   test('reports the target of a leadership transfer while the transfer lasts', () => {
@@ -46,13 +47,14 @@ describe('the status of a node', () => {
     expect(request.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
   });
 
-  test('decodes each entry only once, since large values would otherwise stall the node ten times a second', () => {
+  test('decodes each log entry only once, because large values would otherwise stall the node at every status poll', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1 });
     const leader = waitForLeader(network);
-    const set = (value: string): unknown => network.ask(leader.id, createWriteRequest(createPut('k', value)));
-    set('x'.repeat(1_000_000));
+    const writeValue = (value: string): unknown =>
+      network.ask(leader.id, createWriteRequest(createPut('k', value)));
+    writeValue('x'.repeat(1_000_000));
     const before = readStatus(leader).local.log;
-    set('2');
+    writeValue('2');
     const after = readStatus(leader).local.log;
     expect(after.map(({ summary }) => summary).slice(-2)).toEqual([`k=${'x'.repeat(21)}…`, 'k=2']);
     expect(before.every((cell, i) => cell === after[i])).toBe(true);
@@ -63,17 +65,17 @@ describe('a membership change', () => {
   test('is reported to all users by the leader only', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     const { id: leader } = waitForLeader(network);
-    const told: string[] = [];
+    const configEvents: string[] = [];
     network.afterTurn = (host) => {
       for (const { kind, level } of host.takeEvents())
-        if (kind === 'config') told.push(`${host.id === leader ? 'leader' : 'follower'} ${level}`);
+        if (kind === 'config') configEvents.push(`${host.id === leader ? 'leader' : 'follower'} ${level}`);
     };
-    const joined = network.join();
-    const changes = [{ kind: 'add', node: joined, address: '' }] as const;
+    const newNode = network.join();
+    const changes = [{ kind: 'add', node: newNode, address: '' }] as const;
     expect(network.ask(leader, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
     network.run(network.nowMs + 3000);
-    expect([...new Set(told)].toSorted()).toEqual(['follower 2', 'leader 1']);
-    expect(told.filter((one) => one === 'leader 1').length).toBeGreaterThan(3);
-    expect(told.filter((one) => one === 'follower 2').length).toBeGreaterThan(6);
+    expect([...new Set(configEvents)].toSorted()).toEqual(['follower 2', 'leader 1']);
+    expect(configEvents.filter((event) => event === 'leader 1').length).toBeGreaterThan(3);
+    expect(configEvents.filter((event) => event === 'follower 2').length).toBeGreaterThan(6);
   });
 });

@@ -12,7 +12,7 @@ import { READ_ALL, extractKeyValues } from '../../support/read-all.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
-import { Solo, createHello } from '../../node/solo.ts';
+import { SoloNode, createHello } from '../../node/solo.ts';
 import { openKeyValues } from '../../../src/cli/offline/key-values.ts';
 import { readAllFiles, inspectDirectory } from './support.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
@@ -120,22 +120,22 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
     });
     expect(directory.isNew).toBe(false);
     for (let boot = 1; boot <= 2; boot++) {
-      const solo = new Solo({
+      const solo = new SoloNode({
         fs,
         voters: [1],
         incarnation: directory.incarnation,
         openStore: (disk, path) =>
           openStore({ fs: disk, directory: path, choice: { kind: directory.engine } }),
       });
-      solo.turn(10_000);
-      const replies = solo.ask(READ_ALL);
-      solo.turn();
+      solo.runTurns(10_000);
+      const replies = solo.submit(READ_ALL);
+      solo.runTurns();
       const [reply] = replies;
       expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
         fixture.keyValues,
       );
-      const writeReplies = solo.ask(createWriteRequest(createPut('color', 'red')));
-      solo.turn();
+      const writeReplies = solo.submit(createWriteRequest(createPut('color', 'red')));
+      solo.runTurns();
       expect(writeReplies).toMatchObject([{ kind: 'done' }]);
     }
   });
@@ -158,10 +158,10 @@ test('log entries from before the work budget existed are replayed without a lim
     nodeId: 1,
     createIncarnation: () => 'never used',
   });
-  const solo = new Solo({ fs, voters: [1], incarnation });
-  solo.turn(10_000);
-  const replies = solo.ask(READ_ALL);
-  solo.turn();
+  const solo = new SoloNode({ fs, voters: [1], incarnation });
+  solo.runTurns(10_000);
+  const replies = solo.submit(READ_ALL);
+  solo.runTurns();
   expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
     fixture.keyValues,
   );
@@ -178,9 +178,9 @@ test('log entries from before the work budget existed are replayed without a lim
       [],
     ),
   );
-  solo.ask(createWriteRequest(puts));
-  const compareReplies = solo.ask(createWriteRequest(compares));
-  solo.turn();
+  solo.submit(createWriteRequest(puts));
+  const compareReplies = solo.submit(createWriteRequest(compares));
+  solo.runTurns();
   expect(compareReplies).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
 });
 
@@ -194,7 +194,7 @@ test('a node recovers its vote, log and peers from the fixture of a cluster memb
     nodeId: 1,
     createIncarnation: () => 'never used',
   });
-  const solo = new Solo({ fs, cluster: 'frozen', incarnation });
+  const solo = new SoloNode({ fs, cluster: 'frozen', incarnation });
   const { raft } = solo.node.status();
   expect(raft).toMatchObject({ term: 1, vote: 1, commit: 8, last: { index: 9, term: 1 } });
   // Node 2 presents the incarnation that the fixture has recorded. Node 3 presents a new one, as if it had lost its data
@@ -206,13 +206,13 @@ test('a node recovers its vote, log and peers from the fixture of a cluster memb
   };
   solo.deliver(2, { ...knownPeerHello, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
   solo.deliver(3, { ...createHello(3), cluster: 'frozen' });
-  solo.turn();
+  solo.runTurns();
   expect([2, 3].map((id) => solo.node.isAccepted(id))).toEqual([true, false]);
-  const term = solo.lead();
+  const term = solo.becomeLeader();
   solo.deliverRaft(2, { kind: 'appendReply', term, match: 10, round: 1 });
-  solo.turn();
-  const replies = solo.ask({ ...READ_ALL, serializable: true });
-  solo.turn();
+  solo.runTurns();
+  const replies = solo.submit({ ...READ_ALL, serializable: true });
+  solo.runTurns();
   expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
     fixture.keyValues,
   );

@@ -18,7 +18,7 @@ import { readIdentity } from '../../../src/storage/data-directory.ts';
 import { compareRevisions } from '../../../src/storage/history.ts';
 import { openStore } from '../../../src/storage/open-store.ts';
 import type { EngineKind, Version } from '../../../src/storage/version-engine.ts';
-import { Solo } from '../../node/solo.ts';
+import { SoloNode } from '../../node/solo.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { LONG } from '../../support/long.ts';
 
@@ -127,37 +127,37 @@ function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON
   source.close();
 }
 
-function startNode(fs: CrashFileSystem, engine: EngineKind): Solo {
-  const solo = new Solo({
+function startNode(fs: CrashFileSystem, engine: EngineKind): SoloNode {
+  const solo = new SoloNode({
     fs,
     voters: [1],
     incarnation: 'restored',
     openStore: (disk, directory) => openStore({ fs: disk, directory, choice: { kind: engine } }),
   });
-  solo.turn(10_000);
+  solo.runTurns(10_000);
   return solo;
 }
 
-function putKey(solo: Solo): void {
-  const replies = solo.ask(createWriteRequest(createPut('a', '')));
-  solo.turn();
+function putKey(solo: SoloNode): void {
+  const replies = solo.submit(createWriteRequest(createPut('a', '')));
+  solo.runTurns();
   expect(replies).toMatchObject([{ kind: 'done' }]);
 }
 
-function runQuery(solo: Solo, query: Query): QueryResult {
-  const replies = solo.ask({ kind: 'query', query });
-  solo.turn();
+function runQuery(solo: SoloNode, query: Query): QueryResult {
+  const replies = solo.submit({ kind: 'query', query });
+  solo.runTurns();
   const [reply] = replies;
   if (reply?.kind !== 'read') throw new Error(`Expected a read reply, got ${reply?.kind}`);
   return reply.result;
 }
 
 /** Watches all keys from the revision after `after`, and returns the last event. */
-function getLastWatchEvent(solo: Solo, after: number): WatchEvent | undefined {
+function getLastWatchEvent(solo: SoloNode, after: number): WatchEvent | undefined {
   const watchEvents: WatchEvent[] = [];
   const request = { range: ALL_KEYS_QUERY.range, after, prevKv: false };
   solo.node.watch(request, { forward: true }, (event) => watchEvents.push(event));
-  solo.turn();
+  solo.runTurns();
   return watchEvents.at(-1);
 }
 
@@ -181,8 +181,8 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
       expect(runQuery(solo, { kind: 'leaseTimeToLive', id: -7n, keys: true })).toMatchObject({ lease });
       expect(runQuery(solo, { ...ALL_KEYS_QUERY, revision: 8 })).toMatchObject({ reason: 'compacted' });
       expect(getLastWatchEvent(solo, 1000)).toMatchObject({ reason: 'compacted' });
-      const replies = solo.ask(createWriteRequest(createPut('\xff', '')));
-      solo.turn();
+      const replies = solo.submit(createWriteRequest(createPut('\xff', '')));
+      solo.runTurns();
       expect(replies).toMatchObject([{ kind: 'done' }]);
       // The next boot must see this write, so the expected data is updated here and reset after the loop.
       const changedIndex = KEY_VALUES.findIndex(({ key }) => key === '\xff');
@@ -200,9 +200,9 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     const solo = startNode(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
       const operation = createPut(key, '1', encodeKeyLeaseTtl(5000));
-      return [solo.ask(createWriteRequest(operation)), solo.ask({ kind: 'compact' })];
+      return [solo.submit(createWriteRequest(operation)), solo.submit({ kind: 'compact' })];
     });
-    for (let i = 0; i < 20; i++) solo.turn();
+    for (let i = 0; i < 20; i++) solo.runTurns();
     expect(replies).toMatchObject([
       [{ kind: 'done' }],
       [{ kind: 'ok' }],
@@ -213,7 +213,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     const restartedNode = startNode(fs, engine);
     const page = { ...ALL_KEYS_QUERY, range: createSingleKeyRange('soon') };
     expect(runQuery(restartedNode, page)).toMatchObject({ rows: [{ key: 'soon' }] });
-    for (let i = 0; i < 10; i++) restartedNode.turn(1000);
+    for (let i = 0; i < 10; i++) restartedNode.runTurns(1000);
     expect(runQuery(restartedNode, page)).toMatchObject({ rows: [] });
   });
 

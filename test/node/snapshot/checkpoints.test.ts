@@ -15,8 +15,8 @@ test('a checkpoint that a put has forced to become durable is the newest checkpo
     writer.put(`key ${writer.revision}`, encodeUtf8('x'.repeat(100)));
   };
   put();
-  const saving = checkpoints.begin({ index: 5, term: 1 }, bootstrapConfig([1, 2, 3]), []);
+  const pendingCheckpoint = checkpoints.begin({ index: 5, term: 1 }, bootstrapConfig([1, 2, 3]), []);
   while (store.newestCheckpoint === undefined) put();
-  saving.abort();
+  pendingCheckpoint.abort();
   expect(checkpoints.position).toEqual({ index: 5, term: 1 });
 });

@@ -15,7 +15,7 @@ const VIEW: RetentionView = {
   indexesBeingSent: new Map(),
 };
 
-function peer(id: number, match: number): PeerProgress {
+function createPeer(id: number, match: number): PeerProgress {
   return { id, mode: 'replicate', match, next: match + 1 };
 }
 
@@ -27,28 +27,28 @@ describe('LogRetention', () => {
     expect(retention.computeCompactionIndex({ ...VIEW, snapshotIndex: 4 })).toBe(0);
   });
 
-  test('keeps the entries after a snapshot in transfer, up to four times the usual number', () => {
+  test('keeps the entries after a snapshot in transfer, up to four snapshot intervals', () => {
     const retention = new LogRetention();
     for (let i = 0; i < 5; i++) retention.computeCompactionIndex(VIEW);
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]) })).toBe(700);
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 600]]) })).toBe(600);
     expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 599]]) })).toBe(990);
-    const both = new Map([
+    const twoTransfers = new Map([
       [2, 700],
       [3, 100],
     ]);
-    expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: both })).toBe(700);
+    expect(retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: twoTransfers })).toBe(700);
   });
 
   test('waits for no follower if the log is too large for its data or for the disk', () => {
     const retention = new LogRetention();
-    const floor = (view: Partial<RetentionView>): number =>
+    const computeFloor = (view: Partial<RetentionView>): number =>
       retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]), ...view });
-    expect(floor({ walBytes: 2 ** 28 })).toBe(700);
-    expect(floor({ walBytes: 2 ** 28 + 1 })).toBe(990);
-    expect(floor({ walBytes: 2 ** 30, dataBytes: 2 ** 28 })).toBe(700);
-    expect(floor({ walBytes: 2 ** 31 + 1, dataBytes: 2 ** 40 })).toBe(990);
-    expect(floor({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
+    expect(computeFloor({ walBytes: 2 ** 28 })).toBe(700);
+    expect(computeFloor({ walBytes: 2 ** 28 + 1 })).toBe(990);
+    expect(computeFloor({ walBytes: 2 ** 30, dataBytes: 2 ** 28 })).toBe(700);
+    expect(computeFloor({ walBytes: 2 ** 31 + 1, dataBytes: 2 ** 40 })).toBe(990);
+    expect(computeFloor({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
   });
 
   test('waits for a snapshot in transfer while four newer ones are saved, however far apart', () => {
@@ -63,18 +63,24 @@ describe('LogRetention', () => {
   test('keeps the entries that a follower needs after its snapshot, as long as it makes progress', () => {
     const retention = new LogRetention();
     retention.recordDelivery(2, 700, 0);
-    expect(retention.computeCompactionIndex({ ...VIEW, peers: [peer(2, 650)] })).toBe(700);
-    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [peer(2, 750)] })).toBe(750);
-    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [peer(2, 750)] })).toBe(750);
-    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_001, peers: [peer(2, 750)] })).toBe(990);
+    expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 650)] })).toBe(700);
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [createPeer(2, 750)] })).toBe(
+      750,
+    );
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [createPeer(2, 750)] })).toBe(
+      750,
+    );
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_001, peers: [createPeer(2, 750)] })).toBe(
+      990,
+    );
   });
 
   test('forgets a follower that has caught up or is no longer a member', () => {
-    for (const peers of [[peer(2, 990)], [peer(3, 1)]]) {
+    for (const peers of [[createPeer(2, 990)], [createPeer(3, 1)]]) {
       const retention = new LogRetention();
       retention.recordDelivery(2, 700, 0);
       expect(retention.computeCompactionIndex({ ...VIEW, peers })).toBe(990);
-      expect(retention.computeCompactionIndex({ ...VIEW, peers: [peer(2, 800)] })).toBe(990);
+      expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 800)] })).toBe(990);
     }
   });
 });

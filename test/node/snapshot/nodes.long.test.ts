@@ -1,10 +1,10 @@
-/** Tests snapshots so large that they fill the windows of both sides several times. */
+/** Tests snapshots that are several times larger than the flow-control windows of the sender and the receiver. */
 import { describe, expect, test } from 'vitest';
 import {
   expectTransferDespiteLosses,
   degradeLinks,
   isInstalled,
-  runUntilParts,
+  runUntilBytesSent,
   startWithSnapshot,
 } from '../late-follower.ts';
 
@@ -15,17 +15,17 @@ describe('a follower far behind', { timeout: 120_000 }, () => {
 
   test('resumes the transfer after a crash, and after a power cut', () => {
     for (const isPowerCut of [false, true]) {
-      const { network, watch, totalBytes } = startWithSnapshot({ rows: 4400, rowBytes: 10_000 });
+      const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 4400, valueBytes: 10_000 });
       degradeLinks(network, { jitterMs: 20 });
-      runUntilParts(network, watch, 36_000_000);
+      runUntilBytesSent(network, observer, 36_000_000);
       if (isPowerCut) network.cutPower(3);
       else network.crash(3);
       network.run(network.nowMs + 200);
       network.start(3);
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       // Up to 24 MiB may not have been durable, and 16 MiB were in flight. A power cut may also lose the file's directory entry.
-      const again = isPowerCut ? totalBytes : 40.5 * 1024 * 1024;
-      expect(watch.partBytes.get(3)).toBeLessThan(totalBytes + again);
+      const resentBytesMax = isPowerCut ? totalBytes : 40.5 * 1024 * 1024;
+      expect(observer.partBytes.get(3)).toBeLessThan(totalBytes + resentBytesMax);
     }
   });
 });

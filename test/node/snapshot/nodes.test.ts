@@ -6,20 +6,20 @@ import { Random } from '../../../src/lib/random.ts';
 import { LONG } from '../../support/long.ts';
 import { buildSnapshotBytes } from '../../support/snapshots.ts';
 import {
-  SLICE,
+  SLICE_BYTES,
   expectTransferDespiteLosses,
   degradeLinks,
   isInstalled,
   getThirdNodeMode,
-  runUntilParts,
+  runUntilBytesSent,
   startWithSnapshot,
 } from '../late-follower.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** These options save a snapshot every hundred entries, and keep hardly any log. */
 const MANY_SNAPSHOTS = {
-  rows: 40,
-  rowBytes: 30_000,
+  keyCount: 40,
+  valueBytes: 30_000,
   snapshotEntries: 100,
   trailingEntries: 5,
   historyRevisions: 100,
@@ -27,16 +27,16 @@ const MANY_SNAPSHOTS = {
 
 describe('a follower far behind', () => {
   test('is sent its snapshot once over a reliable link, and then follows the log', () => {
-    const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
-    expect(watch.partBytes.get(3)).toBe(totalBytes);
-    expect(watch.ends).toEqual(['installed']);
+    expect(observer.partBytes.get(3)).toBe(totalBytes);
+    expect(observer.transferOutcomes).toEqual(['installed']);
     expect(getThirdNodeMode(leader)).toBe('replicate');
     expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
-    expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+    expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
   });
 
   test('receives 8 MiB over links that lose every tenth frame, without delaying a heartbeat', LONG, () => {
@@ -46,7 +46,7 @@ describe('a follower far behind', () => {
   test.each([1, 2, 3, 4])(
     'receives its snapshot over links that lose, duplicate and reorder frames: seed %i',
     (seed) => {
-      const { network } = startWithSnapshot({ rows: 60, rowBytes: 30_000, seed });
+      const { network } = startWithSnapshot({ keyCount: 60, valueBytes: 30_000, seed });
       degradeLinks(network, { lossChance: 0.1, duplicateChance: 0.2, reorderChance: 1, jitterMs: 5 });
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       network.heal();
@@ -56,46 +56,48 @@ describe('a follower far behind', () => {
   );
 
   test('starts no election while parts arrive, even if they delay every heartbeat', () => {
-    const { network, watch } = startWithSnapshot({ rows: 900, rowBytes: 10_000 });
+    const { network, observer } = startWithSnapshot({ keyCount: 900, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     network.messages.startDropping(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
     network.link(leader.id, 3, { jitterMs: 150 });
     network.link(3, leader.id, { jitterMs: 150 });
     const startMs = network.nowMs;
-    expect(network.runUntil(() => watch.ends.includes('installed'), 20_000)).toBe(true);
+    expect(network.runUntil(() => observer.transferOutcomes.includes('installed'), 20_000)).toBe(true);
     expect(network.nowMs - startMs).toBeGreaterThan(1000);
-    expect(watch.eventsWith('n3 role: ')).toEqual([]);
+    expect(observer.findEvents('n3 role: ')).toEqual([]);
     expect(network.leader?.id).toBe(leader.id);
   });
 
   test('rejects a snapshot with an invalid configuration, keeps running, and accepts a valid one', () => {
-    const { network, watch } = startWithSnapshot({ rows: 3, rowBytes: 10 });
+    const { network, observer } = startWithSnapshot({ keyCount: 3, valueBytes: 10 });
     const leader = network.runUntilElected();
     const path = `data/snapshots/snapshot-${'1000'.padStart(20, '0')}.jsonl`;
     const config = { voters: [3, 3], outgoing: [], learners: [], promoting: [], addresses: [], since: [] };
-    const senseless = buildSnapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
-    for (const id of [1, 2]) network.host(id).fs.overwriteFile(path, senseless);
-    expect(network.runUntil(() => watch.ends.includes('damaged'), 20_000)).toBe(true);
+    const invalidSnapshot = buildSnapshotBytes({ index: 1000, term: 1, config }, ['{"key":"k","value":"v"}']);
+    for (const id of [1, 2]) network.host(id).fs.overwriteFile(path, invalidSnapshot);
+    expect(network.runUntil(() => observer.transferOutcomes.includes('damaged'), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
     expect(network.host(3).running.status().storage).toBe('ok');
-    const why = 'n3 snapshot: refuses the snapshot of n';
-    expect(watch.eventsWith(why)[0]).toContain(': Cannot read snapshot 1000: its configuration is invalid');
+    const rejectionText = 'n3 snapshot: refuses the snapshot of n';
+    expect(observer.findEvents(rejectionText)[0]).toContain(
+      ': Cannot read snapshot 1000: its configuration is invalid',
+    );
     // The leader writes its next snapshot from its own memory.
     expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
-    expect(watch.ends.at(-1)).toBe('installed');
+    expect(observer.transferOutcomes.at(-1)).toBe('installed');
   });
 
   test('has its transfer aborted while it is down, and restarted when it returns', () => {
-    const { network, watch } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, observer } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
-    runUntilParts(network, watch, 1_000_000);
+    runUntilBytesSent(network, observer, 1_000_000);
     network.crash(3);
     network.run(network.nowMs + 25_000);
-    const given = watch.eventsWith('gives up sending n3').length;
-    expect(given).toBeGreaterThanOrEqual(1);
-    expect(given).toBeLessThanOrEqual(3);
+    const abortCount = observer.findEvents('gives up sending n3').length;
+    expect(abortCount).toBeGreaterThanOrEqual(1);
+    expect(abortCount).toBeLessThanOrEqual(3);
     expect(leader.running.status().raft.role).toBe('leader');
     network.start(3);
     expect(network.runUntil(() => isInstalled(network), 5000)).toBe(true);
@@ -104,47 +106,49 @@ describe('a follower far behind', () => {
   });
 
   test('is not sent the whole snapshot again if it is so slow that the core probes it again', LONG, () => {
-    const { network, watch, totalBytes } = startWithSnapshot({
-      rows: 400,
-      rowBytes: 10_000,
+    const { network, observer, totalBytes } = startWithSnapshot({
+      keyCount: 400,
+      valueBytes: 10_000,
       raft: { electionMs: 100, heartbeatMs: 20 },
     });
     network.runUntilElected();
     degradeLinks(network, { lossChance: 0.4 });
     expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
     expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
-    expect(watch.partBytes.get(3)).toBeLessThan(totalBytes * 4);
+    expect(observer.partBytes.get(3)).toBeLessThan(totalBytes * 4);
   });
 
   test('is sent nothing twice while it installs, however long that takes', () => {
-    const { network, watch, totalBytes } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
-    watch.onAck = (offset) => {
+    observer.onAck = (offset) => {
       if (offset === totalBytes && network.nowMs < 5000) network.freeze(3, 8000);
     };
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     network.run(network.nowMs + 2000);
-    expect(watch.partBytes.get(3)).toBe(totalBytes);
+    expect(observer.partBytes.get(3)).toBe(totalBytes);
     expect(getThirdNodeMode(leader)).toBe('replicate');
   });
 
   test('resumes the transfer with the next leader, whose snapshot has the same bytes', () => {
-    const { network, watch, totalBytes } = startWithSnapshot({ rows: 800, rowBytes: 10_000 });
+    const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 800, valueBytes: 10_000 });
     degradeLinks(network, { jitterMs: 20 });
-    const first = network.runUntilElected();
-    runUntilParts(network, watch, 6_000_000);
-    network.crash(first.id);
-    const before = watch.partBytes.get(3) ?? 0;
+    const oldLeader = network.runUntilElected();
+    runUntilBytesSent(network, observer, 6_000_000);
+    network.crash(oldLeader.id);
+    const bytesBeforeCrash = observer.partBytes.get(3) ?? 0;
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
-    expect(network.leader?.id).not.toBe(first.id);
-    expect((watch.partBytes.get(3) ?? 0) - before).toBeLessThan(totalBytes - before + 16 * SLICE);
+    expect(network.leader?.id).not.toBe(oldLeader.id);
+    expect((observer.partBytes.get(3) ?? 0) - bytesBeforeCrash).toBeLessThan(
+      totalBytes - bytesBeforeCrash + 16 * SLICE_BYTES,
+    );
   });
 
   test('receives its snapshot even if the leader loses and regains leadership meanwhile', () => {
-    const { network, watch } = startWithSnapshot({ rows: 800, rowBytes: 10_000 });
+    const { network, observer } = startWithSnapshot({ keyCount: 800, valueBytes: 10_000 });
     const random = new Random('leaders');
     network.runUntilElected();
-    runUntilParts(network, watch, 500_000);
+    runUntilBytesSent(network, observer, 500_000);
     for (let i = 0; i < 6; i++) {
       const id = network.leader?.id ?? 1;
       network.isolate(id);
@@ -153,17 +157,17 @@ describe('a follower far behind', () => {
       network.run(network.nowMs + random.int(1, 400));
     }
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
-    const follows = (): boolean => {
+    const hasCaughtUp = (): boolean => {
       const { leader } = network;
       return leader?.id === 3 || (leader !== undefined && getThirdNodeMode(leader) === 'replicate');
     };
-    expect(network.runUntil(follows, 20_000)).toBe(true);
+    expect(network.runUntil(hasCaughtUp, 20_000)).toBe(true);
   });
 });
 
 describe('a leader', () => {
   test('whose snapshot is damaged on disk sends none of it, reports the damage and stops, and another node takes over', () => {
-    const { network, watch } = startWithSnapshot({ rows: 300, rowBytes: 10_000 });
+    const { network, observer } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     network.isolate(3);
     const leader = network.runUntilElected();
     const path = `data/snapshots/${leader.fs.list('data/snapshots')[0] ?? ''}`;
@@ -172,14 +176,16 @@ describe('a leader', () => {
     file.close();
     network.heal();
     expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);
-    expect(watch.partBytes.get(3)).toBeUndefined();
-    expect(watch.eventsWith('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
-    expect(watch.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
+    expect(observer.partBytes.get(3)).toBeUndefined();
+    expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(
+      1,
+    );
+    expect(observer.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
     expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
   });
 
   test('closes a sent snapshot when there is a newer one, to free its disk space', () => {
-    const { network } = startWithSnapshot({ rows: 3, rowBytes: 10 });
+    const { network } = startWithSnapshot({ keyCount: 3, valueBytes: 10 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     const { openFileCount } = leader.fs;
@@ -192,7 +198,7 @@ describe('a leader', () => {
     'keeps the log that a follower needs after its snapshot, although many more snapshots are saved',
     LONG,
     () => {
-      const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
+      const { network, observer } = startWithSnapshot(MANY_SNAPSHOTS);
       const leader = network.runUntilElected();
       network.link(leader.id, 3, { jitterMs: 50 });
       network.link(3, leader.id, { jitterMs: 50 });
@@ -201,8 +207,8 @@ describe('a leader', () => {
         network.run(network.nowMs + 4);
       }
       network.run(network.nowMs + 5000);
-      expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
-      expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+      expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
+      expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
       expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
       // Once the follower has caught up, the log is compacted again.
       network.link(leader.id, 3, { jitterMs: 1 });
@@ -215,22 +221,22 @@ describe('a leader', () => {
   );
 
   test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
-    const { network, watch } = startWithSnapshot(MANY_SNAPSHOTS);
+    const { network, observer } = startWithSnapshot(MANY_SNAPSHOTS);
     const leader = network.runUntilElected();
-    const ends: number[] = [];
+    const confirmationTimesMs: number[] = [];
     network.messages.startDropping(({ envelope }) => {
-      if (envelope.kind === 'snapshotEnd') ends.push(network.nowMs);
+      if (envelope.kind === 'snapshotEnd') confirmationTimesMs.push(network.nowMs);
       return envelope.kind === 'snapshotEnd';
     });
-    let written = 0;
+    let writeCount = 0;
     const write = (count: number): void => {
-      for (const end = written + count; written < end; written++) {
-        const key = `w${written % 7}`;
-        network.submit(leader.id, createWriteRequest(createPut(key, `${written}`)));
+      for (const end = writeCount + count; writeCount < end; writeCount++) {
+        const key = `w${writeCount % 7}`;
+        network.submit(leader.id, createWriteRequest(createPut(key, `${writeCount}`)));
         network.run(network.nowMs + 4);
       }
     };
-    while (ends.length === 0) write(1);
+    while (confirmationTimesMs.length === 0) write(1);
     for (const [from, to] of [
       [leader.id, 3],
       [3, leader.id],
@@ -238,8 +244,8 @@ describe('a leader', () => {
       network.link(from, to, { jitterMs: 200, lossChance: 0.2 });
     write(400);
     network.run(network.nowMs + 5000);
-    expect(watch.eventsWith(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
-    expect(watch.eventsWith('sends n3 its snapshot')).toHaveLength(1);
+    expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
+    expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
     expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
   });
 });

@@ -23,23 +23,23 @@ export interface Delivery {
   readonly isDamaged?: boolean;
 }
 
-export const GOOD: Delivery = { delaysMs: [1] };
+export const ON_TIME: Delivery = { delaysMs: [1] };
 export const POSITION = { index: 9, term: 2 } as const;
 
 const SENDER = 1;
 const RECEIVER = 2;
 const DIRECTORY = 'snapshots';
 
-function newDisk(): CrashFileSystem {
+function createDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory(DIRECTORY);
   fs.syncDirectory('.');
   return fs;
 }
 
-export class TransferRig {
-  readonly fs: CrashFileSystem = newDisk();
-  readonly ownFs: CrashFileSystem = newDisk();
+export class TransferFixture {
+  readonly receiverFs: CrashFileSystem = createDisk();
+  readonly senderFs: CrashFileSystem = createDisk();
   sender: SnapshotSender = new SnapshotSender();
   receiver: SnapshotReceiver;
   nowMs = 0;
@@ -47,43 +47,43 @@ export class TransferRig {
   /** The receiver's commit index. */
   commit = 0;
   /** Decides how the nth envelope is delivered, counting both directions. */
-  fate: (number: number, envelope: Envelope) => Delivery = () => GOOD;
+  planDelivery: (index: number, envelope: Envelope) => Delivery = () => ON_TIME;
   /** Whether the sender's core still needs the snapshot to be sent. */
   isNeeded = true;
   /** While the receiver's node is busy, it installs nothing. */
   isBusy = false;
-  sentParts = 0;
-  envelopes = 0;
-  installs = 0;
-  readonly ended: EndedTransfer[] = [];
-  readonly bytes: Uint8Array;
-  #store: MemoryStore;
-  readonly #ownStore: MemoryStore;
-  #onWay: { readonly atMs: number; readonly to: number; readonly envelope: Envelope }[] = [];
+  sentPartCount = 0;
+  envelopeCount = 0;
+  installCount = 0;
+  readonly endedTransfers: EndedTransfer[] = [];
+  readonly snapshotBytes: Uint8Array;
+  #receiverStore: MemoryStore;
+  readonly #senderStore: MemoryStore;
+  #inFlight: { readonly atMs: number; readonly to: number; readonly envelope: Envelope }[] = [];
 
-  /** @param length the approximate size of the snapshot in bytes */
-  constructor(length: number) {
-    this.#ownStore = new MemoryStore({ fs: this.ownFs, directory: DIRECTORY });
-    const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
-    const writer = this.#ownStore.beginCheckpoint(POSITION, lines);
+  /** @param sizeBytes The approximate size of the snapshot. */
+  constructor(sizeBytes: number) {
+    this.#senderStore = new MemoryStore({ fs: this.senderFs, directory: DIRECTORY });
+    const lines = Array.from({ length: Math.ceil(sizeBytes / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
+    const writer = this.#senderStore.beginCheckpoint(POSITION, lines);
     while (!writer.advance());
-    this.bytes = this.ownFs.peekFile(this.ownPath);
-    this.#store = new MemoryStore({ fs: this.fs, directory: DIRECTORY });
-    this.receiver = this.#newReceiver();
+    this.snapshotBytes = this.senderFs.peekFile(this.snapshotPath);
+    this.#receiverStore = new MemoryStore({ fs: this.receiverFs, directory: DIRECTORY });
+    this.receiver = this.#createReceiver();
   }
 
-  get ownPath(): string {
+  get snapshotPath(): string {
     return `${DIRECTORY}/snapshot-${String(POSITION.index).padStart(20, '0')}.jsonl`;
   }
 
-  get view(): ReceiverView {
+  get receiverView(): ReceiverView {
     const { term, commit } = this;
     return { term, needsSnapshot: (index) => index > commit };
   }
 
   /** Starts a transfer, as the core would request it. */
   start(): this {
-    const open = (): SnapshotSource => this.#ownStore.openSource();
+    const open = (): SnapshotSource => this.#senderStore.openSource();
     const snapshot = { position: POSITION, logBase: 9, open };
     this.sender.start(RECEIVER, this.term, snapshot, this.nowMs);
     return this;
@@ -92,32 +92,32 @@ export class TransferRig {
   /** Runs until the transfer ends, and returns its result. Returns undefined if it has not ended within `withinMs`. */
   run(withinMs = 60_000): EndedTransfer | undefined {
     const untilMs = this.nowMs + withinMs;
-    while (this.ended.length === 0 && this.nowMs < untilMs) this.step();
-    return this.ended[0];
+    while (this.endedTransfers.length === 0 && this.nowMs < untilMs) this.step();
+    return this.endedTransfers[0];
   }
 
   /** Does the work that is due now. Unless the transfer has ended, it then advances the time until more work is due. */
   step(): void {
-    this.#deliver();
-    const news = this.receiver.advance(this.view);
-    if (news !== undefined && 'end' in news) this.#sendEnd(news);
+    this.#deliverDueEnvelopes();
+    const event = this.receiver.advance(this.receiverView);
+    if (event !== undefined && 'end' in event) this.#sendEnd(event);
     if (!this.isBusy) this.#install();
     const { parts, endedTransfers } = this.sender.advance(this.nowMs, () => this.isNeeded);
     for (const { to, part } of parts) {
-      if (part.bytes.length > 0) this.sentParts += 1;
+      if (part.bytes.length > 0) this.sentPartCount += 1;
       this.#send(to, part);
     }
-    this.ended.push(...endedTransfers);
-    if (this.ended.length > 0) return;
-    const dueMs = Math.min(this.sender.deadlineMs, ...this.#onWay.map(({ atMs }) => atMs));
+    this.endedTransfers.push(...endedTransfers);
+    if (this.endedTransfers.length > 0) return;
+    const dueMs = Math.min(this.sender.deadlineMs, ...this.#inFlight.map(({ atMs }) => atMs));
     this.nowMs = Math.max(this.nowMs + 1, this.receiver.isVerifying ? 0 : Math.min(dueMs, this.nowMs + 1000));
   }
 
   /** Restarts the receiving process on the same disk. */
   restartReceiver(): void {
     this.receiver.clear();
-    this.#store = new MemoryStore({ fs: this.fs, directory: DIRECTORY });
-    this.receiver = this.#newReceiver();
+    this.#receiverStore = new MemoryStore({ fs: this.receiverFs, directory: DIRECTORY });
+    this.receiver = this.#createReceiver();
     this.sender.onConnected(RECEIVER, this.nowMs);
   }
 
@@ -129,52 +129,56 @@ export class TransferRig {
     this.start();
   }
 
-  /** Whether the installed snapshot equals the one that was sent. */
-  get isSame(): boolean {
-    return this.installs === 1 && equalBytes(this.fs.peekFile(this.ownPath), this.bytes);
+  /** Whether the snapshot was installed exactly once, and equals the one that was sent. */
+  get isInstalledIntact(): boolean {
+    return (
+      this.installCount === 1 && equalBytes(this.receiverFs.peekFile(this.snapshotPath), this.snapshotBytes)
+    );
   }
 
-  #newReceiver(): SnapshotReceiver {
+  #createReceiver(): SnapshotReceiver {
     return new SnapshotReceiver({
-      receive: (identity) => this.#store.receive(identity),
+      receive: (identity) => this.#receiverStore.receive(identity),
     });
   }
 
   #install(): void {
     const { arrived } = this.receiver;
     if (arrived === undefined) return;
-    this.#store.install(arrived.file);
-    this.installs += 1;
+    this.#receiverStore.install(arrived.file);
+    this.installCount += 1;
     this.commit = arrived.position.index;
     this.#sendEnd(this.receiver.endTransfer('installed'));
   }
 
-  #sendEnd(ended: TransferEnd | undefined): void {
-    if (ended !== undefined) this.#send(ended.to, ended.end);
+  #sendEnd(transferEnd: TransferEnd | undefined): void {
+    if (transferEnd !== undefined) this.#send(transferEnd.to, transferEnd.end);
   }
 
-  #deliver(): void {
-    const due = this.#onWay.filter(({ atMs }) => atMs <= this.nowMs);
-    this.#onWay = this.#onWay.filter(({ atMs }) => atMs > this.nowMs);
-    for (const { envelope } of due.toSorted((a, b) => a.atMs - b.atMs)) this.#take(envelope);
+  #deliverDueEnvelopes(): void {
+    const dueEnvelopes = this.#inFlight.filter(({ atMs }) => atMs <= this.nowMs);
+    this.#inFlight = this.#inFlight.filter(({ atMs }) => atMs > this.nowMs);
+    for (const { envelope } of dueEnvelopes.toSorted((a, b) => a.atMs - b.atMs))
+      this.#handleEnvelope(envelope);
   }
 
-  #take(envelope: Envelope): void {
+  #handleEnvelope(envelope: Envelope): void {
     if (envelope.kind === 'snapshotPart') {
-      const answer = this.receiver.receive(SENDER, envelope, this.view);
-      if (answer !== undefined) this.#send(SENDER, answer);
+      const response = this.receiver.receive(SENDER, envelope, this.receiverView);
+      if (response !== undefined) this.#send(SENDER, response);
       return;
     }
     this.sender.onMessage(RECEIVER, this.nowMs);
     if (envelope.kind === 'snapshotAck') this.sender.handleAck(RECEIVER, envelope, this.nowMs);
     else if (envelope.kind === 'snapshotEnd') this.sender.handleEnd(RECEIVER, envelope, this.nowMs);
-    else assert(false, 'Another envelope');
+    else assert(false, 'Unexpected kind of envelope');
   }
 
   #send(to: number, envelope: Envelope): void {
-    const { delaysMs, isDamaged = false } = this.fate(this.envelopes++, envelope);
-    const carried = isDamaged ? corruptPart(envelope) : envelope;
-    for (const delayMs of delaysMs) this.#onWay.push({ atMs: this.nowMs + delayMs, to, envelope: carried });
+    const { delaysMs, isDamaged = false } = this.planDelivery(this.envelopeCount++, envelope);
+    const sentEnvelope = isDamaged ? corruptPart(envelope) : envelope;
+    for (const delayMs of delaysMs)
+      this.#inFlight.push({ atMs: this.nowMs + delayMs, to, envelope: sentEnvelope });
   }
 }
 

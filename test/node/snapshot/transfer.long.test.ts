@@ -15,14 +15,14 @@ import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
 import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
-import { type Delivery, GOOD, POSITION, type Part, TransferRig } from './transfer-rig.ts';
+import { type Delivery, ON_TIME, POSITION, type Part, TransferFixture } from './transfer-rig.ts';
 
 useMoreIterations();
 
-const SLICE = SNAPSHOT_SLICE_BYTES;
+const SLICE_BYTES = SNAPSHOT_SLICE_BYTES;
 const MIB = 1024 * 1024;
 /** The number of parts that may be in flight at once. */
-const WINDOW_PARTS = MIB / SLICE;
+const WINDOW_PARTS = MIB / SLICE_BYTES;
 const LOST: Delivery = { delaysMs: [] };
 const FAULTS: readonly Delivery[] = [
   LOST,
@@ -32,35 +32,38 @@ const FAULTS: readonly Delivery[] = [
 ];
 
 /** Returns the parts of a transfer over a good link. The first part is the offer. */
-function collectParts(rig: TransferRig): readonly Part[] {
+function collectParts(fixture: TransferFixture): readonly Part[] {
   const parts: Part[] = [];
-  rig.fate = (_number, envelope) => {
+  fixture.planDelivery = (_index, envelope) => {
     if (envelope.kind === 'snapshotPart') parts.push(envelope);
-    return GOOD;
+    return ON_TIME;
   };
-  rig.start().run();
+  fixture.start().run();
   return parts;
 }
 
 describe('a snapshot in transfer', () => {
   test('over a good link is offered, sent once, and installed', () => {
-    const rig = new TransferRig(20 * SLICE).start();
-    expect(rig.run()).toMatchObject({ ok: true, peer: 2 });
-    expect(rig.isSame).toBe(true);
-    expect(rig.sentParts).toBe(Math.ceil(rig.bytes.length / SLICE));
-    expect(rig.fs.list('snapshots')).toEqual(rig.ownFs.list('snapshots'));
+    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    expect(fixture.run()).toMatchObject({ ok: true, peer: 2 });
+    expect(fixture.isInstalledIntact).toBe(true);
+    expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
+    expect(fixture.receiverFs.list('snapshots')).toEqual(fixture.senderFs.list('snapshots'));
   });
 
   test('survives any single fault of any envelope, and resends at most what was in flight', () => {
-    const length = 5 * SLICE;
+    const sizeBytes = 5 * SLICE_BYTES;
     for (const fault of FAULTS) {
-      for (let at = 0; at < 20; at++) {
-        const rig = new TransferRig(length).start();
-        rig.fate = (number) => (number === at ? fault : GOOD);
-        const end = rig.run();
-        if (end?.ok !== true || !rig.isSame) expect.fail(`envelope ${at}: ${JSON.stringify(fault)}`);
-        expect(rig.sentParts).toBeLessThanOrEqual(2 * Math.ceil(rig.bytes.length / SLICE));
-        expect(rig.nowMs, `envelope ${at}: ${JSON.stringify(fault)}`).toBeLessThan(600);
+      for (let faultIndex = 0; faultIndex < 20; faultIndex++) {
+        const fixture = new TransferFixture(sizeBytes).start();
+        fixture.planDelivery = (index) => (index === faultIndex ? fault : ON_TIME);
+        const end = fixture.run();
+        if (end?.ok !== true || !fixture.isInstalledIntact)
+          expect.fail(`envelope ${faultIndex}: ${JSON.stringify(fault)}`);
+        expect(fixture.sentPartCount).toBeLessThanOrEqual(
+          2 * Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES),
+        );
+        expect(fixture.nowMs, `envelope ${faultIndex}: ${JSON.stringify(fault)}`).toBeLessThan(600);
       }
     }
   });
@@ -70,9 +73,10 @@ describe('a snapshot in transfer', () => {
       for (const second of FAULTS) {
         for (let i = 0; i < 10; i++) {
           for (let k = i + 1; k < 10; k += 2) {
-            const rig = new TransferRig(1.5 * SLICE).start();
-            rig.fate = (number) => (number === i ? first : number === k ? second : GOOD);
-            if (rig.run()?.ok !== true || !rig.isSame) expect.fail(`envelopes ${i} and ${k}`);
+            const fixture = new TransferFixture(1.5 * SLICE_BYTES).start();
+            fixture.planDelivery = (index) => (index === i ? first : index === k ? second : ON_TIME);
+            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact)
+              expect.fail(`envelopes ${i} and ${k}`);
           }
         }
       }
@@ -82,215 +86,224 @@ describe('a snapshot in transfer', () => {
   test('survives losses, duplicates, delays, corruption and restarts of both sides', () => {
     for (let seed = 0; seed < scaleIterations(90); seed++) {
       const random = new Random(`transfer ${seed}`);
-      const rig = new TransferRig(random.int(1, 40) * 100_000).start();
-      const loss = random.ratio() * 0.3;
+      const fixture = new TransferFixture(random.int(1, 40) * 100_000).start();
+      const lossRate = random.ratio() * 0.3;
       const delayMsMax = random.chance(0.5) ? 3 : 60;
-      rig.fate = () => {
-        if (random.chance(loss)) return LOST;
+      fixture.planDelivery = () => {
+        if (random.chance(lossRate)) return LOST;
         const count = random.chance(0.1) ? 2 : 1;
         const delaysMs = Array.from({ length: count }, () => random.int(1, delayMsMax));
         return { delaysMs, isDamaged: random.chance(0.05) };
       };
-      for (let i = 0; i < 100_000 && rig.ended.length === 0; i++) {
-        rig.step();
+      for (let i = 0; i < 100_000 && fixture.endedTransfers.length === 0; i++) {
+        fixture.step();
         // The follower responds to heartbeats.
-        rig.sender.onMessage(2, rig.nowMs);
-        if (random.chance(0.003)) rig.restartReceiver();
-        if (random.chance(0.003)) rig.restartSender();
+        fixture.sender.onMessage(2, fixture.nowMs);
+        if (random.chance(0.003)) fixture.restartReceiver();
+        if (random.chance(0.003)) fixture.restartSender();
       }
-      expect(rig.ended, `seed ${seed}`).toMatchObject([{ ok: true }]);
-      expect(rig.isSame, `seed ${seed}`).toBe(true);
+      expect(fixture.endedTransfers, `seed ${seed}`).toMatchObject([{ ok: true }]);
+      expect(fixture.isInstalledIntact, `seed ${seed}`).toBe(true);
     }
   });
 
-  test('arrives over a link that loses every tenth envelope, and is sent only a few times over', () => {
+  test('arrives over a link that loses every tenth envelope, with less than four times its size sent', () => {
     const random = new Random('loss');
-    const rig = new TransferRig(8 * MIB).start();
-    rig.fate = () => (random.chance(0.1) ? LOST : GOOD);
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.sentParts).toBeLessThan((rig.bytes.length / SLICE) * 4);
+    const fixture = new TransferFixture(8 * MIB).start();
+    fixture.planDelivery = () => (random.chance(0.1) ? LOST : ON_TIME);
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.sentPartCount).toBeLessThan((fixture.snapshotBytes.length / SLICE_BYTES) * 4);
   });
 });
 
 describe('SnapshotSender', () => {
   test('keeps a mebibyte in flight, which fills a link with high latency', () => {
-    const rig = new TransferRig(16 * MIB).start();
-    let sent = 0;
-    let most = 0;
-    rig.fate = (_number, envelope) => {
-      if (envelope.kind === 'snapshotPart') sent += envelope.bytes.length;
-      if (envelope.kind === 'snapshotAck') most = Math.max(most, sent - envelope.offset);
+    const fixture = new TransferFixture(16 * MIB).start();
+    let sentBytes = 0;
+    let maxInFlightBytes = 0;
+    fixture.planDelivery = (_index, envelope) => {
+      if (envelope.kind === 'snapshotPart') sentBytes += envelope.bytes.length;
+      if (envelope.kind === 'snapshotAck')
+        maxInFlightBytes = Math.max(maxInFlightBytes, sentBytes - envelope.offset);
       return { delaysMs: [5] };
     };
-    expect(rig.run()?.ok).toBe(true);
-    expect(most).toBeLessThanOrEqual(MIB);
+    expect(fixture.run()?.ok).toBe(true);
+    expect(maxInFlightBytes).toBeLessThanOrEqual(MIB);
     // Each mebibyte takes a round trip of ten milliseconds, and the start and the end take a few more.
-    expect(rig.nowMs).toBeLessThan(16 * 11 + 100);
+    expect(fixture.nowMs).toBeLessThan(16 * 11 + 100);
   });
 
   test("requests the receiver's offset as soon as a part after a lost one has arrived", () => {
-    const rig = new TransferRig(20 * SLICE).start();
-    let lost = 0;
-    rig.fate = (_number, envelope) => {
-      if (envelope.kind !== 'snapshotPart' || envelope.offset !== 10 * SLICE || lost > 0) return GOOD;
-      lost += 1;
+    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    let lostCount = 0;
+    fixture.planDelivery = (_index, envelope) => {
+      if (envelope.kind !== 'snapshotPart' || envelope.offset !== 10 * SLICE_BYTES || lostCount > 0)
+        return ON_TIME;
+      lostCount += 1;
       return LOST;
     };
-    expect(rig.run()?.ok).toBe(true);
-    expect(lost).toBe(1);
+    expect(fixture.run()?.ok).toBe(true);
+    expect(lostCount).toBe(1);
     // A timeout would have taken half a second.
-    expect(rig.nowMs).toBeLessThan(50);
+    expect(fixture.nowMs).toBeLessThan(50);
   });
 
   test('waits for a slow follower, and aborts the transfer to a silent one', () => {
-    const rig = new TransferRig(20 * SLICE).start();
-    // Each part takes two seconds, but the follower keeps responding to heartbeats.
-    rig.fate = (_number, envelope) => ({ delaysMs: [envelope.kind === 'snapshotPart' ? 2000 : 1] });
-    expect(rig.run(200_000)?.ok).toBe(true);
-    const dead = new TransferRig(20 * SLICE).start();
-    dead.fate = (number) => (number > 12 ? LOST : GOOD);
-    expect(dead.run()).toMatchObject({
+    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    // Each part takes two seconds to arrive, but its acknowledgement is prompt.
+    fixture.planDelivery = (_index, envelope) => ({
+      delaysMs: [envelope.kind === 'snapshotPart' ? 2000 : 1],
+    });
+    expect(fixture.run(200_000)?.ok).toBe(true);
+    const silentFixture = new TransferFixture(20 * SLICE_BYTES).start();
+    silentFixture.planDelivery = (index) => (index > 12 ? LOST : ON_TIME);
+    expect(silentFixture.run()).toMatchObject({
       ok: false,
       reason: expect.stringMatching(/^no message for 1\d{4} ms$/),
     });
-    expect(dead.nowMs).toBeLessThan(13_000);
-    expect(dead.sender.isIdle).toBe(true);
+    expect(silentFixture.nowMs).toBeLessThan(13_000);
+    expect(silentFixture.sender.isIdle).toBe(true);
   });
 
   test('aborts the transfer to a follower that responds but makes no progress', () => {
-    const rig = new TransferRig(20 * SLICE).start();
-    rig.fate = (_number, { kind }) => (kind === 'snapshotAck' ? LOST : GOOD);
-    for (let i = 0; i < 100_000 && rig.ended.length === 0; i++) {
-      rig.step();
-      rig.sender.onMessage(2, rig.nowMs);
+    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    fixture.planDelivery = (_index, { kind }) => (kind === 'snapshotAck' ? LOST : ON_TIME);
+    for (let i = 0; i < 100_000 && fixture.endedTransfers.length === 0; i++) {
+      fixture.step();
+      fixture.sender.onMessage(2, fixture.nowMs);
     }
-    expect(rig.ended).toMatchObject([
+    expect(fixture.endedTransfers).toMatchObject([
       { ok: false, reason: expect.stringMatching(/^no progress for 6\d{4} ms$/) },
     ]);
   });
 
   test('waits while the follower installs, and times out if no confirmation comes', () => {
-    const rig = new TransferRig(3 * SLICE).start();
-    rig.isBusy = true;
-    for (let i = 0; i < 20 || rig.nowMs < 20_000; i++) rig.step();
-    expect(rig.ended).toEqual([]);
-    rig.isBusy = false;
-    expect(rig.run()?.ok).toBe(true);
-    expect([rig.installs, rig.ended.length]).toEqual([1, 1]);
-    const slow = new TransferRig(3 * SLICE).start();
-    slow.isBusy = true;
-    expect(slow.run(100_000)).toMatchObject({
+    const fixture = new TransferFixture(3 * SLICE_BYTES).start();
+    fixture.isBusy = true;
+    for (let i = 0; i < 20 || fixture.nowMs < 20_000; i++) fixture.step();
+    expect(fixture.endedTransfers).toEqual([]);
+    fixture.isBusy = false;
+    expect(fixture.run()?.ok).toBe(true);
+    expect([fixture.installCount, fixture.endedTransfers.length]).toEqual([1, 1]);
+    const slowFixture = new TransferFixture(3 * SLICE_BYTES).start();
+    slowFixture.isBusy = true;
+    expect(slowFixture.run(100_000)).toMatchObject({
       ok: false,
       reason: expect.stringContaining('it is not installed'),
     });
   });
 
   test('requests the confirmation again if it was lost', () => {
-    const rig = new TransferRig(3 * SLICE).start();
-    let lost = 0;
-    rig.fate = (_number, { kind }) => (kind === 'snapshotEnd' && lost++ < 2 ? LOST : GOOD);
-    expect(rig.run()?.ok).toBe(true);
-    expect([rig.installs, lost]).toEqual([1, 3]);
+    const fixture = new TransferFixture(3 * SLICE_BYTES).start();
+    let confirmationCount = 0;
+    fixture.planDelivery = (_index, { kind }) =>
+      kind === 'snapshotEnd' && confirmationCount++ < 2 ? LOST : ON_TIME;
+    expect(fixture.run()?.ok).toBe(true);
+    expect([fixture.installCount, confirmationCount]).toEqual([1, 3]);
   });
 
   test('drops a transfer that is no longer needed, without reporting it to the core', () => {
-    const rig = new TransferRig(20 * SLICE).start();
-    for (let i = 0; i < 5; i++) rig.step();
-    rig.isNeeded = false;
-    rig.step();
-    expect(rig.sender.isIdle).toBe(true);
-    expect(rig.ended).toEqual([]);
+    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    for (let i = 0; i < 5; i++) fixture.step();
+    fixture.isNeeded = false;
+    fixture.step();
+    expect(fixture.sender.isIdle).toBe(true);
+    expect(fixture.endedTransfers).toEqual([]);
   });
 
   test('continues a transfer that is requested a second time', () => {
-    const rig = new TransferRig(40 * SLICE).start();
-    while (rig.sentParts < 8) rig.step();
-    rig.start();
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.sentParts).toBe(Math.ceil(rig.bytes.length / SLICE));
+    const fixture = new TransferFixture(40 * SLICE_BYTES).start();
+    while (fixture.sentPartCount < 8) fixture.step();
+    fixture.start();
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
   });
 
   test('continues a transfer while the log has the entries after it, and otherwise begins a new one', () => {
-    const rig = new TransferRig(40 * SLICE).start();
-    while (rig.sentParts < 8) rig.step();
+    const fixture = new TransferFixture(40 * SLICE_BYTES).start();
+    while (fixture.sentPartCount < 8) fixture.step();
     const position = { index: 15, term: 3 };
-    expect(rig.sender.start(2, rig.term, { position, logBase: 9, open }, rig.nowMs)).toBe(false);
-    const newer = { position, logBase: 10, open } as const;
-    expect(() => rig.sender.start(2, rig.term, newer, rig.nowMs)).toThrow('newer snapshot is opened');
-    expect(() => rig.sender.start(2, rig.term + 1, { ...newer, logBase: 9 }, rig.nowMs)).toThrow('is opened');
-    expect(rig.run()?.ok).toBe(true);
+    expect(fixture.sender.start(2, fixture.term, { position, logBase: 9, open }, fixture.nowMs)).toBe(false);
+    const newerSnapshot = { position, logBase: 10, open } as const;
+    expect(() => fixture.sender.start(2, fixture.term, newerSnapshot, fixture.nowMs)).toThrow(
+      'newer snapshot is opened',
+    );
+    expect(() =>
+      fixture.sender.start(2, fixture.term + 1, { ...newerSnapshot, logBase: 9 }, fixture.nowMs),
+    ).toThrow('is opened');
+    expect(fixture.run()?.ok).toBe(true);
   });
 
   test('continues to send a file that newer snapshots have superseded and removed', () => {
-    const rig = new TransferRig(40 * SLICE).start();
-    while (rig.sentParts < 8) rig.step();
-    rig.ownFs.remove(rig.ownPath);
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.isSame).toBe(true);
-    rig.sender.clear();
-    expect(rig.ownFs.openFileCount).toBe(0);
+    const fixture = new TransferFixture(40 * SLICE_BYTES).start();
+    while (fixture.sentPartCount < 8) fixture.step();
+    fixture.senderFs.remove(fixture.snapshotPath);
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.isInstalledIntact).toBe(true);
+    fixture.sender.clear();
+    expect(fixture.senderFs.openFileCount).toBe(0);
   });
 
   test('sends no byte of a damaged snapshot, and reports the damage', () => {
-    for (const at of [3, SLICE + 5, 5 * SLICE]) {
-      const rig = new TransferRig(5 * SLICE);
-      const bytes = rig.bytes.slice();
-      bytes[at] = (bytes[at] ?? 0) ^ 4;
-      rig.ownFs.overwriteFile(rig.ownPath, bytes);
-      expect(() => rig.start().run()).toThrow(CorruptionError);
-      expect(rig.envelopes).toBe(0);
+    for (const offset of [3, SLICE_BYTES + 5, 5 * SLICE_BYTES]) {
+      const fixture = new TransferFixture(5 * SLICE_BYTES);
+      const bytes = fixture.snapshotBytes.slice();
+      bytes[offset] = (bytes[offset] ?? 0) ^ 4;
+      fixture.senderFs.overwriteFile(fixture.snapshotPath, bytes);
+      expect(() => fixture.start().run()).toThrow(CorruptionError);
+      expect(fixture.envelopeCount).toBe(0);
     }
   });
 
   test('never sends bytes that changed after they were verified', () => {
-    const rig = new TransferRig(40 * SLICE);
-    let offers = 0;
-    rig.fate = () => {
-      offers += 1;
+    const fixture = new TransferFixture(40 * SLICE_BYTES);
+    let offerCount = 0;
+    fixture.planDelivery = () => {
+      offerCount += 1;
       return LOST;
     };
-    rig.start();
-    for (let i = 0; i < 10; i++) rig.step();
-    expect(offers).toBeGreaterThan(0);
-    rig.fate = () => GOOD;
-    const file = rig.ownFs.open(rig.ownPath, 'readWrite');
-    file.write(Uint8Array.of(1), 30 * SLICE);
-    expect(() => rig.run()).toThrow(/the bytes from \d+ on have changed since they were verified$/);
-    expect(rig.sentParts).toBeGreaterThan(1);
-    expect(rig.sentParts).toBeLessThanOrEqual(40);
-    expect(rig.installs).toBe(0);
+    fixture.start();
+    for (let i = 0; i < 10; i++) fixture.step();
+    expect(offerCount).toBeGreaterThan(0);
+    fixture.planDelivery = () => ON_TIME;
+    const file = fixture.senderFs.open(fixture.snapshotPath, 'readWrite');
+    file.write(Uint8Array.of(1), 30 * SLICE_BYTES);
+    expect(() => fixture.run()).toThrow(/the bytes from \d+ on have changed since they were verified$/);
+    expect(fixture.sentPartCount).toBeGreaterThan(1);
+    expect(fixture.sentPartCount).toBeLessThanOrEqual(40);
+    expect(fixture.installCount).toBe(0);
   });
 
   test('restarts if the checksum of the whole snapshot fails, and aborts if it keeps failing', () => {
-    const rig = new TransferRig(3 * SLICE).start();
+    const fixture = new TransferFixture(3 * SLICE_BYTES).start();
     // The part is corrupted in a way that its own checksum does not detect.
     let isForged = true;
-    const take = rig.receiver.receive.bind(rig.receiver);
-    rig.receiver.receive = (from, part, view) => {
-      if (!isForged || part.offset === 0) return take(from, part, view);
+    const originalReceive = fixture.receiver.receive.bind(fixture.receiver);
+    fixture.receiver.receive = (from, part, view) => {
+      if (!isForged || part.offset === 0) return originalReceive(from, part, view);
       const bytes = new Uint8Array(part.bytes.length);
-      return take(from, { ...part, bytes, partCrc32: crcOfZeros(bytes) }, view);
+      return originalReceive(from, { ...part, bytes, partCrc32: crcOfZeros(bytes) }, view);
     };
-    for (let i = 0; i < 8; i++) rig.step();
+    for (let i = 0; i < 8; i++) fixture.step();
     isForged = false;
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.isSame).toBe(true);
-    const bad = new TransferRig(3 * SLICE).start();
-    const takeBad = bad.receiver.receive.bind(bad.receiver);
-    bad.receiver.receive = (from, part, view) => {
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.isInstalledIntact).toBe(true);
+    const failingFixture = new TransferFixture(3 * SLICE_BYTES).start();
+    const failingOriginalReceive = failingFixture.receiver.receive.bind(failingFixture.receiver);
+    failingFixture.receiver.receive = (from, part, view) => {
       const bytes = new Uint8Array(part.bytes.length);
-      return takeBad(from, { ...part, bytes, partCrc32: crcOfZeros(bytes) }, view);
+      return failingOriginalReceive(from, { ...part, bytes, partCrc32: crcOfZeros(bytes) }, view);
     };
-    expect(bad.run()).toMatchObject({ ok: false, reason: expect.stringContaining('damaged') });
-    expect(bad.fs.list('snapshots')).toEqual([]);
+    expect(failingFixture.run()).toMatchObject({ ok: false, reason: expect.stringContaining('damaged') });
+    expect(failingFixture.receiverFs.list('snapshots')).toEqual([]);
   });
 });
 
 describe('SnapshotReceiver', () => {
   test('keeps no parts in memory, so that 32 MiB need only a few MiB', () => {
     setFlagsFromString('--expose-gc');
-    const collect: unknown = runInNewContext('gc');
-    if (typeof collect !== 'function') throw new Error('A garbage collector was expected');
+    const collectGarbage: unknown = runInNewContext('gc');
+    if (typeof collectGarbage !== 'function') throw new Error('A garbage collector was expected');
     const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-incoming-'));
     try {
       const store = new SnapshotStore({ fs: new NodeFileSystem(), directory });
@@ -300,22 +313,23 @@ describe('SnapshotReceiver', () => {
       const view = { term: 1, needsSnapshot: () => true } as const;
       const totalBytes = 32 * MIB;
       const offer = { kind: 'snapshotPart', term: 1, transfer: 1, position: POSITION } as const;
-      const common = { ...offer, totalBytes } as const;
-      const used = (): number => {
-        collect();
+      const partHeader = { ...offer, totalBytes } as const;
+      const measureBufferBytes = (): number => {
+        collectGarbage();
         return process.memoryUsage().arrayBuffers;
       };
-      const before = used();
-      let most = 0;
-      for (let offset = 0; offset < totalBytes; offset += SLICE) {
-        const bytes = new Uint8Array(SLICE).fill(offset / SLICE);
+      const baselineBytes = measureBufferBytes();
+      let maxGrowthBytes = 0;
+      for (let offset = 0; offset < totalBytes; offset += SLICE_BYTES) {
+        const bytes = new Uint8Array(SLICE_BYTES).fill(offset / SLICE_BYTES);
         const partCrc32 = crc32(bytes);
-        const answer = receiver.receive(1, { ...common, crc32: 5, offset, partCrc32, bytes }, view);
-        expect(answer).toMatchObject({ offset: offset + SLICE });
-        if (offset % (4 * MIB) === 0) most = Math.max(most, used() - before);
+        const response = receiver.receive(1, { ...partHeader, crc32: 5, offset, partCrc32, bytes }, view);
+        expect(response).toMatchObject({ offset: offset + SLICE_BYTES });
+        if (offset % (4 * MIB) === 0)
+          maxGrowthBytes = Math.max(maxGrowthBytes, measureBufferBytes() - baselineBytes);
       }
       // The buffers of the last four MiB may not have been swept yet.
-      expect(most).toBeLessThan(8 * MIB);
+      expect(maxGrowthBytes).toBeLessThan(8 * MIB);
       receiver.clear();
     } finally {
       rmSync(directory, { recursive: true });
@@ -323,124 +337,131 @@ describe('SnapshotReceiver', () => {
   });
 
   test('keeps received parts on disk, and resumes with a new sender that has the same bytes', () => {
-    const rig = new TransferRig(24 * MIB).start();
-    while (rig.sentParts < 300) rig.step();
-    rig.restartSender();
-    const before = rig.sentParts;
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.sentParts - before).toBeLessThan(385 - 300 + WINDOW_PARTS + 8);
+    const fixture = new TransferFixture(24 * MIB).start();
+    while (fixture.sentPartCount < 300) fixture.step();
+    fixture.restartSender();
+    const partsBeforeRestart = fixture.sentPartCount;
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.sentPartCount - partsBeforeRestart).toBeLessThan(385 - 300 + WINDOW_PARTS + 8);
   });
 
   test('resumes after its own restart, except for the bytes that a power cut may have lost', () => {
-    const rig = new TransferRig(24 * MIB).start();
-    while (rig.sentParts < 300) rig.step();
-    rig.restartReceiver();
-    const before = rig.sentParts;
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.isSame).toBe(true);
-    expect(rig.sentParts - before).toBeLessThan(385 - 300 + UNSYNCED_BYTES_MAX / SLICE + WINDOW_PARTS + 2);
+    const fixture = new TransferFixture(24 * MIB).start();
+    while (fixture.sentPartCount < 300) fixture.step();
+    fixture.restartReceiver();
+    const partsBeforeRestart = fixture.sentPartCount;
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.isInstalledIntact).toBe(true);
+    expect(fixture.sentPartCount - partsBeforeRestart).toBeLessThan(
+      385 - 300 + UNSYNCED_BYTES_MAX / SLICE_BYTES + WINDOW_PARTS + 2,
+    );
   });
 
   test('never mixes a part of an older transfer into a newer one, whenever it arrives', () => {
-    const old = collectParts(new TransferRig(3 * SLICE));
-    const rig = new TransferRig(5 * SLICE);
-    rig.start();
-    rig.sender.onConnected(2, 0);
-    let replayed = 0;
-    rig.fate = () => {
-      for (const part of old) {
-        const answer = rig.receiver.receive(1, part, rig.view);
+    const oldParts = collectParts(new TransferFixture(3 * SLICE_BYTES));
+    const fixture = new TransferFixture(5 * SLICE_BYTES);
+    fixture.start();
+    fixture.sender.onConnected(2, 0);
+    let oldPartAckCount = 0;
+    fixture.planDelivery = () => {
+      for (const part of oldParts) {
+        const response = fixture.receiver.receive(1, part, fixture.receiverView);
         // The old part is acknowledged only before the newer transfer has begun.
-        if (answer?.kind === 'snapshotAck') replayed += 1;
+        if (response?.kind === 'snapshotAck') oldPartAckCount += 1;
       }
-      return GOOD;
+      return ON_TIME;
     };
-    expect(rig.run()?.ok).toBe(true);
-    expect(rig.isSame).toBe(true);
-    expect(replayed).toBeLessThanOrEqual(old.length);
+    expect(fixture.run()?.ok).toBe(true);
+    expect(fixture.isInstalledIntact).toBe(true);
+    expect(oldPartAckCount).toBeLessThanOrEqual(oldParts.length);
   });
 
   test('receives one snapshot at a time, and prefers the newest one of the latest leader', () => {
-    const rig = new TransferRig(3 * SLICE);
-    const [offer] = collectParts(new TransferRig(3 * SLICE));
+    const fixture = new TransferFixture(3 * SLICE_BYTES);
+    const [offer] = collectParts(new TransferFixture(3 * SLICE_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
-    const from = (node: number, term: number, transfer = 2): unknown =>
-      rig.receiver.receive(node, { ...offer, term, transfer, crc32: transfer }, { ...rig.view, term: 0 });
+    const offerFrom = (node: number, term: number, transfer = 2): unknown =>
+      fixture.receiver.receive(
+        node,
+        { ...offer, term, transfer, crc32: transfer },
+        { ...fixture.receiverView, term: 0 },
+      );
     const ack = { kind: 'snapshotAck', offset: 0 };
-    expect(from(3, 5)).toMatchObject(ack);
-    expect(from(4, 6)).toMatchObject(ack);
-    expect(from(3, 5)).toBeUndefined();
-    expect(from(4, 6, 1)).toBeUndefined();
-    expect(from(4, 6, 3)).toMatchObject(ack);
-    expect(from(4, 6)).toBeUndefined();
-    expect([rig.fs.list('snapshots').length, rig.fs.openFileCount]).toEqual([1, 1]);
+    expect(offerFrom(3, 5)).toMatchObject(ack);
+    expect(offerFrom(4, 6)).toMatchObject(ack);
+    expect(offerFrom(3, 5)).toBeUndefined();
+    expect(offerFrom(4, 6, 1)).toBeUndefined();
+    expect(offerFrom(4, 6, 3)).toMatchObject(ack);
+    expect(offerFrom(4, 6)).toBeUndefined();
+    expect([fixture.receiverFs.list('snapshots').length, fixture.receiverFs.openFileCount]).toEqual([1, 1]);
   });
 
-  test('declines with a reason a snapshot that is too large or not needed, and ignores a deposed leader', () => {
-    const rig = new TransferRig(SLICE);
-    const [offer] = collectParts(new TransferRig(SLICE));
+  test('declines a snapshot that is too large or not needed and gives the reason, and ignores a deposed leader', () => {
+    const fixture = new TransferFixture(SLICE_BYTES);
+    const [offer] = collectParts(new TransferFixture(SLICE_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
-    const answer = (part: Partial<Part>, commit = 0): unknown =>
-      rig.receiver.receive(
+    const sendOffer = (part: Partial<Part>, commit = 0): unknown =>
+      fixture.receiver.receive(
         7,
         { ...offer, ...part },
-        { ...rig.view, needsSnapshot: (index) => index > commit },
+        { ...fixture.receiverView, needsSnapshot: (index) => index > commit },
       );
-    expect(answer({ transfer: 1, totalBytes: LIMITS.snapshotBytesMax + 1 })).toMatchObject({
+    expect(sendOffer({ transfer: 1, totalBytes: LIMITS.snapshotBytesMax + 1 })).toMatchObject({
       outcome: 'tooLarge',
     });
-    expect(answer({ transfer: 2, totalBytes: LIMITS.snapshotBytesMax })).toMatchObject({ offset: 0 });
-    expect(answer({ transfer: 3, term: 2 })).toBeUndefined();
-    expect(answer({ transfer: 3 }, 9)).toMatchObject({ outcome: 'installed' });
-    rig.term = 4;
-    expect(answer({ transfer: 4 })).toBeUndefined();
-    rig.receiver.advance({ ...rig.view, needsSnapshot: () => false });
-    expect(rig.fs.list('snapshots')).toEqual([]);
+    expect(sendOffer({ transfer: 2, totalBytes: LIMITS.snapshotBytesMax })).toMatchObject({ offset: 0 });
+    expect(sendOffer({ transfer: 3, term: 2 })).toBeUndefined();
+    expect(sendOffer({ transfer: 3 }, 9)).toMatchObject({ outcome: 'installed' });
+    fixture.term = 4;
+    expect(sendOffer({ transfer: 4 })).toBeUndefined();
+    fixture.receiver.advance({ ...fixture.receiverView, needsSnapshot: () => false });
+    expect(fixture.receiverFs.list('snapshots')).toEqual([]);
   });
 
   test('does not confirm a snapshot before it is installed, and accepts no other one meanwhile', () => {
-    const rig = new TransferRig(SLICE).start();
-    rig.isBusy = true;
-    const [offer] = collectParts(new TransferRig(SLICE));
+    const fixture = new TransferFixture(SLICE_BYTES).start();
+    fixture.isBusy = true;
+    const [offer] = collectParts(new TransferFixture(SLICE_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
-    while (rig.receiver.arrived === undefined) rig.step();
-    const answer = (commit: number, index: number): unknown =>
-      rig.receiver.receive(
+    while (fixture.receiver.arrived === undefined) fixture.step();
+    const sendOffer = (commit: number, index: number): unknown =>
+      fixture.receiver.receive(
         1,
         { ...offer, position: { index, term: 2 } },
-        { ...rig.view, needsSnapshot: (one) => one > commit },
+        { ...fixture.receiverView, needsSnapshot: (snapshotIndex) => snapshotIndex > commit },
       );
-    expect(answer(9, 9)).toBeUndefined();
-    expect(answer(9, 10)).toBeUndefined();
-    rig.receiver.endTransfer('installed');
-    expect(answer(9, 9)).toMatchObject({ kind: 'snapshotEnd', outcome: 'installed' });
+    expect(sendOffer(9, 9)).toBeUndefined();
+    expect(sendOffer(9, 10)).toBeUndefined();
+    fixture.receiver.endTransfer('installed');
+    expect(sendOffer(9, 9)).toMatchObject({ kind: 'snapshotEnd', outcome: 'installed' });
   });
 
   test('rejects a snapshot in a newer format, and the sender pauses before it retries', () => {
-    const rig = new TransferRig(SLICE).start();
-    const take = rig.receiver.advance.bind(rig.receiver);
-    rig.receiver.advance = (view) => {
-      const news = take(view);
-      return news !== undefined && 'arrived' in news ? rig.receiver.endTransfer('unreadable') : news;
+    const fixture = new TransferFixture(SLICE_BYTES).start();
+    const originalAdvance = fixture.receiver.advance.bind(fixture.receiver);
+    fixture.receiver.advance = (view) => {
+      const event = originalAdvance(view);
+      return event !== undefined && 'arrived' in event ? fixture.receiver.endTransfer('unreadable') : event;
     };
-    expect(rig.run()).toMatchObject({
+    expect(fixture.run()).toMatchObject({
       ok: false,
       reason: 'its format is unknown there',
     });
-    expect(rig.nowMs).toBeGreaterThan(10_000);
-    expect(rig.envelopes).toBeLessThan(10);
+    expect(fixture.nowMs).toBeGreaterThan(10_000);
+    expect(fixture.envelopeCount).toBeLessThan(10);
   });
 
   test('discards a partial snapshot and frees its space once the log has caught up', () => {
-    const rig = new TransferRig(20 * SLICE).start();
-    while (rig.sentParts < 8) rig.step();
-    expect(rig.fs.openFileCount).toBe(1);
-    rig.receiver.advance({ ...rig.view, needsSnapshot: () => false });
-    expect(rig.receiver.incoming).toBeUndefined();
-    expect([rig.fs.openFileCount, rig.fs.list('snapshots')]).toEqual([0, []]);
+    const fixture = new TransferFixture(20 * SLICE_BYTES).start();
+    while (fixture.sentPartCount < 8) fixture.step();
+    expect(fixture.receiverFs.openFileCount).toBe(1);
+    fixture.receiver.advance({ ...fixture.receiverView, needsSnapshot: () => false });
+    expect(fixture.receiver.incoming).toBeUndefined();
+    expect([fixture.receiverFs.openFileCount, fixture.receiverFs.list('snapshots')]).toEqual([0, []]);
   });
 });
 
+/** Opens the newer snapshot in tests that detect the attempt by this error. */
 function open(): never {
   throw new Error('the newer snapshot is opened');
 }
