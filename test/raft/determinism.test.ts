@@ -20,10 +20,10 @@ describe('determinism', () => {
 describe('step() never throws on input from a peer', () => {
   it('handles random messages from members in every role', () => {
     const random = new Random('any message');
-    const seen = new Set<string>();
-    let drops = 0;
-    const lives = scaleIterations(500);
-    for (let life = 0; life < lives; life++) {
+    const seenRoles = new Set<string>();
+    let dropCount = 0;
+    const runCount = scaleIterations(500);
+    for (let run = 0; run < runCount; run++) {
       const host = new Host(random);
       for (let i = 0; i < 500; i++) {
         const message = generateMessage(random, host.raft);
@@ -34,19 +34,19 @@ describe('step() never throws on input from a peer', () => {
             host.step({ kind: 'propose', proposals: [{ id: i, payload: encodeUtf8(`${i}`) }] });
           if (random.chance(0.02)) host.step({ kind: 'compact', index: host.raft.status.applied });
         } catch (error) {
-          throw new Error(`life ${life}, message ${i}: ${JSON.stringify(message)}`, { cause: error });
+          throw new Error(`run ${run}, message ${i}: ${JSON.stringify(message)}`, { cause: error });
         }
-        seen.add(host.raft.status.role);
+        seenRoles.add(host.raft.status.role);
       }
-      drops += host.drops;
+      dropCount += host.dropCount;
     }
-    expect([...seen].toSorted()).toEqual(['candidate', 'follower', 'leader', 'preCandidate']);
-    expect(drops).toBeGreaterThan(10 * lives);
+    expect([...seenRoles].toSorted()).toEqual(['candidate', 'follower', 'leader', 'preCandidate']);
+    expect(dropCount).toBeGreaterThan(10 * runCount);
   });
 
   it('handles random snapshots from members', () => {
     const random = new Random('any snapshot');
-    for (let life = 0; life < scaleIterations(400); life++) {
+    for (let run = 0; run < scaleIterations(400); run++) {
       const host = new Host(random);
       for (let i = 0; i < 50; i++) {
         const term = Math.max(0, host.raft.status.term + random.int(-1, 1));
@@ -66,7 +66,7 @@ describe('step() never throws on input from a peer', () => {
     // Entry 1 is covered by a snapshot, so its term is no longer known.
     [1, 'entry 1 of term 3 in the log of n2 stands where another one is committed here'],
   ])("stops permanently when a leader's entry %i differs from the committed one", (index, reason) => {
-    const raft = createFollower([entry(1, 1), entry(2, 1), entry(3, 1)], 3);
+    const raft = createFollower([createEntry(1, 1), createEntry(2, 1), createEntry(3, 1)], 3);
     raft.step(0, { kind: 'applied', index: 3 });
     raft.step(0, { kind: 'compact', index: index === 1 ? 2 : 0 });
     const message: Message = {
@@ -75,7 +75,7 @@ describe('step() never throws on input from a peer', () => {
       to: 1,
       term: 3,
       prev: { index: index - 1, term: index - 1 },
-      entries: [entry(index, 3)],
+      entries: [createEntry(index, 3)],
       commit: 3,
       round: 1,
     };
@@ -89,8 +89,8 @@ describe('step() never throws on input from a peer', () => {
   });
 
   it('drops non-consecutive entries with a reason', () => {
-    const append = (prev: LogPosition, entries: readonly Entry[]): readonly string[] => {
-      const raft = createFollower([entry(1, 1)], 0);
+    const collectDropReasons = (prev: LogPosition, entries: readonly Entry[]): readonly string[] => {
+      const raft = createFollower([createEntry(1, 1)], 0);
       const message: Message = {
         kind: 'append',
         from: 2,
@@ -104,11 +104,13 @@ describe('step() never throws on input from a peer', () => {
       raft.step(0, { kind: 'message', message });
       return listDropReasons(drainAll(raft));
     };
-    const why = ['the entries do not follow one another'];
-    expect(append({ index: 1, term: 1 }, [entry(3, 3)])).toEqual(why);
-    expect(append({ index: 1, term: 1 }, [entry(2, 3), entry(3, 2)])).toEqual(why);
-    expect(append({ index: 1, term: 1 }, [entry(2, 4)])).toEqual(why);
-    expect(append({ index: 1, term: 1 }, [entry(2, 3), entry(3, 3)])).toEqual([]);
+    const expectedReasons = ['the entries do not follow one another'];
+    expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(3, 3)])).toEqual(expectedReasons);
+    expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 2)])).toEqual(
+      expectedReasons,
+    );
+    expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 4)])).toEqual(expectedReasons);
+    expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 3)])).toEqual([]);
   });
 
   it('drops a message that claims to come from this node itself', () => {
@@ -121,15 +123,15 @@ describe('step() never throws on input from a peer', () => {
 /** A host that persists and applies every output immediately. */
 class Host {
   readonly raft: Raft;
-  drops = 0;
+  dropCount = 0;
   #nowMs = 0;
   readonly #random: Random;
 
   constructor(random: Random) {
     this.#random = random;
     const terms = Array.from({ length: random.int(0, 6) }, () => random.int(1, 4)).toSorted((a, b) => a - b);
-    const entries = terms.map((term, i) => entry(i + 1, term));
-    this.raft = start(entries, random.int(0, terms.length), random);
+    const entries = terms.map((term, i) => createEntry(i + 1, term));
+    this.raft = createCore(entries, random.int(0, terms.length), random);
     // Half of the cores start as a candidate or a leader, so that those roles receive the messages too.
     if (!random.chance(0.5)) return;
     this.step({ kind: 'campaign' });
@@ -153,7 +155,7 @@ class Host {
     if (this.#random.chance(0.3)) this.#nowMs += this.#random.int(0, 100);
     this.raft.step(this.#nowMs, input);
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
-      this.drops += listDropReasons([output]).length;
+      this.dropCount += listDropReasons([output]).length;
       if (output.write !== undefined)
         this.raft.step(this.#nowMs, { kind: 'persisted', seq: output.write.seq });
       if (output.write?.snapshot !== undefined)
@@ -164,7 +166,7 @@ class Host {
   }
 }
 
-function start(entries: readonly Entry[], commit: number, random: Random): Raft {
+function createCore(entries: readonly Entry[], commit: number, random: Random): Raft {
   const term = entries.at(-1)?.term ?? 0;
   return new Raft({
     id: 1,
@@ -179,12 +181,12 @@ function start(entries: readonly Entry[], commit: number, random: Random): Raft 
 }
 
 function createFollower(entries: readonly Entry[], commit: number): Raft {
-  const raft = start(entries, commit, new Random(1));
+  const raft = createCore(entries, commit, new Random(1));
   drainAll(raft);
   return raft;
 }
 
-function entry(index: number, term: number): Entry {
+function createEntry(index: number, term: number): Entry {
   return makeEntry({ index, term, kind: 'command', payload: encodeUtf8(`${index}@${term}`) });
 }
 
@@ -203,11 +205,14 @@ function listDropReasons(outputs: readonly Output[]): readonly string[] {
 /** Generates any message that the types allow. Its numbers are near the core's own, so that it passes the first checks. */
 function generateMessage(random: Random, raft: Raft): Message {
   const { term, last, commit } = raft.status;
-  const index = (): number => random.int(0, last.index + 3);
-  const position = (): LogPosition => {
-    const i = index();
-    const own = raft.log.term(i);
-    return { index: i, term: own !== undefined && random.chance(0.7) ? own : random.int(0, term + 2) };
+  const randomIndex = (): number => random.int(0, last.index + 3);
+  const randomPosition = (): LogPosition => {
+    const i = randomIndex();
+    const localTerm = raft.log.term(i);
+    return {
+      index: i,
+      term: localTerm !== undefined && random.chance(0.7) ? localTerm : random.int(0, term + 2),
+    };
   };
   const header = {
     from: random.chance(0.05) ? 1 : random.int(2, 5),
@@ -218,24 +223,24 @@ function generateMessage(random: Random, raft: Raft): Message {
   const round = random.int(0, 40);
   switch (random.int(0, 6)) {
     case 0:
-      return { ...header, kind: 'vote', pre: random.chance(0.5), last: position() };
+      return { ...header, kind: 'vote', pre: random.chance(0.5), last: randomPosition() };
     case 1:
       return { ...header, kind: 'voteReply', pre: random.chance(0.5), granted: random.chance(0.5) };
     case 2:
       return {
         ...header,
         kind: 'append',
-        prev: position(),
-        entries: generateEntries(random, index(), term),
-        commit: index(),
+        prev: randomPosition(),
+        entries: generateEntries(random, randomIndex(), term),
+        commit: randomIndex(),
         round,
       };
     case 3:
-      return { ...header, kind: 'appendReply', match: index(), round };
+      return { ...header, kind: 'appendReply', match: randomIndex(), round };
     case 4:
-      return { ...header, kind: 'appendReject', rejected: index(), hint: position(), round };
+      return { ...header, kind: 'appendReject', rejected: randomIndex(), hint: randomPosition(), round };
     case 5:
-      return { ...header, kind: 'heartbeat', commit: random.chance(0.5) ? commit : index(), round };
+      return { ...header, kind: 'heartbeat', commit: random.chance(0.5) ? commit : randomIndex(), round };
     default:
       return { ...header, kind: 'heartbeatReply', round };
   }
@@ -245,7 +250,7 @@ function generateEntries(random: Random, from: number, term: number): readonly E
   let index = from;
   return Array.from({ length: random.int(0, 4) }, () => {
     index += random.chance(0.95) ? 1 : random.int(-1, 3);
-    return entry(Math.max(1, index), Math.max(1, term + (random.chance(0.8) ? 0 : random.int(-2, 1))));
+    return createEntry(Math.max(1, index), Math.max(1, term + (random.chance(0.8) ? 0 : random.int(-2, 1))));
   });
 }
 
@@ -253,7 +258,7 @@ function recordInputs(
   random: Random,
   count: number,
 ): readonly { readonly nowMs: number; readonly input: Input }[] {
-  const model = start([], 0, new Random('model'));
+  const raft = createCore([], 0, new Random('model'));
   let nowMs = 0;
   return Array.from({ length: count }, () => {
     nowMs += random.int(0, 20);
@@ -261,9 +266,9 @@ function recordInputs(
       ? { kind: 'tick' }
       : random.chance(0.05)
         ? { kind: 'campaign' }
-        : { kind: 'message', message: generateMessage(random, model) };
-    model.step(nowMs, input);
-    settle(model, nowMs);
+        : { kind: 'message', message: generateMessage(random, raft) };
+    raft.step(nowMs, input);
+    drainAndPersist(raft, nowMs);
     return { nowMs, input };
   });
 }
@@ -271,14 +276,14 @@ function recordInputs(
 function replayInputs(
   inputs: readonly { readonly nowMs: number; readonly input: Input }[],
 ): readonly Output[] {
-  const raft = start([], 0, new Random('model'));
+  const raft = createCore([], 0, new Random('model'));
   return inputs.flatMap(({ nowMs, input }) => {
     raft.step(nowMs, input);
-    return settle(raft, nowMs);
+    return drainAndPersist(raft, nowMs);
   });
 }
 
-function settle(raft: Raft, nowMs: number): readonly Output[] {
+function drainAndPersist(raft: Raft, nowMs: number): readonly Output[] {
   const outputs: Output[] = [];
   for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
     outputs.push(output);

@@ -38,24 +38,27 @@ describe('a disk that fails', () => {
   });
 });
 
-function entry(term: number, index: number): Entry {
+function createEntry(term: number, index: number): Entry {
   return makeEntry({ term, index, kind: 'command', payload: encodeUtf8(`${index}`) });
 }
 
 describe('a write with a snapshot', () => {
   it('discards the log on disk if an earlier snapshot in the same write replaced it (sim --seed 157944)', () => {
-    const raft = createFollower({ entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)) });
+    const raft = createFollower({ entries: [1, 2, 3, 4, 5].map((index) => createEntry(1, index)) });
     const config = bootstrapConfig([1, 2, 3]);
-    const snapshot = (index: number): void =>
+    const deliverSnapshot = (index: number): void =>
       raft.step(1, {
         kind: 'snapshotArrived',
         snapshot: { from: 2, term: 2, position: { index, term: 2 }, config },
       });
     const header = { kind: 'append', from: 2, to: 1, term: 2, round: 1, commit: 2 } as const;
-    snapshot(2);
+    deliverSnapshot(2);
     const prev = { index: 2, term: 2 };
-    raft.step(1, { kind: 'message', message: { ...header, prev, entries: [entry(2, 3), entry(2, 4)] } });
-    snapshot(3);
+    raft.step(1, {
+      kind: 'message',
+      message: { ...header, prev, entries: [createEntry(2, 3), createEntry(2, 4)] },
+    });
+    deliverSnapshot(3);
     expect(raft.drain()?.write).toMatchObject({
       snapshot: { position: { index: 3, term: 2 }, keepLog: false },
       append: { after: 3, entries: [{ index: 4, term: 2 }] },
@@ -65,11 +68,11 @@ describe('a write with a snapshot', () => {
   it('keeps the log on disk only if its entries match the snapshot', () => {
     const position = { index: 4, term: 2 };
     // The new entries are not written yet. Entry 4 on disk is the old leader's, so entries 5 and 6 must not be appended to it.
-    expect(writeAfterSnapshot(position, false)).toMatchObject({
+    expect(getWriteAfterSnapshot(position, false)).toMatchObject({
       snapshot: { position, keepLog: false },
       append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
     });
-    expect(writeAfterSnapshot(position, true)).toMatchObject({
+    expect(getWriteAfterSnapshot(position, true)).toMatchObject({
       snapshot: { position, keepLog: true },
       append: undefined,
     });
@@ -82,44 +85,51 @@ function findStopReason(raft: Raft, term: number): string | undefined {
     if (output.write !== undefined) raft.step(5000, { kind: 'persisted', seq: output.write.seq });
   const message = { kind: 'heartbeat', from: 2, to: 1, term, commit: 0, round: 1 } as const;
   raft.step(5000, { kind: 'message', message });
-  const found = raft.drain()?.events.find(({ kind }) => kind === 'corruption');
-  expect(raft.deadlineMs === Infinity).toBe(found !== undefined);
-  return found?.kind === 'corruption' ? found.reason : undefined;
+  const event = raft.drain()?.events.find(({ kind }) => kind === 'corruption');
+  expect(raft.deadlineMs === Infinity).toBe(event !== undefined);
+  return event?.kind === 'corruption' ? event.reason : undefined;
 }
 
 describe('a heartbeat from a leader that cannot have been elected', () => {
-  const alone = { voters: [1], entries: [entry(1, 1)], hardState: { term: 1, vote: 1, commit: 1 } } as const;
+  const onlyVoter = {
+    voters: [1],
+    entries: [createEntry(1, 1)],
+    hardState: { term: 1, vote: 1, commit: 1 },
+  } as const;
 
   it('stops another leader of the same term', () => {
-    const raft = createFollower(alone);
+    const raft = createFollower(onlyVoter);
     raft.step(5000, { kind: 'campaign' });
     expect(findStopReason(raft, 2)).toBe('n2 leads term 2, and so does this node');
   });
 
   it('stops the only voter if it has not voted for that leader', () => {
-    expect(findStopReason(createFollower(alone), 2)).toMatch(
+    expect(findStopReason(createFollower(onlyVoter), 2)).toMatch(
       /^n2 leads term 2, and this node has not elected it/,
     );
   });
 
   it.each<[string, Partial<RaftOptions>]>([
-    ['others vote', { voters: [1, 2, 3] }],
-    ['it has no log, as when its disk was replaced', { entries: [] }],
-    ['it gets the log again, and is at an old part', { lostLog: { index: 9, term: 1 } }],
-  ])('is accepted if %s', (_why, options) => {
-    expect(findStopReason(createFollower({ ...alone, ...options }), 2)).toBeUndefined();
+    ['there are other voters', { voters: [1, 2, 3] }],
+    ['the node has no log, as when its disk was replaced', { entries: [] }],
+    [
+      'the node is fetching its lost log again, and has only an old part of it so far',
+      { lostLog: { index: 9, term: 1 } },
+    ],
+  ])('is accepted if %s', (_description, options) => {
+    expect(findStopReason(createFollower({ ...onlyVoter, ...options }), 2)).toBeUndefined();
   });
 });
 
 /**
- * Sends a follower one entry, and then the messages from `again` up to round `count` while its write hangs.
+ * Sends a follower one entry. While its write hangs, sends it one message from `createMessage` for each round up to `lastRound`.
  *
  * @returns the messages that the follower sends once the write is durable
  */
 function collectRepliesAfterHang(
   leaseReads: boolean,
-  count: number,
-  again: (round: number) => MessageBody,
+  lastRound: number,
+  createMessage: (round: number) => MessageBody,
 ): Message[] {
   const raft = createFollower({
     hardState: { term: 0, vote: 0, commit: 0 },
@@ -132,47 +142,49 @@ function collectRepliesAfterHang(
   };
   const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: encodeUtf8('x') })];
   receive(1, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 0, round: 1 });
-  for (let round = 2; round <= count; round++) receive(round, again(round));
+  for (let round = 2; round <= lastRound; round++) receive(round, createMessage(round));
   expect(sent).toEqual([]);
-  raft.step(count, { kind: 'persisted', seq: 1 });
+  raft.step(lastRound, { kind: 'persisted', seq: 1 });
   for (let output = raft.drain(); output !== undefined; output = raft.drain()) sent.push(...output.send);
   return sent;
 }
 
 /** Creates an append without entries whose previous entry is `index`. */
-function probe(index: number, round: number): MessageBody {
+function createProbe(index: number, round: number): MessageBody {
   return { kind: 'append', prev: { index, term: index }, entries: [], commit: 0, round };
 }
 
-function heartbeat(round: number): MessageBody {
+function createHeartbeat(round: number): MessageBody {
   return { kind: 'heartbeat', commit: 0, round };
 }
 
 describe('a disk that hangs', () => {
   it('does not make the follower queue a reply for every message that the leader repeats', () => {
     const header = { from: 1, to: 2, term: 1 };
-    const acknowledged = { ...header, kind: 'appendReply', match: 1, round: 1000 };
-    expect(collectRepliesAfterHang(false, 1000, (round) => probe(1, round))).toEqual([acknowledged]);
+    const ack = { ...header, kind: 'appendReply', match: 1, round: 1000 };
+    expect(collectRepliesAfterHang(false, 1000, (round) => createProbe(1, round))).toEqual([ack]);
     // With lease reads, a new node holds back even heartbeat replies until its first write is durable.
-    expect(collectRepliesAfterHang(true, 1000, heartbeat)).toEqual([
-      { ...acknowledged, round: 1 },
+    expect(collectRepliesAfterHang(true, 1000, createHeartbeat)).toEqual([
+      { ...ack, round: 1 },
       { ...header, kind: 'heartbeatReply', round: 1000 },
     ]);
   });
 
   it('lets the follower merge two out-of-order acknowledgements into the highest index and round', () => {
-    const sent = collectRepliesAfterHang(false, 3, (round) => (round === 2 ? probe(0, 2) : probe(1, 1)));
+    const sent = collectRepliesAfterHang(false, 3, (round) =>
+      round === 2 ? createProbe(0, 2) : createProbe(1, 1),
+    );
     expect(sent).toMatchObject([{ kind: 'appendReply', match: 1, round: 2 }]);
   });
 
-  it('is reported as slow by the time since each write was issued', () => {
+  it('is reported as slow based on the time since each write was issued', () => {
     const raft = createFollower();
-    const heard = { from: 2, to: 1, term: 2 };
-    raft.step(0, { kind: 'message', message: { ...heard, kind: 'heartbeat', commit: 0, round: 1 } });
+    const header = { from: 2, to: 1, term: 2 };
+    raft.step(0, { kind: 'message', message: { ...header, kind: 'heartbeat', commit: 0, round: 1 } });
     expect(raft.drain()?.write?.seq).toBe(1);
     raft.step(400, {
       kind: 'message',
-      message: { ...heard, term: 3, kind: 'heartbeat', commit: 0, round: 1 },
+      message: { ...header, term: 3, kind: 'heartbeat', commit: 0, round: 1 },
     });
     expect(raft.drain()?.write?.seq).toBe(2);
     raft.step(501, { kind: 'persisted', seq: 1 });
@@ -182,7 +194,7 @@ describe('a disk that hangs', () => {
     raft.step(900, { kind: 'persisted', seq: 2 });
     expect(raft.drain()).toBeUndefined();
   });
-  it('makes entries from an older leader count as durable once all writes have finished', () => {
+  it('delays counting entries from an older leader as durable until all writes have finished', () => {
     const raft = createFollower();
     const receive = (term: number, index: number, entries: readonly Entry[]): void => {
       const prev = { index, term: Math.min(index, 1) };
@@ -190,7 +202,7 @@ describe('a disk that hangs', () => {
       raft.step(1, { kind: 'message', message: withHeader(body, 2, 1, term) });
       raft.drain();
     };
-    receive(1, 0, [entry(1, 1), entry(1, 2)]);
+    receive(1, 0, [createEntry(1, 1), createEntry(1, 2)]);
     // The next leader first probes past the end of the log, and then finds the last common entry.
     receive(2, 5, []);
     receive(2, 2, []);
@@ -220,15 +232,15 @@ describe('a disk that hangs', () => {
 });
 
 /** Returns the write of a follower that receives conflicting entries, and then a snapshot that ends among them. */
-function writeAfterSnapshot(position: LogPosition, isOnDisk: boolean): Write | undefined {
+function getWriteAfterSnapshot(position: LogPosition, areEntriesWritten: boolean): Write | undefined {
   const raft = createFollower({
-    entries: [1, 2, 3, 4, 5].map((index) => entry(1, index)),
+    entries: [1, 2, 3, 4, 5].map((index) => createEntry(1, index)),
   });
   const header = { from: 2, to: 1, term: 2, round: 1 } as const;
   const prev = { index: 2, term: 1 };
-  const entries = [3, 4, 5, 6].map((index) => entry(2, index));
+  const entries = [3, 4, 5, 6].map((index) => createEntry(2, index));
   raft.step(1, { kind: 'message', message: { ...header, kind: 'append', prev, entries, commit: 0 } });
-  if (isOnDisk) raft.drain();
+  if (areEntriesWritten) raft.drain();
   const config = bootstrapConfig([1, 2, 3]);
   raft.step(1, { kind: 'snapshotArrived', snapshot: { from: 2, term: 2, position, config } });
   return raft.drain()?.write;

@@ -49,13 +49,13 @@ class Server {
     this.step({ kind: 'message', message: { ...body, from, to: 1, term } });
   }
 
-  tick(): void {
+  fireNextTimer(): void {
     this.nowMs = this.raft.deadlineMs;
     this.step({ kind: 'tick' });
   }
 
-  lead(): void {
-    this.tick();
+  becomeLeader(): void {
+    this.fireNextTimer();
     for (const pre of [true, false]) this.receive(2, 1, { kind: 'voteReply', pre, granted: true });
     expect(this.raft.isLeader).toBe(true);
   }
@@ -64,8 +64,8 @@ class Server {
 describe.each(SETTINGS)('%j', (config) => {
   test('every election timeout increments the term, unless pre-vote is on', () => {
     const server = new Server(config);
-    server.tick();
-    server.tick();
+    server.fireNextTimer();
+    server.fireNextTimer();
     server.step({ kind: 'timeout' });
     expect(server.raft.status).toMatchObject(
       config.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
@@ -77,7 +77,7 @@ describe.each(SETTINGS)('%j', (config) => {
 
   test('a candidate that a majority rejects stays a candidate, unless pre-vote is on', () => {
     const server = new Server(config);
-    server.tick();
+    server.fireNextTimer();
     for (const from of [2, 3])
       server.receive(from, server.raft.term, { kind: 'voteReply', pre: config.preVote, granted: false });
     expect(server.raft.status.role).toBe(config.preVote ? 'follower' : 'candidate');
@@ -85,8 +85,8 @@ describe.each(SETTINGS)('%j', (config) => {
 
   test('an isolated leader stays leader, unless check-quorum is on', () => {
     const server = new Server(config);
-    server.lead();
-    while (server.nowMs < 100 * RAFT_CONFIG.electionMs) server.tick();
+    server.becomeLeader();
+    while (server.nowMs < 100 * RAFT_CONFIG.electionMs) server.fireNextTimer();
     expect(server.raft.isLeader).toBe(!config.checkQuorum);
     server.receive(2, 999, { kind: 'heartbeatReply', round: 0 });
     expect(server.raft.status).toMatchObject({ role: 'follower', term: 999 });
@@ -101,7 +101,7 @@ describe.each(SETTINGS)('%j', (config) => {
 
   test('a RequestVote with a stale log deposes a leader and gets no vote, unless stickiness is on', () => {
     const server = new Server(config);
-    server.lead();
+    server.becomeLeader();
     server.receive(3, 2, { kind: 'vote', pre: false, last: EMPTY_LOG });
     expect(server.raft.status).toMatchObject(
       config.stickiness ? { role: 'leader', term: 1 } : { role: 'follower', term: 2, vote: 0 },

@@ -122,18 +122,18 @@ describe('replication', () => {
     expect(network.node(2).memoryLog.last.index).toBe(41);
   });
 
-  it('probes a silent follower once per heartbeat, with entries only the first time', () => {
+  it('probes a silent follower once per heartbeat, without resending the entries', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1 });
-    let sent: Packet[] = [];
+    let sentPackets: Packet[] = [];
     network.messages.startDropping((packet) => {
-      if (packet.to === 3) sent.push(packet);
+      if (packet.to === 3) sentPackets.push(packet);
       return packet.to === 3;
     });
     network.propose(1, 'x');
     network.step(1, { kind: 'unreachable', peer: 3 });
-    sent = [];
+    sentPackets = [];
     network.advance(500, () => network.settle());
-    const probes = filterAppends(sent, 3);
+    const probes = filterAppends(sentPackets, 3);
     expect(probes).toHaveLength(10);
     expect(
       probes.every(
@@ -148,8 +148,8 @@ describe('replication', () => {
   it('reconciles two logs of 40,000 entries in a few messages if they differ in few terms', () => {
     const leaderTerms = [1, ...repeatTerm(2), ...repeatTerm(6)];
     const followerTerms = [1, ...repeatTerm(3), ...repeatTerm(5)];
-    let rejections = 0;
-    let sent = 0;
+    let rejectionCount = 0;
+    let appendCount = 0;
     const network = new RaftNetwork({
       nodes: 2,
       seed: 1,
@@ -158,16 +158,16 @@ describe('replication', () => {
         [2, { terms: followerTerms }],
       ]),
       tell: (_, { event, packet }) => {
-        if (event?.kind === 'reject') rejections += 1;
-        if (packet !== undefined) sent += filterAppends([packet], 2).length;
+        if (event?.kind === 'reject') rejectionCount += 1;
+        if (packet !== undefined) appendCount += filterAppends([packet], 2).length;
       },
     });
     network.step(1, { kind: 'campaign' });
     network.settle();
     expect(network.leader?.id).toBe(1);
     expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
-    expect(rejections).toBeLessThanOrEqual(4);
+    expect(rejectionCount).toBeLessThanOrEqual(4);
     // The limit allows for the probes, and for 40,001 entries of about 30 bytes in appends of 1 MiB.
-    expect(sent).toBeLessThanOrEqual(8);
+    expect(appendCount).toBeLessThanOrEqual(8);
   });
 });

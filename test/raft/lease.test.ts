@@ -8,9 +8,9 @@ import { RaftNetwork } from '../support/raft-network.ts';
 
 /**
  * Reads at the leader n1, whose clock runs at `rate`, after it was partitioned and while its timer is late. The other nodes have
- * elected a new leader as early as their promise allows, and have committed a write.
+ * elected a new leader as early as their promise not to vote allows, and have committed a write.
  *
- * @returns `asks` if the read waits for a majority, `answered` if it completed, or the name of the violated invariant
+ * @returns `waits for majority` if the read is pending, `served` if it completed, or the name of the violated invariant
  */
 function readAtSlowLeader(rate: number, leaseDrift: number): string {
   const network = new RaftNetwork({
@@ -40,15 +40,15 @@ function readAtSlowLeader(rate: number, leaseDrift: number): string {
     if (error instanceof InvariantViolation) return error.invariant;
     throw error;
   }
-  return network.request('r').outcome === undefined ? 'asks' : 'answered';
+  return network.request('r').outcome === undefined ? 'waits for majority' : 'served';
 }
 
 describe('a lease', () => {
   it('is safe only while the clock drift stays within leaseDrift', () => {
-    expect(readAtSlowLeader(1, 0.1)).toBe('asks');
-    expect(readAtSlowLeader(0.91, 0.1)).toBe('asks');
+    expect(readAtSlowLeader(1, 0.1)).toBe('waits for majority');
+    expect(readAtSlowLeader(0.91, 0.1)).toBe('waits for majority');
     expect(readAtSlowLeader(0.89, 0.1)).toBe('linearizable read');
-    expect(readAtSlowLeader(0.89, 0.2)).toBe('asks');
+    expect(readAtSlowLeader(0.89, 0.2)).toBe('waits for majority');
     expect(readAtSlowLeader(0.75, 0.2)).toBe('linearizable read');
   });
 
@@ -56,13 +56,13 @@ describe('a lease', () => {
     const network = new RaftNetwork({ nodes: 1, seed: 1 });
     network.advance(600);
     expect(network.node(1).core.status).toMatchObject({ role: 'leader', leaseUntilMs: 0 });
-    const leased = new RaftNetwork({
+    const networkWithLeases = new RaftNetwork({
       nodes: 1,
       seed: 1,
       config: { leaseReads: true, quiesceAfterMs: 10 },
     });
-    leased.advance(2_000);
-    const { role, leaseUntilMs, isQuiesced } = leased.node(1).core.status;
+    networkWithLeases.advance(2_000);
+    const { role, leaseUntilMs, isQuiesced } = networkWithLeases.node(1).core.status;
     expect([role, isQuiesced]).toEqual(['leader', false]);
     expect(leaseUntilMs).toBeGreaterThan(2_000);
   });
@@ -120,7 +120,10 @@ class Voter {
 
 const HEARTBEAT: Message = { kind: 'heartbeat', from: 2, to: 1, term: 1, commit: 0, round: 4 };
 
-/** Whether a voter that has heard round 4 of term 1 votes for the target of a transfer from the given term and round. */
+/**
+ * Returns whether a voter that has received heartbeat round 4 of term 1 votes for the target of a leadership transfer that began
+ * in the given term and round.
+ */
 function grantsTransferVote(term: number, round: number): boolean {
   const voter = new Voter({ leaseReads: true });
   voter.receive(300, HEARTBEAT);
@@ -140,7 +143,7 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
     }
   });
 
-  it('does not apply to the target of a transfer, unless the voter has heard a later round', () => {
+  it('does not apply to the target of a transfer, unless the voter has received a later heartbeat round', () => {
     expect([3, 4, 5].map((round) => grantsTransferVote(1, round))).toEqual([false, true, true]);
     expect(grantsTransferVote(2, 1)).toBe(true);
   });

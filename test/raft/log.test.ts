@@ -9,17 +9,18 @@ import { bootstrapConfig } from '../../src/raft/membership.ts';
 const START = { index: 0, term: 0 };
 const CONFIG = bootstrapConfig([1, 2, 3]);
 
-function entry(index: number, term: number): Entry {
+function createEntry(index: number, term: number): Entry {
   return makeEntry({ index, term, kind: 'command', payload: new Uint8Array(10) });
 }
 
-function entries(from: number, ...terms: readonly number[]): readonly Entry[] {
-  return terms.map((term, i) => entry(from + i, term));
+/** Creates consecutive entries from `firstIndex` on, one for each of the given terms. */
+function createEntries(firstIndex: number, ...terms: readonly number[]): readonly Entry[] {
+  return terms.map((term, i) => createEntry(firstIndex + i, term));
 }
 
 describe('RaftLog', () => {
   it('findTermStarts() finds the first entry of each of the newest terms', () => {
-    const log = new RaftLog({ index: 10, term: 2 }, CONFIG, entries(11, 2, 2, 2, 3, 7, 7, 7, 7, 7), 10);
+    const log = new RaftLog({ index: 10, term: 2 }, CONFIG, createEntries(11, 2, 2, 2, 3, 7, 7, 7, 7, 7), 10);
     const starts = [
       { index: 11, term: 2 },
       { index: 14, term: 3 },
@@ -34,25 +35,27 @@ describe('RaftLog', () => {
   });
 
   it('takeUnsaved() reports the entry after which a truncated log continues', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 1);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 1);
     log.truncateAfter(1);
-    log.append(entries(2, 2), 2);
-    expect(log.takeUnsaved()).toEqual({ after: 1, entries: entries(2, 2) });
+    log.append(createEntries(2, 2), 2);
+    expect(log.takeUnsaved()).toEqual({ after: 1, entries: createEntries(2, 2) });
     expect(log.takeUnsaved()).toBeUndefined();
   });
 
   it('takeUnsaved() reports a truncation even if nothing was appended', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
     log.truncateAfter(2);
     expect(log.takeUnsaved()).toEqual({ after: 2, entries: [] });
   });
 
   it('countBefore() counts the newest entries that fit a limit of count and size', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1, 1), 4);
-    const bytes = readEntrySize(entry(1, 1).chunk, entry(1, 1).start);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1, 1), 4);
+    const entryBytes = readEntrySize(createEntry(1, 1).chunk, createEntry(1, 1).start);
     expect(log.countBefore(3, 9, Infinity)).toBe(3);
     expect(log.countBefore(4, 2, Infinity)).toBe(2);
-    expect([0, bytes - 1, bytes, 2 * bytes].map((max) => log.countBefore(4, 9, max))).toEqual([0, 0, 1, 2]);
+    expect([0, entryBytes - 1, entryBytes, 2 * entryBytes].map((max) => log.countBefore(4, 9, max))).toEqual([
+      0, 0, 1, 2,
+    ]);
     log.compact(3);
     expect(log.countBefore(4, 9, Infinity)).toBe(1);
     expect(log.countBefore(3, 9, Infinity)).toBe(0);
@@ -60,43 +63,43 @@ describe('RaftLog', () => {
 
   it('truncating entries that were never given to the host needs no write', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
-    log.append(entries(1, 1, 1), 1);
+    log.append(createEntries(1, 1, 1), 1);
     log.truncateAfter(1);
-    expect(log.takeUnsaved()).toEqual({ after: 0, entries: entries(1, 1) });
+    expect(log.takeUnsaved()).toEqual({ after: 0, entries: createEntries(1, 1) });
   });
 
   it('markPersisted() ignores a write for the log of an older leader (the ABA race of etcd raft#8)', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1), 0);
-    log.append(entries(2, 1), 1);
-    const first = log.mark;
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1), 0);
+    log.append(createEntries(2, 1), 1);
+    const firstMark = log.mark;
     log.truncateAfter(1);
-    log.append(entries(2, 2), 2);
-    const second = log.mark;
+    log.append(createEntries(2, 2), 2);
+    const secondMark = log.mark;
     log.truncateAfter(1);
-    log.append(entries(2, 1 + 2), 3);
-    const third = log.mark;
+    log.append(createEntries(2, 1 + 2), 3);
+    const thirdMark = log.mark;
     expect(log.durable).toBe(1);
-    log.markPersisted(first);
+    log.markPersisted(firstMark);
     expect(log.durable).toBe(1);
-    log.markPersisted(second);
+    log.markPersisted(secondMark);
     expect(log.durable).toBe(1);
-    log.markPersisted(third);
+    log.markPersisted(thirdMark);
     expect(log.durable).toBe(2);
   });
 
   it('markPersisted() never lowers the durable index, whatever the order of reports', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
-    log.append(entries(1, 1), 1);
-    const first = log.mark;
-    log.append(entries(2, 1), 1);
-    const second = log.mark;
-    log.markPersisted(second);
-    log.markPersisted(first);
+    log.append(createEntries(1, 1), 1);
+    const firstMark = log.mark;
+    log.append(createEntries(2, 1), 1);
+    const secondMark = log.mark;
+    log.markPersisted(secondMark);
+    log.markPersisted(firstMark);
     expect(log.durable).toBe(2);
   });
 
   it('a mark covers only the entries that were verified for its leader', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
     log.markVerified(2, 1);
     expect(log.mark).toEqual({ acceptedTerm: 2, index: 1 });
     log.markVerified(2, 3);
@@ -105,21 +108,21 @@ describe('RaftLog', () => {
   });
 
   it('reset() drops the log, or keeps the matching tail and a pending truncation', () => {
-    const fresh = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 1);
-    fresh.reset({ index: 2, term: 2 }, CONFIG, false, 2);
-    expect(fresh.last).toEqual({ index: 2, term: 2 });
-    expect([fresh.commit, fresh.durable]).toEqual([2, 1]);
-    expect(fresh.takeUnsaved()).toBeUndefined();
+    const droppedLog = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 1);
+    droppedLog.reset({ index: 2, term: 2 }, CONFIG, false, 2);
+    expect(droppedLog.last).toEqual({ index: 2, term: 2 });
+    expect([droppedLog.commit, droppedLog.durable]).toEqual([2, 1]);
+    expect(droppedLog.takeUnsaved()).toBeUndefined();
 
-    const kept = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 1);
-    kept.truncateAfter(1);
-    kept.append(entries(2, 2), 2);
-    kept.reset({ index: 2, term: 2 }, CONFIG, true, 2);
-    expect(kept.takeUnsaved()).toEqual({ after: 2, entries: [] });
+    const keptLog = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 1);
+    keptLog.truncateAfter(1);
+    keptLog.append(createEntries(2, 2), 2);
+    keptLog.reset({ index: 2, term: 2 }, CONFIG, true, 2);
+    expect(keptLog.takeUnsaved()).toEqual({ after: 2, entries: [] });
   });
 
   it('compact() drops entries and keeps the indexes of the others', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 2, 2), 4);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 2, 2), 4);
     log.compact(2);
     expect([log.base, log.last]).toEqual([
       { index: 2, term: 1 },
@@ -138,20 +141,20 @@ describe('RaftLog', () => {
   });
 
   it('compact() beyond the commit index fails an assertion', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1), 1);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1), 1);
     expect(() => log.compact(2)).toThrow(AssertionError);
   });
 
   it('slice() returns as many entries as fit, but at least one', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 1), 0);
-    const each = entry(1, 1).encoded.length;
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
+    const entryBytes = createEntry(1, 1).encoded.length;
     expect(log.slice(1, 3, 1)).toHaveLength(1);
-    expect(log.slice(1, 3, 2 * each)).toHaveLength(2);
-    expect(log.slice(1, 3, 3 * each - 1)).toHaveLength(2);
+    expect(log.slice(1, 3, 2 * entryBytes)).toHaveLength(2);
+    expect(log.slice(1, 3, 3 * entryBytes - 1)).toHaveLength(2);
   });
 
   it('findConflictHint() skips a whole term of conflicts at once (§5.3)', () => {
-    const log = new RaftLog(START, CONFIG, entries(1, 1, 1, 4, 4, 4, 6), 0);
+    const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 4, 4, 4, 6), 0);
     expect(log.findConflictHint(6, 5)).toEqual({ index: 5, term: 4 });
     expect(log.findConflictHint(5, 3)).toEqual({ index: 2, term: 1 });
     expect(log.findConflictHint(5, 0)).toEqual({ index: 0, term: 0 });

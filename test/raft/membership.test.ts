@@ -27,23 +27,23 @@ describe('a membership change', () => {
 });
 
 describe('applyMemberChanges()', () => {
-  const three = bootstrapConfig([1, 2, 3], new Map([[1, 'one']]));
+  const threeVoters = bootstrapConfig([1, 2, 3], new Map([[1, 'one']]));
 
   it('distinguishes a member that was added again from its earlier membership', () => {
-    const added = applyMemberChanges(three, [{ kind: 'add', node: 4, address: 'four' }], 10);
+    const added = applyMemberChanges(threeVoters, [{ kind: 'add', node: 4, address: 'four' }], 10);
     if (!added.ok) throw new Error(added.problem);
     expect([...added.config.since]).toEqual([[4, 10]]);
     const removed = applyMemberChanges(added.config, [{ kind: 'remove', node: 4 }], 20);
     if (!removed.ok) throw new Error(removed.problem);
     expect([...removed.config.since]).toEqual([]);
-    const again = applyMemberChanges(removed.config, [{ kind: 'add', node: 4, address: 'four' }], 30);
-    if (!again.ok) throw new Error(again.problem);
-    expect([...again.config.since]).toEqual([[4, 30]]);
-    expect(decodeConfig(encodeConfig(again.config))).toEqual(again.config);
+    const addedAgain = applyMemberChanges(removed.config, [{ kind: 'add', node: 4, address: 'four' }], 30);
+    if (!addedAgain.ok) throw new Error(addedAgain.problem);
+    expect([...addedAgain.config.since]).toEqual([[4, 30]]);
+    expect(decodeConfig(encodeConfig(addedAgain.config))).toEqual(addedAgain.config);
   });
 
-  it('keeps the data of a removed voter until the joint configuration ends', () => {
-    const change = applyMemberChanges(three, [{ kind: 'remove', node: 1 }], 10);
+  it('keeps the address of a removed voter until the joint configuration ends', () => {
+    const change = applyMemberChanges(threeVoters, [{ kind: 'remove', node: 1 }], 10);
     if (!change.ok) throw new Error(change.problem);
     expect([...change.config.addresses]).toEqual([[1, 'one']]);
     expect([...leaveJointConfig(change.config).addresses]).toEqual([]);
@@ -51,7 +51,7 @@ describe('applyMemberChanges()', () => {
 
   it('rejects removing and adding a node in one change, since it may have lost its data and would count as an old voter', () => {
     const change = applyMemberChanges(
-      three,
+      threeVoters,
       [
         { kind: 'remove', node: 2 },
         { kind: 'add', node: 2, address: 'two' },

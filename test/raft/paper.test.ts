@@ -17,7 +17,7 @@ const { electionMs, heartbeatMs } = RAFT_CONFIG;
 /** A single core whose writes are durable immediately. The messages that it sends are collected. */
 class SingleCore {
   readonly raft: Raft;
-  sent: Message[] = [];
+  sentMessages: Message[] = [];
   outputs: Output[] = [];
   nowMs = 0;
 
@@ -35,7 +35,7 @@ class SingleCore {
       nowMs: 0,
       hardState: { term: Math.max(options.term ?? 0, terms.at(-1) ?? 0), vote: options.vote ?? 0, commit: 0 },
       base: { index: 0, term: 0 },
-      entries: terms.map((term, i) => entry(i + 1, term)),
+      entries: terms.map((term, i) => createEntry(i + 1, term)),
       random: new Random(options.seed ?? 1),
       ids: new Random(1),
     });
@@ -45,7 +45,7 @@ class SingleCore {
     this.raft.step(this.nowMs, input);
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
       this.outputs.push(output);
-      this.sent.push(...output.send);
+      this.sentMessages.push(...output.send);
       if (output.write !== undefined)
         this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
     }
@@ -56,7 +56,7 @@ class SingleCore {
   }
 
   /** Advances the time until the core's timer fires. */
-  timeOut(): void {
+  fireNextTimer(): void {
     this.nowMs = this.raft.deadlineMs;
     this.step({ kind: 'tick' });
   }
@@ -65,18 +65,18 @@ class SingleCore {
   campaign(): void {
     this.step({ kind: 'campaign' });
     const { term } = this.raft.status;
-    for (const peer of OTHERS)
+    for (const peer of PEERS)
       if (this.role === 'preCandidate')
         this.receive(peer, term + 1, { kind: 'voteReply', pre: true, granted: true });
   }
 
-  lead(): void {
+  becomeLeader(): void {
     this.campaign();
-    for (const peer of OTHERS)
+    for (const peer of PEERS)
       if (this.role === 'candidate')
         this.receive(peer, this.raft.status.term, { kind: 'voteReply', pre: false, granted: true });
     expect(this.role).toBe('leader');
-    this.sent = [];
+    this.sentMessages = [];
   }
 
   get role(): Role {
@@ -85,9 +85,9 @@ class SingleCore {
 }
 
 /** The other nodes of the largest cluster in this file. In a smaller cluster, the votes of non-members are ignored. */
-const OTHERS = [2, 3, 4, 5, 6, 7];
+const PEERS = [2, 3, 4, 5, 6, 7];
 
-function entry(index: number, term: Term): Entry {
+function createEntry(index: number, term: Term): Entry {
   return makeEntry({ index, term, kind: 'command', payload: encodeUtf8(`${index}@${term}`) });
 }
 
@@ -95,12 +95,12 @@ function entry(index: number, term: Term): Entry {
 function collectDeadlines(seed: number): readonly number[] {
   const core = new SingleCore({ voters: 3, seed });
   return Array.from({ length: 20 }, () => {
-    core.timeOut();
+    core.fireNextTimer();
     return core.raft.deadlineMs;
   });
 }
 
-const AT_ZERO = { index: 0, term: 0 };
+const LOG_START = { index: 0, term: 0 };
 
 describe('§5.1 terms', () => {
   const heartbeat: MessageBody = { kind: 'heartbeat', commit: 0, round: 1 };
@@ -109,7 +109,7 @@ describe('§5.1 terms', () => {
     ['follower', () => undefined],
     ['preCandidate', (core) => core.step({ kind: 'campaign' })],
     ['candidate', (core) => core.campaign()],
-    ['leader', (core) => core.lead()],
+    ['leader', (core) => core.becomeLeader()],
   ])('a %s that sees a higher term becomes a follower in that term', (role, prepare) => {
     const core = new SingleCore({ voters: 3 });
     prepare(core);
@@ -120,10 +120,19 @@ describe('§5.1 terms', () => {
 
   it('a request of an earlier term is rejected with the current term', () => {
     const core = new SingleCore({ voters: 3, term: 5 });
-    core.receive(2, 3, { kind: 'append', prev: AT_ZERO, entries: [entry(1, 3)], commit: 1, round: 1 });
+    core.receive(2, 3, {
+      kind: 'append',
+      prev: LOG_START,
+      entries: [createEntry(1, 3)],
+      commit: 1,
+      round: 1,
+    });
     core.receive(2, 3, { kind: 'vote', pre: false, last: { index: 9, term: 3 } });
-    expect(core.raft.status).toMatchObject({ term: 5, last: AT_ZERO, commit: 0 });
-    expect(core.sent.map(({ kind, term }) => `${kind}@${term}`)).toEqual(['heartbeatReply@5', 'voteReply@5']);
+    expect(core.raft.status).toMatchObject({ term: 5, last: LOG_START, commit: 0 });
+    expect(core.sentMessages.map(({ kind, term }) => `${kind}@${term}`)).toEqual([
+      'heartbeatReply@5',
+      'voteReply@5',
+    ]);
   });
 });
 
@@ -140,9 +149,11 @@ describe('§5.2 leader election', () => {
     expect(Math.min(...deadlines)).toBeGreaterThanOrEqual(electionMs);
     expect(Math.max(...deadlines)).toBeLessThan(2 * electionMs);
     for (let tenth = 0; tenth < 10; tenth++) {
-      const from = electionMs * (1 + tenth / 10);
-      const here = deadlines.filter((deadline) => deadline >= from && deadline < from + electionMs / 10);
-      expect(here.length, `tenth ${tenth}`).toBeGreaterThan(15);
+      const bucketStartMs = electionMs * (1 + tenth / 10);
+      const inBucket = deadlines.filter(
+        (deadline) => deadline >= bucketStartMs && deadline < bucketStartMs + electionMs / 10,
+      );
+      expect(inBucket.length, `tenth ${tenth}`).toBeGreaterThan(15);
     }
   });
 
@@ -162,12 +173,12 @@ describe('§5.2 leader election', () => {
 
   it('a follower that times out starts a pre-vote, and then an election in a new term', () => {
     const core = new SingleCore({ voters: 3, term: 4 });
-    core.timeOut();
+    core.fireNextTimer();
     expect(core.raft.status).toMatchObject({ role: 'preCandidate', term: 4, vote: 0 });
     core.receive(2, 5, { kind: 'voteReply', pre: true, granted: true });
     expect(core.raft.status).toMatchObject({ role: 'candidate', term: 5, vote: 1 });
     expect(
-      core.sent.filter((message) => message.kind === 'vote' && !message.pre).map(({ to }) => to),
+      core.sentMessages.filter((message) => message.kind === 'vote' && !message.pre).map(({ to }) => to),
     ).toEqual([2, 3]);
   });
 
@@ -179,7 +190,7 @@ describe('§5.2 leader election', () => {
       core.receive(3, 2, { kind: 'vote', pre: true, last: { index: 9, term: 1 } });
     expect(core.raft.deadlineMs).toBe(deadlineMs);
     expect(core.raft.status).toMatchObject({ vote: 0, term: 1 });
-    core.timeOut();
+    core.fireNextTimer();
     expect(core.role).toBe('preCandidate');
   });
 
@@ -198,28 +209,33 @@ describe('§5.2 leader election', () => {
     [5, [6, 7], [], 'candidate'],
     [4, [2], [], 'candidate'],
     [4, [2, 3], [], 'leader'],
-  ] as const)('of %i voters, %j grant and %j reject: %s', (voters, granted, refused, role) => {
-    const core = new SingleCore({ voters });
-    core.campaign();
-    for (const from of granted) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
-    for (const from of refused) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: false });
-    expect(core.role).toBe(role);
-  });
+  ] as const)(
+    'with %i voters, votes from %j and rejections from %j, the candidate ends as a %s',
+    (voters, grantingVoters, rejectingVoters, role) => {
+      const core = new SingleCore({ voters });
+      core.campaign();
+      for (const from of grantingVoters)
+        core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
+      for (const from of rejectingVoters)
+        core.receive(from, 1, { kind: 'voteReply', pre: false, granted: false });
+      expect(core.role).toBe(role);
+    },
+  );
 
   it('a failed pre-vote reports the votes received and needed, and counts a duplicate once', () => {
     const core = new SingleCore({ voters: 5 });
     core.step({ kind: 'campaign' });
     for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
-    core.timeOut();
+    core.fireNextTimer();
     for (const from of [3, 3, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
-    const told = core.outputs.flatMap(({ events }) => events);
-    expect(told).toContainEqual({
+    const emittedEvents = core.outputs.flatMap(({ events }) => events);
+    expect(emittedEvents).toContainEqual({
       kind: 'noQuorum',
       voters: [1, 2],
       majorities: [3],
       reason: '2 votes, 3 needed',
     });
-    expect(told.at(-1)).toMatchObject({
+    expect(emittedEvents.at(-1)).toMatchObject({
       to: 'candidate',
       reason: 'would win term 1: votes of n1 n3 n2 of 5',
     });
@@ -235,26 +251,28 @@ describe('§5.2 leader election', () => {
       [3, 2, false],
     ] as const) {
       const core = new SingleCore({ voters: 3, term: 1, vote });
-      core.receive(candidate, 1, { kind: 'vote', pre: false, last: AT_ZERO });
-      expect(core.sent).toMatchObject([{ kind: 'voteReply', granted }]);
+      core.receive(candidate, 1, { kind: 'vote', pre: false, last: LOG_START });
+      expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', granted }]);
     }
   });
 
   it('a candidate becomes a follower when it hears from the leader of its term', () => {
     const core = new SingleCore({ voters: 3 });
     core.campaign();
-    core.receive(2, 1, { kind: 'append', prev: AT_ZERO, entries: [], commit: 0, round: 1 });
+    core.receive(2, 1, { kind: 'append', prev: LOG_START, entries: [], commit: 0, round: 1 });
     expect(core.raft.status).toMatchObject({ role: 'follower', leader: 2, term: 1 });
   });
 
   it('a leader sends heartbeats at its interval', () => {
     const core = new SingleCore({ voters: 3 });
-    core.lead();
+    core.becomeLeader();
     for (let beat = 1; beat <= 3; beat++) {
-      core.sent = [];
-      core.timeOut();
+      core.sentMessages = [];
+      core.fireNextTimer();
       expect(core.nowMs).toBe(beat * heartbeatMs);
-      expect(core.sent.filter(({ kind }) => kind === 'heartbeat').map(({ to }) => to)).toEqual([2, 3]);
+      expect(core.sentMessages.filter(({ kind }) => kind === 'heartbeat').map(({ to }) => to)).toEqual([
+        2, 3,
+      ]);
     }
   });
 
@@ -270,12 +288,14 @@ describe('§5.2 leader election', () => {
 describe('§5.3 log replication', () => {
   it('a leader begins its term with a no-op, and sends each entry with the position of the previous one', () => {
     const core = new SingleCore({ voters: 3, terms: [1, 1] });
-    core.lead();
+    core.becomeLeader();
     expect(core.raft.status.last).toEqual({ index: 3, term: 2 });
     core.receive(2, 2, { kind: 'appendReply', match: 3, round: 1 });
-    core.sent = [];
+    core.sentMessages = [];
     core.step({ kind: 'propose', proposals: [{ id: 1, payload: encodeUtf8('x') }] });
-    expect(core.sent).toMatchObject([{ kind: 'append', to: 2, prev: { index: 3, term: 2 }, commit: 3 }]);
+    expect(core.sentMessages).toMatchObject([
+      { kind: 'append', to: 2, prev: { index: 3, term: 2 }, commit: 3 },
+    ]);
   });
 
   it.each([
@@ -288,12 +308,16 @@ describe('§5.3 log replication', () => {
     [5, [2, 3, 4, 5], true],
     [4, [2], false],
     [4, [2, 3], true],
-  ] as const)('of %i voters, %j acknowledge: committed %s', (voters, acknowledge, committed) => {
-    const core = new SingleCore({ voters });
-    core.lead();
-    for (const from of acknowledge) core.receive(from, 1, { kind: 'appendReply', match: 1, round: 1 });
-    expect(core.raft.status.commit).toBe(committed ? 1 : 0);
-  });
+  ] as const)(
+    'with %i voters and acknowledgements from %j, the entry is committed: %s',
+    (voters, acknowledgingVoters, isCommitted) => {
+      const core = new SingleCore({ voters });
+      core.becomeLeader();
+      for (const from of acknowledgingVoters)
+        core.receive(from, 1, { kind: 'appendReply', match: 1, round: 1 });
+      expect(core.raft.status.commit).toBe(isCommitted ? 1 : 0);
+    },
+  );
 
   it.each([
     // The follower's log is 1@1 2@2 (index@term). The columns are the previous index and term, and the expected reply.
@@ -305,11 +329,11 @@ describe('§5.3 log replication', () => {
     [2, 1, 'appendReject', 2],
   ] as const)(
     'a follower with 1@1 2@2 replies to an append after %i@%i with %s',
-    (index, term, kind, where) => {
+    (index, term, kind, replyIndex) => {
       const core = new SingleCore({ voters: 3, terms: [1, 2], term: 3 });
       core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
-      expect(core.sent).toMatchObject([
-        kind === 'appendReply' ? { kind, match: where } : { kind, rejected: where },
+      expect(core.sentMessages).toMatchObject([
+        kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejected: replyIndex },
       ]);
     },
   );
@@ -323,12 +347,12 @@ describe('§5.3 log replication', () => {
     [1, 1, [], [1, 2]],
     [1, 1, [2], [1, 2]],
   ] as const)(
-    'a follower with 1@1 2@2 that appends after %i@%i entries of terms %j ends with terms %j',
-    (index, term, more, log) => {
+    'a follower with 1@1 2@2 that receives an append after %i@%i with entries of terms %j ends with the terms %j',
+    (index, term, newTerms, expectedTerms) => {
       const core = new SingleCore({ voters: 3, terms: [1, 2], term: 4 });
-      const entries = more.map((of, i) => entry(index + 1 + i, of));
+      const entries = newTerms.map((entryTerm, i) => createEntry(index + 1 + i, entryTerm));
       core.receive(2, 4, { kind: 'append', prev: { index, term }, entries, commit: 0, round: 1 });
-      expect(core.raft.getLastEntries(10).map((own) => own.term)).toEqual(log);
+      expect(core.raft.getLastEntries(10).map((logEntry) => logEntry.term)).toEqual(expectedTerms);
     },
   );
 
@@ -340,8 +364,8 @@ describe('§5.3 log replication', () => {
       [1, 2, 1],
     ] as const) {
       const core = new SingleCore({ voters: 3, term: 1 });
-      const entries = [entry(1, 1), entry(2, 1)].slice(0, count);
-      core.receive(2, 1, { kind: 'append', prev: AT_ZERO, entries, commit: leaderCommit, round: 1 });
+      const entries = [createEntry(1, 1), createEntry(2, 1)].slice(0, count);
+      core.receive(2, 1, { kind: 'append', prev: LOG_START, entries, commit: leaderCommit, round: 1 });
       expect(core.raft.status.commit).toBe(commit);
     }
   });
@@ -351,7 +375,7 @@ describe('§5.3 log replication', () => {
     core.receive(2, 5, {
       kind: 'append',
       prev: { index: 1, term: 1 },
-      entries: [entry(2, 5)],
+      entries: [createEntry(2, 5)],
       commit: 0,
       round: 1,
     });
@@ -360,7 +384,7 @@ describe('§5.3 log replication', () => {
   });
 
   // The leader of term 8 in Figure 7 and its followers (a) to (f).
-  const LEADER = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
+  const LEADER_TERMS = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
   it.each<[string, readonly Term[], number]>([
     ['a', [1, 1, 1, 4, 4, 5, 5, 6, 6], 1],
     ['b', [1, 1, 1, 4], 1],
@@ -373,9 +397,9 @@ describe('§5.3 log replication', () => {
     (_name, terms, rejectionsMax) => {
       // Two more nodes have the leader's log, so that it wins.
       const disks = new Map<number, InitialDisk>([
-        [1, { terms: LEADER, term: 7 }],
+        [1, { terms: LEADER_TERMS, term: 7 }],
         [2, { terms, term: 7 }],
-        [3, { terms: LEADER, term: 7 }],
+        [3, { terms: LEADER_TERMS, term: 7 }],
       ]);
       let rejections = 0;
       const network = new RaftNetwork({
@@ -389,7 +413,7 @@ describe('§5.3 log replication', () => {
       network.step(1, { kind: 'campaign' });
       network.settle();
       expect(network.leader?.id).toBe(1);
-      expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER, 8]);
+      expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
       expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
       expect(rejections).toBeLessThanOrEqual(rejectionsMax);
     },
@@ -407,13 +431,16 @@ describe('§5.4.1 election restriction', () => {
     [[2], 1, 1, false],
     [[2], 2, 1, false],
     [[1, 2], 2, 1, false],
-  ] as const)('a voter with log %j asked by a candidate at %i@%i: %s', (terms, index, term, granted) => {
-    for (const pre of [false, true]) {
-      const core = new SingleCore({ voters: 3, terms });
-      core.receive(2, 3, { kind: 'vote', pre, last: { index, term } });
-      expect(core.sent).toMatchObject([{ kind: 'voteReply', pre, granted }]);
-    }
-  });
+  ] as const)(
+    'a voter with log terms %j grants its vote to a candidate whose log ends at %i@%i: %s',
+    (terms, index, term, granted) => {
+      for (const pre of [false, true]) {
+        const core = new SingleCore({ voters: 3, terms });
+        core.receive(2, 3, { kind: 'vote', pre, last: { index, term } });
+        expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', pre, granted }]);
+      }
+    },
+  );
 });
 
 describe('§5.4.2 entries of earlier terms', () => {
@@ -421,10 +448,13 @@ describe('§5.4.2 entries of earlier terms', () => {
     [1, 0],
     [2, 0],
     [3, 3],
-  ])('a majority at entry %i of 1@1 2@2 3@3 (no-op): commit index %i', (match, commit) => {
-    const core = new SingleCore({ voters: 3, terms: [1, 2] });
-    core.lead();
-    core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
-    expect(core.raft.status.commit).toBe(commit);
-  });
+  ])(
+    'with the log 1@1 2@2 3@3 (no-op) and a majority at entry %i, the commit index is %i',
+    (match, commit) => {
+      const core = new SingleCore({ voters: 3, terms: [1, 2] });
+      core.becomeLeader();
+      core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
+      expect(core.raft.status.commit).toBe(commit);
+    },
+  );
 });

@@ -7,27 +7,29 @@ function listSubsets(ids: readonly number[]): readonly (readonly number[])[] {
   return Array.from({ length: 2 ** ids.length }, (_, mask) => ids.filter((_id, bit) => (mask >> bit) & 1));
 }
 
-function isMajority(part: readonly number[], all: readonly number[]): boolean {
-  return part.length * 2 > all.length;
+function isMajority(subset: readonly number[], all: readonly number[]): boolean {
+  return subset.length * 2 > all.length;
 }
 
 /** Returns the largest value that all members of some majority have reached. */
-function oracleValue(voters: readonly number[], reached: (voter: number) => number): number {
-  const majorities = listSubsets(voters).filter((part) => isMajority(part, voters));
-  return Math.max(...majorities.map((part) => Math.min(...part.map(reached))));
+function bruteForceValue(voters: readonly number[], getValue: (voter: number) => number): number {
+  const majorities = listSubsets(voters).filter((subset) => isMajority(subset, voters));
+  return Math.max(...majorities.map((subset) => Math.min(...subset.map(getValue))));
 }
 
-/** Tries every way in which the remaining voters may vote. */
-function oracleResult(
+/** Computes the result of an election by trying every way in which the remaining voters may vote. */
+function bruteForceResult(
   voters: readonly number[],
-  granted: ReadonlySet<number>,
-  refused: ReadonlySet<number>,
+  grantedIds: ReadonlySet<number>,
+  rejectedIds: ReadonlySet<number>,
 ): string {
-  const open = voters.filter((voter) => !granted.has(voter) && !refused.has(voter));
-  const certain = voters.filter((voter) => granted.has(voter));
-  const ends = listSubsets(open).map((more) => isMajority([...certain, ...more], voters));
-  if (ends.every((won) => won)) return 'won';
-  return ends.some((won) => won) ? 'pending' : 'lost';
+  const undecidedVoters = voters.filter((voter) => !grantedIds.has(voter) && !rejectedIds.has(voter));
+  const grantingVoters = voters.filter((voter) => grantedIds.has(voter));
+  const outcomes = listSubsets(undecidedVoters).map((laterGrants) =>
+    isMajority([...grantingVoters, ...laterGrants], voters),
+  );
+  if (outcomes.every((isWon) => isWon)) return 'won';
+  return outcomes.some((isWon) => isWon) ? 'pending' : 'lost';
 }
 
 describe('quorum', () => {
@@ -42,9 +44,11 @@ describe('quorum', () => {
     const random = new Random('quorum value');
     for (let i = 0; i < 3_000; i++) {
       const voters = Array.from({ length: random.int(1, 7) }, (_, k) => k + 1);
-      const reached = new Map(voters.map((voter) => [voter, random.int(0, 6)]));
-      const of = (voter: number): number => reached.get(voter) ?? 0;
-      expect(computeQuorumValue([voters], of), JSON.stringify([...reached])).toBe(oracleValue(voters, of));
+      const valuesByVoter = new Map(voters.map((voter) => [voter, random.int(0, 6)]));
+      const getValue = (voter: number): number => valuesByVoter.get(voter) ?? 0;
+      expect(computeQuorumValue([voters], getValue), JSON.stringify([...valuesByVoter])).toBe(
+        bruteForceValue(voters, getValue),
+      );
     }
   });
 
@@ -52,17 +56,18 @@ describe('quorum', () => {
     const random = new Random('vote result');
     for (let i = 0; i < 3_000; i++) {
       const voters = Array.from({ length: random.int(1, 7) }, (_, k) => k + 1);
-      const granted = new Set<number>();
-      const refused = new Set<number>();
+      const grantedIds = new Set<number>();
+      const rejectedIds = new Set<number>();
       const votes: { from: number; granted: boolean }[] = [];
       // Replies from nodes that are not voters are ignored.
       for (const id of [...voters, 98, 99]) {
-        const answer = random.int(0, 2);
-        if (answer !== 0) votes.push({ from: id, granted: answer === 1 });
-        if (answer === 1) granted.add(id);
-        if (answer === 2) refused.add(id);
+        // The node does not respond (0), grants its vote (1), or rejects the request (2).
+        const choice = random.int(0, 2);
+        if (choice !== 0) votes.push({ from: id, granted: choice === 1 });
+        if (choice === 1) grantedIds.add(id);
+        if (choice === 2) rejectedIds.add(id);
       }
-      expect(computeVoteResult([voters], votes)).toBe(oracleResult(voters, granted, refused));
+      expect(computeVoteResult([voters], votes)).toBe(bruteForceResult(voters, grantedIds, rejectedIds));
     }
   });
 });
