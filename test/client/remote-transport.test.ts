@@ -79,7 +79,7 @@ describe('a client of one cluster', () => {
     await expect(kv.get('a')).rejects.toMatchObject({ code: 'unavailable', message });
     await openServerAt(getServerEndpoint(server), blue);
     await kv.set('a', '3');
-    expect([blue.writes, green.requests]).toEqual([2, []]);
+    expect([blue.writeCount, green.requests]).toEqual([2, []]);
   });
 
   test('notices that another cluster has taken over its address, and opens no watch there', async () => {
@@ -89,13 +89,13 @@ describe('a client of one cluster', () => {
     closeLater(kv);
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();
-    await expect.poll(() => blue.watches).toBe(1);
+    await expect.poll(() => blue.openWatchCount).toBe(1);
     await server.close();
     await openServerAt(getServerEndpoint(server), green);
     await expect(kv.set('a', '2')).rejects.toThrow(
       `${getServerEndpoint(server)} belongs to another cluster now`,
     );
-    expect([green.requests, green.watches, green.wanted]).toEqual([[], 0, 0]);
+    expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;
   });

@@ -41,7 +41,7 @@ test.each(['hangs', 'stops'])('a watch resumes at another node when its own node
   else services[0].deliver = () => undefined;
   expect(await changes.next()).toMatchObject({ value: { revision: 6 } });
   await changes.return?.();
-  await expect.poll(() => services.map(({ watches }) => watches)).toEqual([0, 0]);
+  await expect.poll(() => services.map(({ openWatchCount }) => openWatchCount)).toEqual([0, 0]);
   await client.close();
   await Promise.all([first.close(), second.close()]);
 });

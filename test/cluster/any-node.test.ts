@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
-import { type Wire, open } from '../server/wire.ts';
+import { type Wire, openWire } from '../server/wire.ts';
 import { listFollowers, startCluster, until } from './support.ts';
 
 /** Sends JSON lines one after another on a persistent connection. */
@@ -19,7 +19,7 @@ class LineClient {
   async send(request: unknown): Promise<unknown> {
     this.#wire.socket.write(`${JSON.stringify(request)}\n`);
     this.#requestCount += 1;
-    const lines = await this.#wire.waitLines(this.#requestCount);
+    const lines = await this.#wire.waitForLines(this.#requestCount);
     return JSON.parse(at(lines, this.#requestCount - 1));
   }
 }
@@ -47,7 +47,7 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   const stopping = new AbortController();
   const runWriter = async (_: unknown, i: number): Promise<void> => {
     const port = Number(at(followers, i % 2).client.split(':')[1]);
-    const client = new LineClient(await open(port));
+    const client = new LineClient(await openWire(port));
     let lastRevision = 0;
     for (let count = 1; !stopping.signal.aborted; count++) {
       const [key, value] = [`w${i}`, String(count)];

@@ -5,44 +5,45 @@ import { FakeService } from './fake-service.ts';
 import { AddressCounts } from '../../src/server/node-server.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 
-const here = '10.0.0.1';
+const LOCAL_ADDRESS = '10.0.0.1';
 
 describe('AddressCounts', () => {
   test('admits connections up to the limit of each address, and another one after one closes', () => {
     const counts = new AddressCounts(2);
-    const enter = (remoteAddress: string): string | undefined =>
-      counts.add({ remoteAddress, localAddress: here });
-    expect([enter('10.0.0.2'), enter('10.0.0.2'), enter('10.0.0.2')]).toEqual([
+    const admit = (remoteAddress: string): string | undefined =>
+      counts.add({ remoteAddress, localAddress: LOCAL_ADDRESS });
+    expect([admit('10.0.0.2'), admit('10.0.0.2'), admit('10.0.0.2')]).toEqual([
       '10.0.0.2',
       '10.0.0.2',
       undefined,
     ]);
-    expect(enter('10.0.0.3')).toBe('10.0.0.3');
+    expect(admit('10.0.0.3')).toBe('10.0.0.3');
     counts.remove('10.0.0.2');
-    expect([enter('10.0.0.2'), enter('10.0.0.2')]).toEqual(['10.0.0.2', undefined]);
+    expect([admit('10.0.0.2'), admit('10.0.0.2')]).toEqual(['10.0.0.2', undefined]);
   });
 
   test('does not count connections from this machine', () => {
     const counts = new AddressCounts(1);
-    for (let i = 0; i < 100; i++) expect(counts.add({ remoteAddress: here, localAddress: here })).toBe('');
+    for (let i = 0; i < 100; i++)
+      expect(counts.add({ remoteAddress: LOCAL_ADDRESS, localAddress: LOCAL_ADDRESS })).toBe('');
     counts.remove('');
-    expect(counts.add({ remoteAddress: '10.0.0.2', localAddress: here })).toBe('10.0.0.2');
+    expect(counts.add({ remoteAddress: '10.0.0.2', localAddress: LOCAL_ADDRESS })).toBe('10.0.0.2');
   });
 });
 
 /** Connects, and returns what the server sends until it closes the connection or 100 ms have passed. */
-function visit(
+function openConnection(
   port: number,
   localAddress: string,
-): Promise<{ readonly text: string; readonly leave: () => void }> {
+): Promise<{ readonly text: string; readonly close: () => void }> {
   return new Promise((resolve) => {
     const socket = connect({ port, host: '127.0.0.1', localAddress });
     let text = '';
-    const end = (): void => resolve({ text, leave: () => void socket.destroy() });
+    const finish = (): void => resolve({ text, close: () => void socket.destroy() });
     socket.on('data', (chunk) => (text += chunk.toString()));
     socket.on('error', () => undefined);
-    socket.on('close', end);
-    setTimeout(end, 100);
+    socket.on('close', finish);
+    setTimeout(finish, 100);
   });
 }
 
@@ -54,22 +55,25 @@ describe('a server with remote clients', () => {
   const service = new FakeService();
 
   test('rejects an address that has reached its limit, and serves other addresses', async () => {
-    const place = { host: '127.0.0.1', port: 0 };
-    const server = await NodeServer.listen({ ...place, service, forward: true, connectionsPerAddress: 2 });
-    const visits = [];
-    for (let i = 0; i < 3; i++) visits.push(await visit(server.port, '127.0.0.2'));
-    expect(visits.map(({ text }) => text)).toEqual([
+    const address = { host: '127.0.0.1', port: 0 };
+    const server = await NodeServer.listen({ ...address, service, forward: true, connectionsPerAddress: 2 });
+    const connections = [];
+    for (let i = 0; i < 3; i++) connections.push(await openConnection(server.port, '127.0.0.2'));
+    expect(connections.map(({ text }) => text)).toEqual([
       '',
       '',
       '{"status":"error","code":"overloaded","message":"Cannot accept connection: connectionsPerAddressMax is 2"}\n',
     ]);
-    visits.push(await visit(server.port, '127.0.0.1'), await visit(server.port, '127.0.0.3'));
+    connections.push(
+      await openConnection(server.port, '127.0.0.1'),
+      await openConnection(server.port, '127.0.0.3'),
+    );
     expect(server.connectionCount).toBe(4);
-    visits[0]?.leave();
+    connections[0]?.close();
     while (server.connectionCount === 4) await new Promise((resolve) => setImmediate(resolve));
-    visits.push(await visit(server.port, '127.0.0.2'));
-    expect(visits.at(-1)?.text).toBe('');
-    for (const { leave } of visits) leave();
+    connections.push(await openConnection(server.port, '127.0.0.2'));
+    expect(connections.at(-1)?.text).toBe('');
+    for (const { close } of connections) close();
     await server.close();
   });
 });

@@ -11,10 +11,10 @@ import { StoreService } from './etcd/store-service.ts';
 
 const VALUE_BYTES = 1_000_000;
 
-/** A connection whose replies the test delivers, and which leaves them unread until the test reads them. */
+/** A fake connection. The test decides when its replies are delivered, and when the client reads them. */
 class Client {
   readonly service = new StoreService();
-  readonly pending: (() => void)[] = [];
+  readonly pendingReplies: (() => void)[] = [];
   readonly replies: Reply[] = [];
   readonly admission: ConnectionAdmission;
   unreadBytes = 0;
@@ -27,7 +27,7 @@ class Client {
     });
     this.service.apply(createPut('large', 'v'.repeat(VALUE_BYTES)));
     this.service.apply(createPut('small', 'v'));
-    this.service.deliver = (send) => void this.pending.push(send);
+    this.service.deliver = (send) => void this.pendingReplies.push(send);
   }
 
   write(key: 'large' | 'small', count: number): void {
@@ -42,7 +42,7 @@ class Client {
   }
 
   deliver(): void {
-    while (this.pending.length > 0) this.pending.shift()?.();
+    while (this.pendingReplies.length > 0) this.pendingReplies.shift()?.();
   }
 
   readAll(): void {
@@ -50,7 +50,7 @@ class Client {
       this.deliver();
       this.unreadBytes = 0;
       this.admission.poll();
-    } while (this.pending.length > 0 || this.unreadBytes > 0);
+    } while (this.pendingReplies.length > 0 || this.unreadBytes > 0);
   }
 }
 
@@ -59,7 +59,7 @@ test.each([1, 6])('256 small transactions are in flight at once (expansion %i)',
   client.write('small', 64);
   client.readAll();
   client.write('small', 256);
-  expect(client.pending).toHaveLength(256);
+  expect(client.pendingReplies).toHaveLength(256);
 });
 
 test.each([
@@ -82,9 +82,9 @@ test.each([1, 6])('large results after small ones stay within the budget (expans
   client.write('large', 256);
   client.deliver();
   expect(client.unreadBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + VALUE_BYTES);
-  const keptBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
-  expect(keptBytes).toBeGreaterThan(0);
-  expect(keptBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
+  const retainedBytes = (64 + 256 - client.replies.length) * VALUE_BYTES;
+  expect(retainedBytes).toBeGreaterThan(0);
+  expect(retainedBytes).toBeLessThan(SERVER_LIMITS.clientsBytesMax / 4);
   expect(client.replies.at(-1)).toMatchObject({ kind: 'error', code: 'unknown' });
   client.admission.close();
   expect(client.admission.budget.usedBytes).toBe(0);
@@ -118,26 +118,30 @@ test.each([1, 60_000])(
 test('a change for thousands of watches is delivered over several turns', async () => {
   const service = new StoreService();
   const request = { range: { start: 'k', end: 'l' }, prevKv: false, after: undefined };
-  let count = 0;
+  let deliveredCount = 0;
   for (let i = 0; i < 5000; i++)
-    service.watch(request, { forward: true }, ({ kind }) => void (count += kind === 'changes' ? 1 : 0));
+    service.watch(
+      request,
+      { forward: true },
+      ({ kind }) => void (deliveredCount += kind === 'changes' ? 1 : 0),
+    );
   service.apply(createPut('k', ''));
   await new Promise((resolve) => void setImmediate(resolve));
-  expect(count).toBeLessThan(1000);
-  await expect.poll(() => count).toBe(5000);
+  expect(deliveredCount).toBeLessThan(1000);
+  await expect.poll(() => deliveredCount).toBe(5000);
 });
 
-test('waiting permits begin in order, also when some are canceled or wait again', () => {
+test('waiting permits are granted in order, even if some are canceled or queued again', () => {
   const owner = { unsentBytes: () => 0, destroy: () => expect.fail() };
-  const gate = new ConnectionAdmission({ ...SERVER_LIMITS, inFlightMax: 1 }, owner).requests;
-  const begun: number[] = [];
-  const passes = Array.from({ length: 6 }, (_, i) => new Permit(() => void begun.push(i)));
-  for (const pass of passes) gate.acquire(pass);
-  gate.release(at(passes, 1));
-  gate.acquire(at(passes, 1));
-  gate.release(at(passes, 3));
-  for (const i of [0, 2, 4, 5, 1]) gate.release(at(passes, i));
-  for (const i of [3, 0]) gate.acquire(at(passes, i));
-  gate.release(at(passes, 3));
-  expect(begun).toEqual([0, 2, 4, 5, 1, 3, 0]);
+  const requestAdmission = new ConnectionAdmission({ ...SERVER_LIMITS, inFlightMax: 1 }, owner).requests;
+  const grantOrder: number[] = [];
+  const permits = Array.from({ length: 6 }, (_, i) => new Permit(() => void grantOrder.push(i)));
+  for (const permit of permits) requestAdmission.acquire(permit);
+  requestAdmission.release(at(permits, 1));
+  requestAdmission.acquire(at(permits, 1));
+  requestAdmission.release(at(permits, 3));
+  for (const i of [0, 2, 4, 5, 1]) requestAdmission.release(at(permits, i));
+  for (const i of [3, 0]) requestAdmission.acquire(at(permits, i));
+  requestAdmission.release(at(permits, 3));
+  expect(grantOrder).toEqual([0, 2, 4, 5, 1, 3, 0]);
 });

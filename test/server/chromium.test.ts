@@ -38,9 +38,9 @@ describe('Chromium', NEEDS_CHROMIUM, () => {
   test('gets an error for requests from a web page, even a page served by this port', async () => {
     await browser.goTo(`https://127.0.0.1:${server.port}/version`);
     await browser.until(`document.body.innerText.includes('etcdserver')`);
-    const asked = service.requests.length;
-    const put = `fetch('/v3/kv/put', { method: 'POST', body: '{"key":"YQ=="}' }).then((answer) => answer.status)`;
-    expect(await browser.ask(put)).toBe(403);
-    expect(service.requests).toHaveLength(asked);
+    const requestCount = service.requests.length;
+    const putScript = `fetch('/v3/kv/put', { method: 'POST', body: '{"key":"YQ=="}' }).then((response) => response.status)`;
+    expect(await browser.ask(putScript)).toBe(403);
+    expect(service.requests).toHaveLength(requestCount);
   });
 });

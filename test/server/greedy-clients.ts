@@ -14,8 +14,8 @@ import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { frame, settings, uint32 } from '../support/http2-frames.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
-import { base64 as b } from './etcd/placeholders.ts';
-import { ask } from './wire.ts';
+import { base64 as b64 } from './etcd/placeholders.ts';
+import { sendAndReadLines } from './wire.ts';
 
 const VALUE_BYTES = 1_000_000;
 
@@ -26,11 +26,11 @@ export const LARGE_KEY_VALUES: readonly (readonly [key: string, value: string])[
   ['election/1', 'v'.repeat(VALUE_BYTES)],
 ];
 
-const ROW = { key: b('big/10') };
-const FOUR_ROWS = { key: b('big/10'), range_end: b('big/14') };
-const LIST = { key: b('big/'), range_end: b('big0') };
-const WRITE = { success: [{ request_put: { key: b('w') } }, { request_range: FOUR_ROWS }] };
-const WATCH = { create_request: { ...LIST, start_revision: 2 } };
+const GET_ONE_KEY = { key: b64('big/10') };
+const GET_FOUR_KEYS = { key: b64('big/10'), range_end: b64('big/14') };
+const GET_ALL_KEYS = { key: b64('big/'), range_end: b64('big0') };
+const PUT_AND_GET = { success: [{ request_put: { key: b64('w') } }, { request_range: GET_FOUR_KEYS }] };
+const WATCH_ALL_KEYS = { create_request: { ...GET_ALL_KEYS, start_revision: 2 } };
 const NATIVE_READ = createRangeQuery({ start: 'big/10', end: 'big/14' });
 const NATIVE_WRITE: Operation = createTxn([], [createPut('w', ''), NATIVE_READ]);
 
@@ -45,20 +45,25 @@ function buildHttp1(path: string, request: unknown, count: number): Buffer {
 
 /** Opens `count` streams with the same request. Each gets a flow-control window of `windowBytes`, which is never widened. */
 function buildHttp2(path: string, body: Uint8Array | undefined, count: number, windowBytes = 0): Buffer {
-  const type = path.includes('.') ? 'application/grpc' : 'application/json';
-  const head = { ':method': body ? 'POST' : 'GET', ':scheme': 'http', ':path': path, 'content-type': type };
-  const fields = encodeFields(Object.entries(head).map(([name, value]) => ({ name, value })));
-  const pieces = Array.from({ length: Math.ceil((body?.length ?? 1) / FRAME_BYTES_MAX) }, (_, n) =>
+  const contentType = path.includes('.') ? 'application/grpc' : 'application/json';
+  const headers = {
+    ':method': body ? 'POST' : 'GET',
+    ':scheme': 'http',
+    ':path': path,
+    'content-type': contentType,
+  };
+  const fields = encodeFields(Object.entries(headers).map(([name, value]) => ({ name, value })));
+  const chunks = Array.from({ length: Math.ceil((body?.length ?? 1) / FRAME_BYTES_MAX) }, (_, n) =>
     body?.subarray(n * FRAME_BYTES_MAX, (n + 1) * FRAME_BYTES_MAX),
   );
   const streams = Array.from({ length: count }, (_, i) => [
     frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, fields),
-    ...pieces.map((piece, n) =>
+    ...chunks.map((chunk, n) =>
       frame(
         FrameType.data,
-        path === CLIENT_STREAM_PATH || n < pieces.length - 1 ? 0 : Flag.endStream,
+        path === CLIENT_STREAM_PATH || n < chunks.length - 1 ? 0 : Flag.endStream,
         2 * i + 1,
-        piece,
+        chunk,
       ),
     ),
   ]);
@@ -86,9 +91,9 @@ function buildGrpc(path: string, request: unknown, count: number, windowBytes = 
  * Builds four streams that each create 23,000 watches of the key that the well-behaved client writes. Their windows fit all
  * responses.
  */
-function createManyWatches(): Buffer {
+function buildManyWatches(): Buffer {
   const path = '/etcdserverpb.Watch/Watch';
-  const message = encodeMessage(path, { create_request: { key: b('polite') } });
+  const message = encodeMessage(path, { create_request: { key: b64('polite') } });
   return buildHttp2(path, Buffer.concat(Array.from({ length: 23_000 }, () => message)), 4, 2 ** 30);
 }
 
@@ -107,19 +112,19 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ],
   ['JSON compare-and-sets', buildJsonLines({ Cas: { key: 'a-zeros', expected: 'x', value: 'y' } }, 256)],
   ['a JSON watch', buildJsonLines({ Watch: { prefix: '', after: 1 } }, 1)],
-  ['HTTP/1.1 reads', buildHttp1('/v3/kv/range', FOUR_ROWS, 100)],
-  ['HTTP/1.1 lists', buildHttp1('/v3/kv/range', LIST, 10)],
-  ['an HTTP/1.1 watch', buildHttp1('/v3/watch', WATCH, 1)],
-  ['HTTP/2 reads', buildHttp2('/v3/kv/range', Buffer.from(JSON.stringify(FOUR_ROWS)), 300)],
+  ['HTTP/1.1 reads', buildHttp1('/v3/kv/range', GET_FOUR_KEYS, 100)],
+  ['HTTP/1.1 lists', buildHttp1('/v3/kv/range', GET_ALL_KEYS, 10)],
+  ['an HTTP/1.1 watch', buildHttp1('/v3/watch', WATCH_ALL_KEYS, 1)],
+  ['HTTP/2 reads', buildHttp2('/v3/kv/range', Buffer.from(JSON.stringify(GET_FOUR_KEYS)), 300)],
   ['HTTP/2 metrics', buildHttp2('/metrics', undefined, 1000)],
-  ['gRPC reads', buildGrpc('/etcdserverpb.KV/Range', FOUR_ROWS, 300)],
-  ['gRPC reads without their last bytes', buildGrpc('/etcdserverpb.KV/Range', ROW, 60, VALUE_BYTES)],
-  ['gRPC lists', buildGrpc('/etcdserverpb.KV/Range', LIST, 2)],
-  ['gRPC transactions', buildGrpc('/etcdserverpb.KV/Txn', WRITE, 300)],
-  ['gRPC watches', buildGrpc('/etcdserverpb.Watch/Watch', WATCH, 100)],
-  ['thousands of gRPC watches', createManyWatches()],
-  ['gRPC leaders', buildGrpc('/v3electionpb.Election/Leader', { name: b('election') }, 300)],
-  ['gRPC observers', buildGrpc('/v3electionpb.Election/Observe', { name: b('election') }, 300)],
+  ['gRPC reads', buildGrpc('/etcdserverpb.KV/Range', GET_FOUR_KEYS, 300)],
+  ['gRPC reads without their last bytes', buildGrpc('/etcdserverpb.KV/Range', GET_ONE_KEY, 60, VALUE_BYTES)],
+  ['gRPC lists', buildGrpc('/etcdserverpb.KV/Range', GET_ALL_KEYS, 2)],
+  ['gRPC transactions', buildGrpc('/etcdserverpb.KV/Txn', PUT_AND_GET, 300)],
+  ['gRPC watches', buildGrpc('/etcdserverpb.Watch/Watch', WATCH_ALL_KEYS, 100)],
+  ['thousands of gRPC watches', buildManyWatches()],
+  ['gRPC leaders', buildGrpc('/v3electionpb.Election/Leader', { name: b64('election') }, 300)],
+  ['gRPC observers', buildGrpc('/v3electionpb.Election/Observe', { name: b64('election') }, 300)],
   ['gRPC snapshots', buildGrpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
   [
     'native reads',
@@ -151,22 +156,22 @@ export async function expectToBeServed(port: number): Promise<void> {
   const client = new GrpcClient(port);
   try {
     const watch = client.open('/etcdserverpb.Watch/Watch');
-    watch.send({ create_request: { key: b('polite') } });
-    await expect.poll(() => watch.answers).toHaveLength(1);
-    expect(await client.call('/etcdserverpb.KV/Put', { key: b('polite'), prev_kv: true })).toMatchObject({
+    watch.send({ create_request: { key: b64('polite') } });
+    await expect.poll(() => watch.responses).toHaveLength(1);
+    expect(await client.call('/etcdserverpb.KV/Put', { key: b64('polite'), prev_kv: true })).toMatchObject({
       code: 0,
     });
     await expect
-      .poll(() => watch.answers.some((answer) => getValueAtPath(answer, 'events') !== undefined))
+      .poll(() => watch.responses.some((answer) => getValueAtPath(answer, 'events') !== undefined))
       .toBe(true);
-    const { code, answers } = await client.call('/etcdserverpb.KV/Range', ROW);
-    expect([code, getValueAtPath(answers[0], 'count')]).toEqual([0, '1']);
+    const { code, responses } = await client.call('/etcdserverpb.KV/Range', GET_ONE_KEY);
+    expect([code, getValueAtPath(responses[0], 'count')]).toEqual([0, '1']);
   } finally {
     client.close();
   }
-  const [line] = await ask(port, '{"Get":{"key":"polite"}}\n');
+  const [line] = await sendAndReadLines(port, '{"Get":{"key":"polite"}}\n');
   expect(line).toContain('"status":"ok"');
-  const init = { method: 'POST', body: JSON.stringify({ key: b('polite') }) };
+  const init = { method: 'POST', body: JSON.stringify({ key: b64('polite') }) };
   expect(await (await fetch(`http://127.0.0.1:${port}/v3/kv/range`, init)).json()).toMatchObject({
     count: '1',
   });

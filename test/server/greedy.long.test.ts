@@ -8,12 +8,12 @@ import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { pick } from '../support/kv-generators.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
-import { ask } from './wire.ts';
+import { sendAndReadLines } from './wire.ts';
 
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
 const CLIENTS_MAX = 24;
 /** The resident memory includes garbage, and the results that each of the three replicas keeps for sessions. */
-const CONSTANT_BYTES = 768 * 1_048_576;
+const OVERHEAD_BYTES = 768 * 1_048_576;
 const SEED = process.env['OXIDE_KV_SEED'] ?? String(Date.now());
 
 test('greedy clients cost bounded memory, cause no election, and do not starve other clients', async () => {
@@ -25,11 +25,11 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
   });
   const port = basePort + (await cluster.leader()).id - 1;
   for (const [key, value] of LARGE_KEY_VALUES)
-    expect(await ask(port, `${JSON.stringify({ Set: { key, value } })}\n`)).toEqual([
+    expect(await sendAndReadLines(port, `${JSON.stringify({ Set: { key, value } })}\n`)).toEqual([
       expect.stringContaining('"ok"'),
     ]);
   const readTerm = async (): Promise<unknown> => {
-    const [line = ''] = await ask(port, '"Status"\n');
+    const [line = ''] = await sendAndReadLines(port, '"Status"\n');
     return getValueAtPath(getValueAtPath(getValueAtPath(JSON.parse(line), 'data'), 'raft'), 'term');
   };
   const term = await readTerm();
@@ -37,10 +37,10 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
 
   const random = new Random(SEED);
   const sockets: Socket[] = [];
-  const before = process.memoryUsage.rss();
-  let grownBytes = 0;
-  const attack = setInterval(() => {
-    grownBytes = Math.max(grownBytes, process.memoryUsage.rss() - before);
+  const baselineBytes = process.memoryUsage.rss();
+  let maxGrowthBytes = 0;
+  const attackTimer = setInterval(() => {
+    maxGrowthBytes = Math.max(maxGrowthBytes, process.memoryUsage.rss() - baselineBytes);
     const [, bytes] = pick(random, GREEDY_CLIENTS);
     sockets.push(startGreedyClient(port, bytes));
     if (sockets.length > CLIENTS_MAX) sockets.shift()?.destroy();
@@ -53,9 +53,9 @@ test('greedy clients cost bounded memory, cause no election, and do not starve o
   } catch (error) {
     throw new Error(`A well-behaved client was not served with seed ${SEED}`, { cause: error });
   } finally {
-    clearInterval(attack);
+    clearInterval(attackTimer);
     for (const socket of sockets) socket.destroy();
   }
-  expect(grownBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.clientsBytesMax + CONSTANT_BYTES);
+  expect(maxGrowthBytes, `seed ${SEED}`).toBeLessThan(SERVER_LIMITS.clientsBytesMax + OVERHEAD_BYTES);
   expect(await readTerm(), `seed ${SEED}`).toBe(term);
 }, 180_000);

@@ -7,7 +7,7 @@ import { detectProtocol } from '../../src/server/mux.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
-import { open, untilClosed } from './wire.ts';
+import { openWire, sendAndReadAll } from './wire.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -22,12 +22,12 @@ afterEach(() => server.close());
 
 /** Returns the status code and the body. */
 async function fetchText(path: string, init: RequestInit = {}): Promise<readonly [number, string]> {
-  const answer = await fetch(`http://127.0.0.1:${server.port}${path}`, init);
-  return [answer.status, await answer.text()];
+  const response = await fetch(`http://127.0.0.1:${server.port}${path}`, init);
+  return [response.status, await response.text()];
 }
 
 /** Formats a gateway call as a raw HTTP request. */
-function post(path: string, message: unknown): string {
+function formatPost(path: string, message: unknown): string {
   const body = JSON.stringify(message);
   return `POST /v3/${path} HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
 }
@@ -53,28 +53,28 @@ describe('protocol detection by the first bytes', () => {
 });
 
 describe('health probes', () => {
-  const UNREADY: Reply = { kind: 'error', code: 'unavailable', message: 'It knows no leader' };
-  const failed = { ...STATUS, storage: 'failed', problems: ['It has stopped: EIO'] } as const;
+  const NOT_READY: Reply = { kind: 'error', code: 'unavailable', message: 'It knows no leader' };
+  const failedStatus = { ...STATUS, storage: 'failed', problems: ['It has stopped: EIO'] } as const;
 
-  test('/readyz answers 200, or 503 with the reason', async () => {
+  test('/readyz responds with 200, or with 503 and the reason', async () => {
     expect(await fetchText('/readyz')).toEqual([200, 'ok\n']);
-    service.intercept = () => UNREADY;
+    service.intercept = () => NOT_READY;
     expect(await fetchText('/readyz?verbose')).toEqual([503, 'It knows no leader\n']);
-    const answer = await untilClosed(server.port, 'GET /readyz HTTP/1.0\r\n\r\n');
-    expect(answer).toMatch(/^HTTP\/1\.1 503 Service Unavailable\r\n/);
-    expect(answer).toMatch(/\r\n\r\nIt knows no leader\n$/);
+    const response = await sendAndReadAll(server.port, 'GET /readyz HTTP/1.0\r\n\r\n');
+    expect(response).toMatch(/^HTTP\/1\.1 503 Service Unavailable\r\n/);
+    expect(response).toMatch(/\r\n\r\nIt knows no leader\n$/);
     expect(service.requests.map(({ kind }) => kind)).toEqual(['ready', 'ready', 'ready']);
   });
 
   test('/livez fails only if the node has stopped permanently', async () => {
-    service.intercept = (request) => (request.kind === 'ready' ? UNREADY : undefined);
+    service.intercept = (request) => (request.kind === 'ready' ? NOT_READY : undefined);
     expect(await fetchText('/livez')).toEqual([200, 'ok\n']);
-    service.status = failed;
+    service.status = failedStatus;
     expect(await fetchText('/livez')).toEqual([503, 'It has stopped: EIO\n']);
   });
 
-  test('HEAD has no body, and a request may come byte by byte', async () => {
-    const wire = await open(server.port);
+  test('the response to HEAD has no body, and a request may arrive byte by byte', async () => {
+    const wire = await openWire(server.port);
     for (const byte of 'HEAD /livez HTTP/1.1\r\nConnection: close\r\n\r\n') {
       wire.socket.write(byte);
       await new Promise((resolve) => void setImmediate(resolve));
@@ -86,18 +86,18 @@ describe('health probes', () => {
     expect(await fetchText('/version')).toEqual([200, '{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}']);
     expect(await fetchText('/health')).toEqual([200, '{"health":"true","reason":""}']);
     service.summary = { ...service.summary, leader: 0 };
-    service.intercept = () => UNREADY;
+    service.intercept = () => NOT_READY;
     expect(await fetchText('/health')).toEqual([503, '{"health":"false","reason":"RAFT NO LEADER"}']);
   });
 
   test('/health agrees with /readyz', async () => {
-    service.intercept = () => UNREADY;
+    service.intercept = () => NOT_READY;
     expect(await fetchText('/health')).toEqual([503, '{"health":"false","reason":"It knows no leader"}']);
   });
 
   test('a request may have an absolute URL and long header fields', async () => {
     const head = `GET http://store:80/version?x HTTP/1.1\r\nX: ${'x'.repeat(60_000)}\r\nConnection: close`;
-    expect(await untilClosed(server.port, `${head}\r\n\r\n`)).toMatch(/^HTTP\/1\.1 200 OK/);
+    expect(await sendAndReadAll(server.port, `${head}\r\n\r\n`)).toMatch(/^HTTP\/1\.1 200 OK/);
   });
 
   test.each(['/', '/readyz/', '/healthz', '/v3/kv/nope', '/constructor'])('%s is not found', async (path) => {
@@ -112,7 +112,7 @@ describe('health probes', () => {
       const [head] = await once(session.request({ ':path': name }), 'response');
       session.destroy();
       expect(head).toMatchObject({ ':status': 404 });
-      expect(await untilClosed(server.port, `GET ${name} HTTP/1.0\r\n\r\n`)).not.toContain('200');
+      expect(await sendAndReadAll(server.port, `GET ${name} HTTP/1.0\r\n\r\n`)).not.toContain('200');
     },
   );
 
@@ -129,74 +129,80 @@ describe('health probes', () => {
 
 describe('pipelined requests', () => {
   test('are executed one after the other', async () => {
-    const seen: string[] = [];
+    const events: string[] = [];
     service.deliver = (send, { kind }) => {
-      seen.push(kind);
+      events.push(kind);
       setImmediate(() => {
-        seen.push('answer');
+        events.push('reply');
         send();
       });
     };
-    const wire = await open(server.port);
-    wire.socket.write(post('kv/put', { key: 'YQ==' }) + post('kv/range', { key: 'YQ==' }));
+    const wire = await openWire(server.port);
+    wire.socket.write(formatPost('kv/put', { key: 'YQ==' }) + formatPost('kv/range', { key: 'YQ==' }));
     wire.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
     // The fake service does not support ranges.
     expect((await wire.closed).match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(['200', '400', '404']);
-    expect(seen).toEqual(['write', 'answer', 'query', 'answer']);
+    expect(events).toEqual(['write', 'reply', 'query', 'reply']);
   });
 
   test('never start if they are queued behind a watch, and end with that watch', async () => {
-    const wire = await open(server.port);
-    const watch = post('watch', { create_request: { key: 'YQ==' } });
+    const wire = await openWire(server.port);
+    const watch = formatPost('watch', { create_request: { key: 'YQ==' } });
     wire.socket.write(watch + watch);
-    await wire.waitLines(7);
-    expect(service.watches).toBe(1);
+    await wire.waitForLines(7);
+    expect(service.openWatchCount).toBe(1);
     wire.socket.destroy();
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
-    expect(service.watches).toBe(0);
+    expect(service.openWatchCount).toBe(0);
   });
 
   test('close the connection if so many wait that the server could not notice a disconnect', async () => {
-    const wire = await open(server.port);
-    wire.socket.write(post('watch', { create_request: { key: 'YQ==' } }));
+    const wire = await openWire(server.port);
+    wire.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
     wire.socket.write('GET /version HTTP/1.1\r\n\r\n'.repeat(10_000));
-    await wire.waitLines(7);
+    await wire.waitForLines(7);
     wire.socket.destroy();
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
-    expect(service.watches).toBe(0);
+    expect(service.openWatchCount).toBe(0);
   });
 
   test('are rejected when too many wait', async () => {
     const limits = { readBufferBytesMax: 13_900 };
-    const narrow = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+    const limitedServer = await NodeServer.listen({
+      host: '127.0.0.1',
+      port: 0,
+      service,
+      forward: true,
+      limits,
+    });
     service.deliver = (send) => void setImmediate(send);
-    const wire = await open(narrow.port);
-    wire.socket.write(post('kv/put', { key: 'YQ==' }).repeat(10));
+    const wire = await openWire(limitedServer.port);
+    wire.socket.write(formatPost('kv/put', { key: 'YQ==' }).repeat(10));
     wire.socket.write('GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n');
-    const answer = await wire.closed;
-    expect(answer.match(/too many requests/g)?.length).toBeGreaterThan(4);
+    const response = await wire.closed;
+    expect(response.match(/too many requests/g)?.length).toBeGreaterThan(4);
     expect(service.requests).toHaveLength(5);
-    await narrow.close();
+    await limitedServer.close();
   });
 });
 
 describe('timeouts', () => {
   test.each([
-    ['a head', 'GET /readyz HTTP/1.1\r\n'],
+    ['a header section', 'GET /readyz HTTP/1.1\r\n'],
     ['a body', 'POST /v3/kv/range HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"key"'],
-    ['a protocol', 'POS'],
-  ])('%s that does not end times out after lineMs', async (_, text) => {
-    const begunMs = performance.now();
-    await untilClosed(server.port, text);
-    expect(performance.now() - begunMs).toBeGreaterThan(150);
+    ['a protocol prefix', 'POS'],
+  ])('%s that is never completed times out after lineMs', async (_, text) => {
+    const startMs = performance.now();
+    await sendAndReadAll(server.port, text);
+    expect(performance.now() - startMs).toBeGreaterThan(150);
     expect(service.requests).toEqual([]);
   });
 
   test('a body may take longer than lineMs as long as it keeps arriving', async () => {
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     const head = 'POST /v3/kv/put HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
     wire.socket.write(`${head}e\r\n{"key":"YQ==" \r\n`);
-    for (const begunMs = performance.now(); performance.now() - begunMs < 500;) {
+    for (const startMs = performance.now(); performance.now() - startMs < 500;) {
       wire.socket.write(`10\r\n${' '.repeat(16)}\r\n`);
       await new Promise((resolve) => void setImmediate(resolve));
     }
@@ -204,26 +210,26 @@ describe('timeouts', () => {
     expect(await wire.closed).toMatch(/^HTTP\/1\.1 200 OK/);
   });
 
-  test('a silent connection closes after idleMs, also between requests', async () => {
-    const wire = await open(server.port);
+  test('an idle connection closes after idleMs, even between requests', async () => {
+    const wire = await openWire(server.port);
     wire.socket.write('GET /livez HTTP/1.1\r\n\r\n');
-    await wire.waitLines(6);
-    const begunMs = performance.now();
+    await wire.waitForLines(6);
+    const startMs = performance.now();
     expect(await wire.closed).toMatch(/ok\n$/);
-    expect(performance.now() - begunMs).toBeGreaterThan(300);
+    expect(performance.now() - startMs).toBeGreaterThan(300);
   });
 
   test('a watch may be silent for longer than idleMs', async () => {
-    const watch = await open(server.port);
-    watch.socket.write(post('watch', { create_request: { key: 'YQ==' } }));
-    await watch.waitLines(7);
-    const silent = connect(server.port, '127.0.0.1');
-    await new Promise((resolve) => void silent.once('close', resolve).resume());
-    expect(service.watches).toBe(1);
+    const watch = await openWire(server.port);
+    watch.socket.write(formatPost('watch', { create_request: { key: 'YQ==' } }));
+    await watch.waitForLines(7);
+    const idleSocket = connect(server.port, '127.0.0.1');
+    await new Promise((resolve) => void idleSocket.once('close', resolve).resume());
+    expect(service.openWatchCount).toBe(1);
     watch.socket.destroy();
   });
 
-  test('a connection that never sends anything is counted until it closes', async () => {
+  test('a connection that never sends anything is closed, and is then no longer counted', async () => {
     const socket = connect(server.port, '127.0.0.1');
     await new Promise((resolve) => void socket.once('close', resolve).resume());
     while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));

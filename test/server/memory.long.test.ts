@@ -19,11 +19,11 @@ const sockets: Socket[] = [];
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   service = new StoreService();
   for (const [key, value] of LARGE_KEY_VALUES) service.apply(createPut(key, value));
-  // As in a node, many requests are in flight before the first one is answered.
+  // As in a real node, many requests are in flight before the first one gets its reply.
   service.deliver = (send) => void setImmediate(send);
-  const all = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
+  const allLimits = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
   const probes = { host: '127.0.0.1', port: 0 };
-  server = await NodeServer.listen({ ...probes, service, forward: true, limits: all, probes });
+  server = await NodeServer.listen({ ...probes, service, forward: true, limits: allLimits, probes });
 }
 
 afterEach(async () => {
@@ -33,17 +33,17 @@ afterEach(async () => {
 
 function measureLiveBytes(): number {
   setFlagsFromString('--expose-gc');
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
-  const collect = runInNewContext('gc') as () => void;
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
+  const collectGarbage = runInNewContext('gc') as () => void;
   // The second collection waits until the buffers that the first one found dead are freed.
-  collect();
-  collect();
+  collectGarbage();
+  collectGarbage();
   const { heapUsed, external } = process.memoryUsage();
   return heapUsed + external;
 }
 
-/** Waits until the server has stopped working. */
-async function settle(): Promise<void> {
+/** Waits until the event loop is mostly idle, which means that the server has finished its work. */
+async function waitUntilIdle(): Promise<void> {
   for (let isBusy = true; isBusy;) {
     const before = performance.eventLoopUtilization();
     await new Promise((resolve) => void setTimeout(resolve, 30));
@@ -57,14 +57,15 @@ const CLIENTS = GREEDY_CLIENTS.filter(([name]) => !/metrics|snapshots/.test(name
 test.each(CLIENTS)('clients that leave %s unread stay within the budget', async (name, bytes) => {
   await openServer({ evictionMs: Infinity });
   // The server of the previous test becomes garbage only after its last callbacks have run.
-  await settle();
-  const before = measureLiveBytes();
+  await waitUntilIdle();
+  const baselineBytes = measureLiveBytes();
+  // A client that can have only one response in flight needs more connections to fill the budget.
   for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++)
     sockets.push(startGreedyClient(server.port, bytes));
   await expect.poll(() => server.connectionCount).toBe(sockets.length);
-  await settle();
+  await waitUntilIdle();
   expect(server.connectionCount).toBe(sockets.length);
-  expect(measureLiveBytes() - before).toBeLessThan(BUDGET_BYTES + 8 * MIB);
+  expect(measureLiveBytes() - baselineBytes).toBeLessThan(BUDGET_BYTES + 8 * MIB);
 });
 
 test('clients that do not read are evicted when a well-behaved one needs their memory', async () => {
@@ -72,7 +73,7 @@ test('clients that do not read are evicted when a well-behaved one needs their m
   const [, bytes] = CLIENTS.find(([name]) => name === 'gRPC leaders') ?? expect.fail();
   for (let i = 0; i < 12; i++) sockets.push(startGreedyClient(server.port, bytes));
   await expect.poll(() => service.requests.length).toBeGreaterThan(0);
-  await settle();
+  await waitUntilIdle();
   await expectToBeServed(server.port);
   await expect.poll(() => sockets.some(({ closed }) => closed)).toBe(true);
 });

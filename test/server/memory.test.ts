@@ -6,7 +6,7 @@ import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { LARGE_KEY_VALUES } from './greedy-clients.ts';
-import { open } from './wire.ts';
+import { openWire } from './wire.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -18,11 +18,11 @@ const sockets: Socket[] = [];
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   service = new StoreService();
   for (const [key, value] of LARGE_KEY_VALUES) service.apply(createPut(key, value));
-  // As in a node, many requests are in flight before the first one is answered.
+  // As in a real node, many requests are in flight before the first one gets its reply.
   service.deliver = (send) => void setImmediate(send);
-  const all = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
+  const allLimits = { clientsBytesMax: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
   const probes = { host: '127.0.0.1', port: 0 };
-  server = await NodeServer.listen({ ...probes, service, forward: true, limits: all, probes });
+  server = await NodeServer.listen({ ...probes, service, forward: true, limits: allLimits, probes });
 }
 
 afterEach(async () => {
@@ -30,35 +30,35 @@ afterEach(async () => {
   await server.close();
 });
 
-async function probe(): Promise<string> {
+async function fetchReadiness(): Promise<string> {
   return (await fetch(`http://127.0.0.1:${server.probePort}/readyz`)).text();
 }
 
 test('JSON watches that waited for memory get each change once', async () => {
   await openServer({ evictionMs: Infinity });
-  const wires = await Promise.all(Array.from({ length: 8 }, () => open(server.port)));
+  const wires = await Promise.all(Array.from({ length: 8 }, () => openWire(server.port)));
   sockets.push(...wires.map(({ socket }) => socket));
   for (const socket of sockets) socket.write('{"Watch":{"prefix":"w"}}\n');
-  await Promise.all(wires.map((wire) => wire.waitLines(1)));
+  await Promise.all(wires.map((wire) => wire.waitForLines(1)));
   for (const key of ['w1', 'w2', 'w3']) service.apply(createPut(key, 'v'.repeat(MIB)));
-  for (const lines of await Promise.all(wires.map((wire) => wire.waitLines(4))))
+  for (const lines of await Promise.all(wires.map((wire) => wire.waitForLines(4))))
     expect(lines.slice(1).map((line) => /"key":"(\w+)"/.exec(line)?.[1])).toEqual(['w1', 'w2', 'w3']);
 });
 
 test('JSON requests that waited for memory take effect in their order', async () => {
   await openServer();
-  const wire = await open(server.port);
+  const wire = await openWire(server.port);
   sockets.push(wire.socket);
   const reads = '{"Get":{"key":"big/10"}}\n{"Get":{"key":"k"}}\n'.repeat(10);
   wire.socket.write(['1', '2'].map((value) => `{"Set":{"key":"k","value":"${value}"}}\n${reads}`).join(''));
-  const values = (await wire.waitLines(42)).map((line) => /"data":"(.)/.exec(line)?.[1] ?? '-');
+  const values = (await wire.waitForLines(42)).map((line) => /"data":"(.)/.exec(line)?.[1] ?? '-');
   expect(values.join('')).toBe(`-${'v1'.repeat(10)}-${'v2'.repeat(10)}`);
 });
 
 test('a node that accepts no further connection is not ready', async () => {
   await openServer({ connectionsMax: 2 });
-  for (let i = 0; i < 2; i++) sockets.push((await open(server.port)).socket);
-  await expect.poll(probe).toBe('It is at its limit of 2 connections\n');
+  for (let i = 0; i < 2; i++) sockets.push((await openWire(server.port)).socket);
+  await expect.poll(fetchReadiness).toBe('It is at its limit of 2 connections\n');
   sockets.pop()?.destroy();
-  await expect.poll(probe).toBe('ok\n');
+  await expect.poll(fetchReadiness).toBe('ok\n');
 });

@@ -4,19 +4,19 @@ import { Histogram } from '../../src/lib/histogram.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { FakeService } from './fake-service.ts';
-import { ask, open } from './wire.ts';
+import { sendAndReadLines, openWire } from './wire.ts';
 
 let service: FakeService;
 let server: NodeServer;
 
 beforeEach(async () => {
   service = new FakeService();
-  const [syncs, applies, trip] = [new Histogram(), new Histogram(), new Histogram()];
+  const [syncs, applies, roundTrip] = [new Histogram(), new Histogram(), new Histogram()];
   for (const ms of [1, 1, 300]) syncs.add(ms);
-  trip.add(2);
+  roundTrip.add(2);
   const traffic = new Map([[3, { sentBytes: 70, receivedBytes: 50, failedCount: 1 }]]);
-  const figures = { syncs, applies, roundTrips: new Map([[3, trip]]), traffic, leaderChanges: 4 };
-  Object.assign(service, { metrics: figures });
+  const nodeMetrics = { syncs, applies, roundTrips: new Map([[3, roundTrip]]), traffic, leaderChanges: 4 };
+  Object.assign(service, { metrics: nodeMetrics });
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
 });
 
@@ -24,27 +24,27 @@ afterEach(() => server.close());
 
 /** Fetches the metrics, checks that every line is well-formed, and returns the samples by name and labels. */
 async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
-  const answer = await fetch(`http://127.0.0.1:${server.port}/metrics`);
-  expect(answer.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8');
-  const found = new Map<string, number>();
+  const response = await fetch(`http://127.0.0.1:${server.port}/metrics`);
+  expect(response.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8');
+  const samples = new Map<string, number>();
   let name = '';
-  for (const line of (await answer.text()).trimEnd().split('\n')) {
-    const [, title] = /^# HELP ([a-z_]+) \S.*[^.]$/.exec(line) ?? [];
-    if (title !== undefined) name = title;
+  for (const line of (await response.text()).trimEnd().split('\n')) {
+    const [, helpName] = /^# HELP ([a-z_]+) \S.*[^.]$/.exec(line) ?? [];
+    if (helpName !== undefined) name = helpName;
     else if (line.startsWith('#'))
       expect(line).toMatch(new RegExp(`^# TYPE ${name} (?:gauge|counter|histogram)$`));
     else {
       const [, key = '', value] =
         /^([a-z_]+(?:\{(?:[A-Za-z_]+="[^"\\]*",?)+\})?) (-?[\d.]+(?:e[+-]\d+)?)$/.exec(line) ?? [];
-      expect([line, key.startsWith(name), found.has(key)]).toEqual([line, true, false]);
-      found.set(key, Number(value));
+      expect([line, key.startsWith(name), samples.has(key)]).toEqual([line, true, false]);
+      samples.set(key, Number(value));
     }
   }
-  return found;
+  return samples;
 }
 
-test('/metrics reports the values of status under the metric names of etcd', async () => {
-  const page = await fetchSamples();
+test('/metrics reports the status of the node under the metric names of etcd', async () => {
+  const samples = await fetchSamples();
   const expected = {
     etcd_server_has_leader: 1,
     etcd_server_is_leader: 0,
@@ -66,14 +66,17 @@ test('/metrics reports the values of status under the metric names of etcd', asy
     'etcd_network_peer_received_bytes_total{From="3"}': 50,
     'etcd_network_peer_sent_failures_total{To="3"}': 1,
   };
-  expect(Object.fromEntries(page)).toMatchObject(expected);
+  expect(Object.fromEntries(samples)).toMatchObject(expected);
   service.status = { ...service.status, leader: undefined, freeBytes: undefined };
-  const other = await fetchSamples();
-  expect([other.get('etcd_server_has_leader'), other.has('oxide_kv_disk_free_bytes')]).toEqual([0, false]);
+  const laterSamples = await fetchSamples();
+  expect([laterSamples.get('etcd_server_has_leader'), laterSamples.has('oxide_kv_disk_free_bytes')]).toEqual([
+    0,
+    false,
+  ]);
 });
 
 /** The metrics and labels that etcd's dashboard and alerts use. */
-const WANTED = [
+const DASHBOARD_METRICS = [
   'etcd_server_has_leader',
   'etcd_server_leader_changes_seen_total',
   'etcd_server_proposals_failed_total',
@@ -98,20 +101,20 @@ const WANTED = [
 ];
 
 test('all metrics that the dashboard and alerts of etcd use exist from the start', async () => {
-  const page = await fetchSamples();
-  expect(WANTED.filter((key) => !page.has(key))).toEqual([]);
+  const samples = await fetchSamples();
+  expect(DASHBOARD_METRICS.filter((key) => !samples.has(key))).toEqual([]);
   for (const path of METHODS.keys()) {
     const [, name, method] = path.split('/');
-    const isCall = (key: string): boolean =>
+    const isForMethod = (key: string): boolean =>
       key.includes(`grpc_service="${name}"`) && key.includes(`grpc_method="${method}"`);
-    const calls = [...page].filter(([key]) => isCall(key));
+    const calls = [...samples].filter(([key]) => isForMethod(key));
     expect(calls.filter(([key]) => key.startsWith('grpc_server_started_total'))).toHaveLength(1);
     for (const code of ['OK', 'Canceled', 'Unknown', 'ResourceExhausted', 'Unavailable', 'DeadlineExceeded'])
       expect(calls.filter(([key]) => key.includes(`grpc_code="${code}"`))).toHaveLength(1);
     expect(calls.every(([, count]) => count === 0)).toBe(true);
   }
   // Every kind of request has its counters, too.
-  const kinds = [...page.keys()].filter((key) => key.endsWith('outcome="unknown"}'));
+  const kinds = [...samples.keys()].filter((key) => key.endsWith('outcome="unknown"}'));
   expect(kinds).toHaveLength(7);
 });
 
@@ -122,26 +125,26 @@ async function countOpenWatches(): Promise<number> {
 }
 
 test('open watches are counted as started minus handled calls', async () => {
-  const watch = await open(server.port);
+  const watch = await openWire(server.port);
   watch.socket.write(
     'POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}',
   );
-  await watch.waitLines(7);
+  await watch.waitForLines(7);
   expect(await countOpenWatches()).toBe(1);
   watch.socket.destroy();
   await expect.poll(countOpenWatches).toBe(0);
 });
 
 test('requests are counted by kind and outcome in every protocol, and calls by method and code', async () => {
-  await ask(server.port, '{"Get":{"key":"a"}}\n{"Set":{"key":"a","value":"1"}}\n', 2);
+  await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n{"Set":{"key":"a","value":"1"}}\n', 2);
   service.intercept = (request) =>
     request.kind === 'write' ? { kind: 'error', code: 'overloaded', message: 'Busy' } : undefined;
   const body = JSON.stringify({ key: 'YQ==', value: 'YQ==' });
   const put = await fetch(`http://127.0.0.1:${server.port}/v3/kv/put`, { method: 'POST', body });
   expect(put.status).not.toBe(200);
   const labels = 'grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put"';
-  const page = Object.fromEntries(await fetchSamples());
-  expect(page).toMatchObject({
+  const samples = Object.fromEntries(await fetchSamples());
+  expect(samples).toMatchObject({
     'oxide_kv_requests_total{kind="query",outcome="ok"}': 1,
     'oxide_kv_requests_total{kind="write",outcome="ok"}': 1,
     'oxide_kv_requests_total{kind="write",outcome="overloaded"}': 1,
@@ -155,9 +158,9 @@ test('requests are counted by kind and outcome in every protocol, and calls by m
 
 test('traffic is reported by client address, even after the client has disconnected', async () => {
   const line = `{"Set":{"key":"a","value":"${'x'.repeat(100_000)}"}}\n`;
-  await ask(server.port, line);
-  const page = await fetchSamples();
-  expect(page.get('oxide_kv_client_received_bytes_total{client="127.0.0.1"}')).toBeGreaterThan(100_000);
-  expect(page.get('etcd_network_client_grpc_received_bytes_total')).toBeGreaterThan(100_000);
-  expect(page.get('oxide_kv_client_connections{client="127.0.0.1"}')).toBeGreaterThan(0);
+  await sendAndReadLines(server.port, line);
+  const samples = await fetchSamples();
+  expect(samples.get('oxide_kv_client_received_bytes_total{client="127.0.0.1"}')).toBeGreaterThan(100_000);
+  expect(samples.get('etcd_network_client_grpc_received_bytes_total')).toBeGreaterThan(100_000);
+  expect(samples.get('oxide_kv_client_connections{client="127.0.0.1"}')).toBeGreaterThan(0);
 });

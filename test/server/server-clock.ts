@@ -2,13 +2,17 @@
 import { vi } from 'vitest';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 
-/** Waits until the only running server has checked its timeouts for this long. */
+/**
+ * Waits until the clock of the only running server has advanced by `ms`. The clock is observed through the times that the server
+ * passes to its periodic memory budget check.
+ */
 export async function waitForServerClock(ms: number): Promise<void> {
-  const check = vi.spyOn(MemoryBudget.prototype, 'check');
-  const measureMs = (): number => (check.mock.lastCall?.[0] ?? 0) - (check.mock.calls[0]?.[0] ?? 0);
+  const checkSpy = vi.spyOn(MemoryBudget.prototype, 'check');
+  const measureElapsedMs = (): number =>
+    (checkSpy.mock.lastCall?.[0] ?? 0) - (checkSpy.mock.calls[0]?.[0] ?? 0);
   try {
-    await vi.waitUntil(() => measureMs() >= ms, { interval: 10, timeout: 20_000 });
+    await vi.waitUntil(() => measureElapsedMs() >= ms, { interval: 10, timeout: 20_000 });
   } finally {
-    check.mockRestore();
+    checkSpy.mockRestore();
   }
 }

@@ -22,7 +22,7 @@ import { LONG } from '../support/long.ts';
 import { createGetReply } from '../support/requests.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
-import { open, untilClosed } from './wire.ts';
+import { openWire, sendAndReadAll } from './wire.ts';
 
 const servers: NodeServer[] = [];
 
@@ -31,7 +31,7 @@ afterEach(async () => {
 });
 
 /** Starts a server, and returns its port. */
-async function serve(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
+async function startServer(tls: Certificates | undefined, service = new FakeService()): Promise<number> {
   const limits = { idleMs: 2000, lineMs: 300, lingerMs: 100, writeStallMs: 500 };
   const server = await NodeServer.listen({
     host: '127.0.0.1',
@@ -58,10 +58,10 @@ async function setAndGet(port: number, options: ConnectOptions): Promise<string 
 
 function fetchText(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    const request = get({ host: '127.0.0.1', port, path, ca: AUTHORITY, agent: false }, (answer) => {
-      let text = `${answer.statusCode} `;
-      answer.on('data', (chunk) => (text += String(chunk)));
-      answer.on('end', () => resolve(text));
+    const request = get({ host: '127.0.0.1', port, path, ca: AUTHORITY, agent: false }, (response) => {
+      let text = `${response.statusCode} `;
+      response.on('data', (chunk) => (text += String(chunk)));
+      response.on('end', () => resolve(text));
     });
     request.on('error', reject);
   });
@@ -84,7 +84,7 @@ function fetchTextOverHttp2(port: number, path: string): Promise<string> {
 
 describe('over TLS', () => {
   test('a client can use any protocol', async () => {
-    const port = await serve(NODE);
+    const port = await startServer(NODE);
     expect(await setAndGet(port, { ca: AUTHORITY })).toBe('1');
     expect(await fetchText(port, '/readyz')).toBe('200 ok\n');
     expect(await fetchTextOverHttp2(port, '/readyz')).toBe('200 ok\n');
@@ -101,7 +101,7 @@ describe('over TLS', () => {
   });
 
   test('a value of a megabyte arrives whole', async () => {
-    const port = await serve(NODE);
+    const port = await startServer(NODE);
     const client = await connect(`127.0.0.1:${port}`, { ca: AUTHORITY });
     const value = 'x'.repeat(1_000_000);
     await client.set('a', value);
@@ -111,7 +111,7 @@ describe('over TLS', () => {
 
   test('watches receive changes', async () => {
     const service = new FakeService();
-    const row = {
+    const keyValue = {
       key: 'k',
       createRevision: 1,
       modRevision: 5,
@@ -120,31 +120,31 @@ describe('over TLS', () => {
       value: Buffer.from('v'),
     };
     service.nextWatchEvent = (_, count) =>
-      count === 0 ? { kind: 'changes', revision: 5, changes: [row] } : undefined;
-    const client = await connect(`127.0.0.1:${await serve(NODE, service)}`, { ca: AUTHORITY });
+      count === 0 ? { kind: 'changes', revision: 5, changes: [keyValue] } : undefined;
+    const client = await connect(`127.0.0.1:${await startServer(NODE, service)}`, { ca: AUTHORITY });
     const changes = client.watch('k', { after: 4 })[Symbol.asyncIterator]();
     expect(await changes.next()).toMatchObject({ value: { revision: 5, value: Buffer.from('v') } });
     await changes.return?.();
-    await expect.poll(() => service.watches).toBe(0);
+    await expect.poll(() => service.openWatchCount).toBe(0);
     await client.close();
   });
 });
 
 describe('plain text at a TLS port', () => {
-  const WORD = /This port requires TLS/;
+  const TLS_REQUIRED = /This port requires TLS/;
 
   test('is rejected in the protocol of its sender, and never reaches the node', async () => {
     const service = new FakeService();
-    const port = await serve(NODE, service);
-    expect(await untilClosed(port, '{"Set":{"key":"a","value":"1"}}\n')).toMatch(WORD);
-    const answer = await fetch(`http://127.0.0.1:${port}/v3/kv/range`, { method: 'POST', body: '{}' });
-    expect([answer.status, await answer.text()]).toEqual([400, expect.stringMatching(WORD)]);
+    const port = await startServer(NODE, service);
+    expect(await sendAndReadAll(port, '{"Set":{"key":"a","value":"1"}}\n')).toMatch(TLS_REQUIRED);
+    const response = await fetch(`http://127.0.0.1:${port}/v3/kv/range`, { method: 'POST', body: '{}' });
+    expect([response.status, await response.text()]).toEqual([400, expect.stringMatching(TLS_REQUIRED)]);
     const client = new GrpcClient(port);
     const call = client.open('/etcdserverpb.KV/Put');
     call.send({ key: 'YQ==' });
-    expect(await call.outcome).toMatchObject({ code: 9, message: expect.stringMatching(WORD) });
+    expect(await call.outcome).toMatchObject({ code: 9, message: expect.stringMatching(TLS_REQUIRED) });
     client.socket.destroy();
-    await expect(setAndGet(port, {})).rejects.toThrow(WORD);
+    await expect(setAndGet(port, {})).rejects.toThrow(TLS_REQUIRED);
     expect(service.requests).toEqual([]);
   });
 });
@@ -152,29 +152,29 @@ describe('plain text at a TLS port', () => {
 describe('a client rejects', () => {
   test.each([
     ['a node whose certificate has expired', EXPIRED, AUTHORITY, 'its certificate has expired'],
+    ['a node with a certificate for another host', OTHER_HOST_CERT, AUTHORITY, 'not valid for this address'],
     [
-      'a node with the certificate of another place',
-      OTHER_HOST_CERT,
-      AUTHORITY,
-      'not valid for this address',
+      'a node whose certificate is signed by another authority',
+      NODE,
+      UNTRUSTED_CERT.cert,
+      'is not signed by the authority',
     ],
-    ['a node that another authority has signed', NODE, UNTRUSTED_CERT.cert, 'is not signed by the authority'],
     ['a node without TLS', undefined, AUTHORITY, 'it does not speak TLS'],
-  ])('%s, at once and with a clear message', async (_, tls, ca, words) => {
-    const port = await serve(tls);
-    const begunMs = performance.now();
-    await expect(setAndGet(port, { ca, timeoutMs: 60_000 })).rejects.toThrow(words);
-    expect(performance.now() - begunMs).toBeLessThan(30_000);
+  ])('%s, at once and with a clear message', async (_, tls, ca, message) => {
+    const port = await startServer(tls);
+    const startMs = performance.now();
+    await expect(setAndGet(port, { ca, timeoutMs: 60_000 })).rejects.toThrow(message);
+    expect(performance.now() - startMs).toBeLessThan(30_000);
   });
 });
 
 describe('a server that requires client certificates', () => {
   test('serves only clients whose certificate its authority has signed', async () => {
     const service = new FakeService();
-    const port = await serve({ ...NODE, ca: AUTHORITY }, service);
+    const port = await startServer({ ...NODE, ca: AUTHORITY }, service);
     await expect(setAndGet(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
-    for (const other of [UNTRUSTED_CERT, EXPIRED])
-      await expect(setAndGet(port, { ca: AUTHORITY, ...other, wait: false })).rejects.toThrow(
+    for (const certificate of [UNTRUSTED_CERT, EXPIRED])
+      await expect(setAndGet(port, { ca: AUTHORITY, ...certificate, wait: false })).rejects.toThrow(
         'does it accept the certificate of this client?',
       );
     expect(service.requests).toEqual([]);
@@ -188,30 +188,30 @@ test('the probe port needs no client certificate, and serves only probes', async
   const probes = { host: '127.0.0.1', port: 0 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, tls, probes });
   servers.push(server);
-  const at = `http://127.0.0.1:${server.probePort}`;
-  const asked = async (path: string, init: RequestInit = {}): Promise<readonly [number, string]> => {
-    const answer = await fetch(`${at}${path}`, init);
-    return [answer.status, await answer.text()];
+  const baseUrl = `http://127.0.0.1:${server.probePort}`;
+  const fetchProbe = async (path: string, init: RequestInit = {}): Promise<readonly [number, string]> => {
+    const response = await fetch(`${baseUrl}${path}`, init);
+    return [response.status, await response.text()];
   };
-  expect(await asked('/readyz')).toEqual([200, 'ok\n']);
-  expect(await asked('/livez')).toEqual([200, 'ok\n']);
-  expect(await asked('/health')).toEqual([200, '{"health":"true","reason":""}']);
-  expect(await asked('/metrics')).toEqual([200, expect.stringContaining('etcd_server_has_leader 1')]);
-  const requests = service.requests.length;
+  expect(await fetchProbe('/readyz')).toEqual([200, 'ok\n']);
+  expect(await fetchProbe('/livez')).toEqual([200, 'ok\n']);
+  expect(await fetchProbe('/health')).toEqual([200, '{"health":"true","reason":""}']);
+  expect(await fetchProbe('/metrics')).toEqual([200, expect.stringContaining('etcd_server_has_leader 1')]);
+  const requestCount = service.requests.length;
   const body = '{"key":"YQ=="}';
   for (const path of ['/v3/kv/range', '/v3/watch', '/readyz'])
-    expect(await asked(path, { method: 'POST', body })).toEqual([404, 'Not Found\n']);
-  expect((await asked('/readyz', { headers: { origin: at } }))[0]).toBe(403);
-  expect(await untilClosed(server.probePort ?? 0, '{"Get":{"key":"a"}}\n')).toMatch(/^HTTP\/1\.1 400 /);
-  expect(service.requests).toHaveLength(requests);
+    expect(await fetchProbe(path, { method: 'POST', body })).toEqual([404, 'Not Found\n']);
+  expect((await fetchProbe('/readyz', { headers: { origin: baseUrl } }))[0]).toBe(403);
+  expect(await sendAndReadAll(server.probePort ?? 0, '{"Get":{"key":"a"}}\n')).toMatch(/^HTTP\/1\.1 400 /);
+  expect(service.requests).toHaveLength(requestCount);
 });
 
 test('a handshake that does not finish times out after lineMs', async () => {
-  const port = await serve(NODE);
-  for (const begin of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
-    const begunMs = performance.now();
-    await untilClosed(port, Buffer.from(begin, 'latin1'));
-    expect(performance.now() - begunMs).toBeGreaterThan(250);
+  const port = await startServer(NODE);
+  for (const partialHello of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
+    const startMs = performance.now();
+    await sendAndReadAll(port, Buffer.from(partialHello, 'latin1'));
+    expect(performance.now() - startMs).toBeGreaterThan(250);
   }
 });
 
@@ -220,22 +220,22 @@ async function measureTimeUntilClose(port: number, text: string): Promise<number
   const socket = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
-  const begunMs = performance.now();
+  const startMs = performance.now();
   socket.write(text);
   await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
   socket.destroy();
-  return performance.now() - begunMs;
+  return performance.now() - startMs;
 }
 
 describe('the limits of the server apply over TLS', () => {
   test('a client that sends nothing is closed after idleMs', async () => {
-    expect(await measureTimeUntilClose(await serve(NODE), '')).toBeGreaterThan(1900);
+    expect(await measureTimeUntilClose(await startServer(NODE), '')).toBeGreaterThan(1900);
   });
 
   test('a client that reads nothing is closed after writeStallMs, in every protocol', async () => {
     const service = new FakeService();
     service.data.set('k', new Uint8Array(1_500_000));
-    const port = await serve(NODE, service);
+    const port = await startServer(NODE, service);
     const line = '{"Get":{"key":"aw==","encoding":"base64"}}\n';
     expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
     const body = '{"key":"aw=="}';
@@ -246,12 +246,12 @@ describe('the limits of the server apply over TLS', () => {
 });
 
 test('a server can close during handshakes and with established TLS connections', async () => {
-  const port = await serve(NODE);
-  const half = await open(port);
-  half.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
+  const port = await startServer(NODE);
+  const handshakingClient = await openWire(port);
+  handshakingClient.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
   const client = await connect(`127.0.0.1:${port}`, { ca: AUTHORITY });
   await servers.pop()?.close();
-  await half.closed;
+  await handshakingClient.closed;
   await client.close();
 });
 
@@ -264,11 +264,19 @@ test.each([
     'its certificate is number 2 in the file, and must come first',
   ],
   ['a certificate without its key', { cert: NODE.cert }, 'belong together'],
-  ['a file that is none', { cert: 'no', key: NODE.key }, 'Cannot use the certificate: none found in PEM'],
-  ['a key that is none', { cert: NODE.cert, key: 'no' }, 'Cannot use the private key: none found in PEM'],
-])('%s is rejected before any client connects', async (_, tls, words) => {
-  await expect(serve(tls)).rejects.toThrow(words);
-  await expect(connect('127.0.0.1:1', tls)).rejects.toThrow(words);
+  [
+    'a certificate file that contains no certificate',
+    { cert: 'no', key: NODE.key },
+    'Cannot use the certificate: none found in PEM',
+  ],
+  [
+    'a key file that contains no key',
+    { cert: NODE.cert, key: 'no' },
+    'Cannot use the private key: none found in PEM',
+  ],
+])('%s is rejected before any client connects', async (_, tls, message) => {
+  await expect(startServer(tls)).rejects.toThrow(message);
+  await expect(connect('127.0.0.1:1', tls)).rejects.toThrow(message);
 });
 
 /** Returns the bytes of a TLS ClientHello. */
@@ -289,20 +297,20 @@ async function captureClientHello(): Promise<Buffer> {
 test('corrupted and abandoned handshakes do not affect other clients', LONG, async () => {
   const random = new Random('handshakes');
   const hello = await captureClientHello();
-  const port = await serve({ ...NODE, ca: AUTHORITY });
+  const port = await startServer({ ...NODE, ca: AUTHORITY });
   for (let i = 0; i < 400; i++) {
     const bytes = Buffer.from(
       hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),
     );
     for (let n = random.int(0, 3); n > 0; n--)
       bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
-    const wire = await open(port);
+    const wire = await openWire(port);
     wire.socket.write(bytes);
     // Some clients disconnect before the server responds, some while it does, and some wait to be disconnected.
-    const way = random.int(0, 3);
-    if (way === 0) wire.socket.resetAndDestroy();
-    else if (way === 1) wire.socket.once('data', () => wire.socket.resetAndDestroy());
-    else if (way === 2) wire.socket.end();
+    const disconnectMode = random.int(0, 3);
+    if (disconnectMode === 0) wire.socket.resetAndDestroy();
+    else if (disconnectMode === 1) wire.socket.once('data', () => wire.socket.resetAndDestroy());
+    else if (disconnectMode === 2) wire.socket.end();
   }
   for (let i = 0; i < 50; i++) {
     const socket = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY, ...NODE });

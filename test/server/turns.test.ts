@@ -15,15 +15,22 @@ import { makeLongWhere } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
 import { waitForServerClock } from './server-clock.ts';
-import { ask, open, untilClosed } from './wire.ts';
+import { sendAndReadLines, openWire, sendAndReadAll } from './wire.ts';
 
 const HOST = '127.0.0.1';
-const COUNT = 1500;
+const REQUEST_COUNT = 1500;
 
-async function serve(more: Partial<ServerSettings>): Promise<NodeServer> {
+async function startServer(overrides: Partial<ServerSettings>): Promise<NodeServer> {
   const probes = { host: HOST, port: 0 };
   const service = new FakeService();
-  const server = await NodeServer.listen({ host: HOST, port: 0, service, forward: true, probes, ...more });
+  const server = await NodeServer.listen({
+    host: HOST,
+    port: 0,
+    service,
+    forward: true,
+    probes,
+    ...overrides,
+  });
   onTestFinished(() => server.close());
   return server;
 }
@@ -66,60 +73,60 @@ function countRequestsPerTurn(service: FakeService): readonly number[] {
   const watch = service.watch.bind(service);
   vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
   onTestFinished(() => void vi.restoreAllMocks());
-  const count = (): void => {
+  const recordRequest = (): void => {
     nowMs += 1;
     if (isNewTurn) setImmediate(() => (isNewTurn = true));
     counts.push(isNewTurn ? 1 : (counts.pop() ?? 0) + 1);
     isNewTurn = false;
   };
   vi.spyOn(service, 'submit').mockImplementation((...request) => {
-    count();
+    recordRequest();
     submit(...request);
   });
   vi.spyOn(service, 'watch').mockImplementation((...request) => {
-    count();
+    recordRequest();
     return watch(...request);
   });
   return counts;
 }
 
-const LIVEZ = 'GET /livez HTTP/1.1\r\n\r\n'.repeat(COUNT);
-const ITEMS = Array.from(
-  { length: COUNT },
+const LIVEZ_REQUESTS = 'GET /livez HTTP/1.1\r\n\r\n'.repeat(REQUEST_COUNT);
+const READINESS_REQUESTS = Array.from(
+  { length: REQUEST_COUNT },
   (_, id) => ({ kind: 'request', id, request: { kind: 'ready' }, timeoutMs: 1000 }) as const,
 );
-const WATCHES = '{"create_request":{"key":"YQ=="}}\n'.repeat(COUNT);
-const WATCHING = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCHES.length}\r\n\r\n${WATCHES}`;
+const WATCH_MESSAGES = '{"create_request":{"key":"YQ=="}}\n'.repeat(REQUEST_COUNT);
+const WATCH_STREAM = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCH_MESSAGES.length}\r\n\r\n${WATCH_MESSAGES}`;
 
 describe.each(['plain text', 'TLS'])(
   'a burst in %s is spread over many turns',
   makeLongWhere(/TLS/),
   (transport) => {
     test.each([
-      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(COUNT), 'clients'],
-      ['pipelined HTTP/1.1', LIVEZ, 'clients'],
-      ['pipelined HTTP/1.1 on the probe port', LIVEZ, 'probes'],
-      ['HTTP/2 streams', buildHttp2(buildGets('/livez', COUNT)), 'clients'],
+      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
+      ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
+      ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
+      ['HTTP/2 streams', buildHttp2(buildGets('/livez', REQUEST_COUNT)), 'clients'],
       [
-        'one message of a Talk call',
-        buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(ITEMS))),
+        'one message of a native client stream',
+        buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
         'clients',
       ],
-      ['messages of one gateway stream', WATCHING, 'clients'],
+      ['messages of one gateway stream', WATCH_STREAM, 'clients'],
       [
         'a gateway stream behind other requests',
-        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCHING}`,
+        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
         'clients',
       ],
     ])('%s', async (_, input, target) => {
       const service = new FakeService();
-      const server = await serve({ service, ...(transport === 'TLS' && { tls: NODE }) });
+      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE }) });
       const counts = countRequestsPerTurn(service);
       const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
       const isSecure = transport === 'TLS' && target === 'clients';
       send(isSecure ? connectSecurely({ host: HOST, port, ca: AUTHORITY }) : connect(port, HOST), input);
-      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(COUNT);
-      expect(Math.max(...counts)).toBeLessThan(COUNT / 3);
+      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
+      expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
     });
   },
 );
@@ -141,52 +148,59 @@ test('all connections share the time of one turn, which includes the work that t
 });
 
 test('silent connections do not lock out a probe', async () => {
-  const port = (await serve({})).probePort ?? 0;
-  const first = await open(port);
-  for (let i = 0; i < 70; i++) await open(port);
-  await first.closed;
+  const port = (await startServer({})).probePort ?? 0;
+  const oldestConnection = await openWire(port);
+  for (let i = 0; i < 70; i++) await openWire(port);
+  await oldestConnection.closed;
   expect(await (await fetch(`http://${HOST}:${port}/livez`)).text()).toBe('ok\n');
 });
 
 test('error messages do not echo long input', async () => {
-  const { port } = await serve({});
-  const long = 'x'.repeat(8000);
-  const received = send(connect(port, HOST), buildCall(encodeRequestHeaders(`/${long}`), Buffer.alloc(0)));
+  const { port } = await startServer({});
+  const longText = 'x'.repeat(8000);
+  const getReceived = send(
+    connect(port, HOST),
+    buildCall(encodeRequestHeaders(`/${longText}`), Buffer.alloc(0)),
+  );
   const findMessage = (): string | undefined =>
-    decodeHeaderFields(parseFrames(received())).find(({ name }) => name === 'grpc-message')?.value;
+    decodeHeaderFields(parseFrames(getReceived())).find(({ name }) => name === 'grpc-message')?.value;
   await expect.poll(findMessage).toMatch(/^unknown method \/x{1,200}$/);
   for (const line of [
-    `"${long}"`,
-    `{"${long}":{}}`,
-    `{"Get":{"${long}":1}}`,
-    `{"Get":{"key":"a","encoding":"${long}"}}`,
-    `{"${long}":1,"${long}":1}`,
+    `"${longText}"`,
+    `{"${longText}":{}}`,
+    `{"Get":{"${longText}":1}}`,
+    `{"Get":{"key":"a","encoding":"${longText}"}}`,
+    `{"${longText}":1,"${longText}":1}`,
   ])
-    expect((await ask(port, `${line}\n`))[0]).toMatch(/^(?=.*"error").{1,600}$/);
-  for (const body of [`{"limit":"${long}"}`, `{"sort_order":"${long}"}`, `{"key":"!${long}"}`]) {
-    const answer = await fetch(`http://${HOST}:${port}/v3/kv/range`, {
+    expect((await sendAndReadLines(port, `${line}\n`))[0]).toMatch(/^(?=.*"error").{1,600}$/);
+  for (const body of [`{"limit":"${longText}"}`, `{"sort_order":"${longText}"}`, `{"key":"!${longText}"}`]) {
+    const response = await fetch(`http://${HOST}:${port}/v3/kv/range`, {
       method: 'POST',
       body: encodeUtf8(body),
     });
-    expect(await answer.text()).toMatch(/^\{"error".{1,600}$/);
+    expect(await response.text()).toMatch(/^\{"error".{1,600}$/);
   }
 });
 
-test('open streams take memory from the budget until they close, and leave room for other clients', async () => {
-  const server = await serve({ limits: { clientsBytesMax: 2_000_000 } });
-  const watch = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
+test('open streams take memory from the budget until they close, and leave enough for other clients', async () => {
+  const server = await startServer({ limits: { clientsBytesMax: 2_000_000 } });
+  const watchHeaders = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
   const streams = Array.from({ length: 1000 }, (_, i) =>
-    frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watch),
+    frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watchHeaders),
   );
   for (let round = 0; round < 3; round++) {
     const socket = connect(server.port, HOST);
-    const received = send(socket, buildHttp2([...streams, frame(FrameType.ping, 0, 0, Buffer.alloc(8))]));
-    await expect.poll(() => parseFrames(received()).some(({ type }) => type === FrameType.ping)).toBe(true);
-    const refusedCount = parseFrames(received()).filter(({ type }) => type === FrameType.resetStream).length;
+    const getReceived = send(socket, buildHttp2([...streams, frame(FrameType.ping, 0, 0, Buffer.alloc(8))]));
+    await expect
+      .poll(() => parseFrames(getReceived()).some(({ type }) => type === FrameType.ping))
+      .toBe(true);
+    const rejectedCount = parseFrames(getReceived()).filter(
+      ({ type }) => type === FrameType.resetStream,
+    ).length;
     // One connection gets a quarter of the budget.
-    expect(refusedCount).toBeGreaterThan(700);
-    expect(refusedCount).toBeLessThan(850);
-    expect(await ask(server.port, '{"Set":{"key":"a","value":"1"}}\n')).toEqual([
+    expect(rejectedCount).toBeGreaterThan(700);
+    expect(rejectedCount).toBeLessThan(850);
+    expect(await sendAndReadLines(server.port, '{"Set":{"key":"a","value":"1"}}\n')).toEqual([
       expect.stringContaining('"ok"'),
     ]);
     socket.destroy();
@@ -195,22 +209,22 @@ test('open streams take memory from the budget until they close, and leave room 
 });
 
 test.each([
-  ['JSON lines', '"Status"\n'.repeat(COUNT)],
-  ['HTTP/1.1', LIVEZ],
-  ['HTTP/2 with a window of 0', buildHttp2(buildGets('/', COUNT), 0)],
-  ['HTTP/2 without a request', buildHttp2(Array.from({ length: COUNT }, () => settings()))],
+  ['JSON lines', '"Status"\n'.repeat(REQUEST_COUNT)],
+  ['HTTP/1.1', LIVEZ_REQUESTS],
+  ['HTTP/2 with a window of 0', buildHttp2(buildGets('/', REQUEST_COUNT), 0)],
+  ['HTTP/2 without a request', buildHttp2(Array.from({ length: REQUEST_COUNT }, () => settings()))],
   ['HTTP/2 that stops after its preface', PREFACE],
-  ['silence', ''],
+  ['a client that sends nothing', ''],
 ])(
   '%s at a TLS port gets one short reply and is closed, even if the client stays connected',
   async (_, input) => {
     const service = new FakeService();
-    const server = await serve({
+    const server = await startServer({
       service,
       tls: { ...NODE, ca: AUTHORITY },
       limits: { lineMs: 100, lingerMs: 100 },
     });
-    expect((await untilClosed(server.port, input)).length).toBeLessThan(500);
+    expect((await sendAndReadAll(server.port, input)).length).toBeLessThan(500);
     const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
     send(socket, input);
     await once(socket, 'end');
@@ -219,32 +233,32 @@ test.each([
   },
 );
 
-describe('a request is not late while its rest waits for its turn', () => {
+describe('a request does not time out while its remaining bytes wait for their turn', () => {
   const padding = ' '.repeat(6000);
-  const post = 'POST /v3/kv/range HTTP/1.1\r\nContent-Length:';
+  const postPrefix = 'POST /v3/kv/range HTTP/1.1\r\nContent-Length:';
   const body = '{"key":"aw=="}';
   const request = { kind: 'request', id: 0, request: createGetRequest(padding) } as const;
   const call = buildCall(encodeCallHeaders(undefined), Buffer.concat([...encodeClientItems([request])]));
 
   test.each<[string, string | Buffer]>([
     ['a JSON line', `${padding}"Status"\n`],
-    ['HTTP/1.1 headers', `${post} ${body.length}\r\nPadding: a${padding}a\r\n\r\n${body}`],
-    ['an HTTP/1.1 body', `${post} ${padding.length + body.length}\r\n\r\n${padding}${body}`],
+    ['HTTP/1.1 headers', `${postPrefix} ${body.length}\r\nPadding: a${padding}a\r\n\r\n${body}`],
+    ['an HTTP/1.1 body', `${postPrefix} ${padding.length + body.length}\r\n\r\n${padding}${body}`],
     ['an HTTP/2 frame', call],
   ])('%s', async (_name, input) => {
     const service = new FakeService();
     const submit = vi.spyOn(service, 'submit');
-    const server = await serve({ service, limits: { lineMs: 40 } });
-    const held: (() => void)[] = [];
-    const run = vi.spyOn(TurnScheduler.prototype, 'run');
-    onTestFinished(() => run.mockRestore());
-    run.mockImplementationOnce((task) => task()).mockImplementation((task) => void held.push(task));
+    const server = await startServer({ service, limits: { lineMs: 40 } });
+    const heldTasks: (() => void)[] = [];
+    const runSpy = vi.spyOn(TurnScheduler.prototype, 'run');
+    onTestFinished(() => runSpy.mockRestore());
+    runSpy.mockImplementationOnce((task) => task()).mockImplementation((task) => void heldTasks.push(task));
     send(connect(server.port, HOST), input);
-    await expect.poll(() => held.length).toBe(1);
+    await expect.poll(() => heldTasks.length).toBe(1);
     await waitForServerClock(120);
     expect(submit).not.toHaveBeenCalled();
-    run.mockRestore();
-    held[0]?.();
+    runSpy.mockRestore();
+    heldTasks[0]?.();
     await expect.poll(() => submit.mock.calls.length).toBe(1);
   });
 });

@@ -8,7 +8,7 @@ export interface Wire {
   readonly text: () => string;
   readonly lines: () => readonly string[];
   /** Resolves once `count` lines have arrived, and rejects if the connection closes first. */
-  readonly waitLines: (count: number) => Promise<readonly string[]>;
+  readonly waitForLines: (count: number) => Promise<readonly string[]>;
   /** Resolves when the connection is gone, with everything received. */
   readonly closed: Promise<string>;
   /** Resolves when the server has half-closed the connection. */
@@ -16,11 +16,14 @@ export interface Wire {
 }
 
 /** Opens a connection to a server on this machine. */
-export async function open(port: number, options: { readonly allowHalfOpen?: boolean } = {}): Promise<Wire> {
+export async function openWire(
+  port: number,
+  options: { readonly allowHalfOpen?: boolean } = {},
+): Promise<Wire> {
   const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: options.allowHalfOpen ?? false });
   const chunks: string[] = [];
-  let count = 0;
-  let changed: (() => void) | undefined;
+  let lineCount = 0;
+  let onChange: (() => void) | undefined;
   let isClosed = false;
   socket.setEncoding('utf8');
   socket.on('error', () => {
@@ -29,15 +32,15 @@ export async function open(port: number, options: { readonly allowHalfOpen?: boo
   const closed = new Promise<string>((resolve) => {
     socket.on('close', () => {
       isClosed = true;
-      changed?.();
+      onChange?.();
       resolve(chunks.join(''));
     });
   });
   const ended = new Promise<void>((resolve) => socket.once('end', resolve));
   socket.on('data', (chunk: string) => {
     chunks.push(chunk);
-    count += chunk.split('\n').length - 1;
-    changed?.();
+    lineCount += chunk.split('\n').length - 1;
+    onChange?.();
   });
   await new Promise<void>((resolve, reject) => {
     socket.once('connect', resolve);
@@ -45,30 +48,34 @@ export async function open(port: number, options: { readonly allowHalfOpen?: boo
   });
   const text = (): string => chunks.join('');
   const lines = (): readonly string[] => text().split('\n').slice(0, -1);
-  const waitLines = (wanted: number): Promise<readonly string[]> =>
+  const waitForLines = (expectedCount: number): Promise<readonly string[]> =>
     new Promise((resolve, reject) => {
-      changed = () => {
-        if (count >= wanted) resolve(lines());
+      onChange = () => {
+        if (lineCount >= expectedCount) resolve(lines());
         else if (isClosed)
-          reject(new Error(`closed after ${count} of ${wanted} lines: ${text().slice(0, 500)}`));
+          reject(new Error(`closed after ${lineCount} of ${expectedCount} lines: ${text().slice(0, 500)}`));
       };
-      changed();
+      onChange();
     });
-  return { socket, text, lines, waitLines, closed, ended };
+  return { socket, text, lines, waitForLines, closed, ended };
 }
 
 /** Sends `input`, and resolves with the first `count` lines of the response. */
-export async function ask(port: number, input: string | Uint8Array, count = 1): Promise<readonly string[]> {
-  const wire = await open(port);
+export async function sendAndReadLines(
+  port: number,
+  input: string | Uint8Array,
+  count = 1,
+): Promise<readonly string[]> {
+  const wire = await openWire(port);
   wire.socket.write(input);
-  const lines = await wire.waitLines(count);
+  const lines = await wire.waitForLines(count);
   wire.socket.destroy();
   return lines;
 }
 
 /** Sends `input`, leaves the connection open, and resolves with everything received once the server has closed it. */
-export async function untilClosed(port: number, input: string | Uint8Array): Promise<string> {
-  const wire = await open(port);
+export async function sendAndReadAll(port: number, input: string | Uint8Array): Promise<string> {
+  const wire = await openWire(port);
   wire.socket.write(input);
   return wire.closed;
 }

@@ -26,59 +26,62 @@ const INTEGERS = [
 ];
 const KEYS = ['', 'AA==', 'YQ==', 'Yg==', 'Yw==', '/w=='];
 
-const NUMBERS = (
+const INTEGER_FIELDS = (
   'limit revision lease ID TTL targetID version create_revision mod_revision min_mod_revision max_create_revision ' +
   'start_revision watch_id rev'
 ).split(' ');
-const FLAGS = (
+const BOOLEAN_FIELDS = (
   'prev_kv ignore_value ignore_lease serializable keys_only count_only keys physical fragment ' +
   'progress_notify isLearner'
 ).split(' ');
-const NAMES = ['sort_order', 'sort_target', 'result', 'target'];
-const STEPS = ['request_range', 'request_put', 'request_delete_range', 'request_txn'];
+const ENUM_FIELDS = ['sort_order', 'sort_target', 'result', 'target'];
+const TXN_OP_FIELDS = ['request_range', 'request_put', 'request_delete_range', 'request_txn'];
 
 /**
  * Generates the fields of all request types, with random values of the right type. A message ignores the fields that it lacks.
  */
 function generateFields(random: Random, depth = 0): Record<string, unknown> {
-  const found: Record<string, unknown> = { key: random.pick(KEYS) };
-  const add = (names: readonly string[], value: () => unknown): void => {
-    for (const name of names) if (random.chance(0.4)) found[name] = value();
+  const fields: Record<string, unknown> = { key: random.pick(KEYS) };
+  const addFields = (names: readonly string[], generateValue: () => unknown): void => {
+    for (const name of names) if (random.chance(0.4)) fields[name] = generateValue();
   };
-  add(['range_end', 'value', 'name'], () => random.pick(KEYS));
-  add(NUMBERS, () => random.pick(INTEGERS));
-  add(FLAGS, () => random.chance(0.5));
-  add(NAMES, () => random.int(0, 6));
-  add(['peerURLs'], () => [random.pick(['', 'http://127.0.0.1:8003', 'https://127.0.0.1:8004'])]);
-  if (depth > 2) return found;
-  const nested = (): unknown => generateFields(random, depth + 1);
-  add(['compare', 'success', 'failure'], () => Array.from({ length: random.int(0, 3) }, nested));
-  if (depth === 0) add(['create_request', 'cancel_request', 'progress_request', 'leader'], nested);
-  else found[random.pick(STEPS)] = nested();
-  return found;
+  addFields(['range_end', 'value', 'name'], () => random.pick(KEYS));
+  addFields(INTEGER_FIELDS, () => random.pick(INTEGERS));
+  addFields(BOOLEAN_FIELDS, () => random.chance(0.5));
+  addFields(ENUM_FIELDS, () => random.int(0, 6));
+  addFields(['peerURLs'], () => [random.pick(['', 'http://127.0.0.1:8003', 'https://127.0.0.1:8004'])]);
+  if (depth > 2) return fields;
+  const generateNested = (): unknown => generateFields(random, depth + 1);
+  addFields(['compare', 'success', 'failure'], () =>
+    Array.from({ length: random.int(0, 3) }, generateNested),
+  );
+  if (depth === 0)
+    addFields(['create_request', 'cancel_request', 'progress_request', 'leader'], generateNested);
+  else fields[random.pick(TXN_OP_FIELDS)] = generateNested();
+  return fields;
 }
 
 /** A connection whose client reads everything at once. */
-const READER = { unsentBytes: () => 0, destroy: () => undefined };
+const FAST_READER = { unsentBytes: () => 0, destroy: () => undefined };
 
-/** Counts how calls end. */
-class Counter implements CallOutput {
+/** Counts the responses of a call, and records how the call ends. */
+class RecordingOutput implements CallOutput {
   readonly outcome = 'ok';
   readonly timeoutMs = undefined;
   readonly unsentBytes = 0;
-  readonly admission = new ConnectionAdmission(SERVER_LIMITS, READER).requests;
+  readonly admission = new ConnectionAdmission(SERVER_LIMITS, FAST_READER).requests;
   isEnded = false;
-  answers = 0;
+  responseCount = 0;
   failure: EtcdError | undefined;
 
-  whenSent(then: () => void): void {
-    then();
+  whenSent(onSent: () => void): void {
+    onSent();
   }
   send(): void {
-    this.answers += 1;
+    this.responseCount += 1;
   }
   sendPart(): void {
-    this.answers += 1;
+    this.responseCount += 1;
   }
   finish(): void {
     this.isEnded = true;
@@ -93,22 +96,22 @@ function createClient(): Client {
   const context = new Context(new StoreService(), true);
   return {
     context,
-    admission: new ConnectionAdmission(SERVER_LIMITS, READER),
+    admission: new ConnectionAdmission(SERVER_LIMITS, FAST_READER),
     nowMs: () => 0,
     runInTurn: (task) => task(),
   };
 }
 
-test('every method answers every request', () => {
+test('every method responds to every request', () => {
   const random = new Random('requests');
   const methods = [...METHODS];
   let client = createClient();
-  const counts = { answered: 0, refused: 0, unreadable: 0 };
+  const counts = { succeeded: 0, rejected: 0, undecodable: 0 };
   for (let i = scaleIterations(15_000); i > 0; i--) {
     // Start with a new store, because a long history would only slow the test down.
     if (i % 500 === 0) client = createClient();
     const [path, method] = random.pick(methods);
-    const output = new Counter();
+    const output = new RecordingOutput();
     const call = openCall(method, client, output);
     const json = generateFields(random);
     try {
@@ -119,16 +122,16 @@ test('every method answers every request', () => {
       call.receive(method.request.decode(bytes));
     } catch (error) {
       output.fail(toClientError(error));
-      counts.unreadable += 1;
+      counts.undecodable += 1;
     }
     call.end();
     call.close();
     if (!isOpenEnded(method)) expect(output.isEnded, `${path} ${JSON.stringify(json)}`).toBe(true);
-    if (output.failure === undefined) counts.answered += 1;
-    else counts.refused += 1;
+    if (output.failure === undefined) counts.succeeded += 1;
+    else counts.rejected += 1;
   }
   // Both outcomes must be common, or the test proves nothing.
-  expect(counts.answered).toBeGreaterThan(scaleIterations(5_000));
-  expect(counts.refused).toBeGreaterThan(scaleIterations(3_000));
-  expect(counts.unreadable).toBeLessThan(scaleIterations(1_500));
+  expect(counts.succeeded).toBeGreaterThan(scaleIterations(5_000));
+  expect(counts.rejected).toBeGreaterThan(scaleIterations(3_000));
+  expect(counts.undecodable).toBeLessThan(scaleIterations(1_500));
 });

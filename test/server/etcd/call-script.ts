@@ -17,9 +17,9 @@
 import { assert, defined } from '../../../src/lib/assert.ts';
 import { CODES } from '../../../src/net/etcd-errors.ts';
 import type { Call, GrpcClient, Outcome } from './grpc-client.ts';
-import { BYTES, Placeholders, callMethod, base64, asFields, findMethodPath } from './placeholders.ts';
+import { BYTES_FIELDS, Placeholders, callMethod, base64, asFields, findMethodPath } from './placeholders.ts';
 
-const STREAMS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
+const STREAMING_METHODS: ReadonlySet<string> = new Set(['Watch', 'LeaseKeepAlive', 'Observe']);
 const TIMEOUT_MS = 10_000;
 /** The HTTP/2 error code with which a client cancels a stream. */
 const CANCEL = 8;
@@ -27,18 +27,18 @@ const CANCEL = 8;
 /** One run of a script, on a cluster that nobody else uses. */
 export class CallScript {
   readonly #client: GrpcClient;
-  readonly #streams: Map<string, { readonly call: Call; heard: number }> = new Map();
-  readonly #begun: Map<string, Call> = new Map();
-  readonly #marks = new Placeholders();
-  #lastStream = '';
+  readonly #streams: Map<string, { readonly call: Call; consumedCount: number }> = new Map();
+  readonly #backgroundCalls: Map<string, Call> = new Map();
+  readonly #placeholders = new Placeholders();
+  #lastStreamMethod = '';
 
   constructor(client: GrpcClient) {
     this.#client = client;
   }
 
   /** Deletes all keys and leases. */
-  async begin(): Promise<void> {
-    await this.#marks.begin(this.#client);
+  async reset(): Promise<void> {
+    await this.#placeholders.reset(this.#client);
   }
 
   /** Runs one command, and returns the formatted response. */
@@ -51,82 +51,90 @@ export class CallScript {
         await callMethod(this.#client, method, this.#parseRequest(rest.slice(1).join(' '))),
       );
     }
-    const begin = command.indexOf('{');
-    const request = begin < 0 ? undefined : this.#parseRequest(command.slice(begin));
+    const requestStart = command.indexOf('{');
+    const request = requestStart < 0 ? undefined : this.#parseRequest(command.slice(requestStart));
     const [name = '', method = ''] = rest;
     if (verb === 'begin') {
       const call = this.#client.open(findMethodPath(method));
       call.send(request);
       call.stream.end();
-      this.#begun.set(name, call);
+      this.#backgroundCalls.set(name, call);
       return '';
     }
-    if (verb === 'until') return await this.#until(Number(name), request);
+    if (verb === 'until') return await this.#waitForKeyCount(Number(name), request);
     if (verb === 'end') return this.#formatOutcome(await this.#getCall(name).outcome);
     if (verb === 'cancel') {
       this.#getCall(name).stream.reset(CANCEL);
       return '';
     }
-    if (STREAMS.has(verb)) {
+    if (STREAMING_METHODS.has(verb)) {
       this.#send(verb, request);
       return '';
     }
-    const fields = command.slice(0, begin).trim().split(' ').slice(1);
-    const more = Object.fromEntries(fields.map((field) => field.split('=')));
-    return this.#formatOutcome(await this.#client.call(findMethodPath(verb), request, more));
+    const fields = command.slice(0, requestStart).trim().split(' ').slice(1);
+    const headers = Object.fromEntries(fields.map((field) => field.split('=')));
+    return this.#formatOutcome(await this.#client.call(findMethodPath(verb), request, headers));
   }
 
   #getCall(name: string): Call {
-    return defined(this.#begun.get(name), `call named ${name}`);
+    return defined(this.#backgroundCalls.get(name), `call named ${name}`);
   }
 
-  #formatOutcome({ answers, code = 0, message }: Outcome): string {
-    return code === 0 ? this.#formatResponse(answers[0]) : formatError(code, message);
+  #formatOutcome({ responses, code = 0, message }: Outcome): string {
+    return code === 0 ? this.#formatResponse(responses[0]) : formatError(code, message);
   }
 
-  async #until(count: number, range: unknown): Promise<string> {
+  async #waitForKeyCount(count: number, range: unknown): Promise<string> {
     const endMs = performance.now() + TIMEOUT_MS;
     for (;;) {
-      const { count: found = 0 } = asFields(await callMethod(this.#client, 'Range', range));
-      if (Number(found) === count) return '';
-      assert(performance.now() < endMs, `There are ${String(found)} keys`);
+      const { count: keyCount = 0 } = asFields(await callMethod(this.#client, 'Range', range));
+      if (Number(keyCount) === count) return '';
+      assert(performance.now() < endMs, `Timed out while the range still had ${String(keyCount)} keys`);
     }
   }
 
   /** Fails if a stream has sent more responses than the script has consumed. */
-  end(): void {
-    for (const { call, heard } of this.#streams.values())
-      assert(call.answers.length === heard, `Not heard: ${JSON.stringify(call.answers.slice(heard))}`);
+  assertAllConsumed(): void {
+    for (const { call, consumedCount } of this.#streams.values())
+      assert(
+        call.responses.length === consumedCount,
+        `Unconsumed responses: ${JSON.stringify(call.responses.slice(consumedCount))}`,
+      );
   }
 
   #send(method: string, request: unknown): void {
-    const stream = this.#streams.get(method) ?? { call: this.#client.open(findMethodPath(method)), heard: 0 };
+    const stream = this.#streams.get(method) ?? {
+      call: this.#client.open(findMethodPath(method)),
+      consumedCount: 0,
+    };
     this.#streams.set(method, stream);
-    this.#lastStream = method;
+    this.#lastStreamMethod = method;
     stream.call.send(request);
   }
 
-  async #receive(count: number, areEvents: boolean): Promise<string> {
-    const stream = defined(this.#streams.get(this.#lastStream), 'stream');
+  async #receive(count: number, shouldCountEvents: boolean): Promise<string> {
+    const stream = defined(this.#streams.get(this.#lastStreamMethod), 'stream');
     const endMs = performance.now() + TIMEOUT_MS;
-    const next = (): readonly unknown[] => stream.call.answers.slice(stream.heard);
-    const events = (): readonly unknown[] => next().flatMap((response) => asFields(response)['events'] ?? []);
-    while ((areEvents ? events() : next()).length < count) {
+    const listNewResponses = (): readonly unknown[] => stream.call.responses.slice(stream.consumedCount);
+    const listNewEvents = (): readonly unknown[] =>
+      listNewResponses().flatMap((response) => asFields(response)['events'] ?? []);
+    while ((shouldCountEvents ? listNewEvents() : listNewResponses()).length < count) {
       assert(
         performance.now() < endMs,
-        `Only this came: ${next()
+        `Timed out after receiving only: ${listNewResponses()
           .map((response) => this.#formatResponse(response))
           .join('\n')}`,
       );
       await new Promise((resolve) => void setTimeout(resolve, 1));
     }
-    const heard = areEvents ? next() : next().slice(0, count);
-    const lines = areEvents
-      ? events().map((event) => this.#marks.text(event))
-      : heard.map((response) => this.#formatResponse(response));
-    const areFragments = areEvents && heard.some((response) => asFields(response)['fragment'] === true);
-    stream.heard += heard.length;
-    return [...(areFragments ? ['in fragments'] : []), ...lines].join('\n');
+    const responses = shouldCountEvents ? listNewResponses() : listNewResponses().slice(0, count);
+    const lines = shouldCountEvents
+      ? listNewEvents().map((event) => this.#placeholders.formatValue(event))
+      : responses.map((response) => this.#formatResponse(response));
+    const hasFragments =
+      shouldCountEvents && responses.some((response) => asFields(response)['fragment'] === true);
+    stream.consumedCount += responses.length;
+    return [...(hasFragments ? ['in fragments'] : []), ...lines].join('\n');
   }
 
   /** Parses a request as a script writes it. */
@@ -134,23 +142,23 @@ export class CallScript {
     const json = text.replaceAll(/([{,] ?)(\w+):/g, '$1"$2":').replaceAll(/([:[] ?)([@L]\d+)/g, '$1"$2"');
     return JSON.parse(json, (name, value: unknown) => {
       if (typeof value !== 'string') return value;
-      if (BYTES.has(name))
+      if (BYTES_FIELDS.has(name))
         return base64(value.replace(/^(.)\*(\d+)$/, (_, char: string, count) => char.repeat(Number(count))));
-      return String(this.#marks.resolve(value) ?? value);
+      return String(this.#placeholders.resolve(value) ?? value);
     });
   }
 
   /** Formats a response as a script shows it. */
   #formatResponse(response: unknown): string {
     const { header: _, ...rest } = asFields(response);
-    return `${this.#formatRevision(response)} ${this.#marks.text(rest)}`;
+    return `${this.#formatRevision(response)} ${this.#placeholders.formatValue(rest)}`;
   }
 
   #formatRevision(response: unknown): string {
     const { header } = asFields(response);
     return header === undefined
       ? 'no header'
-      : this.#marks.revision(Number(asFields(header)['revision'] ?? 0));
+      : this.#placeholders.formatRevision(Number(asFields(header)['revision'] ?? 0));
   }
 }
 

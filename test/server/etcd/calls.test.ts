@@ -8,16 +8,16 @@ import { CallScript } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
 import { GrpcClient } from './grpc-client.ts';
 
-const portsFrom = useCluster();
+const getPorts = useCluster();
 
 describe.each(ROLES)('a %s', makeLongWhere(/follower/), (role) => {
   testScripts(new URL('scripts/calls', import.meta.url), async (source) => {
-    const client = new GrpcClient(at(await portsFrom(role), 0));
+    const client = new GrpcClient(at(await getPorts(role), 0));
     const script = new CallScript(client);
-    await script.begin();
-    const done = await play(source, (command) => script.run(command));
-    script.end();
+    await script.reset();
+    const output = await play(source, (command) => script.run(command));
+    script.assertAllConsumed();
     client.close();
-    return done;
+    return output;
   });
 });

@@ -15,42 +15,44 @@ import { Etcd } from '../../bench/etcd.ts';
 import { play } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { base64 as b } from './placeholders.ts';
+import { base64 as b64 } from './placeholders.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
-const CLIENTS = 9;
+const CLIENT_COUNT = 9;
 const ROUNDS = 6;
 const TIMEOUT_MS = 15_000;
 
 /** A client that fails over to the next node when one does not respond. */
 class FailoverClient {
   readonly #clients: readonly Client[];
-  #next: number;
+  #nodeIndex: number;
 
-  constructor(addresses: readonly string[], first: number) {
+  constructor(addresses: readonly string[], firstNodeIndex: number) {
     this.#clients = addresses.map((address) => new Client(address, credentials.createInsecure()));
-    this.#next = first;
+    this.#nodeIndex = firstNodeIndex;
   }
 
   async call(path: string, request: unknown): Promise<unknown> {
     const method = defined(METHODS.get(path), path);
     const encode = (message: unknown): Buffer => {
-      const asked = method.request.fromJson(message);
-      return Buffer.from(method.request.encode(isObject(asked) ? asked : {}));
+      const parsedRequest = method.request.fromJson(message);
+      return Buffer.from(method.request.encode(isObject(parsedRequest) ? parsedRequest : {}));
     };
     const decode = (bytes: Buffer): unknown => {
-      const answer = method.response.decode(bytes);
-      return method.response.toJson(isObject(answer) ? answer : {});
+      const response = method.response.decode(bytes);
+      return method.response.toJson(isObject(response) ? response : {});
     };
     const endMs = performance.now() + TIMEOUT_MS;
     for (;;) {
-      const client = at(this.#clients, this.#next % this.#clients.length);
-      const [error, answer] = await new Promise<readonly [unknown, unknown]>((resolve) => {
-        client.makeUnaryRequest(path, encode, decode, request, (why, value) => resolve([why, value]));
+      const client = at(this.#clients, this.#nodeIndex % this.#clients.length);
+      const [error, response] = await new Promise<readonly [unknown, unknown]>((resolve) => {
+        client.makeUnaryRequest(path, encode, decode, request, (callError, value) =>
+          resolve([callError, value]),
+        );
       });
-      if (error === null) return answer;
+      if (error === null) return response;
       if (getValueAtPath(error, 'code') !== 14 || performance.now() > endMs) throw error;
-      this.#next += 1;
+      this.#nodeIndex += 1;
       await new Promise((resolve) => void setTimeout(resolve, 20));
     }
   }
@@ -65,29 +67,29 @@ test('only one client at a time holds a lock, at any node and while the leader d
   const addresses = cluster.nodes.map(({ client }) => client);
   const holders: number[] = [];
   let holder: number | undefined;
-  const work = async (id: number): Promise<void> => {
+  const runClient = async (id: number): Promise<void> => {
     const client = new FailoverClient(addresses, id);
     const lease = 100 + id;
     await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: lease, TTL: 60 });
     for (let round = 0; round < ROUNDS; round++) {
-      const taken = await client.call('/v3lockpb.Lock/Lock', { name: b('l'), lease });
+      const lock = await client.call('/v3lockpb.Lock/Lock', { name: b64('l'), lease });
       expect(holder).toBeUndefined();
       holder = id;
       holders.push(id);
-      if (holders.length === CLIENTS) await (await cluster.leader()).crash();
+      if (holders.length === CLIENT_COUNT) await (await cluster.leader()).crash();
       await new Promise((resolve) => void setTimeout(resolve, 1));
       expect(holder).toBe(id);
       holder = undefined;
-      await client.call('/v3lockpb.Lock/Unlock', { key: getValueAtPath(taken, 'key') });
+      await client.call('/v3lockpb.Lock/Unlock', { key: getValueAtPath(lock, 'key') });
     }
     client.close();
   };
   try {
-    await Promise.all(Array.from({ length: CLIENTS }, (_, id) => work(id)));
+    await Promise.all(Array.from({ length: CLIENT_COUNT }, (_, id) => runClient(id)));
   } finally {
     await cluster.stop();
   }
-  expect(holders).toHaveLength(CLIENTS * ROUNDS);
+  expect(holders).toHaveLength(CLIENT_COUNT * ROUNDS);
 });
 
 test('a real etcd gives the responses that the scripts expect', requirePrograms('etcd'), async () => {
@@ -98,9 +100,9 @@ test('a real etcd gives the responses that the scripts expect', requirePrograms(
     for (const name of ['locks', 'elections']) {
       const source = readFileSync(new URL(`scripts/calls/${name}`, import.meta.url), 'utf8');
       const script = new CallScript(client);
-      await script.begin();
+      await script.reset();
       expect(await play(source, (command) => script.run(command))).toBe(source);
-      script.end();
+      script.assertAllConsumed();
     }
   } finally {
     client.close();

@@ -7,7 +7,7 @@ import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { LONG } from '../../support/long.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
-import { base64 as b } from './placeholders.ts';
+import { base64 as b64 } from './placeholders.ts';
 import { StoreService } from './store-service.ts';
 
 const LOCK = '/v3lockpb.Lock/Lock';
@@ -33,112 +33,119 @@ afterEach(async () => {
   await server.close();
 });
 
-/** Starts a call that waits for a lock or campaigns in an election. */
-async function begin(lease: number, path = LOCK, more: Readonly<Record<string, string>> = {}): Promise<Call> {
-  const call = client.open(path, more);
-  call.send({ name: b('l'), lease });
+/** Starts a call that waits for a lock or campaigns in an election, and returns once its key is in the queue. */
+async function startWaiting(
+  lease: number,
+  path = LOCK,
+  headers: Readonly<Record<string, string>> = {},
+): Promise<Call> {
+  const call = client.open(path, headers);
+  call.send({ name: b64('l'), lease });
   call.stream.end();
-  await until(() => service.machine.get(`l/${lease}`) !== undefined);
+  await waitUntil(() => service.machine.get(`l/${lease}`) !== undefined);
   return call;
 }
 
-async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await tick();
+async function waitUntil(condition: () => boolean): Promise<void> {
+  while (!condition()) await tick();
 }
 
 describe('a client that waits for a lock', () => {
-  beforeEach(() => begin(7));
+  beforeEach(() => startWaiting(7));
 
   test('leaves the queue when its call times out', async () => {
-    const call = await begin(8, LOCK, { 'grpc-timeout': '50m' });
+    const call = await startWaiting(8, LOCK, { 'grpc-timeout': '50m' });
     expect(await call.outcome).toMatchObject({ code: 4 });
-    await until(() => service.machine.get('l/8') === undefined);
+    await waitUntil(() => service.machine.get('l/8') === undefined);
   });
 
   test('leaves the queue when its connection ends', async () => {
-    const other = new GrpcClient(server.port);
-    other.open(LOCK).send({ name: b('l'), lease: 8 });
-    await until(() => service.machine.get('l/8') !== undefined);
-    other.close();
-    await until(() => service.machine.get('l/8') === undefined);
+    const otherClient = new GrpcClient(server.port);
+    otherClient.open(LOCK).send({ name: b64('l'), lease: 8 });
+    await waitUntil(() => service.machine.get('l/8') !== undefined);
+    otherClient.close();
+    await waitUntil(() => service.machine.get('l/8') === undefined);
   });
 
   test('leaves the queue when it half-closes its HTTP/1.1 connection', async () => {
     const socket = connect(server.port, '127.0.0.1');
-    const body = JSON.stringify({ name: b('l'), lease: 8 });
+    const body = JSON.stringify({ name: b64('l'), lease: 8 });
     socket.write(`POST /v3/lock/lock HTTP/1.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`);
-    await until(() => service.machine.get('l/8') !== undefined);
+    await waitUntil(() => service.machine.get('l/8') !== undefined);
     socket.end();
-    await until(() => service.machine.get('l/8') === undefined);
+    await waitUntil(() => service.machine.get('l/8') === undefined);
   });
 
-  test('leaves the queue even if it disconnected before it had entered', async () => {
-    const held: (() => void)[] = [];
-    service.deliver = (reply) => void held.push(reply);
+  test('leaves the queue even if it disconnected before its write to the queue was acknowledged', async () => {
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (reply) => void heldReplies.push(reply);
     const call = client.open(LOCK);
-    call.send({ name: b('l'), lease: 8 });
-    await until(() => service.machine.get('l/8') !== undefined);
+    call.send({ name: b64('l'), lease: 8 });
+    await waitUntil(() => service.machine.get('l/8') !== undefined);
     client.close();
-    await until(() => server.connectionCount === 0);
+    await waitUntil(() => server.connectionCount === 0);
     service.deliver = (reply) => reply();
-    for (const reply of held) reply();
-    await until(() => service.machine.get('l/8') === undefined);
+    for (const reply of heldReplies) reply();
+    await waitUntil(() => service.machine.get('l/8') === undefined);
   });
 
-  test('keeps its position if it asks again with the same lease before it cancels', async () => {
-    const first = await begin(8);
+  test('keeps its position if it repeats the request with the same lease before it cancels', async () => {
+    const first = await startWaiting(8);
     const second = client.open(LOCK);
-    second.send({ name: b('l'), lease: 8 });
-    await until(() => service.machine.store.revision === 4);
+    second.send({ name: b64('l'), lease: 8 });
+    await waitUntil(() => service.machine.store.revision === 4);
     first.stream.reset(8);
-    await client.call(UNLOCK, { key: b('l/7') });
-    await until(() => second.answers.length > 0);
-    expect(second.answers).toMatchObject([{ key: b('l/8') }]);
+    await client.call(UNLOCK, { key: b64('l/7') });
+    await waitUntil(() => second.responses.length > 0);
+    expect(second.responses).toMatchObject([{ key: b64('l/8') }]);
     expect(service.machine.get('l/8')).toBe('');
   });
 
-  test('keeps a lock that it holds when it asks for that lock again and cancels', async () => {
-    const held: (() => void)[] = [];
-    service.deliver = (reply) => void held.push(reply);
-    const other = new GrpcClient(server.port);
-    other.open(LOCK).send({ name: b('l'), lease: 7 });
-    await until(() => held.length > 0);
-    other.close();
-    await until(() => server.connectionCount === 1);
+  test('keeps a lock that it holds when it requests that lock again and cancels', async () => {
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (reply) => void heldReplies.push(reply);
+    const otherClient = new GrpcClient(server.port);
+    otherClient.open(LOCK).send({ name: b64('l'), lease: 7 });
+    await waitUntil(() => heldReplies.length > 0);
+    otherClient.close();
+    await waitUntil(() => server.connectionCount === 1);
     service.deliver = (reply) => reply();
-    for (const reply of held) reply();
-    await client.call('/etcdserverpb.KV/Put', { key: b('a') });
+    for (const reply of heldReplies) reply();
+    await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
     expect(service.machine.get('l/7')).toBe('');
   });
 
   test('gets an error at once when its lease ends', async () => {
-    const call = await begin(8);
+    const call = await startWaiting(8);
     service.apply({ kind: 'leaseRevoke', id: 8n });
     expect(await call.outcome).toMatchObject({ code: 2, message: 'mutex: session is expired' });
   });
 
   test('gets a lease if it has none', async () => {
     const call = client.open(LOCK);
-    call.send({ name: b('l') });
-    await client.call(UNLOCK, { key: b('l/7') });
-    const { answers } = await call.outcome;
-    const key = Buffer.from(String(getValueAtPath(answers[0], 'key')), 'base64').toString();
+    call.send({ name: b64('l') });
+    await client.call(UNLOCK, { key: b64('l/7') });
+    const { responses } = await call.outcome;
+    const key = Buffer.from(String(getValueAtPath(responses[0], 'key')), 'base64').toString();
     expect(key).toMatch(/^l\/1[0-9a-f]{13}$/);
     expect(service.machine.get(key)).toBe('');
   });
 
-  test('is told to fail over when the node loses contact with its cluster or stops', async () => {
+  test('gets an error that makes it fail over when the node loses contact with its cluster or stops', async () => {
     const watch = service.watch.bind(service);
-    service.watch = (request, options, hear) => {
-      setImmediate(() => hear(createErrorReply('unavailable', 'It knows no leader')));
-      return watch(request, options, hear);
+    service.watch = (request, options, onEvent) => {
+      setImmediate(() => onEvent(createErrorReply('unavailable', 'It knows no leader')));
+      return watch(request, options, onEvent);
     };
-    const lost = await begin(8);
-    expect(await lost.outcome).toMatchObject({ code: 14, message: 'etcdserver: unhealthy cluster' });
+    const partitionedCall = await startWaiting(8);
+    expect(await partitionedCall.outcome).toMatchObject({
+      code: 14,
+      message: 'etcdserver: unhealthy cluster',
+    });
     service.watch = watch;
-    const stopped = await begin(9);
+    const stoppedCall = await startWaiting(9);
     const closed = server.close();
-    expect(await stopped.outcome).toMatchObject({ code: 14, message: 'etcdserver: server stopped' });
+    expect(await stoppedCall.outcome).toMatchObject({ code: 14, message: 'etcdserver: server stopped' });
     await closed;
   });
 
@@ -148,14 +155,14 @@ describe('a client that waits for a lock', () => {
       service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
     const calls = Array.from({ length: count }, (_, i) => {
       const call = client.open(i % 2 === 0 ? LOCK : CAMPAIGN);
-      call.send({ name: b('l'), lease: 100 + i });
+      call.send({ name: b64('l'), lease: 100 + i });
       return call;
     });
     // The first client gets the lock with one request. Each other client also looks up its predecessor once.
-    await until(() => service.requests.length === 1 + 2 * count);
-    await client.call('/etcdserverpb.KV/Put', { key: b('a') });
+    await waitUntil(() => service.requests.length === 1 + 2 * count);
+    await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
     expect(service.requests).toHaveLength(2 + 2 * count);
-    await client.call(UNLOCK, { key: b('l/7') });
+    await client.call(UNLOCK, { key: b64('l/7') });
     expect(await calls[0]?.outcome).toMatchObject({ code: 0 });
     // The two new requests are the unlock and one lookup by the next client.
     expect(service.requests).toHaveLength(4 + 2 * count);
@@ -163,25 +170,25 @@ describe('a client that waits for a lock', () => {
 });
 
 /** Returns the values that an observer has received. */
-function listValues({ answers }: Call): readonly string[] {
-  return answers.map((answer) =>
-    Buffer.from(String(getValueAtPath(answer, 'kv', 'value')), 'base64').toString(),
+function listValues({ responses }: Call): readonly string[] {
+  return responses.map((response) =>
+    Buffer.from(String(getValueAtPath(response, 'kv', 'value')), 'base64').toString(),
   );
 }
 
 describe('an observer of an election', () => {
   test('receives each value of a leader, and then the next leader', async () => {
     const call = client.open(OBSERVE);
-    call.send({ name: b('l') });
-    await until(() => service.requests.length === 1);
+    call.send({ name: b64('l') });
+    await waitUntil(() => service.requests.length === 1);
     for (const value of ['one', 'two', 'three']) service.apply(createPut('l/7', value, 7n));
-    await until(() => listValues(call).at(-1) === 'three');
+    await waitUntil(() => listValues(call).at(-1) === 'three');
     service.apply(createPut('l/8', 'next', 8n));
     service.apply(createPut('l/7', 'four', 7n));
     service.apply(createPut('l/7', 'five', 7n));
-    await until(() => listValues(call).at(-1) === 'five');
+    await waitUntil(() => listValues(call).at(-1) === 'five');
     service.apply({ kind: 'leaseRevoke', id: 7n });
-    await until(() => listValues(call).at(-1) === 'next');
+    await waitUntil(() => listValues(call).at(-1) === 'next');
     expect(listValues(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
@@ -191,16 +198,16 @@ describe('an observer of an election', () => {
     async () => {
       service.apply(createPut('l/7', 'x', 7n));
       const call = client.open(OBSERVE);
-      call.send({ name: b('l') });
-      await until(() => call.answers.length === 1);
+      call.send({ name: b64('l') });
+      await waitUntil(() => call.responses.length === 1);
       call.stream.pause();
       for (let i = 0; i < 40; i++) {
         service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
         await tick();
       }
       call.stream.resume();
-      await until(() => listValues(call).at(-1)?.startsWith('39') === true);
-      expect(call.answers.length).toBeLessThan(10);
+      await waitUntil(() => listValues(call).at(-1)?.startsWith('39') === true);
+      expect(call.responses.length).toBeLessThan(10);
     },
   );
 });

@@ -4,14 +4,14 @@
  *   put a 1 · -w json get a      any command. Arguments with spaces are JSON strings
  *   on 2 get a                   at the second node
  *   --endpoints ~1,~3 get a      at any of these nodes
- *   move-leader FOLLOWER         a node that does not lead; LEADER is the one that did when the block began
+ *   move-leader FOLLOWER         a follower; LEADER is the node that was leader when the block began
  *   put a <x*1000                with standard input: a thousand x's
  *   txn <version("a") = "0"|put a 1; put b 1|get a     comparisons, success branch and failure branch
  *   set a=1 b=2                  sequential puts whose output is ignored
  *   begin A watch a              a named command that runs in the background
  *   say A progress               writes a line to its standard input
  *   until A PATTERN              waits until it has printed this
- *   seen A · end A · stop A      shows what it has printed; interrupts it first; interrupts it and shows nothing
+ *   seen A · end A · stop A      `seen` shows its output, `end` interrupts it and shows its output, `stop` only interrupts it
  *   wait PATTERN get a           repeats a command until it prints this
  *
  * Each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
@@ -29,15 +29,17 @@ const ENV = { ETCDCTL_API: '3' };
 /** The reason why the scripts cannot run on this machine, or undefined if they can. */
 export const ETCDCTL_PROBLEM: string | undefined = findEtcdctlProblem();
 if (ETCDCTL_PROBLEM !== undefined)
-  process.stderr.write(`Tests with etcdctl are left out: ${ETCDCTL_PROBLEM}\n`);
+  process.stderr.write(`Tests with etcdctl are skipped: ${ETCDCTL_PROBLEM}\n`);
 
 function findEtcdctlProblem(): string | undefined {
   const { stdout } = spawnSync('etcdctl', ['version'], { encoding: 'utf8', env: { ...process.env, ...ENV } });
   const [, version] = /^etcdctl version: (\S+)/.exec(stdout ?? '') ?? [];
   if (version?.startsWith('3.4.') === true) return undefined;
-  const found =
-    version === undefined ? 'it is not installed' : `it is ${version}, and others print other words than 3.4`;
-  return `${found}. "micromamba create -n etcd -c conda-forge etcd" has 3.4, and so has Debian 12 as "etcd-client"`;
+  const problem =
+    version === undefined
+      ? 'it is not installed'
+      : `it is ${version}, but the scripts expect the output of 3.4`;
+  return `${problem}. "micromamba create -n etcd -c conda-forge etcd" has 3.4, and so has Debian 12 as "etcd-client"`;
 }
 
 /** Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the default node. */
@@ -48,7 +50,7 @@ export function testEtcdctl(folder: URL, getPorts: () => Promise<readonly number
       return await play(
         source,
         (command) => script.run(command),
-        () => script.begin(),
+        () => script.reset(),
       );
     } finally {
       await script.close();
@@ -57,18 +59,18 @@ export function testEtcdctl(folder: URL, getPorts: () => Promise<readonly number
 }
 
 const TIMEOUT_MS = 20_000;
-const SECTIONS = /^(.*)\|(.*)\|(.*)$/s;
-const WORDS = /"(?:[^"\\]|\\.)*"|\S+/g;
+const TXN_SECTIONS = /^(.*)\|(.*)\|(.*)$/s;
+const ARGUMENT_PATTERN = /"(?:[^"\\]|\\.)*"|\S+/g;
 
 /** One run of a script. */
 export class EtcdctlScript {
   readonly #ports: readonly number[];
   readonly #client: GrpcClient;
-  readonly #marks = new Placeholders();
-  readonly #background: Map<string, CliProcess> = new Map();
+  readonly #placeholders = new Placeholders();
+  readonly #backgroundCommands: Map<string, CliProcess> = new Map();
   /** These member ids are in hexadecimal, as `etcdctl` prints them. */
-  #leader = '';
-  #follower = '';
+  #leaderId = '';
+  #followerId = '';
 
   /** @param ports the ports of the nodes, beginning with the default node */
   constructor(ports: readonly number[]) {
@@ -77,13 +79,13 @@ export class EtcdctlScript {
   }
 
   /** Resets the store for the next block of the script. */
-  async begin(): Promise<void> {
-    await this.#marks.begin(this.#client);
+  async reset(): Promise<void> {
+    await this.#placeholders.reset(this.#client);
     const { leader } = asFields(await callMethod(this.#client, 'Status'));
     const { members } = asFields(await callMethod(this.#client, 'MemberList'));
-    assert(Array.isArray(members), 'A list of members');
+    assert(Array.isArray(members), 'Expected a list of members');
     const follower = members.map((member) => asFields(member)['ID']).find((id) => id !== leader);
-    [this.#leader, this.#follower] = [toHex(leader), toHex(follower)];
+    [this.#leaderId, this.#followerId] = [toHex(leader), toHex(follower)];
   }
 
   /** Runs one command, and returns its output. */
@@ -92,9 +94,9 @@ export class EtcdctlScript {
     const rest = command.slice(verb.length + name.length + 2);
     switch (verb) {
       case 'set':
-        return await this.#set(command.slice(4).split(' '));
+        return await this.#putAll(command.slice(4).split(' '));
       case 'begin':
-        this.#background.set(name, this.#start(rest));
+        this.#backgroundCommands.set(name, this.#start(rest));
         return '';
       case 'say':
         this.#getCommand(name).child.stdin.write(`${this.#expandPlaceholders(rest)}\n`);
@@ -110,11 +112,11 @@ export class EtcdctlScript {
         await this.#getCommand(name).stop('SIGINT');
         return '';
       case 'wait':
-        return await this.#wait(new RegExp(name), rest);
+        return await this.#repeatUntilOutput(new RegExp(name), rest);
       default: {
-        const finished = await this.#finish(command);
-        const shown = this.#formatOutput(finished);
-        return finished.exitStatus === 0 ? shown : `${shown}\nexit ${finished.exitStatus}`;
+        const result = await this.#runToCompletion(command);
+        const output = this.#formatOutput(result);
+        return result.exitStatus === 0 ? output : `${output}\nexit ${result.exitStatus}`;
       }
     }
   }
@@ -122,10 +124,10 @@ export class EtcdctlScript {
   /** Kills the background commands. */
   async close(): Promise<void> {
     this.#client.close();
-    await Promise.all([...this.#background.values()].map((process) => process.stop('SIGKILL')));
+    await Promise.all([...this.#backgroundCommands.values()].map((process) => process.stop('SIGKILL')));
   }
 
-  async #set(pairs: readonly string[]): Promise<string> {
+  async #putAll(pairs: readonly string[]): Promise<string> {
     for (const pair of pairs) {
       const [key = '', value = ''] = pair.split('=').map(base64);
       await callMethod(this.#client, 'Put', { key, value });
@@ -133,57 +135,59 @@ export class EtcdctlScript {
     return '';
   }
 
-  async #wait(pattern: RegExp, command: string): Promise<string> {
+  async #repeatUntilOutput(pattern: RegExp, command: string): Promise<string> {
     const endMs = performance.now() + TIMEOUT_MS;
     for (;;) {
-      const { out, err } = await this.#finish(command);
+      const { out, err } = await this.#runToCompletion(command);
       if (pattern.test(out)) return '';
       assert(performance.now() < endMs, `"${command}" still prints ${out}${err}`);
     }
   }
 
-  async #finish(command: string): Promise<ProcessResult> {
-    const [words = '', input = ''] = command.split(/ <(.*)/s);
-    const process = this.#start(words);
+  async #runToCompletion(command: string): Promise<ProcessResult> {
+    const [commandLine = '', input = ''] = command.split(/ <(.*)/s);
+    const process = this.#start(commandLine);
     process.child.stdin.end(expandInput(this.#expandPlaceholders(input)));
     return await process.finished;
   }
 
   #getCommand(name: string): CliProcess {
-    return defined(this.#background.get(name), `command called ${name}`);
+    return defined(this.#backgroundCommands.get(name), `command called ${name}`);
   }
 
-  #start(words: string): CliProcess {
-    const [, node = '1', command = words] = /^on (\d) (.*)$/s.exec(words) ?? [];
-    const args = [...command.matchAll(WORDS)].map(([word]) =>
-      this.#expandPlaceholders(word.startsWith('"') ? String(JSON.parse(word)) : word),
+  #start(commandLine: string): CliProcess {
+    const [, node = '1', command = commandLine] = /^on (\d) (.*)$/s.exec(commandLine) ?? [];
+    const args = [...command.matchAll(ARGUMENT_PATTERN)].map(([token]) =>
+      this.#expandPlaceholders(token.startsWith('"') ? String(JSON.parse(token)) : token),
     );
-    const place = args.includes('--endpoints') ? [] : ['--endpoints', this.#endpoint(node)];
-    return new CliProcess([...place, '--command-timeout=10s', ...args], {
+    const endpointArgs = args.includes('--endpoints') ? [] : ['--endpoints', this.#formatEndpoint(node)];
+    return new CliProcess([...endpointArgs, '--command-timeout=10s', ...args], {
       program: 'etcdctl',
       env: ENV,
     });
   }
 
-  #endpoint(node: string): string {
+  #formatEndpoint(node: string): string {
     return `127.0.0.1:${at(this.#ports, (Number(node) - 1) % this.#ports.length)}`;
   }
 
   /** Replaces the placeholders in a text by their values. `etcdctl` expects lease ids in hexadecimal. */
   #expandPlaceholders(text: string): string {
     return text
-      .replaceAll(/(?<=^|[ =/"])([@L]\d+)(?=$|[ ;|"])/g, (mark) =>
-        defined(this.#marks.resolve(mark), mark).toString(mark.startsWith('L') ? 16 : 10),
+      .replaceAll(/(?<=^|[ =/"])([@L]\d+)(?=$|[ ;|"])/g, (placeholder) =>
+        defined(this.#placeholders.resolve(placeholder), placeholder).toString(
+          placeholder.startsWith('L') ? 16 : 10,
+        ),
       )
-      .replaceAll(/(?<=^|,)~(\d)/g, (_, node: string) => this.#endpoint(node))
-      .replace(/^LEADER$/, this.#leader)
-      .replace(/^FOLLOWER$/, this.#follower);
+      .replaceAll(/(?<=^|,)~(\d)/g, (_, node: string) => this.#formatEndpoint(node))
+      .replace(/^LEADER$/, this.#leaderId)
+      .replace(/^FOLLOWER$/, this.#followerId);
   }
 
   /** Formats the output of a command, without its log lines. */
   #formatOutput({ out, err }: Pick<ProcessResult, 'out' | 'err'>): string {
-    const problems = err.split('\n').filter((line) => !line.startsWith('{'));
-    return [...out.split('\n'), ...problems]
+    const errorLines = err.split('\n').filter((line) => !line.startsWith('{'));
+    return [...out.split('\n'), ...errorLines]
       .filter((line) => line !== '')
       .map((line) => this.#formatLine(line))
       .filter((line) => line !== '')
@@ -195,8 +199,8 @@ export class EtcdctlScript {
     const message: unknown = JSON.parse(line.replaceAll(/([:[,])(-?\d{16,})/g, '$1"$2"'));
     const events = typeof message === 'object' && message !== null && 'Events' in message && message.Events;
     return Array.isArray(events)
-      ? events.map((event) => this.#marks.text(event)).join('\n')
-      : this.#marks.text(message);
+      ? events.map((event) => this.#placeholders.formatValue(event)).join('\n')
+      : this.#placeholders.formatValue(message);
   }
 
   #formatLine(line: string): string {
@@ -204,16 +208,19 @@ export class EtcdctlScript {
     if (/^"(?:ClusterID|MemberID|RaftTerm)"/.test(line)) return '';
     return line
       .replaceAll(/(?<=^Leadership .*(?:from|to) )\w+/g, (id) =>
-        id === this.#leader ? 'LEADER' : 'FOLLOWER',
+        id === this.#leaderId ? 'LEADER' : 'FOLLOWER',
       )
       .replace(/^("(?:DBSize|Leader|Raft\w+)" : |"Version" : (?=")).*/, '$1~')
       .replace(/^\w+, started, \w+, http:\S+, http:\S+,/, '~, started, ~, ~, ~,')
       .replaceAll(
         /("\w*Revision" : |revision |notify: )(\d+)/g,
-        (_, what: string, revision) => what + this.#marks.revision(Number(revision)),
+        (_, label: string, revision) => label + this.#placeholders.formatRevision(Number(revision)),
       )
-      .replaceAll(/\b[0-9a-f]{14,16}\b/g, (id) => this.#marks.lease(BigInt(`0x${id}`)))
-      .replaceAll(/("Lease" : )(\d+)/g, (_, what: string, id: string) => what + this.#marks.lease(BigInt(id)))
+      .replaceAll(/\b[0-9a-f]{14,16}\b/g, (id) => this.#placeholders.formatLease(BigInt(`0x${id}`)))
+      .replaceAll(
+        /("Lease" : )(\d+)/g,
+        (_, label: string, id: string) => label + this.#placeholders.formatLease(BigInt(id)),
+      )
       .replaceAll(/remaining\(\d+s\)/g, 'remaining(~)')
       .replaceAll(/took = [\d.]+\w+/g, 'took = ~')
       .replaceAll(/127\.0\.0\.1:\d+/g, '~')
@@ -226,20 +233,23 @@ function toHex(id: unknown): string {
 }
 
 /**
- * Expands standard input, which is a repeated letter or the three sections of a transaction. `put k# v *9` stands for nine puts.
+ * Expands the shorthand for standard input. `x*1000` stands for a thousand x's, and `a|b|c` for the three sections of a
+ * transaction. Within a section, `put k# v *9` stands for nine puts, in which `#` counts up.
  */
 function expandInput(text: string): string {
-  const long = text.replaceAll(/\b(\w)\*(\d+)/g, (_, char: string, count) => char.repeat(Number(count)));
-  const sections = SECTIONS.exec(long)?.slice(1);
-  if (sections === undefined) return long;
+  const expandedText = text.replaceAll(/\b(\w)\*(\d+)/g, (_, char: string, count) =>
+    char.repeat(Number(count)),
+  );
+  const sections = TXN_SECTIONS.exec(expandedText)?.slice(1);
+  if (sections === undefined) return expandedText;
   return sections
     .map((section) => [...section.split('; ').flatMap(expandRepetition), '\n'].join(''))
     .join('');
 }
 
 function expandRepetition(step: string): readonly string[] {
-  const [, one = step, count = '1'] = /^(.*) \*(\d+)$/.exec(step) ?? [];
+  const [, operation = step, count = '1'] = /^(.*) \*(\d+)$/.exec(step) ?? [];
   return step === ''
     ? []
-    : Array.from({ length: Number(count) }, (_, i) => `${one.replace('#', String(i))}\n`);
+    : Array.from({ length: Number(count) }, (_, i) => `${operation.replace('#', String(i))}\n`);
 }

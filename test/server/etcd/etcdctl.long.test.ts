@@ -4,8 +4,8 @@ import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { skipBecause } from '../../support/requirements.ts';
 
-const portsFrom = useCluster();
+const getPorts = useCluster();
 
 describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => {
-  testEtcdctl(new URL('scripts/etcdctl', import.meta.url), () => portsFrom(role));
+  testEtcdctl(new URL('scripts/etcdctl', import.meta.url), () => getPorts(role));
 });

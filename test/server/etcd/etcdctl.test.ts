@@ -11,21 +11,21 @@ import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
 import { skipBecause } from '../../support/requirements.ts';
 
-const portsFrom = useCluster();
+const getPorts = useCluster();
 
 describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => {
-  testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => portsFrom(role));
+  testEtcdctl(new URL('scripts/etcdctl/short', import.meta.url), () => getPorts(role));
 });
 
 describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
   test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
-    const place = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
-    const server = await NodeServer.listen({ ...place, tls: NODE });
+    const serverOptions = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
+    const server = await NodeServer.listen({ ...serverOptions, tls: NODE });
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
     const ca = join(folder, 'ca.pem');
     writeFileSync(ca, AUTHORITY);
-    const etcdctl = async (...words: readonly string[]): Promise<string> => {
-      const process = new CliProcess([`--endpoints=127.0.0.1:${server.port}`, ...words], {
+    const etcdctl = async (...args: readonly string[]): Promise<string> => {
+      const process = new CliProcess([`--endpoints=127.0.0.1:${server.port}`, ...args], {
         program: 'etcdctl',
         env: { ETCDCTL_API: '3' },
       });

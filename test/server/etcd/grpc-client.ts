@@ -9,16 +9,17 @@ import { METHODS } from '../../../src/server/etcd/methods.ts';
 
 /** The result of a call. Responses are in the JSON form of the gateway. */
 export interface Outcome {
-  readonly answers: readonly unknown[];
+  readonly responses: readonly unknown[];
   /** The gRPC status code, or undefined if the stream ended without one. */
   readonly code: number | undefined;
   readonly message: string;
-  readonly fields: ReadonlyMap<string, string>;
+  /** The headers and trailers of the response. */
+  readonly headers: ReadonlyMap<string, string>;
 }
 
 export interface Call {
   readonly stream: Http2Stream;
-  readonly answers: unknown[];
+  readonly responses: unknown[];
   send(request: unknown): void;
   readonly outcome: Promise<Outcome>;
 }
@@ -32,48 +33,64 @@ export class GrpcClient {
     this.#http2 = new Http2Connection(this.socket, { role: 'client' });
   }
 
-  /** Starts a call to a path such as `/etcdserverpb.KV/Put`. `more` holds additional header fields. */
-  open(path: string, more: Readonly<Record<string, string>> = {}): Call {
+  /** Starts a call to a path such as `/etcdserverpb.KV/Put`. */
+  open(path: string, extraHeaders: Readonly<Record<string, string>> = {}): Call {
     const method = METHODS.get(path);
-    const answers: unknown[] = [];
-    const messages = new MessageSplitter(2 ** 31, (bytes) => {
-      const answer = method?.response.decode(bytes);
-      answers.push(isObject(answer) ? method?.response.toJson(answer) : answer);
+    const responses: unknown[] = [];
+    const splitter = new MessageSplitter(2 ** 31, (bytes) => {
+      const response = method?.response.decode(bytes);
+      responses.push(isObject(response) ? method?.response.toJson(response) : response);
     });
-    const fields = new Map<string, string>();
-    const hear = (list: readonly HeaderField[]): void => {
-      for (const { name, value } of list) fields.set(name, value);
+    const headers = new Map<string, string>();
+    const onHeaders = (headerFields: readonly HeaderField[]): void => {
+      for (const { name, value } of headerFields) headers.set(name, value);
     };
-    const head = { ':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'here' };
-    const all = { ...head, 'content-type': 'application/grpc', te: 'trailers', ...more };
-    const encoded = encodeFields(Object.entries(all).map(([name, value]) => ({ name, value })));
-    const ended: { settle?: (outcome: Outcome) => void } = {};
-    const outcome = new Promise<Outcome>((resolve) => (ended.settle = resolve));
-    const stream = this.#http2.request(encoded, {
-      onHeaders: hear,
+    const pseudoHeaders = { ':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'here' };
+    const requestHeaders = {
+      ...pseudoHeaders,
+      'content-type': 'application/grpc',
+      te: 'trailers',
+      ...extraHeaders,
+    };
+    const headerBlock = encodeFields(
+      Object.entries(requestHeaders).map(([name, value]) => ({ name, value })),
+    );
+    const deferred: { resolve?: (outcome: Outcome) => void } = {};
+    const outcome = new Promise<Outcome>((resolve) => (deferred.resolve = resolve));
+    const stream = this.#http2.request(headerBlock, {
+      onHeaders: onHeaders,
       onData: (chunk) => {
-        if (fields.get('content-type') === 'application/grpc') messages.push(chunk);
+        if (headers.get('content-type') === 'application/grpc') splitter.push(chunk);
       },
       onEnd: () => undefined,
       onClose: () => {
-        const code = fields.get('grpc-status');
-        const message = decodeURIComponent(fields.get('grpc-message') ?? '');
-        ended.settle?.({ answers, code: code === undefined ? undefined : Number(code), message, fields });
+        const code = headers.get('grpc-status');
+        const message = decodeURIComponent(headers.get('grpc-message') ?? '');
+        deferred.resolve?.({
+          responses,
+          code: code === undefined ? undefined : Number(code),
+          message,
+          headers,
+        });
       },
     });
     const send = (request: unknown): void => {
-      const asked = method?.request.fromJson(request);
-      const bytes = isObject(asked) ? method?.request.encode(asked, PREFIX_BYTES) : undefined;
+      const message = method?.request.fromJson(request);
+      const bytes = isObject(message) ? method?.request.encode(message, PREFIX_BYTES) : undefined;
       if (bytes === undefined) return;
       writePrefix(bytes, bytes.length - PREFIX_BYTES);
       stream.write(bytes);
     };
-    return { stream, answers, send, outcome };
+    return { stream, responses, send, outcome };
   }
 
   /** Makes a call with one request, which is given in the JSON form of the gateway. */
-  call(path: string, request: unknown, more: Readonly<Record<string, string>> = {}): Promise<Outcome> {
-    const call = this.open(path, more);
+  call(
+    path: string,
+    request: unknown,
+    extraHeaders: Readonly<Record<string, string>> = {},
+  ): Promise<Outcome> {
+    const call = this.open(path, extraHeaders);
     call.send(request);
     call.stream.end();
     return call.outcome;

@@ -32,18 +32,18 @@ afterEach(async () => {
 });
 
 /** Makes the node live but not ready. */
-function lag(): void {
+function makeNodeLag(): void {
   service.intercept = ({ kind }) =>
     kind === 'ready' ? createErrorReply('unavailable', 'It lags') : undefined;
 }
 
-function fail(): void {
+function makeNodeFail(): void {
   service.intercept = () => ({ kind: 'status', status: { ...STATUS, storage: 'failed' } });
 }
 
 async function waitForStatuses(call: Call, count: number): Promise<readonly unknown[]> {
-  while (call.answers.length < count) await new Promise((resolve) => void setImmediate(resolve));
-  return call.answers;
+  while (call.responses.length < count) await new Promise((resolve) => void setImmediate(resolve));
+  return call.responses;
 }
 
 test.each([
@@ -52,10 +52,10 @@ test.each([
   ['liveness', ['SERVING', 'SERVING', 'NOT_SERVING']],
 ])('the service "%s" reports whether a node is healthy, lags or has failed', async (name, expected) => {
   const states: unknown[] = [];
-  for (const change of [() => undefined, lag, fail]) {
+  for (const change of [() => undefined, makeNodeLag, makeNodeFail]) {
     change();
-    const { answers } = await client.call(CHECK, { service: name });
-    states.push(...answers);
+    const { responses } = await client.call(CHECK, { service: name });
+    states.push(...responses);
   }
   expect(states).toEqual(expected.map((status) => ({ status })));
 });
@@ -72,16 +72,16 @@ test('watchers receive each change once, and share one check of the node', async
   const calls = Array.from({ length: 3 }, () => client.open(WATCH));
   for (const call of calls) call.send({});
   for (const call of calls) expect(await waitForStatuses(call, 1)).toEqual([{ status: 'SERVING' }]);
-  const before = service.requests.length;
+  const countBefore = service.requests.length;
   vi.advanceTimersByTime(2000);
-  expect(service.requests).toHaveLength(before + 2);
-  lag();
+  expect(service.requests).toHaveLength(countBefore + 2);
+  makeNodeLag();
   vi.advanceTimersByTime(2000);
   for (const call of calls)
     expect(await waitForStatuses(call, 2)).toEqual([{ status: 'SERVING' }, { status: 'NOT_SERVING' }]);
   client.close();
   while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
-  const after = service.requests.length;
+  const countAfter = service.requests.length;
   vi.advanceTimersByTime(2000);
-  expect(service.requests).toHaveLength(after);
+  expect(service.requests).toHaveLength(countAfter);
 });

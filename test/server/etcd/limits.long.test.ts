@@ -7,7 +7,7 @@ import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
-const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
+const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
 const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
@@ -31,67 +31,69 @@ describe('responses', () => {
     const value = '\x07'.repeat(MIB);
     for (let i = 0; i < 50; i++) service.apply(createPut(`k${String(i).padStart(2, '0')}`, value));
     service.apply(createPut('l', value));
-    let pages = 0;
+    let pageCount = 0;
     service.intercept = (request) => {
       // Another client writes meanwhile.
-      if (request.kind === 'query' && request.query.kind === 'page' && ++pages === 3)
+      if (request.kind === 'query' && request.query.kind === 'page' && ++pageCount === 3)
         service.apply(createPut('k10', '1'));
       return undefined;
     };
-    const range = { key: b('k'), range_end: b('l') };
-    const { answers, code } = await client.call('/etcdserverpb.KV/Range', range);
+    const range = { key: b64('k'), range_end: b64('l') };
+    const { responses, code } = await client.call('/etcdserverpb.KV/Range', range);
     expect(code).toBe(0);
-    expect(answers).toMatchObject([{ header: { revision: '52' }, count: '50' }]);
-    expect(answers[0]).not.toHaveProperty('more');
-    const kvs = getValueAtPath(answers[0], 'kvs');
-    const lengths = Array.isArray(kvs) ? kvs.map((row) => String(getValueAtPath(row, 'value')).length) : [];
+    expect(responses).toMatchObject([{ header: { revision: '52' }, count: '50' }]);
+    expect(responses[0]).not.toHaveProperty('more');
+    const kvs = getValueAtPath(responses[0], 'kvs');
+    const lengths = Array.isArray(kvs)
+      ? kvs.map((keyValue) => String(getValueAtPath(keyValue, 'value')).length)
+      : [];
     expect(lengths).toEqual(Array.from({ length: 50 }, () => Math.ceil(MIB / 3) * 4));
     const limited = await client.call('/etcdserverpb.KV/Range', { ...range, limit: 20, keys_only: false });
-    expect(limited.answers).toMatchObject([{ more: true, count: '50' }]);
+    expect(limited.responses).toMatchObject([{ more: true, count: '50' }]);
   });
 
-  test('a list that exceeds one result of the node also arrives complete through the gateway', async () => {
+  test('a list that is too large for one reply of the node also arrives complete through the gateway', async () => {
     for (let i = 0; i < 17; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
-    const range = { key: b('k'), range_end: b('l') };
-    const { answers } = await client.call('/etcdserverpb.KV/Range', range);
+    const range = { key: b64('k'), range_end: b64('l') };
+    const { responses } = await client.call('/etcdserverpb.KV/Range', range);
     const init = { method: 'POST', body: JSON.stringify(range) };
-    const json = await fetch(`http://127.0.0.1:${server.port}/v3/kv/range`, init);
-    expect([await json.json()]).toEqual(answers);
+    const response = await fetch(`http://127.0.0.1:${server.port}/v3/kv/range`, init);
+    expect([await response.json()]).toEqual(responses);
   });
 
   test('a client may keep the flow-control window of its stream closed indefinitely', async () => {
     for (let i = 0; i < 6; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const call = client.open('/etcdserverpb.KV/Range');
     call.stream.pause();
-    call.send({ key: b('k'), range_end: b('l') });
+    call.send({ key: b64('k'), range_end: b64('l') });
     call.stream.end();
     while (service.requests.length === 0) await tick();
-    // Wait until the server's stall timeout and idle timeout have passed.
-    const silent = new GrpcClient(server.port);
-    await new Promise((resolve) => void silent.socket.once('close', resolve));
-    expect(call.answers).toEqual([]);
+    // Wait until the server closes an idle client. By then, its stall timeout and idle timeout have passed.
+    const idleClient = new GrpcClient(server.port);
+    await new Promise((resolve) => void idleClient.socket.once('close', resolve));
+    expect(call.responses).toEqual([]);
     call.stream.resume();
-    expect(await call.outcome).toMatchObject({ answers: [{ count: '6' }], code: 0 });
+    expect(await call.outcome).toMatchObject({ responses: [{ count: '6' }], code: 0 });
   });
 
   test('a long list that is read slowly delays no other call on its connection', async () => {
-    const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const reader = new GrpcClient(patient.port);
+    const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const reader = new GrpcClient(lenientServer.port);
     for (let i = 0; i < 40; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
-    const everything = { key: b('k'), range_end: b('l') };
+    const everything = { key: b64('k'), range_end: b64('l') };
     expect(await reader.call('/etcdserverpb.KV/Range', everything)).toMatchObject({ code: 0 });
-    const list = reader.open('/etcdserverpb.KV/Range');
-    list.stream.pause();
-    list.send(everything);
-    list.stream.end();
-    const others = ['a', 'b', 'c'].map((key) => reader.call('/etcdserverpb.KV/Put', { key: b(key) }));
-    for (const { code } of await Promise.all(others)) expect(code).toBe(0);
-    expect(await reader.call('/etcdserverpb.KV/Range', { key: b('a') })).toMatchObject({ code: 0 });
-    expect(list.answers).toEqual([]);
-    list.stream.resume();
-    expect(await list.outcome).toMatchObject({ code: 0, answers: [{ count: '40' }] });
+    const listCall = reader.open('/etcdserverpb.KV/Range');
+    listCall.stream.pause();
+    listCall.send(everything);
+    listCall.stream.end();
+    const puts = ['a', 'b', 'c'].map((key) => reader.call('/etcdserverpb.KV/Put', { key: b64(key) }));
+    for (const { code } of await Promise.all(puts)) expect(code).toBe(0);
+    expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('a') })).toMatchObject({ code: 0 });
+    expect(listCall.responses).toEqual([]);
+    listCall.stream.resume();
+    expect(await listCall.outcome).toMatchObject({ code: 0, responses: [{ count: '40' }] });
     reader.close();
-    await patient.close();
+    await lenientServer.close();
   });
 });
 
@@ -99,7 +101,7 @@ describe('timeouts', () => {
   test('a stream that requires a leader fails some time after the leader is lost', async () => {
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { hasleader: 'true' });
     call.send({ ID: 1 });
-    while (call.answers.length === 0) await tick();
+    while (call.responses.length === 0) await tick();
     service.leader = 0;
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
   });

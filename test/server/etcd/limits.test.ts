@@ -14,7 +14,7 @@ import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
-const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
+const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
 const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
@@ -50,22 +50,22 @@ describe('admission control', () => {
   test('admits requests in order while the client reads', () => {
     unsentBytes = 0;
     const controller = createAdmission().requests;
-    const begun: number[] = [];
-    const permits = Array.from({ length: 12 }, (_, i) => new Permit(() => void begun.push(i)));
+    const admittedOrder: number[] = [];
+    const permits = Array.from({ length: 12 }, (_, i) => new Permit(() => void admittedOrder.push(i)));
     for (const permit of permits) controller.acquire(permit);
-    expect(begun).toEqual([0, 1, 2, 3]);
+    expect(admittedOrder).toEqual([0, 1, 2, 3]);
     // A request that is canceled before it begins is skipped.
     for (const i of [5, 0, 1]) controller.release(permits[i] ?? expect.fail());
-    expect(begun).toEqual([0, 1, 2, 3, 4, 6]);
+    expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6]);
     // The client does not read.
     expect([2, 2, 2].map((count) => controller.reserve(count * MIB))).toEqual([true, true, false]);
     for (const i of [2, 3, 4, 6]) controller.release(permits[i] ?? expect.fail());
-    expect(begun).toHaveLength(6);
+    expect(admittedOrder).toHaveLength(6);
     controller.poll();
-    expect(begun).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
+    expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
   });
 
-  test('does not grow the stack for a long queue of requests that are answered at once', LONG, () => {
+  test('does not grow the stack for a long queue of requests that complete at once', LONG, () => {
     unsentBytes = 3 * MIB;
     const controller = createAdmission().requests;
     controller.poll();
@@ -93,31 +93,31 @@ describe('admission control', () => {
 
   test('counts the memory overhead of tiny chunks', () => {
     setFlagsFromString('--expose-gc');
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
-    const collect = runInNewContext('gc') as () => void;
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
+    const collectGarbage = runInNewContext('gc') as () => void;
     const count = 50_000;
-    const splitter = new MessageSplitter(MIB, () => expect.fail('It is not complete'));
+    const splitter = new MessageSplitter(MIB, () => expect.fail('The message must stay incomplete'));
     splitter.push(Uint8Array.of(0, 0, 1, 0, 0));
-    collect();
-    const before = process.memoryUsage().heapUsed;
+    collectGarbage();
+    const baselineBytes = process.memoryUsage().heapUsed;
     for (let i = 0; i < count; i++) splitter.push(new Uint8Array(1));
-    collect();
-    const pieceBytes = (process.memoryUsage().heapUsed - before) / count;
+    collectGarbage();
+    const bytesPerChunk = (process.memoryUsage().heapUsed - baselineBytes) / count;
     expect(splitter.pendingBytes).toBe(count + 5);
-    expect(createAdmission().reserve(1)).toBeGreaterThan(pieceBytes);
+    expect(createAdmission().reserve(1)).toBeGreaterThan(bytesPerChunk);
   });
 });
 
 /** Whether a watch has not received the third revision yet. */
-function isBehind({ answers }: Call): boolean {
-  return Number(getValueAtPath(getValueAtPath(answers.at(-1), 'header'), 'revision')) < 3;
+function isBehind({ responses }: Call): boolean {
+  return Number(getValueAtPath(getValueAtPath(responses.at(-1), 'header'), 'revision')) < 3;
 }
 
 describe('responses', () => {
   test('a client that reads nothing is sent only a few responses, and is reset', async () => {
     service.apply(createPut('k', 'v'.repeat(MIB)));
     // The client's flow-control windows are wide open, so the socket fills up first.
-    const get = { key: b('k') };
+    const get = { key: b64('k') };
     for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
     while (service.requests.length === 0) await tick();
     client.socket.pause();
@@ -126,27 +126,27 @@ describe('responses', () => {
   });
 
   test('watches that are read slowly delay no other call on their connection', async () => {
-    const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const reader = new GrpcClient(patient.port);
+    const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const reader = new GrpcClient(lenientServer.port);
     const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
-    for (const call of calls) call.send({ create_request: { key: b('k') } });
-    while (calls.some(({ answers }) => answers.length === 0)) await tick();
+    for (const call of calls) call.send({ create_request: { key: b64('k') } });
+    while (calls.some(({ responses }) => responses.length === 0)) await tick();
     for (const { stream } of calls) stream.pause();
     for (let i = 0; i < 3; i++) {
       service.apply(createPut('k', 'v'.repeat(MIB)));
       await tick();
     }
-    expect(await reader.call('/etcdserverpb.KV/Put', { key: b('a') })).toMatchObject({ code: 0 });
-    expect(await reader.call('/etcdserverpb.KV/Range', { key: b('k') })).toMatchObject({ code: 0 });
+    expect(await reader.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code: 0 });
+    expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('k') })).toMatchObject({ code: 0 });
     for (const { stream } of calls) stream.resume();
     while (calls.some(isBehind)) await tick();
     reader.close();
-    await patient.close();
+    await lenientServer.close();
   });
 
   test('a client that reads gets all responses', async () => {
     service.apply(createPut('k', 'v'.repeat(MIB)));
-    const calls = Array.from({ length: 30 }, () => client.call('/etcdserverpb.KV/Range', { key: b('k') }));
+    const calls = Array.from({ length: 30 }, () => client.call('/etcdserverpb.KV/Range', { key: b64('k') }));
     for (const { code } of await Promise.all(calls)) expect(code).toBe(0);
   });
 });
@@ -154,7 +154,7 @@ describe('responses', () => {
 describe('requests', () => {
   test('a message over the limit is rejected with the standard gRPC error', async () => {
     const value = Buffer.alloc(LIMITS.requestBytesMax + 524_288).toString('base64');
-    const { code, message } = await client.call('/etcdserverpb.KV/Put', { key: b('k'), value });
+    const { code, message } = await client.call('/etcdserverpb.KV/Put', { key: b64('k'), value });
     expect([code, message]).toEqual([8, expect.stringContaining('received message larger than max')]);
   });
 
@@ -165,28 +165,28 @@ describe('requests', () => {
   });
 
   test('half-sent requests are kept up to a limit, and then rejected', async () => {
-    const piece = Buffer.alloc(MIB);
-    piece.writeUInt32BE(2 * MIB - 8, 1);
-    const patient = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-    const greedy = new GrpcClient(patient.port);
-    const calls = Array.from({ length: 80 }, () => greedy.open('/etcdserverpb.KV/Put'));
-    for (const { stream } of calls) stream.write(piece);
-    const refused = await Promise.race(calls.map(({ outcome }) => outcome));
-    expect(refused).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
-    greedy.close();
-    await patient.close();
+    const partialMessage = Buffer.alloc(MIB);
+    partialMessage.writeUInt32BE(2 * MIB - 8, 1);
+    const lenientServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const greedyClient = new GrpcClient(lenientServer.port);
+    const calls = Array.from({ length: 80 }, () => greedyClient.open('/etcdserverpb.KV/Put'));
+    for (const { stream } of calls) stream.write(partialMessage);
+    const rejection = await Promise.race(calls.map(({ outcome }) => outcome));
+    expect(rejection).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
+    greedyClient.close();
+    await lenientServer.close();
   });
 });
 
 describe('timeouts', () => {
-  test('a silent connection is closed, one with an open call is not', async () => {
-    const other = new GrpcClient(server.port);
-    const watch = other.open('/etcdserverpb.Watch/Watch');
-    watch.send({ create_request: { key: b('k') } });
-    await client.call('/etcdserverpb.KV/Range', { key: b('k') });
+  test('an idle connection is closed, but one with an open call is not', async () => {
+    const watchingClient = new GrpcClient(server.port);
+    const watch = watchingClient.open('/etcdserverpb.Watch/Watch');
+    watch.send({ create_request: { key: b64('k') } });
+    await client.call('/etcdserverpb.KV/Range', { key: b64('k') });
     await new Promise((resolve) => void client.socket.once('close', resolve));
     expect(server.connectionCount).toBe(1);
-    other.close();
+    watchingClient.close();
   });
 
   test('a stream ends at the deadline that its client has set', async () => {
@@ -204,8 +204,8 @@ describe('timeouts', () => {
 
   test('a node that stops ends its streams at once, so that their clients fail over', async () => {
     const call = client.open('/etcdserverpb.Watch/Watch');
-    call.send({ create_request: { key: b('k') } });
-    while (call.answers.length === 0) await tick();
+    call.send({ create_request: { key: b64('k') } });
+    while (call.responses.length === 0) await tick();
     const closed = server.close();
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: server stopped' });
     await closed;

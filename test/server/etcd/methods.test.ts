@@ -35,21 +35,28 @@ afterEach(async () => {
   await server.close();
 });
 
-const b = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
-const CLUSTER = '18007334074686647077';
+const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
+const CLUSTER_ID = '18007334074686647077';
 const header = (revision = 3): object => ({
-  cluster_id: CLUSTER,
+  cluster_id: CLUSTER_ID,
   member_id: '2',
   ...(revision === 0 ? {} : { revision: String(revision) }),
   raft_term: '3',
 });
-const A = { key: b('a'), create_revision: '2', mod_revision: '2', version: '1', value: b('1') };
-const B = { key: b('b'), create_revision: '3', mod_revision: '3', version: '1', value: b('2'), lease: '7' };
+const KV_A = { key: b64('a'), create_revision: '2', mod_revision: '2', version: '1', value: b64('1') };
+const KV_B = {
+  key: b64('b'),
+  create_revision: '3',
+  mod_revision: '3',
+  version: '1',
+  value: b64('2'),
+  lease: '7',
+};
 
 /** Returns the path of a gRPC method. The package defaults to `etcdserverpb`. */
 const toGrpcPath = (name: string): string => (name.includes('.') ? `/${name}` : `/etcdserverpb.${name}`);
 
-type Case = readonly [grpc: string, gateway: string, request: unknown, answer: unknown];
+type Case = readonly [grpc: string, gateway: string, request: unknown, response: unknown];
 
 /** Builds the cases for methods that always fail. */
 function createFailingCases(
@@ -61,39 +68,44 @@ function createFailingCases(
 
 /** Each case has the gRPC method, the gateway path, the request, and the response or the code and text of the error. */
 const CALLS: readonly Case[] = [
-  ['KV/Range', '/kv/range', { key: b('a') }, { header: header(), kvs: [A], count: '1' }],
+  ['KV/Range', '/kv/range', { key: b64('a') }, { header: header(), kvs: [KV_A], count: '1' }],
   [
     'KV/Range',
     '/kv/range',
-    { key: b('\0'), range_end: b('\0'), limit: 1, sort_target: 'MOD', sort_order: 'DESCEND' },
-    { header: header(), kvs: [B], more: true, count: '2' },
+    { key: b64('\0'), range_end: b64('\0'), limit: 1, sort_target: 'MOD', sort_order: 'DESCEND' },
+    { header: header(), kvs: [KV_B], more: true, count: '2' },
   ],
   ['KV/Range', '/kv/range', {}, [3, 'etcdserver: key is not provided']],
   [
     'KV/Range',
     '/kv/range',
-    { key: b('a'), revision: 9 },
+    { key: b64('a'), revision: 9 },
     [11, 'etcdserver: mvcc: required revision is a future revision'],
   ],
-  ['KV/Put', '/kv/put', { key: b('a'), value: b('3'), prev_kv: true }, { header: header(4), prev_kv: A }],
-  ['KV/Put', '/kv/put', { value: b('3') }, [3, 'etcdserver: key is not provided']],
-  ['KV/Put', '/kv/put', { key: b('a'), lease: '8' }, [5, 'etcdserver: requested lease not found']],
+  [
+    'KV/Put',
+    '/kv/put',
+    { key: b64('a'), value: b64('3'), prev_kv: true },
+    { header: header(4), prev_kv: KV_A },
+  ],
+  ['KV/Put', '/kv/put', { value: b64('3') }, [3, 'etcdserver: key is not provided']],
+  ['KV/Put', '/kv/put', { key: b64('a'), lease: '8' }, [5, 'etcdserver: requested lease not found']],
   [
     'KV/DeleteRange',
     '/kv/deleterange',
-    { key: b('a'), range_end: b('c'), prev_kv: true },
-    { header: header(4), deleted: '2', prev_kvs: [A, B] },
+    { key: b64('a'), range_end: b64('c'), prev_kv: true },
+    { header: header(4), deleted: '2', prev_kvs: [KV_A, KV_B] },
   ],
   [
     'KV/Txn',
     '/kv/txn',
     {
-      compare: [{ key: b('a'), target: 'MOD', result: 'EQUAL', mod_revision: '2' }],
+      compare: [{ key: b64('a'), target: 'MOD', result: 'EQUAL', mod_revision: '2' }],
       success: [
-        { request_put: { key: b('c'), value: b('3') } },
-        { request_txn: { success: [{ request_range: { key: b('a') } }] } },
+        { request_put: { key: b64('c'), value: b64('3') } },
+        { request_txn: { success: [{ request_range: { key: b64('a') } }] } },
       ],
-      failure: [{ request_delete_range: { key: b('a') } }],
+      failure: [{ request_delete_range: { key: b64('a') } }],
     },
     {
       header: header(4),
@@ -104,7 +116,7 @@ const CALLS: readonly Case[] = [
           response_txn: {
             header: {},
             succeeded: true,
-            responses: [{ response_range: { header: { revision: '4' }, kvs: [A], count: '1' } }],
+            responses: [{ response_range: { header: { revision: '4' }, kvs: [KV_A], count: '1' } }],
           },
         },
       ],
@@ -126,7 +138,7 @@ const CALLS: readonly Case[] = [
     'Lease/LeaseTimeToLive',
     '/lease/timetolive',
     { ID: 7, keys: true },
-    { header: header(), ID: '7', TTL: '60', grantedTTL: '60', keys: [b('b')] },
+    { header: header(), ID: '7', TTL: '60', grantedTTL: '60', keys: [b64('b')] },
   ],
   ['Lease/LeaseTimeToLive', '/kv/lease/timetolive', { ID: 8 }, { header: header(), ID: '8', TTL: '-1' }],
   ['Lease/LeaseLeases', '/lease/leases', {}, { header: header(), leases: [{ ID: '7' }] }],
@@ -172,26 +184,26 @@ const CALLS: readonly Case[] = [
     { ID: 3, peerURLs: ['http://127.0.0.1:8004'] },
     [12, expect.stringContaining('oxide-kv member remove')],
   ],
-  ['v3lockpb.Lock/Lock', '/lock/lock', { name: b('l'), lease: 7 }, { header: header(4), key: b('l/7') }],
+  ['v3lockpb.Lock/Lock', '/lock/lock', { name: b64('l'), lease: 7 }, { header: header(4), key: b64('l/7') }],
   ['v3lockpb.Lock/Lock', '/lock/lock', { lease: 8 }, [2, 'etcdserver: requested lease not found']],
-  ['v3lockpb.Lock/Unlock', '/lock/unlock', { key: b('b') }, { header: header(4) }],
+  ['v3lockpb.Lock/Unlock', '/lock/unlock', { key: b64('b') }, { header: header(4) }],
   [
     'v3electionpb.Election/Campaign',
     '/election/campaign',
-    { name: b('e'), lease: 7, value: b('x') },
-    { header: header(4), leader: { name: b('e'), key: b('e/7'), rev: '4', lease: '7' } },
+    { name: b64('e'), lease: 7, value: b64('x') },
+    { header: header(4), leader: { name: b64('e'), key: b64('e/7'), rev: '4', lease: '7' } },
   ],
   [
     'v3electionpb.Election/Proclaim',
     '/election/proclaim',
-    { leader: { key: b('b'), rev: 3, lease: 7 }, value: b('x') },
+    { leader: { key: b64('b'), rev: 3, lease: 7 }, value: b64('x') },
     { header: header(4) },
   ],
-  ['v3electionpb.Election/Leader', '/election/leader', { name: b('e') }, [2, 'election: no leader']],
+  ['v3electionpb.Election/Leader', '/election/leader', { name: b64('e') }, [2, 'election: no leader']],
   [
     'v3electionpb.Election/Resign',
     '/election/resign',
-    { leader: { key: b('b'), rev: 3 } },
+    { leader: { key: b64('b'), rev: 3 } },
     { header: header(4) },
   ],
   [
@@ -266,31 +278,31 @@ const CALLS: readonly Case[] = [
 describe('unary methods', () => {
   test.each(CALLS)('%s over gRPC (/v3%s) responds to %j', async (path, _, request, expected) => {
     const isError = Array.isArray(expected);
-    const { answers, code, message } = await client.call(toGrpcPath(path), request);
-    expect(isError ? [code, message] : [code, answers]).toEqual(isError ? expected : [0, [expected]]);
+    const { responses, code, message } = await client.call(toGrpcPath(path), request);
+    expect(isError ? [code, message] : [code, responses]).toEqual(isError ? expected : [0, [expected]]);
   });
 
   test.each(CALLS)(
     '%s through the gateway (/v3%s) responds to %j',
     async (_, gatewayPath, request, expected) => {
       const body = JSON.stringify(request);
-      const answer = await fetch(`http://127.0.0.1:${server.port}/v3${gatewayPath}`, {
+      const response = await fetch(`http://127.0.0.1:${server.port}/v3${gatewayPath}`, {
         method: 'POST',
         body,
       });
-      const json: unknown = await answer.json();
+      const json: unknown = await response.json();
       const isError = Array.isArray(expected);
-      expect(answer.ok).toBe(!isError);
+      expect(response.ok).toBe(!isError);
       if (isError) expect(json).toEqual({ code: expected[0], message: expected[1], error: expected[1] });
       else expect(json).toEqual(expected);
     },
   );
 
   test('the cases cover every unary method', () => {
-    const isTried = (path: string): boolean => CALLS.some(([grpc]) => path === toGrpcPath(grpc));
-    const untried = [...METHODS].filter(([path, { isStream }]) => !isStream && !isTried(path));
+    const isCovered = (path: string): boolean => CALLS.some(([grpc]) => path === toGrpcPath(grpc));
+    const uncoveredMethods = [...METHODS].filter(([path, { isStream }]) => !isStream && !isCovered(path));
     // The health check is not part of the gateway, and has its own tests.
-    expect(untried.map(([path]) => path)).toEqual(['/grpc.health.v1.Health/Check']);
+    expect(uncoveredMethods.map(([path]) => path)).toEqual(['/grpc.health.v1.Health/Check']);
     const paths = new Set(CALLS.map(([, path]) => path));
     expect([...GATEWAY_METHODS].filter(([path, { isStream }]) => !isStream && !paths.has(path))).toEqual([
       ['/kv/lease/leases', METHODS.get('/etcdserverpb.Lease/LeaseLeases')],
@@ -299,13 +311,13 @@ describe('unary methods', () => {
 });
 
 describe('LeaseKeepAlive', () => {
-  test('answers each renewal of a stream, and ends after the last', async () => {
+  test('responds to each renewal in a stream, and ends after the last one', async () => {
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
     for (const ID of [7, 8]) call.send({ ID });
     call.stream.end();
     expect(await call.outcome).toMatchObject({
       code: 0,
-      answers: [
+      responses: [
         { header: header(), ID: '7', TTL: '60' },
         { header: header(), ID: '8' },
       ],
@@ -314,31 +326,31 @@ describe('LeaseKeepAlive', () => {
 
   test('responds with one line for each message through the gateway', async () => {
     const request = { method: 'POST', body: '{"ID":7}{"ID":"8"}\n' };
-    const answer = await fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, request);
+    const response = await fetch(`http://127.0.0.1:${server.port}/v3/lease/keepalive`, request);
     const results = [
       { header: header(), ID: '7', TTL: '60' },
       { header: header(), ID: '8' },
     ];
-    expect(await answer.text()).toBe(results.map((result) => `${JSON.stringify({ result })}\n`).join(''));
+    expect(await response.text()).toBe(results.map((result) => `${JSON.stringify({ result })}\n`).join(''));
   });
 });
 
 describe('data that only native clients can create', () => {
   test('the empty key is in no range, and survives the deletion of all keys', async () => {
     service.apply(createPut('', 'own'));
-    const everything = { key: b('\0'), range_end: b('\0') };
+    const everything = { key: b64('\0'), range_end: b64('\0') };
     expect(await client.call('/etcdserverpb.KV/Range', everything)).toMatchObject({
-      answers: [{ count: '2', kvs: [A, B] }],
+      responses: [{ count: '2', kvs: [KV_A, KV_B] }],
     });
     expect(await client.call('/etcdserverpb.KV/DeleteRange', everything)).toMatchObject({
-      answers: [{ deleted: '2' }],
+      responses: [{ deleted: '2' }],
     });
     expect(service.machine.get('')).toBe('own');
   });
 
   test('neither a put nor a lease grant can use an id that is reserved for per-key leases', async () => {
     const lease = String(encodeKeyLeaseTtl(5000));
-    const put = { key: b('a'), lease };
+    const put = { key: b64('a'), lease };
     for (const [path, request] of [
       ['KV/Put', put],
       ['KV/Txn', { success: [{ request_put: put }] }],
@@ -355,36 +367,36 @@ describe('data that only native clients can create', () => {
 
 describe('calls', () => {
   test('a lease id that the node generates is a safe integer in JSON', async () => {
-    const { answers } = await client.call('/etcdserverpb.Lease/LeaseGrant', { TTL: 5 });
-    const ID = String(getValueAtPath(answers[0], 'ID'));
+    const { responses } = await client.call('/etcdserverpb.Lease/LeaseGrant', { TTL: 5 });
+    const ID = String(getValueAtPath(responses[0], 'ID'));
     expect(Number.isSafeInteger(Number(ID))).toBe(true);
     expect(BigInt(ID).toString(16)).toHaveLength(14);
   });
 
   test('grpc-timeout sets the timeout of the request at the node', async () => {
-    const get = { key: b('a') };
+    const get = { key: b64('a') };
     await client.call('/etcdserverpb.KV/Range', get, { 'grpc-timeout': '5S' });
     await client.call('/etcdserverpb.KV/Range', get);
-    expect(service.options.map(({ timeoutMs }) => timeoutMs)).toEqual([5000, undefined]);
+    expect(service.submitOptions.map(({ timeoutMs }) => timeoutMs)).toEqual([5000, undefined]);
   });
 
   test('writes are submitted so that the node can retry them safely', async () => {
-    await client.call('/etcdserverpb.KV/Put', { key: b('a') });
-    expect(service.options).toEqual([{ forward: true, repeat: true }]);
+    await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
+    expect(service.submitOptions).toEqual([{ forward: true, repeat: true }]);
   });
 
   test('members that listen on a wildcard address are listed with the address that the client dialed', async () => {
     const members = [{ id: 3, role: 'voter', address: '10.0.0.3:8001', client: '0.0.0.0:9003' }] as const;
     service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
-    const { answers } = await client.call('/etcdserverpb.Cluster/MemberList', {});
-    expect(getValueAtPath(answers[0], 'members')).toEqual([
+    const { responses } = await client.call('/etcdserverpb.Cluster/MemberList', {});
+    expect(getValueAtPath(responses[0], 'members')).toEqual([
       { ID: '3', name: 'n3', peerURLs: ['http://10.0.0.3:8001'], clientURLs: ['http://127.0.0.1:9003'] },
     ]);
   });
 
   test('a call with the `hasleader` header fails at once on a node that knows no leader', async () => {
     service.leader = 0;
-    const get = { key: b('a'), serializable: true };
+    const get = { key: b64('a'), serializable: true };
     expect(await client.call('/etcdserverpb.KV/Range', get, { hasleader: 'true' })).toMatchObject({
       code: 14,
       message: 'etcdserver: no leader',
@@ -394,9 +406,9 @@ describe('calls', () => {
   });
 
   test('a transaction is serializable if all its reads are, but not if it has only comparisons', async () => {
-    const compare = [{ key: b('a'), target: 'VERSION', version: 1 }];
-    const read = { request_range: { key: b('a'), serializable: true } };
-    for (const success of [[read], [read, { request_range: { key: b('a') } }], []])
+    const compare = [{ key: b64('a'), target: 'VERSION', version: 1 }];
+    const read = { request_range: { key: b64('a'), serializable: true } };
+    for (const success of [[read], [read, { request_range: { key: b64('a') } }], []])
       await client.call('/etcdserverpb.KV/Txn', { compare, success });
     expect(service.requests.map((request) => 'serializable' in request)).toEqual([true, false, false]);
   });
@@ -406,7 +418,7 @@ describe('calls', () => {
   });
 
   test.each(['learner', 'promoting'] as const)(
-    'a member that is %s is a learner in status and list',
+    'a member with the role %s is reported as a learner by Status and MemberList',
     async (role) => {
       const members = [{ id: STATUS.raft.id, role, address: '', client: '' }];
       service.intercept = () => ({ kind: 'status', status: { ...STATUS, members } });
@@ -416,8 +428,12 @@ describe('calls', () => {
   );
 
   test('requests from a web page are rejected', async () => {
-    const { fields } = await client.call('/etcdserverpb.KV/Put', { key: b('a') }, { origin: 'http://evil' });
-    expect(fields.get(':status')).toBe('403');
+    const { headers } = await client.call(
+      '/etcdserverpb.KV/Put',
+      { key: b64('a') },
+      { origin: 'http://evil' },
+    );
+    expect(headers.get(':status')).toBe('403');
     expect(service.requests).toEqual([]);
   });
 
@@ -432,11 +448,11 @@ describe('calls', () => {
     [createErrorReply('not_leader', '…'), 14, 'etcdserver: not leader'],
   ])('%j is translated to the error of etcd', async (reply, code, message) => {
     service.intercept = () => reply;
-    expect(await client.call('/etcdserverpb.KV/Put', { key: b('a') })).toMatchObject({ code, message });
+    expect(await client.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code, message });
   });
 });
 
-test('the lowest revisions are compacted once each, as in etcd', async () => {
+test('revisions 0 and 1 can each be compacted once, and -1 cannot, as in etcd', async () => {
   const outcomes: boolean[] = [];
   for (const revision of [-1, 0, 0, -1, 1, 1, 0]) {
     const request = { method: 'POST', body: JSON.stringify({ revision }) };

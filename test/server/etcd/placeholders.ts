@@ -7,60 +7,59 @@ import { assert, at } from '../../../src/lib/assert.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import type { GrpcClient } from './grpc-client.ts';
 
-/** Fields that hold bytes. */
-export const BYTES: ReadonlySet<string> = new Set(['key', 'value', 'range_end', 'keys', 'name']);
-const LEASES: ReadonlySet<string> = new Set(['lease', 'ID', 'id']);
+export const BYTES_FIELDS: ReadonlySet<string> = new Set(['key', 'value', 'range_end', 'keys', 'name']);
+const LEASE_FIELDS: ReadonlySet<string> = new Set(['lease', 'ID', 'id']);
 /** These fields are omitted because they differ between clusters. */
-const HIDDEN: ReadonlySet<string> = new Set(['cluster_id', 'member_id', 'raft_term']);
-const VARYING = /^(?:Endpoint|leader|took|ttl|dbSize(?:InUse)?|raft.*)$/;
-const EVERYTHING = { key: 'AA==', range_end: 'AA==' };
+const HIDDEN_FIELDS: ReadonlySet<string> = new Set(['cluster_id', 'member_id', 'raft_term']);
+const VARYING_FIELDS = /^(?:Endpoint|leader|took|ttl|dbSize(?:InUse)?|raft.*)$/;
+const ALL_KEYS = { key: 'AA==', range_end: 'AA==' };
 
 type Fields = Readonly<Record<string, unknown>>;
 
 export class Placeholders {
   readonly #leases: bigint[] = [];
   readonly #hashes: string[] = [];
-  #first = 0;
+  #firstRevision = 0;
 
   /** Deletes all keys and leases of a cluster that nobody else uses, and counts revisions from there. */
-  async begin(client: GrpcClient): Promise<void> {
+  async reset(client: GrpcClient): Promise<void> {
     const { leases = [] } = asFields(await callMethod(client, 'LeaseLeases'));
-    assert(Array.isArray(leases), 'A list of leases');
+    assert(Array.isArray(leases), 'Expected a list of leases');
     // Errors are ignored, because a lease may expire meanwhile.
     await Promise.all(leases.map((lease) => client.call(findMethodPath('LeaseRevoke'), lease)));
-    const { header } = asFields(await callMethod(client, 'DeleteRange', EVERYTHING));
-    this.#first = Number(asFields(header)['revision']);
+    const { header } = asFields(await callMethod(client, 'DeleteRange', ALL_KEYS));
+    this.#firstRevision = Number(asFields(header)['revision']);
     this.#leases.length = 0;
     this.#hashes.length = 0;
   }
 
   /** Returns the placeholder for a revision. A value of 0 or less means no revision, and is shown as it is. */
-  revision(revision: number): string {
-    return revision <= 0 ? String(revision) : `@${revision - this.#first}`;
+  formatRevision(revision: number): string {
+    return revision <= 0 ? String(revision) : `@${revision - this.#firstRevision}`;
   }
 
   /** Returns the placeholder for a lease id. The id 0 means no lease, and is shown as it is. */
-  lease(id: bigint): string {
+  formatLease(id: bigint): string {
     if (id === 0n) return '0';
     if (!this.#leases.includes(id)) this.#leases.push(id);
     return `L${this.#leases.indexOf(id) + 1}`;
   }
 
   /** Formats a part of a JSON message as scripts show it. `name` is the field that holds the value. */
-  text(value: unknown, name = ''): string {
-    if (Array.isArray(value)) return `[${value.map((item) => this.text(item, name)).join(', ')}]`;
+  formatValue(value: unknown, name = ''): string {
+    if (Array.isArray(value)) return `[${value.map((item) => this.formatValue(item, name)).join(', ')}]`;
     if (typeof value === 'object' && value !== null) {
-      const shown = Object.entries(value).filter(([field]) => !HIDDEN.has(field));
-      return `{${shown.map(([field, item]) => `${field}: ${this.text(item, field)}`).join(', ')}}`;
+      const visibleEntries = Object.entries(value).filter(([field]) => !HIDDEN_FIELDS.has(field));
+      return `{${visibleEntries.map(([field, item]) => `${field}: ${this.formatValue(item, field)}`).join(', ')}}`;
     }
-    if (/rev(?:ision)?$/i.test(name)) return this.revision(Number(value));
-    if (LEASES.has(name)) return this.lease(BigInt(String(value)));
+    if (/rev(?:ision)?$/i.test(name)) return this.formatRevision(Number(value));
+    if (LEASE_FIELDS.has(name)) return this.formatLease(BigInt(String(value)));
     if (name === 'hash') return this.#formatHash(String(value));
-    if (VARYING.test(name) || /^\d+\.\d+\.\d+$/.test(String(value))) return '~';
+    if (VARYING_FIELDS.test(name) || /^\d+\.\d+\.\d+$/.test(String(value))) return '~';
     if (typeof value !== 'string') return String(value);
-    if (!BYTES.has(name)) return /^-?\d+$/.test(value) ? value : JSON.stringify(value);
+    if (!BYTES_FIELDS.has(name)) return /^-?\d+$/.test(value) ? value : JSON.stringify(value);
     const text = Buffer.from(value, 'base64').toString('latin1');
-    return JSON.stringify(text.replace(/^(.)\1{99,}$/s, (all, char: string) => `${char}*${all.length}`));
+    return JSON.stringify(text.replace(/^(.)\1{99,}$/s, (match, char: string) => `${char}*${match.length}`));
   }
 
   #formatHash(hash: string): string {
@@ -69,10 +68,10 @@ export class Placeholders {
   }
 
   /** Returns the number that a placeholder stands for, or undefined for any other text. */
-  resolve(mark: string): bigint | undefined {
-    const [, kind, number = ''] = /^([@L])(\d+)$/.exec(mark) ?? [];
+  resolve(placeholder: string): bigint | undefined {
+    const [, kind, number = ''] = /^([@L])(\d+)$/.exec(placeholder) ?? [];
     if (kind === undefined) return undefined;
-    return kind === '@' ? BigInt(this.#first + Number(number)) : at(this.#leases, Number(number) - 1);
+    return kind === '@' ? BigInt(this.#firstRevision + Number(number)) : at(this.#leases, Number(number) - 1);
   }
 }
 
@@ -87,9 +86,9 @@ export async function callMethod(
   method: string,
   request: unknown = {},
 ): Promise<unknown> {
-  const { answers, code = 0, message } = await client.call(findMethodPath(method), request);
+  const { responses, code = 0, message } = await client.call(findMethodPath(method), request);
   assert(code === 0, message);
-  return at(answers, 0);
+  return at(responses, 0);
 }
 
 export function asFields(message: unknown): Fields {

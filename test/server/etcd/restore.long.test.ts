@@ -9,52 +9,53 @@ import { runInProcess } from '../../cli/fake-context.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
-import { callMethod, base64 as b, asFields } from './placeholders.ts';
+import { callMethod, base64 as b64, asFields } from './placeholders.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 
 const needsEtcd = requirePrograms('etcd', 'etcdctl');
 
-const EVERYTHING = { key: b('\0'), range_end: b('\0') };
-const COMPACTED = 60;
+const ALL_KEYS = { key: b64('\0'), range_end: b64('\0') };
+const COMPACT_REVISION = 60;
 
 /** Writes deletions, transactions and leases, with a compaction halfway. Returns the last revision. */
-async function write(client: GrpcClient): Promise<number> {
+async function writeHistory(client: GrpcClient): Promise<number> {
   const random = new Random('restore');
   for (const ID of [11, 12]) await callMethod(client, 'LeaseGrant', { ID, TTL: 900 });
   for (let i = 0; i < 120; i++) {
-    const key = b(String(random.int(0, 50)));
+    const key = b64(String(random.int(0, 50)));
     const lease = i % 7 === 0 ? 11 + (i % 2) : 0;
-    const steps = [
-      { request_put: { key, value: b('x'.repeat(random.int(0, 9000))), lease } },
-      { request_delete_range: { key: b(`a${i - 3}`) } },
-      { request_put: { key: b(`a${i}`), value: b('\xff\0') } },
+    const operations = [
+      { request_put: { key, value: b64('x'.repeat(random.int(0, 9000))), lease } },
+      { request_delete_range: { key: b64(`a${i - 3}`) } },
+      { request_put: { key: b64(`a${i}`), value: b64('\xff\0') } },
     ];
-    await callMethod(client, 'Txn', { success: steps.slice(0, random.int(1, 3)) });
+    await callMethod(client, 'Txn', { success: operations.slice(0, random.int(1, 3)) });
   }
-  await callMethod(client, 'Compact', { revision: COMPACTED });
-  await callMethod(client, 'DeleteRange', { key: b('1') });
-  return Number(asFields(asFields(await callMethod(client, 'Range', EVERYTHING))['header'])['revision']);
+  await callMethod(client, 'Compact', { revision: COMPACT_REVISION });
+  await callMethod(client, 'DeleteRange', { key: b64('1') });
+  return Number(asFields(asFields(await callMethod(client, 'Range', ALL_KEYS))['header'])['revision']);
 }
 
 /** Reads all data and history, without the fields that differ between clusters. */
-async function readContents(client: GrpcClient, newest: number): Promise<readonly unknown[]> {
-  const answers: unknown[] = [];
-  const note = async (method: string, request: object): Promise<void> => {
-    const { header: _, ...answer } = asFields(await callMethod(client, method, request));
-    answers.push([method, request, answer]);
+async function readContents(client: GrpcClient, lastRevision: number): Promise<readonly unknown[]> {
+  const responses: unknown[] = [];
+  const recordCall = async (method: string, request: object): Promise<void> => {
+    const { header: _, ...response } = asFields(await callMethod(client, method, request));
+    responses.push([method, request, response]);
   };
-  for (const revision of [COMPACTED, COMPACTED + 1, 90, 0]) await note('Range', { ...EVERYTHING, revision });
-  for (const revision of [COMPACTED + 1, 90, newest]) await note('HashKV', { revision });
+  for (const revision of [COMPACT_REVISION, COMPACT_REVISION + 1, 90, 0])
+    await recordCall('Range', { ...ALL_KEYS, revision });
+  for (const revision of [COMPACT_REVISION + 1, 90, lastRevision]) await recordCall('HashKV', { revision });
   const { leases } = asFields(await callMethod(client, 'LeaseLeases'));
   // etcd lists leases in a different order.
-  answers.push(Array.isArray(leases) && new Set(leases.map((lease) => asFields(lease)['ID'])));
+  responses.push(Array.isArray(leases) && new Set(leases.map((lease) => asFields(lease)['ID'])));
   for (const ID of [11, 12]) {
     const { grantedTTL, TTL, keys } = asFields(
       await callMethod(client, 'LeaseTimeToLive', { ID, keys: true }),
     );
-    answers.push([grantedTTL, Number(TTL) > 800, Array.isArray(keys) && new Set(keys)]);
+    responses.push([grantedTTL, Number(TTL) > 800, Array.isArray(keys) && new Set(keys)]);
   }
-  return answers;
+  return responses;
 }
 
 async function etcdctl(...args: readonly string[]): Promise<string> {
@@ -66,20 +67,20 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
 }
 
 test.each(['memory', 'lsm'] as const)(
-  'etcd restores the keys, history, hashes and leases of a store in %s',
+  'etcd restores the keys, history, hashes and leases of a store with the %s engine',
   needsEtcd,
   async (engine) => {
     const cluster = await Cluster.start({ nodes: 3, clientPorts: true, engine });
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
-    const [file, data] = [join(folder, 'backup.db'), join(folder, 'etcd')];
-    const [first = '', another = ''] = cluster.nodes.map(({ client }) => client);
-    const client = new GrpcClient(Number(first.split(':').at(-1)));
-    const newest = await write(client);
-    await etcdctl('--endpoints', another, 'snapshot', 'save', file);
+    const [file, etcdDataDir] = [join(folder, 'backup.db'), join(folder, 'etcd')];
+    const [firstAddress = '', secondAddress = ''] = cluster.nodes.map(({ client }) => client);
+    const client = new GrpcClient(Number(firstAddress.split(':').at(-1)));
+    const lastRevision = await writeHistory(client);
+    await etcdctl('--endpoints', secondAddress, 'snapshot', 'save', file);
     expect(JSON.parse(await etcdctl('snapshot', 'status', file, '-w', 'json'))).toMatchObject({
-      revision: newest,
+      revision: lastRevision,
     });
-    await etcdctl('snapshot', 'restore', file, '--data-dir', data);
+    await etcdctl('snapshot', 'restore', file, '--data-dir', etcdDataDir);
 
     const port = await findFreePorts(2);
     const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
@@ -88,20 +89,20 @@ test.each(['memory', 'lsm'] as const)(
       `--advertise-client-urls=${url}`,
       `--listen-peer-urls=${peerUrl}`,
     ];
-    const words = ['--data-dir', data, '--logger=zap', '--log-outputs=stdout', ...urls];
-    const etcd = new CliProcess(words, { program: 'etcd' });
+    const args = ['--data-dir', etcdDataDir, '--logger=zap', '--log-outputs=stdout', ...urls];
+    const etcd = new CliProcess(args, { program: 'etcd' });
     await etcd.waitForOutput(/serving client traffic/, 10_000);
-    const restored = new GrpcClient(port);
-    const expected = await readContents(client, newest);
-    for (const [i, answer] of (await readContents(restored, newest)).entries())
-      expect(answer).toEqual(expected[i]);
-    for (const each of [client, restored]) each.close();
+    const restoredClient = new GrpcClient(port);
+    const expected = await readContents(client, lastRevision);
+    for (const [i, response] of (await readContents(restoredClient, lastRevision)).entries())
+      expect(response).toEqual(expected[i]);
+    for (const each of [client, restoredClient]) each.close();
     await Promise.all([etcd.stop('SIGKILL'), cluster.stop()]);
     rmSync(folder, { recursive: true, force: true });
   },
 );
 
-test('a store is restored from the database file of a dead etcd', needsEtcd, async () => {
+test('a store is restored from the database file of a stopped etcd', needsEtcd, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
   const port = await findFreePorts(2);
   const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
@@ -110,13 +111,13 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
     `--advertise-client-urls=${url}`,
     `--listen-peer-urls=${peerUrl}`,
   ];
-  const words = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
-  const etcd = new CliProcess(words, { program: 'etcd' });
+  const args = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
+  const etcd = new CliProcess(args, { program: 'etcd' });
   await etcd.waitForOutput(/serving client traffic/, 10_000);
-  const before = new GrpcClient(port);
-  await write(before);
-  const { kvs } = asFields(await callMethod(before, 'Range', EVERYTHING));
-  before.close();
+  const etcdClient = new GrpcClient(port);
+  await writeHistory(etcdClient);
+  const { kvs } = asFields(await callMethod(etcdClient, 'Range', ALL_KEYS));
+  etcdClient.close();
   await etcd.stop('SIGTERM');
 
   const dataDir = join(folder, 'restored');
@@ -129,11 +130,11 @@ test('a store is restored from the database file of a dead etcd', needsEtcd, asy
   ]);
   expect([code, err]).toEqual([0, expect.stringContaining('the file has no checksum')]);
   const cluster = await Cluster.start({ nodes: 3, clientPorts: true, dataDir });
-  const after = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
-  const found = asFields(await callMethod(after, 'Range', EVERYTHING));
-  expect(found['kvs']).toEqual(kvs);
-  expect(Number(asFields(found['header'])['revision'])).toBeLessThan(1e14);
-  after.close();
+  const restoredClient = new GrpcClient(Number(cluster.nodes[0]?.client?.split(':').at(-1)));
+  const response = asFields(await callMethod(restoredClient, 'Range', ALL_KEYS));
+  expect(response['kvs']).toEqual(kvs);
+  expect(Number(asFields(response['header'])['revision'])).toBeLessThan(1e14);
+  restoredClient.close();
   await cluster.stop();
   rmSync(folder, { recursive: true, force: true });
 });

@@ -27,10 +27,10 @@ export function useCluster(): (role: Role) => Promise<readonly number[]> {
   afterAll(() => cluster?.stop());
   return async (role) => {
     if (etcdPorts !== undefined) return etcdPorts;
-    const running = defined(cluster, 'cluster');
-    const ports = running.nodes.map(({ client }) => Number(client.split(':').at(-1)));
-    const { id } = await running.leader();
-    const first = role === 'leader' ? id - 1 : id % ports.length;
-    return [...ports.slice(first), ...ports.slice(0, first)];
+    const runningCluster = defined(cluster, 'cluster');
+    const ports = runningCluster.nodes.map(({ client }) => Number(client.split(':').at(-1)));
+    const { id } = await runningCluster.leader();
+    const firstIndex = role === 'leader' ? id - 1 : id % ports.length;
+    return [...ports.slice(firstIndex), ...ports.slice(0, firstIndex)];
   };
 }

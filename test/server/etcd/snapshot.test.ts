@@ -8,30 +8,33 @@ import { NodeServer } from '../../../src/server/node-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
-const PATH = '/etcdserverpb.Maintenance/Snapshot';
-const PIECE = new Uint8Array(100_000).fill(120);
+const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
+const PART = new Uint8Array(100_000).fill(120);
 
-/** A backup that produces a given number of parts after a delay, or fails before the last part. */
+/**
+ * A backup that produces a given number of parts after a delay. With `shouldFail`, it returns an error instead of the last part.
+ */
 class FakeBackup implements Backup {
-  sent = 0;
-  #hasWorked = false;
+  sentCount = 0;
+  #hasDelayed = false;
   isClosed = false;
-  readonly #count: number;
-  readonly #fails: boolean;
+  readonly #partCount: number;
+  readonly #shouldFail: boolean;
 
-  constructor(count: number, fails = false) {
-    this.#count = count;
-    this.#fails = fails;
+  constructor(partCount: number, shouldFail = false) {
+    this.#partCount = partCount;
+    this.#shouldFail = shouldFail;
   }
 
   next(): ReturnType<Backup['next']> {
-    if (!this.#hasWorked) {
-      this.#hasWorked = true;
+    if (!this.#hasDelayed) {
+      this.#hasDelayed = true;
       return undefined;
     }
-    this.sent += 1;
-    if (this.#fails && this.sent === this.#count) return createErrorReply('unavailable', 'It was replaced');
-    return { kind: 'part', bytes: PIECE, remainingBytes: (this.#count - this.sent) * PIECE.length };
+    this.sentCount += 1;
+    if (this.#shouldFail && this.sentCount === this.#partCount)
+      return createErrorReply('unavailable', 'It was replaced');
+    return { kind: 'part', bytes: PART, remainingBytes: (this.#partCount - this.sentCount) * PART.length };
   }
 
   close(): void {
@@ -43,7 +46,7 @@ let service: StoreService & { openBackup?: () => Backup };
 let server: NodeServer;
 let client: GrpcClient;
 
-async function serve(backup?: Backup): Promise<void> {
+async function startServer(backup?: Backup): Promise<void> {
   service = new StoreService();
   if (backup !== undefined) service.openBackup = () => backup;
   server = await NodeServer.listen({
@@ -61,17 +64,17 @@ afterEach(async () => {
   await server.close();
 });
 
-function extractBlobs(answers: readonly unknown[]): readonly Buffer[] {
-  return answers.map((answer) => Buffer.from(String(isObject(answer) && answer['blob']), 'base64'));
+function extractBlobs(responses: readonly unknown[]): readonly Buffer[] {
+  return responses.map((response) => Buffer.from(String(isObject(response) && response['blob']), 'base64'));
 }
 
 test('sends all parts, the remaining size after each, and the hash of the whole', async () => {
   const backup = new FakeBackup(3);
-  await serve(backup);
-  const { code, answers } = await client.call(PATH, {});
+  await startServer(backup);
+  const { code, responses } = await client.call(SNAPSHOT_PATH, {});
   expect(code).toBe(0);
-  expect(answers).toMatchObject([{ remaining_bytes: '200000' }, { remaining_bytes: '100000' }, {}, {}]);
-  const blobs = extractBlobs(answers);
+  expect(responses).toMatchObject([{ remaining_bytes: '200000' }, { remaining_bytes: '100000' }, {}, {}]);
+  const blobs = extractBlobs(responses);
   const hash = createHash('sha256');
   for (const blob of blobs.slice(0, -1)) hash.update(blob);
   expect(blobs.at(-1)).toEqual(hash.digest());
@@ -79,44 +82,44 @@ test('sends all parts, the remaining size after each, and the hash of the whole'
 });
 
 test('sends the same snapshot through the gateway, one line for each part', async () => {
-  await serve(new FakeBackup(2));
-  const answer = await fetch(`http://127.0.0.1:${server.port}/v3/maintenance/snapshot`, {
+  await startServer(new FakeBackup(2));
+  const response = await fetch(`http://127.0.0.1:${server.port}/v3/maintenance/snapshot`, {
     method: 'POST',
     body: '{}',
   });
-  const lines = (await answer.text()).trim().split('\n');
+  const lines = (await response.text()).trim().split('\n');
   expect(lines.map((line) => JSON.parse(line))).toMatchObject([
     { result: { remaining_bytes: '100000' } },
-    { result: { blob: Buffer.from(PIECE).toString('base64') } },
+    { result: { blob: Buffer.from(PART).toString('base64') } },
     { result: { blob: expect.stringMatching(/^.{44}$/) } },
   ]);
 });
 
 test('a backup that fails halfway ends with the error and without a hash', async () => {
   const backup = new FakeBackup(3, true);
-  await serve(backup);
-  const outcome = await client.call(PATH, {});
+  await startServer(backup);
+  const outcome = await client.call(SNAPSHOT_PATH, {});
   expect(outcome).toMatchObject({ code: 14, message: 'etcdserver: It was replaced' });
-  expect(extractBlobs(outcome.answers).map(({ length }) => length)).toEqual([PIECE.length, PIECE.length]);
+  expect(extractBlobs(outcome.responses).map(({ length }) => length)).toEqual([PART.length, PART.length]);
   expect(backup.isClosed).toBe(true);
 });
 
 test('produces no further parts while the client reads nothing', async () => {
   const backup = new FakeBackup(1000);
-  await serve(backup);
-  const call = client.open(PATH);
+  await startServer(backup);
+  const call = client.open(SNAPSHOT_PATH);
   call.stream.pause();
   call.send({});
-  const sent = Math.ceil((STREAM_WINDOW_BYTES + 1_048_576) / PIECE.length);
-  await expect.poll(() => backup.sent).toBe(sent);
+  const expectedCount = Math.ceil((STREAM_WINDOW_BYTES + 1_048_576) / PART.length);
+  await expect.poll(() => backup.sentCount).toBe(expectedCount);
   await new Promise((resolve) => void setTimeout(resolve, 50));
-  expect(backup.sent).toBe(sent);
+  expect(backup.sentCount).toBe(expectedCount);
   client.close();
   await expect.poll(() => backup.isClosed).toBe(true);
 });
 
-test('a demo node responds with an error that names the alternative', async () => {
-  await serve();
-  const { code, message } = await client.call(PATH, {});
+test('a node that cannot make backups responds with an error that names the alternative', async () => {
+  await startServer();
+  const { code, message } = await client.call(SNAPSHOT_PATH, {});
   expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);
 });

@@ -23,7 +23,7 @@ export class StoreService implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** All requests received, in order. */
   readonly requests: Request[] = [];
-  readonly options: SubmitOptions[] = [];
+  readonly submitOptions: SubmitOptions[] = [];
   leader = 1;
   /** If this hook returns a reply, that reply replaces the store's. */
   intercept: (request: Request) => Reply | undefined = () => undefined;
@@ -31,7 +31,7 @@ export class StoreService implements NodeService {
   deliver: (send: () => void) => void = (send) => send();
   readonly #watches: Watches = new Watches({
     machine: this.machine,
-    wake: () => this.#turn(),
+    wake: () => this.#scheduleWatchDelivery(),
     historyRevisions: 1000,
     findError: () => undefined,
   });
@@ -41,20 +41,21 @@ export class StoreService implements NodeService {
     return { id: 2, cluster: 'test', term: 3, leader: this.leader, revision, compactedRevision };
   }
 
-  submit(request: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
+  submit(request: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {
     this.requests.push(request);
-    this.options.push(options);
+    this.submitOptions.push(options);
     const reply =
-      this.intercept(request) ?? (options.hasMemory?.() === false ? NO_MEMORY : this.#answer(request));
-    this.deliver(() => done(reply));
+      this.intercept(request) ?? (options.hasMemory?.() === false ? NO_MEMORY : this.#handleRequest(request));
+    this.deliver(() => onReply(reply));
   }
 
-  watch(request: WatchRequest, options: SubmitOptions, hear: (event: WatchEvent) => void): Watch {
-    return this.#watches.open(request, hear, (newest, done) => this.submit(newest, options, done));
+  watch(request: WatchRequest, options: SubmitOptions, onEvent: (event: WatchEvent) => void): Watch {
+    return this.#watches.open(request, onEvent, (readRequest, onReply) =>
+      this.submit(readRequest, options, onReply),
+    );
   }
 
-  /** Schedules the delivery of changes to watches. */
-  #turn(): void {
+  #scheduleWatchDelivery(): void {
     setImmediate(() => this.#watches.advance(0));
   }
 
@@ -64,13 +65,13 @@ export class StoreService implements NodeService {
       this.machine.applied + 1,
       encodeCommand({ kind: 'operation', operation, session: undefined }),
     );
-    this.#turn();
+    this.#scheduleWatchDelivery();
   }
 
-  #answer(request: Request): Reply {
+  #handleRequest(request: Request): Reply {
     switch (request.kind) {
       case 'write':
-        this.#turn();
+        this.#scheduleWatchDelivery();
         return createResultReply(this.machine.apply(this.machine.applied + 1, request.command));
       case 'query':
         return serveRead(this.machine, request);

@@ -31,7 +31,7 @@ import { NodeNetwork } from '../../support/node-network.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 
 type Response = TypeOf<typeof WatchResponse>;
-type Create = Partial<TypeOf<typeof WatchCreateRequest>>;
+type CreateOptions = Partial<TypeOf<typeof WatchCreateRequest>>;
 
 /** A store with its watches, without a node around it. */
 class Store implements NodeService {
@@ -59,12 +59,14 @@ class Store implements NodeService {
     expect.fail('Watches need no requests');
   }
 
-  watch(request: NodeWatchRequest, _options: unknown, hear: (event: WatchEvent) => void): Watch {
-    const counted = (event: WatchEvent): void => {
+  watch(request: NodeWatchRequest, _options: unknown, onEvent: (event: WatchEvent) => void): Watch {
+    const countAndForward = (event: WatchEvent): void => {
       if (event.kind === 'changes') this.deliveryCount += 1;
-      hear(event);
+      onEvent(event);
     };
-    return this.#watches.open(request, counted, () => expect.fail('It knows how far it is'));
+    return this.#watches.open(request, countAndForward, () =>
+      expect.fail('The start revision is already applied, so the watch needs no read'),
+    );
   }
 
   apply(operation: Operation): void {
@@ -78,28 +80,27 @@ class Store implements NodeService {
     this.apply(createPut(key, 'v'.repeat(valueBytes)));
   }
 
-  /** Runs one turn of the node. */
-  turn(): void {
+  runTurn(): void {
     this.#watches.advance(0);
     // These tests have no event loop, in which admission control would measure the unsent bytes.
     for (const admission of this.controllers) admission.poll();
   }
 
   /** Runs turns of the node until no watch receives anything. */
-  run(): void {
-    for (let before = -1; before !== this.deliveryCount;) {
-      before = this.deliveryCount;
-      this.turn();
+  runUntilIdle(): void {
+    for (let previousCount = -1; previousCount !== this.deliveryCount;) {
+      previousCount = this.deliveryCount;
+      this.runTurn();
     }
   }
 }
 
-/** All streams of one client. */
-class Streams {
+/** A connection, whose streams share one admission controller. */
+class Connection {
   readonly clients: Client[] = [];
   readonly admission = new AdmissionController(
     SERVER_LIMITS,
-    { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('It was evicted') },
+    { unsentBytes: () => this.unsentBytes, destroy: () => expect.fail('The connection must not be evicted') },
     new MemoryBudget(SERVER_LIMITS),
     'streams',
   );
@@ -112,22 +113,22 @@ class Streams {
 /** The client of one stream. A fast client reads at once, and a slow one only when the test calls `read`. */
 class Client implements Output<Response> {
   readonly timeoutMs = undefined;
-  readonly answers: Response[] = [];
+  readonly responses: Response[] = [];
   readonly stream: WatchStream;
-  /** The weight with which each sent byte counts until it is read. */
-  slowness = 0;
+  /** Each sent byte counts as this many unsent bytes until it is read. With 0, the client reads at once. */
+  unsentBytesFactor = 0;
   unsentBytes = 0;
-  mostUnsentBytes = 0;
+  maxUnsentBytes = 0;
   /** The number of times that watches have waited for this client to read. */
-  waits = 0;
+  waitCount = 0;
   failure: EtcdError | undefined;
-  #whenSent: (() => void) | undefined;
-  readonly #all: Streams;
+  #onSent: (() => void) | undefined;
+  readonly #connection: Connection;
 
-  constructor(service: NodeService, all: Streams = new Streams()) {
-    all.clients.push(this);
-    if (service instanceof Store) service.controllers.add(all.admission);
-    this.#all = all;
+  constructor(service: NodeService, connection: Connection = new Connection()) {
+    connection.clients.push(this);
+    if (service instanceof Store) service.controllers.add(connection.admission);
+    this.#connection = connection;
     this.stream = new WatchStream(new Context(service, true), this);
   }
 
@@ -136,46 +137,46 @@ class Client implements Output<Response> {
   }
 
   get admission(): AdmissionController {
-    return this.#all.admission;
+    return this.#connection.admission;
   }
 
-  ask(request: Partial<TypeOf<typeof WatchRequest>>): void {
+  sendRequest(request: Partial<TypeOf<typeof WatchRequest>>): void {
     this.stream.receive(WatchRequest.decode(WatchRequest.encode(request)));
   }
 
-  create(create: Partial<TypeOf<typeof WatchCreateRequest>>): void {
-    const all = WatchCreateRequest.decode(WatchCreateRequest.encode(create));
-    this.ask({ create_request: all });
+  createWatch(create: Partial<TypeOf<typeof WatchCreateRequest>>): void {
+    const createRequest = WatchCreateRequest.decode(WatchCreateRequest.encode(create));
+    this.sendRequest({ create_request: createRequest });
   }
 
-  send(answer: Partial<Response>): void {
-    const bytes = WatchResponse.encode(answer);
-    this.answers.push(WatchResponse.decode(bytes));
-    this.unsentBytes += this.slowness * bytes.length;
-    this.mostUnsentBytes = Math.max(this.mostUnsentBytes, this.unsentBytes);
+  send(response: Partial<Response>): void {
+    const bytes = WatchResponse.encode(response);
+    this.responses.push(WatchResponse.decode(bytes));
+    this.unsentBytes += this.unsentBytesFactor * bytes.length;
+    this.maxUnsentBytes = Math.max(this.maxUnsentBytes, this.unsentBytes);
   }
 
   sendPart(): void {
-    expect.fail('Answers of watches are whole');
+    expect.fail('Watch responses are never sent in parts');
   }
 
-  whenSent(then: () => void): void {
-    if (this.unsentBytes === 0) return then();
-    this.waits += 1;
-    this.#whenSent = then;
+  whenSent(onSent: () => void): void {
+    if (this.unsentBytes === 0) return onSent();
+    this.waitCount += 1;
+    this.#onSent = onSent;
   }
 
   /** Reads all that was sent. */
   read(): void {
     this.unsentBytes = 0;
-    const then = this.#whenSent;
-    this.#whenSent = undefined;
-    then?.();
+    const onSent = this.#onSent;
+    this.#onSent = undefined;
+    onSent?.();
     this.admission.poll();
   }
 
   finish(): void {
-    expect.fail('A watch has no end');
+    expect.fail('A watch stream never finishes');
   }
 
   fail(error: EtcdError): void {
@@ -184,74 +185,79 @@ class Client implements Output<Response> {
 
   /** Returns `key@revision` for each event that a watch has received. */
   listEvents(id: number): readonly string[] {
-    return this.answers
+    return this.responses
       .filter(({ watch_id }) => watch_id === id)
       .flatMap(({ events }) => events.map((event) => `${event?.kv?.key}@${event?.kv?.mod_revision}`));
   }
 }
 
 /**
- * Finds the responses that report progress beyond the events sent so far. `wanted` lists the expected `key@revision` of each
- * watch.
+ * Finds the responses that report progress beyond the events sent so far. `expectedEvents` lists the expected `key@revision` of
+ * each watch.
  */
 function findPrematureProgress(
-  { answers }: Client,
-  wanted: ReadonlyMap<number, readonly string[]>,
+  { responses }: Client,
+  expectedEvents: ReadonlyMap<number, readonly string[]>,
 ): readonly string[] {
-  const heard = new Map<number, number>();
-  return answers.flatMap(({ watch_id: id, header, events, created, canceled }) => {
-    if (created) heard.set(id, 0);
-    else if (canceled) heard.delete(id);
-    else if (id !== -1) heard.set(id, (heard.get(id) ?? 0) + events.length);
+  const receivedCounts = new Map<number, number>();
+  return responses.flatMap(({ watch_id: id, header, events, created, canceled }) => {
+    if (created) receivedCounts.set(id, 0);
+    else if (canceled) receivedCounts.delete(id);
+    else if (id !== -1) receivedCounts.set(id, (receivedCounts.get(id) ?? 0) + events.length);
     if (created || canceled) return [];
-    const told = header?.revision ?? 0;
-    return (id === -1 ? [...heard.keys()] : [id])
-      .map((watch) => `${watch}: ${wanted.get(watch)?.[heard.get(watch) ?? 0] ?? '@Infinity'}`)
-      .filter((next) => Number(next.split('@')[1]) <= told)
-      .map((next) => `${told} was told before ${next}`);
+    const reportedRevision = header?.revision ?? 0;
+    return (id === -1 ? [...receivedCounts.keys()] : [id])
+      .map(
+        (watch) => `${watch}: ${expectedEvents.get(watch)?.[receivedCounts.get(watch) ?? 0] ?? '@Infinity'}`,
+      )
+      .filter((next) => Number(next.split('@')[1]) <= reportedRevision)
+      .map((next) => `${reportedRevision} was reported before ${next}`);
   });
 }
 
 afterEach(() => void vi.useRealTimers());
 
 test('each watch receives exactly the changes that it asked for, however slowly the client reads', async () => {
-  const counts = { heard: 0, compacted: 0, waits: 0, progress: 0 };
+  const counts = { events: 0, compacted: 0, waits: 0, progress: 0 };
   for (let seed = 1; seed <= scaleIterations(60); seed++) {
     const random = new Random(`etcd watches ${seed}`);
     const store = new Store();
     const model = new KvModel();
     const client = new Client(store);
-    client.slowness = 5_000;
-    const creates: (Create & { readonly start_revision: number })[] = [];
+    client.unsentBytesFactor = 5_000;
+    const createRequests: (CreateOptions & { readonly start_revision: number })[] = [];
     for (let i = 0; i < 300; i++) {
       const operation = generateOperation(random, model.revision);
       store.apply(operation);
       model.apply(operation);
       if (random.chance(0.1)) {
-        const start = random.chance(0.3) ? 0 : random.int(1, model.revision + 10);
+        const startRevision = random.chance(0.3) ? 0 : random.int(1, model.revision + 10);
         const filters = random.chance(0.7) ? [] : [random.int(0, 1)];
         const create = {
           key: '\0',
           range_end: random.chance(0.5) ? '\0' : 'b',
-          start_revision: start,
+          start_revision: startRevision,
           filters,
         };
-        client.create(create);
-        creates.push({ ...create, start_revision: start === 0 ? model.revision + 1 : start });
+        client.createWatch(create);
+        createRequests.push({
+          ...create,
+          start_revision: startRevision === 0 ? model.revision + 1 : startRevision,
+        });
       }
       if (random.chance(0.1)) {
-        client.ask({ progress_request: {} });
+        client.sendRequest({ progress_request: {} });
         await new Promise(setImmediate);
       }
       if (random.chance(0.2)) client.read();
-      if (random.chance(0.5)) store.run();
+      if (random.chance(0.5)) store.runUntilIdle();
     }
-    for (let rounds = 0; rounds < 100; rounds++) {
+    for (let round = 0; round < 100; round++) {
       client.read();
-      store.run();
+      store.runUntilIdle();
     }
-    const wanted = new Map(
-      creates.map(({ range_end, start_revision, filters = [] }, id) => [
+    const expectedEvents = new Map(
+      createRequests.map(({ range_end, start_revision, filters = [] }, id) => [
         id,
         model.ledger
           .filter(
@@ -261,124 +267,124 @@ test('each watch receives exactly the changes that it asked for, however slowly 
           .map(({ key, revision }) => `${key}@${revision}`),
       ]),
     );
-    for (const [id, all] of wanted) {
-      const heard = client.listEvents(id);
-      const end = client.answers.find(({ watch_id, canceled }) => watch_id === id && canceled);
-      if (end !== undefined) {
-        expect(end.compact_revision, `seed ${seed}`).toBeGreaterThan(0);
+    for (const [id, expected] of expectedEvents) {
+      const actual = client.listEvents(id);
+      const cancellation = client.responses.find(({ watch_id, canceled }) => watch_id === id && canceled);
+      if (cancellation !== undefined) {
+        expect(cancellation.compact_revision, `seed ${seed}`).toBeGreaterThan(0);
         counts.compacted += 1;
       }
-      expect(heard, `seed ${seed}, watch ${id}`).toEqual(
-        end === undefined ? all : all.slice(0, heard.length),
+      expect(actual, `seed ${seed}, watch ${id}`).toEqual(
+        cancellation === undefined ? expected : expected.slice(0, actual.length),
       );
-      counts.heard += heard.length;
+      counts.events += actual.length;
     }
-    expect(findPrematureProgress(client, wanted), `seed ${seed}`).toEqual([]);
-    counts.waits += client.waits;
-    counts.progress += client.answers.filter(({ watch_id }) => watch_id === -1).length;
+    expect(findPrematureProgress(client, expectedEvents), `seed ${seed}`).toEqual([]);
+    counts.waits += client.waitCount;
+    counts.progress += client.responses.filter(({ watch_id }) => watch_id === -1).length;
   }
-  expect(counts.heard).toBeGreaterThan(1_000);
+  expect(counts.events).toBeGreaterThan(1_000);
   expect(counts.compacted).toBeGreaterThan(0);
   expect(counts.waits).toBeGreaterThan(20);
   expect(counts.progress).toBeGreaterThan(50);
 });
 
 const MIB = 2 ** 20;
-const EVERYTHING = { key: '\0', range_end: '\0' };
+const ALL_KEYS = { key: '\0', range_end: '\0' };
 
 describe('a client that reads nothing', () => {
   test('costs the node a bounded amount of memory and no CPU time', () => {
     const store = new Store();
     const client = new Client(store);
-    const quick = new Client(store);
-    for (let id = 0; id < 20; id++) client.create(EVERYTHING);
-    quick.create(EVERYTHING);
-    client.slowness = 1;
+    const fastClient = new Client(store);
+    for (let id = 0; id < 20; id++) client.createWatch(ALL_KEYS);
+    fastClient.createWatch(ALL_KEYS);
+    client.unsentBytesFactor = 1;
     for (let i = 0; i < 50; i++) {
       store.put(`k${i}`, 100_000);
-      store.run();
+      store.runUntilIdle();
     }
-    expect(quick.listEvents(0)).toHaveLength(50);
-    expect(client.mostUnsentBytes).toBeLessThan(1.2 * MIB);
+    expect(fastClient.listEvents(0)).toHaveLength(50);
+    expect(client.maxUnsentBytes).toBeLessThan(1.2 * MIB);
     // Each watch has received one more batch of changes than it could send.
     expect(store.deliveryCount).toBeLessThan(50 + 20 + 20);
     // After the client reads a little, the server reads no more from the store than the client may leave unread.
-    const before = store.deliveryCount;
+    const previousCount = store.deliveryCount;
     client.read();
-    store.run();
-    expect(store.deliveryCount - before).toBeLessThan(20);
-    client.slowness = 0;
+    store.runUntilIdle();
+    expect(store.deliveryCount - previousCount).toBeLessThan(20);
+    client.unsentBytesFactor = 0;
     client.read();
-    store.run();
-    for (let id = 0; id < 20; id++) expect(client.listEvents(id)).toEqual(quick.listEvents(0));
+    store.runUntilIdle();
+    for (let id = 0; id < 20; id++) expect(client.listEvents(id)).toEqual(fastClient.listEvents(0));
   });
 
   test('costs no more with many streams, and receives everything once it reads', () => {
     const store = new Store();
-    const all = new Streams();
-    const clients = Array.from({ length: 40 }, () => new Client(store, all));
-    for (const client of clients) client.create(EVERYTHING);
-    for (const client of clients) client.slowness = 1;
-    let mostUnsentBytes = 0;
+    const connection = new Connection();
+    const clients = Array.from({ length: 40 }, () => new Client(store, connection));
+    for (const client of clients) client.createWatch(ALL_KEYS);
+    for (const client of clients) client.unsentBytesFactor = 1;
+    let maxUnsentBytes = 0;
     const write = (key: string): void => {
       store.put(key, MIB);
-      store.run();
-      mostUnsentBytes = Math.max(mostUnsentBytes, all.unsentBytes);
+      store.runUntilIdle();
+      maxUnsentBytes = Math.max(maxUnsentBytes, connection.unsentBytes);
     };
     for (let i = 0; i < 5; i++) write(`k${i}`);
-    const before = store.deliveryCount;
-    store.run();
-    expect(store.deliveryCount).toBe(before);
+    const previousCount = store.deliveryCount;
+    store.runUntilIdle();
+    expect(store.deliveryCount).toBe(previousCount);
     for (let round = 0; clients.some((client) => client.listEvents(0).length < 5); round++) {
       expect(round).toBeLessThan(500);
       for (const client of clients) client.read();
-      store.run();
-      mostUnsentBytes = Math.max(mostUnsentBytes, all.unsentBytes);
+      store.runUntilIdle();
+      maxUnsentBytes = Math.max(maxUnsentBytes, connection.unsentBytes);
     }
-    expect(mostUnsentBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + 20 * MIB);
+    expect(maxUnsentBytes).toBeLessThan(SERVER_LIMITS.writeBufferBytesMax + 20 * MIB);
     for (const client of clients) expect(client.listEvents(0)).toEqual(clients[0]?.listEvents(0));
   });
 
   test('cannot send requests without limit', () => {
     const client = new Client(new Store());
-    client.slowness = 1;
-    const askForEver = (): void => {
-      for (let i = 0; i < 30_000; i++) client.create({ key: 'b', range_end: 'a' });
+    client.unsentBytesFactor = 1;
+    const floodWithRequests = (): void => {
+      for (let i = 0; i < 30_000; i++) client.createWatch({ key: 'b', range_end: 'a' });
     };
-    expect(askForEver).toThrow('too many requests');
+    expect(floodWithRequests).toThrow('too many requests');
   });
 });
 
 /** Deletes 20 values of 1 MiB in one revision, while watches ask for the previous values. */
-function deleteLargeValues(create: Create): {
-  readonly answers: readonly Response[];
-  readonly other: readonly string[];
+function deleteLargeValues(create: CreateOptions): {
+  readonly responses: readonly Response[];
+  readonly otherWatchEvents: readonly string[];
 } {
   const store = new Store();
   for (let i = 10; i < 30; i++) store.put(`big/${i}`, MIB);
   const client = new Client(store);
-  client.create({ ...EVERYTHING, prev_kv: true, ...create });
-  client.create(EVERYTHING);
+  client.createWatch({ ...ALL_KEYS, prev_kv: true, ...create });
+  client.createWatch(ALL_KEYS);
   store.apply({ kind: 'deleteRange', range: createPrefixRange('big/'), prevKv: false });
   store.put('last');
-  store.run();
-  const answers = client.answers.filter(({ watch_id, events }) => watch_id === 0 && events.length > 0);
-  return { answers, other: client.listEvents(1) };
+  store.runUntilIdle();
+  const responses = client.responses.filter(({ watch_id, events }) => watch_id === 0 && events.length > 0);
+  return { responses, otherWatchEvents: client.listEvents(1) };
 }
 
 describe('a revision that exceeds the usual size of a response', () => {
   test('arrives in one response', () => {
-    const { answers, other } = deleteLargeValues({});
-    expect(answers.map(({ header, events }) => [header?.revision, events.length])).toEqual([
+    const { responses, otherWatchEvents } = deleteLargeValues({});
+    expect(responses.map(({ header, events }) => [header?.revision, events.length])).toEqual([
       [22, 20],
       [23, 1],
     ]);
-    expect(other).toHaveLength(21);
+    expect(otherWatchEvents).toHaveLength(21);
   });
 
   test('arrives in fragments if the client accepts them', () => {
-    const { answers } = deleteLargeValues({ fragment: true });
-    const fragments = answers.map(({ header, events, fragment }) => [
+    const { responses } = deleteLargeValues({ fragment: true });
+    const fragments = responses.map(({ header, events, fragment }) => [
       header?.revision,
       events.length,
       fragment,
@@ -395,18 +401,18 @@ describe('a revision that exceeds the usual size of a response', () => {
  * Returns the events that a Go program would see for each watch. While etcd's client reassembles fragments, it drops the
  * responses of other watches, and it forgets the fragments if a watch is created or canceled in between.
  */
-function receiveLikeGoClient(answers: readonly Response[]): ReadonlyMap<number, readonly string[]> {
-  const heard = new Map<number, string[]>();
-  let open: { readonly id: number; readonly events: string[] } | undefined;
-  for (const { watch_id: id, events, created, canceled, fragment } of answers) {
+function receiveLikeGoClient(responses: readonly Response[]): ReadonlyMap<number, readonly string[]> {
+  const eventsByWatch = new Map<number, string[]>();
+  let partial: { readonly id: number; readonly events: string[] } | undefined;
+  for (const { watch_id: id, events, created, canceled, fragment } of responses) {
     const keys = events.map((event) => `${event?.kv?.key}@${event?.kv?.mod_revision}`);
-    if (open === undefined || created || canceled) open = { id, events: keys };
-    else if (open.id === id) open.events.push(...keys);
-    if (fragment || open.id !== id) continue;
-    heard.set(id, [...(heard.get(id) ?? []), ...open.events]);
-    open = undefined;
+    if (partial === undefined || created || canceled) partial = { id, events: keys };
+    else if (partial.id === id) partial.events.push(...keys);
+    if (fragment || partial.id !== id) continue;
+    eventsByWatch.set(id, [...(eventsByWatch.get(id) ?? []), ...partial.events]);
+    partial = undefined;
   }
-  return heard;
+  return eventsByWatch;
 }
 
 test('no other response comes between the fragments of a revision', async () => {
@@ -416,34 +422,37 @@ test('no other response comes between the fragments of a revision', async () => 
     const store = new Store();
     for (let i = 10; i < 30; i++) store.put(`big/${i}`, MIB);
     const client = new Client(store);
-    client.slowness = seed % 2;
+    client.unsentBytesFactor = seed % 2;
     for (let id = 0; id < 4; id++)
-      client.create({ ...EVERYTHING, prev_kv: true, fragment: random.chance(0.7) });
-    const begin = store.summary.revision + 1;
-    const end = (): number => store.summary.revision;
+      client.createWatch({ ...ALL_KEYS, prev_kv: true, fragment: random.chance(0.7) });
+    const deleteRevision = store.summary.revision + 1;
+    const getLastRevision = (): number => store.summary.revision;
     store.apply({ kind: 'deleteRange', range: createPrefixRange('big/'), prevKv: false });
     for (let round = 0; round < 100; round++) {
       if (round < 50 && random.chance(0.3)) store.put('small');
-      if (random.chance(0.1)) client.create({ key: 'none' });
-      if (random.chance(0.1)) client.create({ key: 'b', range_end: 'a' });
-      if (random.chance(0.1)) client.ask({ cancel_request: { watch_id: 4 + random.int(0, 9) } });
-      if (random.chance(0.1)) client.ask({ progress_request: {} });
+      if (random.chance(0.1)) client.createWatch({ key: 'none' });
+      if (random.chance(0.1)) client.createWatch({ key: 'b', range_end: 'a' });
+      if (random.chance(0.1)) client.sendRequest({ cancel_request: { watch_id: 4 + random.int(0, 9) } });
+      if (random.chance(0.1)) client.sendRequest({ progress_request: {} });
       await new Promise(setImmediate);
       if (random.chance(0.5)) client.read();
-      store.turn();
+      store.runTurn();
     }
     for (let round = 0; round < 100; round++) {
       client.read();
-      store.run();
+      store.runUntilIdle();
     }
-    const deleted = Array.from({ length: 20 }, (_, i) => `big/${i + 10}@${begin}`);
-    const put = Array.from({ length: end() - begin }, (_, i) => `small@${begin + 1 + i}`);
-    const heard = receiveLikeGoClient(client.answers);
+    const deleteEvents = Array.from({ length: 20 }, (_, i) => `big/${i + 10}@${deleteRevision}`);
+    const putEvents = Array.from(
+      { length: getLastRevision() - deleteRevision },
+      (_, i) => `small@${deleteRevision + 1 + i}`,
+    );
+    const eventsByWatch = receiveLikeGoClient(client.responses);
     for (let id = 0; id < 4; id++)
-      expect(heard.get(id), `seed ${seed}, watch ${id}`).toEqual([...deleted, ...put]);
-    counts.fragments += client.answers.filter(({ fragment }) => fragment).length;
-    counts.progress += client.answers.filter(({ watch_id, created }) => watch_id === -1 && !created).length;
-    counts.waits += client.waits;
+      expect(eventsByWatch.get(id), `seed ${seed}, watch ${id}`).toEqual([...deleteEvents, ...putEvents]);
+    counts.fragments += client.responses.filter(({ fragment }) => fragment).length;
+    counts.progress += client.responses.filter(({ watch_id, created }) => watch_id === -1 && !created).length;
+    counts.waits += client.waitCount;
   }
   expect(counts.fragments).toBeGreaterThan(40);
   expect(counts.progress).toBeGreaterThan(10);
@@ -456,7 +465,7 @@ describe('a watch', () => {
     const leader = network.runUntilElected().id;
     const follower = (leader % 3) + 1;
     const client = new Client(network.host(follower).running);
-    client.create(EVERYTHING);
+    client.createWatch(ALL_KEYS);
     network.isolate(follower);
     expect(network.runUntil(() => client.isEnded, 3000)).toBe(true);
     expect(client.failure).toMatchObject({ code: 'unavailable', message: 'etcdserver: unhealthy cluster' });
@@ -466,33 +475,38 @@ describe('a watch', () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
     const store = new Store();
     const client = new Client(store);
-    client.create({ key: 'a', progress_notify: true });
-    client.create({ key: 'a' });
+    client.createWatch({ key: 'a', progress_notify: true });
+    client.createWatch({ key: 'a' });
     store.put('b');
-    store.run();
+    store.runUntilIdle();
     vi.advanceTimersByTime(600_000);
-    const told = client.answers.filter(({ created }) => !created);
-    expect(told).toMatchObject([{ watch_id: 0, header: { revision: 2 }, events: [] }]);
+    const notifications = client.responses.filter(({ created }) => !created);
+    expect(notifications).toMatchObject([{ watch_id: 0, header: { revision: 2 }, events: [] }]);
     client.stream.close();
     vi.advanceTimersByTime(600_000);
-    expect(client.answers).toHaveLength(3);
+    expect(client.responses).toHaveLength(3);
   });
 });
 
 test.each([
-  { start: -1, compacted: 0, heard: ['a@3'], cancelledAt: undefined },
-  { start: -2, compacted: 0, heard: [], cancelledAt: -1 },
-  { start: -1, compacted: 1, heard: [], cancelledAt: 1 },
-  { start: 0, compacted: 2, heard: ['a@3'], cancelledAt: undefined },
-  { start: 1, compacted: 0, heard: ['a@2', 'a@3'], cancelledAt: undefined },
-])('from $start after a compaction at $compacted gets the same response as from etcd', (row) => {
-  const store = new Store();
-  store.put('a');
-  if (row.compacted > 0) store.apply({ kind: 'compact', revision: row.compacted });
-  const client = new Client(store);
-  client.create({ key: 'a', start_revision: row.start });
-  store.put('a');
-  store.run();
-  expect(client.listEvents(0)).toEqual(row.heard);
-  expect(client.answers.find(({ canceled }) => canceled)?.compact_revision).toBe(row.cancelledAt);
-});
+  { start: -1, compacted: 0, events: ['a@3'], reportedCompactRevision: undefined },
+  { start: -2, compacted: 0, events: [], reportedCompactRevision: -1 },
+  { start: -1, compacted: 1, events: [], reportedCompactRevision: 1 },
+  { start: 0, compacted: 2, events: ['a@3'], reportedCompactRevision: undefined },
+  { start: 1, compacted: 0, events: ['a@2', 'a@3'], reportedCompactRevision: undefined },
+])(
+  'a watch from revision $start after a compaction at $compacted gets the same response as from etcd',
+  (testCase) => {
+    const store = new Store();
+    store.put('a');
+    if (testCase.compacted > 0) store.apply({ kind: 'compact', revision: testCase.compacted });
+    const client = new Client(store);
+    client.createWatch({ key: 'a', start_revision: testCase.start });
+    store.put('a');
+    store.runUntilIdle();
+    expect(client.listEvents(0)).toEqual(testCase.events);
+    expect(client.responses.find(({ canceled }) => canceled)?.compact_revision).toBe(
+      testCase.reportedCompactRevision,
+    );
+  },
+);

@@ -19,11 +19,11 @@ function findRejection(text: string): string | undefined {
   }
 }
 
-const key = (bytes: number): string => `{"Get":{"key":"${'k'.repeat(bytes)}"}}`;
-const prefix = (bytes: number): string => `{"Scan":{"prefix":"${'é'.repeat(bytes / 2)}"}}`;
+const buildGet = (bytes: number): string => `{"Get":{"key":"${'k'.repeat(bytes)}"}}`;
+const buildScan = (bytes: number): string => `{"Scan":{"prefix":"${'é'.repeat(bytes / 2)}"}}`;
 const buildSet = (bytes: number): string => `{"Set":{"key":"","value":"${'v'.repeat(bytes)}"}}`;
-const limit = (rows: number): string => `{"Scan":{"prefix":"","limit":${rows}}}`;
-const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
+const buildLimitedScan = (limit: number): string => `{"Scan":{"prefix":"","limit":${limit}}}`;
+const buildNestedArrays = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
 
 describe('decodeRequest() rejects', () => {
   test.each([
@@ -132,8 +132,8 @@ describe('decodeRequest() rejects', () => {
     ['{"Lock":{"name":"a"}}', 'ttl_ms is missing'],
     ['{"Unlock":{"name":"a"}}', 'token is missing, expected a whole number, 1 or more'],
     ['{"Watch":{"prefix":"a","after":0}}', 'after is 0, expected a whole number, 1 or more'],
-  ])('%s', (text, why) => {
-    expect(findRejection(text)).toContain(`bad_request: Cannot read request: ${why}`);
+  ])('%s', (text, reason) => {
+    expect(findRejection(text)).toContain(`bad_request: Cannot read request: ${reason}`);
   });
 
   test.each([
@@ -160,51 +160,53 @@ describe('decodeRequest() rejects', () => {
     ['{"Get":[1 2]}', '"," or "]" expected'],
     ['{"Get":1e999}', 'a number out of range'],
     [`{"Get":${'9'.repeat(1000)}}`, 'a number out of range'],
-    [`{"Get":${nested(JSON_DEPTH_MAX)}}`, 'nested deeper than 32'],
+    [`{"Get":${buildNestedArrays(JSON_DEPTH_MAX)}}`, 'nested deeper than 32'],
     [`${'{"a":'.repeat(100_000)}1${'}'.repeat(100_000)}`, 'nested deeper than 32'],
-    [nested(500_000), 'nested deeper than 32'],
+    [buildNestedArrays(500_000), 'nested deeper than 32'],
     [`[${'1,'.repeat(JSON_VALUES_MAX)}1]`, 'more than 1024 values'],
-  ])('%.80s', (text, why) => {
+  ])('%.80s', (text, reason) => {
     expect(findRejection(text)).toContain('bad_request: Cannot parse JSON: ');
-    expect(findRejection(text)).toContain(why);
+    expect(findRejection(text)).toContain(reason);
   });
 
   test('a key, prefix, value or scan limit that is one over its maximum, but not one at the maximum', () => {
     const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
-    expect(findRejection(key(keyBytesMax))).toBeUndefined();
-    expect(findRejection(prefix(keyBytesMax))).toBeUndefined();
+    expect(findRejection(buildGet(keyBytesMax))).toBeUndefined();
+    expect(findRejection(buildScan(keyBytesMax))).toBeUndefined();
     expect(findRejection(buildSet(requestBytesMax))).toBeUndefined();
-    expect(findRejection(limit(scanRowsMax))).toBeUndefined();
-    expect(findRejection(key(keyBytesMax + 1))).toBe(
+    expect(findRejection(buildLimitedScan(scanRowsMax))).toBeUndefined();
+    expect(findRejection(buildGet(keyBytesMax + 1))).toBe(
       'too_large: Cannot accept request: key is 65537, keyBytesMax is 65536',
     );
-    expect(findRejection(prefix(keyBytesMax + 2))).toContain(
+    expect(findRejection(buildScan(keyBytesMax + 2))).toContain(
       'too_large: Cannot accept request: prefix is 65538',
     );
     expect(findRejection(buildSet(requestBytesMax + 1))).toContain(
       'value is 1572865, requestBytesMax is 1572864',
     );
-    expect(findRejection(limit(scanRowsMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
+    expect(findRejection(buildLimitedScan(scanRowsMax + 1))).toContain(
+      'limit is 10001, scanRowsMax is 10000',
+    );
   });
 
   test('invalid UTF-8 at every position of a request', () => {
     const line = encodeUtf8('{"Set":{"key":"é","value":"😀"}}');
-    const accepted: number[] = [];
+    const acceptedOffsets: number[] = [];
     for (let i = 0; i < line.length; i++) {
-      for (const bad of [0xff, 0xc0, 0x80, 0xed]) {
-        const broken = line.slice();
-        if (broken[i] === bad) continue;
-        broken[i] = bad;
+      for (const invalidByte of [0xff, 0xc0, 0x80, 0xed]) {
+        const corruptedLine = line.slice();
+        if (corruptedLine[i] === invalidByte) continue;
+        corruptedLine[i] = invalidByte;
         try {
-          decodeRequest(broken);
-          accepted.push(i);
+          decodeRequest(corruptedLine);
+          acceptedOffsets.push(i);
         } catch (error) {
           expect(error).toMatchObject({ code: 'bad_request' });
         }
       }
     }
     // Only two changes leave valid UTF-8: 0x80 as the second byte of é (À) and as the third of 😀 (U+1F000).
-    expect(accepted).toEqual([16, 30]);
+    expect(acceptedOffsets).toEqual([16, 30]);
   });
 });
 
@@ -214,10 +216,10 @@ describe('parseJson()', () => {
     const rounds = scaleIterations(10_000);
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
-      let text = JSON.stringify(randomValue(random, 0));
-      if (random.chance(0.5)) text = damage(text, random);
-      const ours = attempt(() => parseJson(text));
-      const theirs = attempt(() => JSON.parse(text) as unknown);
+      let text = JSON.stringify(generateValue(random, 0));
+      if (random.chance(0.5)) text = corruptText(text, random);
+      const ours = tryParse(() => parseJson(text));
+      const theirs = tryParse(() => JSON.parse(text) as unknown);
       if (theirs === undefined) expect(ours, text).toBeUndefined();
       // Our parser is stricter only about duplicates, surrogates, number ranges and sizes.
       else if (ours !== undefined) expect(ours.value, text).toEqual(theirs.value);
@@ -227,19 +229,19 @@ describe('parseJson()', () => {
   });
 
   test('takes linear time for backslashes and quotes', () => {
-    const started = performance.now();
+    const startMs = performance.now();
     for (const text of [
       `"${'\\\\'.repeat(700_000)}"`,
       `"${'\\"'.repeat(700_000)}"`,
       `"${'\\'.repeat(1_400_001)}"`,
     ]) {
-      attempt(() => parseJson(text));
+      tryParse(() => parseJson(text));
     }
-    expect(performance.now() - started).toBeLessThan(5_000);
+    expect(performance.now() - startMs).toBeLessThan(5_000);
   });
 });
 
-function attempt<T>(run: () => T): { readonly value: T } | undefined {
+function tryParse<T>(run: () => T): { readonly value: T } | undefined {
   try {
     return { value: run() };
   } catch (error) {
@@ -248,26 +250,26 @@ function attempt<T>(run: () => T): { readonly value: T } | undefined {
   }
 }
 
-function randomValue(random: Random, depth: number): unknown {
+function generateValue(random: Random, depth: number): unknown {
   const kind = random.int(0, depth > 4 ? 3 : 5);
   if (kind === 0) return random.int(-1000, 1000) / random.int(1, 8);
   if (kind === 1) return [true, false, null][random.int(0, 2)];
-  if (kind <= 3) return randomText(random);
+  if (kind <= 3) return generateText(random);
   const size = random.int(0, 4);
-  if (kind === 4) return Array.from({ length: size }, () => randomValue(random, depth + 1));
+  if (kind === 4) return Array.from({ length: size }, () => generateValue(random, depth + 1));
   return Object.fromEntries(
-    Array.from({ length: size }, () => [randomText(random), randomValue(random, depth + 1)]),
+    Array.from({ length: size }, () => [generateText(random), generateValue(random, depth + 1)]),
   );
 }
 
-function randomText(random: Random): string {
+function generateText(random: Random): string {
   const alphabet = ['a', '"', '\\', '\n', '\u0000', 'é', '😀', '\u2028', '{', ':', '__proto__', '/'];
   return Array.from({ length: random.int(0, 6) }, () => alphabet[random.int(0, alphabet.length - 1)]).join(
     '',
   );
 }
 
-function damage(text: string, random: Random): string {
+function corruptText(text: string, random: Random): string {
   const from = random.int(0, text.length);
   const insert = ['', '"', ',', '}', '\\', '\u0007', '0', 'e', ' '][random.int(0, 8)] ?? '';
   return text.slice(0, from) + insert + text.slice(from + random.int(0, 2));

@@ -12,7 +12,7 @@ import { ServerMetrics } from '../../../src/server/counters.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { FakeService } from '../fake-service.ts';
-import { ask, open, untilClosed } from '../wire.ts';
+import { sendAndReadLines, openWire, sendAndReadAll } from '../wire.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
 let service: FakeService;
@@ -31,12 +31,12 @@ beforeEach(async () => {
 
 afterEach(() => server.close());
 
-const b = (text: string): string => Buffer.from(text).toString('base64');
-const line = (value: unknown): string => `${JSON.stringify(value)}\n`;
+const b64 = (text: string): string => Buffer.from(text).toString('base64');
+const toLine = (value: unknown): string => `${JSON.stringify(value)}\n`;
 
 /** Sends `requests` on one connection in one write, and returns the responses. */
 const sendRequests = (...requests: readonly unknown[]): Promise<readonly string[]> =>
-  ask(server.port, requests.map(line).join(''), requests.length);
+  sendAndReadLines(server.port, requests.map(toLine).join(''), requests.length);
 
 describe('json lines: requests and replies', () => {
   test('Set returns ok with its index', async () => {
@@ -110,7 +110,7 @@ describe('json lines: requests and replies', () => {
   });
 
   test.each(['"Status"', '{"Status":{}}'])('%s returns the status in snake_case', async (request) => {
-    const [reply] = await ask(server.port, `${request}\n`);
+    const [reply] = await sendAndReadLines(server.port, `${request}\n`);
     expect(JSON.parse(reply ?? '')).toEqual({
       status: 'ok',
       data: {
@@ -156,20 +156,20 @@ describe('json lines: requests and replies', () => {
   });
 
   test.each(['"OpenSession"', '{"OpenSession":{}}'])('%s returns a session id', async (request) => {
-    expect(await ask(server.port, `${request}\n`)).toEqual(['{"status":"ok","session":1}']);
+    expect(await sendAndReadLines(server.port, `${request}\n`)).toEqual(['{"status":"ok","session":1}']);
   });
 
   test('a session in a write reaches the node, and a retry gets the first response', async () => {
-    const [opened] = await sendRequests('OpenSession');
-    expect(opened).toBe('{"status":"ok","session":1}');
+    const [openResponse] = await sendRequests('OpenSession');
+    expect(openResponse).toBe('{"status":"ok","session":1}');
     const write = { Set: { key: 'a', value: '1', session: { id: 1, seq: 3, acked_below: 2 } } };
     expect(await sendRequests(write, write)).toEqual([
       '{"status":"ok","index":2,"revision":3}',
       '{"status":"ok","index":2,"revision":3}',
     ]);
-    const [, second] = service.requests;
-    expect(second && decodeWriteOperation(second)?.session).toEqual({ id: 1, seq: 3, ackedBelow: 2 });
-    expect(service.writes).toBe(1);
+    const [, firstWrite] = service.requests;
+    expect(firstWrite && decodeWriteOperation(firstWrite)?.session).toEqual({ id: 1, seq: 3, ackedBelow: 2 });
+    expect(service.writeCount).toBe(1);
   });
 
   test('a write in an unknown session fails with `session_expired`', async () => {
@@ -221,24 +221,24 @@ describe('json lines: errors of the node', () => {
   });
 
   test.each([true, false])('the option forward: %s reaches the node', async (forward) => {
-    const other = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward });
-    await ask(other.port, '"Status"\n');
-    expect(service.options).toEqual([{ forward, repeat: true }]);
-    await other.close();
+    const otherServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward });
+    await sendAndReadLines(otherServer.port, '"Status"\n');
+    expect(service.submitOptions).toEqual([{ forward, repeat: true }]);
+    await otherServer.close();
   });
 });
 
 describe('json lines: bytes', () => {
-  const raw = fromLatin1('\u00ff\u0000a');
-  const base64 = Buffer.from(raw).toString('base64');
+  const rawBytes = fromLatin1('\u00ff\u0000a');
+  const base64 = Buffer.from(rawBytes).toString('base64');
 
   test('the base64 encoding applies to every field of the request and the reply', async () => {
     const encoding = 'base64';
     const replies = await sendRequests(
       { Set: { key: base64, value: base64, encoding } },
       { Get: { key: base64, encoding } },
-      { Cas: { key: base64, expected: base64, value: b('2'), encoding } },
-      { Cas: { key: base64, expected: base64, value: b('3'), encoding } },
+      { Cas: { key: base64, expected: base64, value: b64('2'), encoding } },
+      { Cas: { key: base64, expected: base64, value: b64('3'), encoding } },
       { Scan: { prefix: base64, limit: 9, encoding } },
       { Delete: { key: base64, encoding } },
     );
@@ -246,14 +246,14 @@ describe('json lines: bytes', () => {
       '{"status":"ok","index":1,"revision":2}',
       `{"status":"ok","data":"${base64}","encoding":"base64"}`,
       '{"status":"ok","index":2,"revision":3}',
-      `{"status":"error","code":"compare_failed","message":"Cannot compare and set: the key holds another value","actual":"${b('2')}","encoding":"base64"}`,
-      `{"status":"ok","revision":2,"data":[{"key":"${base64}","value":"${b('2')}","revision":2,"created":2,"version":1}],"more":false,"encoding":"base64"}`,
+      `{"status":"error","code":"compare_failed","message":"Cannot compare and set: the key holds another value","actual":"${b64('2')}","encoding":"base64"}`,
+      `{"status":"ok","revision":2,"data":[{"key":"${base64}","value":"${b64('2')}","revision":2,"created":2,"version":1}],"more":false,"encoding":"base64"}`,
       '{"status":"ok","index":4,"revision":5,"existed":true}',
     ]);
   });
 
   test('a value that is not UTF-8 is returned as base64 and marked as such', async () => {
-    service.data.set('k', raw);
+    service.data.set('k', rawBytes);
     expect(await sendRequests({ Get: { key: 'k' } })).toEqual([
       `{"status":"ok","data":"${base64}","encoding":"base64"}`,
     ]);
@@ -261,7 +261,7 @@ describe('json lines: bytes', () => {
 
   test('a scan with one key-value that is not UTF-8 is returned entirely as base64', async () => {
     service.data.set('a', encodeUtf8('1'));
-    service.data.set('b', raw);
+    service.data.set('b', rawBytes);
     expect(await sendRequests({ Scan: { prefix: '', limit: 9 } })).toEqual([
       `{"status":"ok","revision":2,"data":[{"key":"YQ==","value":"MQ==","revision":2,"created":2,"version":1},{"key":"Yg==","value":"${base64}","revision":2,"created":2,"version":1}],"more":false,"encoding":"base64"}`,
     ]);
@@ -304,12 +304,12 @@ describe('json lines: bytes', () => {
 
 /** A client that reads so fast that every write completes at once. */
 class FastReader extends Socket {
-  readonly written: number[] = [];
+  readonly chunkSizes: number[] = [];
 
   override _read(): void {}
 
   override _write(chunk: Uint8Array, _encoding: string, done: () => void): void {
-    this.written.push(chunk.length);
+    this.chunkSizes.push(chunk.length);
     done();
   }
 }
@@ -332,10 +332,10 @@ test('json lines: a long reply yields the thread between its chunks, however fas
   const counts: number[] = [];
   for (let i = 0; i < 8; i++) {
     await new Promise(setImmediate);
-    counts.push(socket.written.length);
+    counts.push(socket.chunkSizes.length);
   }
   expect(counts).toEqual([1, 2, 3, 4, 5, 6, 6, 6]);
-  expect(Math.max(...socket.written)).toBe(262_144);
+  expect(Math.max(...socket.chunkSizes)).toBe(262_144);
   connection.destroy();
 });
 
@@ -351,57 +351,56 @@ describe('json lines: lines', () => {
     async (_, spelling, bytes) => {
       const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
       const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
-      const [reply] = await ask(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
+      const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
       expect(reply).toContain('"status":"ok"');
     },
   );
 
   test('CR LF ends a line, and blank lines are ignored', async () => {
-    expect(await ask(server.port, '\n\r\n  \n"OpenSession"\r\n\n\t{"Get":{"key":"a"}} \r\n', 2)).toEqual([
-      '{"status":"ok","session":1}',
-      '{"status":"not_found"}',
-    ]);
+    expect(
+      await sendAndReadLines(server.port, '\n\r\n  \n"OpenSession"\r\n\n\t{"Get":{"key":"a"}} \r\n', 2),
+    ).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
   });
 
   test('a request that arrives byte by byte is one request', async () => {
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     wire.socket.setNoDelay(true);
-    for (const byte of Buffer.from(line({ Set: { key: 'é😀', value: '1' } }))) {
+    for (const byte of Buffer.from(toLine({ Set: { key: 'é😀', value: '1' } }))) {
       wire.socket.write(Uint8Array.of(byte));
       await new Promise(setImmediate);
     }
-    expect(await wire.waitLines(1)).toEqual(['{"status":"ok","index":1,"revision":2}']);
+    expect(await wire.waitForLines(1)).toEqual(['{"status":"ok","index":1,"revision":2}']);
     wire.socket.destroy();
   });
 
   test('half-close: pending replies still arrive, then the connection closes', async () => {
-    const sends: (() => void)[] = [];
-    service.deliver = (send) => sends.push(send);
-    const wire = await open(server.port);
-    wire.socket.end(line({ Get: { key: 'a' } }) + line({ Get: { key: 'b' } }));
-    while (sends.length < 2) await new Promise(setImmediate);
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (send) => heldReplies.push(send);
+    const wire = await openWire(server.port);
+    wire.socket.end(toLine({ Get: { key: 'a' } }) + toLine({ Get: { key: 'b' } }));
+    while (heldReplies.length < 2) await new Promise(setImmediate);
     expect(wire.text()).toBe('');
-    for (const send of sends.toReversed()) send();
+    for (const send of heldReplies.toReversed()) send();
     expect(await wire.closed).toBe('{"status":"not_found"}\n'.repeat(2));
   });
 
   test('pipelined requests take effect in order, with consecutive writes or reads in flight together', async () => {
-    const sends: (() => void)[] = [];
-    service.deliver = (send) => sends.push(send);
-    const wire = await open(server.port);
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (send) => heldReplies.push(send);
+    const wire = await openWire(server.port);
     const [set, get, del] = [
       { Set: { key: 'a', value: '1' } },
       { Get: { key: 'a' } },
       { Delete: { key: 'a' } },
     ];
-    wire.socket.end([set, set, get, get, del, get].map((request) => line(request)).join(''));
-    const steps: number[] = [];
-    while (steps.length < 4) {
-      while (sends.length === 0) await new Promise(setImmediate);
-      steps.push(sends.length);
-      for (const send of sends.splice(0)) send();
+    wire.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
+    const batchSizes: number[] = [];
+    while (batchSizes.length < 4) {
+      while (heldReplies.length === 0) await new Promise(setImmediate);
+      batchSizes.push(heldReplies.length);
+      for (const send of heldReplies.splice(0)) send();
     }
-    expect(steps).toEqual([2, 2, 1, 1]);
+    expect(batchSizes).toEqual([2, 2, 1, 1]);
     expect((await wire.closed).split('\n').slice(2)).toEqual([
       '{"status":"ok","data":"1"}',
       '{"status":"ok","data":"1"}',
@@ -411,63 +410,63 @@ describe('json lines: lines', () => {
     ]);
   });
 
-  test('requests with "concurrent" and requests about the cluster do not wait for others', async () => {
-    const sends: (() => void)[] = [];
-    service.deliver = (send) => sends.push(send);
-    const wire = await open(server.port);
+  test('requests with "concurrent" and requests about the cluster do not wait for earlier requests', async () => {
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (send) => heldReplies.push(send);
+    const wire = await openWire(server.port);
     const [set, get] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }];
-    wire.socket.end([set, get, 'Status', { Get: { key: 'a', concurrent: true } }].map(line).join(''));
-    while (sends.length < 3) await new Promise(setImmediate);
+    wire.socket.end([set, get, 'Status', { Get: { key: 'a', concurrent: true } }].map(toLine).join(''));
+    while (heldReplies.length < 3) await new Promise(setImmediate);
     expect(service.requests.map(({ kind }) => kind)).toEqual(['write', 'status', 'query']);
-    for (const send of sends.splice(0)) send();
-    while (sends.length < 1) await new Promise(setImmediate);
-    for (const send of sends) send();
+    for (const send of heldReplies.splice(0)) send();
+    while (heldReplies.length < 1) await new Promise(setImmediate);
+    for (const send of heldReplies) send();
     expect((await wire.closed).split('\n')).toHaveLength(5);
   });
 
   test('half-close: a complete last line without a newline is accepted, and a truncated one is rejected', async () => {
-    const whole = await open(server.port);
-    whole.socket.end('{"Set":{"key":"a","value":"1"}}');
-    expect(await whole.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
-    const cut = await open(server.port);
-    cut.socket.end('{"Set":{"key":"b","value":"1"}');
-    expect(await cut.closed).toContain('"code":"bad_request"');
-    expect(service.writes).toBe(1);
+    const completeWire = await openWire(server.port);
+    completeWire.socket.end('{"Set":{"key":"a","value":"1"}}');
+    expect(await completeWire.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
+    const truncatedWire = await openWire(server.port);
+    truncatedWire.socket.end('{"Set":{"key":"b","value":"1"}');
+    expect(await truncatedWire.closed).toContain('"code":"bad_request"');
+    expect(service.writeCount).toBe(1);
   });
 
   test('replies keep the order of requests, whatever the order of completion', async () => {
-    const sends: (() => void)[] = [];
-    service.deliver = (send) => sends.push(send);
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (send) => heldReplies.push(send);
     for (let i = 0; i < 50; i++) service.data.set(`k${i}`, encodeUtf8(String(i)));
-    const wire = await open(server.port);
-    wire.socket.write(Array.from({ length: 50 }, (_, i) => line({ Get: { key: `k${i}` } })).join(''));
-    while (sends.length < 50) await new Promise(setImmediate);
-    for (const send of sends.toReversed()) send();
-    const replies = await wire.waitLines(50);
+    const wire = await openWire(server.port);
+    wire.socket.write(Array.from({ length: 50 }, (_, i) => toLine({ Get: { key: `k${i}` } })).join(''));
+    while (heldReplies.length < 50) await new Promise(setImmediate);
+    for (const send of heldReplies.toReversed()) send();
+    const replies = await wire.waitForLines(50);
     expect(replies).toEqual(Array.from({ length: 50 }, (_, i) => `{"status":"ok","data":"${i}"}`));
     wire.socket.destroy();
   });
 
   test('replies of one tick arrive in one write', async () => {
-    const sends: (() => void)[] = [];
-    service.deliver = (send) => sends.push(send);
-    const wire = await open(server.port);
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (send) => heldReplies.push(send);
+    const wire = await openWire(server.port);
     let chunkCount = 0;
     wire.socket.on('data', () => (chunkCount += 1));
-    wire.socket.write(line({ Get: { key: 'a' } }).repeat(100));
-    while (sends.length < 100) await new Promise(setImmediate);
-    for (const send of sends) send();
-    await wire.waitLines(100);
+    wire.socket.write(toLine({ Get: { key: 'a' } }).repeat(100));
+    while (heldReplies.length < 100) await new Promise(setImmediate);
+    for (const send of heldReplies) send();
+    await wire.waitForLines(100);
     expect(chunkCount).toBe(1);
     wire.socket.destroy();
   });
 
-  test('nothing after a malformed line is executed, and what came before is answered', async () => {
-    const answer = await untilClosed(
+  test('nothing after a malformed line is executed, and earlier requests get their responses', async () => {
+    const output = await sendAndReadAll(
       server.port,
-      `${line({ Set: { key: 'a', value: '1' } })}{oops}\n${line({ Set: { key: 'b', value: '2' } })}`,
+      `${toLine({ Set: { key: 'a', value: '1' } })}{oops}\n${toLine({ Set: { key: 'b', value: '2' } })}`,
     );
-    expect(answer.split('\n')).toEqual([
+    expect(output.split('\n')).toEqual([
       '{"status":"ok","index":1,"revision":2}',
       '{"status":"error","code":"bad_request","message":"Cannot parse JSON: a string expected at position 1"}',
       '',
@@ -478,33 +477,33 @@ describe('json lines: lines', () => {
 
 describe('json lines: the server', () => {
   test('listening on a port in use fails with the error code', async () => {
-    const second = NodeServer.listen({ host: '127.0.0.1', port: server.port, service, forward: true });
-    await expect(second).rejects.toBeInstanceOf(ListenError);
-    await expect(second).rejects.toMatchObject({
+    const secondListen = NodeServer.listen({ host: '127.0.0.1', port: server.port, service, forward: true });
+    await expect(secondListen).rejects.toBeInstanceOf(ListenError);
+    await expect(secondListen).rejects.toMatchObject({
       code: 'EADDRINUSE',
       message: `Cannot listen on 127.0.0.1:${server.port}: the port is taken`,
     });
   });
 
-  test('close() answers accepted requests, closes connections and frees the port', async () => {
-    const sends: (() => void)[] = [];
-    service.deliver = (send) => sends.push(send);
-    const wire = await open(server.port);
-    wire.socket.write(line({ Set: { key: 'a', value: '1' } }));
-    while (sends.length < 1) await new Promise(setImmediate);
+  test('close() responds to accepted requests, closes connections and frees the port', async () => {
+    const heldReplies: (() => void)[] = [];
+    service.deliver = (send) => heldReplies.push(send);
+    const wire = await openWire(server.port);
+    wire.socket.write(toLine({ Set: { key: 'a', value: '1' } }));
+    while (heldReplies.length < 1) await new Promise(setImmediate);
     expect(server.connectionCount).toBe(1);
     const closed = server.close();
-    sends[0]?.();
+    heldReplies[0]?.();
     expect(await wire.closed).toBe('{"status":"ok","index":1,"revision":2}\n');
     await closed;
     expect(server.connectionCount).toBe(0);
-    await expect(open(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+    await expect(openWire(server.port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 
   test('close() does not wait forever for a response', async () => {
     service.deliver = () => undefined;
-    const wire = await open(server.port);
-    wire.socket.write(line({ Get: { key: 'a' } }));
+    const wire = await openWire(server.port);
+    wire.socket.write(toLine({ Get: { key: 'a' } }));
     while (service.requests.length < 1) await new Promise(setImmediate);
     await server.close();
     expect(await wire.closed).toBe('');

@@ -1,5 +1,5 @@
 /**
- * Tests broken, misdirected and malicious clients. After each of them, the server must still answer an honest client, must not
+ * Tests broken, misdirected and malicious clients. After each of them, the server must still respond to an honest client, must not
  * have executed any smuggled request, and must not have grown in memory. The limits are small to keep the tests fast.
  */
 import { connect } from 'node:net';
@@ -14,7 +14,7 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { FakeService } from '../fake-service.ts';
-import { ask, open, untilClosed } from '../wire.ts';
+import { sendAndReadLines, openWire, sendAndReadAll } from '../wire.ts';
 import type { Wire } from '../wire.ts';
 
 const MIB = 1_048_576;
@@ -22,51 +22,57 @@ const MIB = 1_048_576;
 const GROWTH_MIB_MAX = 32;
 
 setFlagsFromString('--expose-gc');
-// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the collector, by its only name
-const collect = runInNewContext('gc') as () => void;
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
+const collectGarbage = runInNewContext('gc') as () => void;
 
 /**
- * Returns the memory in use, including garbage. It excludes the collector's spare memory, which grows with every test file of
- * this worker.
+ * Returns the memory in use, including garbage. It excludes the heap's unused capacity, which grows with every test file of this
+ * worker.
  */
-const heldMib = (): number => {
+const measureMemoryMib = (): number => {
   const { heapUsed, external } = process.memoryUsage();
   return (heapUsed + external) / MIB;
 };
 
-const usedMib = (): number => {
+const measureLiveMemoryMib = (): number => {
   // Another thread frees the memory of buffers after a collection. The next collection waits until that is done.
-  collect();
-  collect();
-  return heldMib();
+  collectGarbage();
+  collectGarbage();
+  return measureMemoryMib();
 };
 
-/** The size of this process after the last garbage collection. */
-let cleanMib = 0;
+/** The memory in use before the first test, without garbage. */
+let baselineMib = 0;
 
 /**
- * Returns how much the process has grown since the last collection. It collects garbage only if the growth is large, because a
+ * Returns how much the process has grown since before the first test. It collects garbage only if the growth is large, because a
  * collection takes longer than most of these tests: all files of a worker share one heap.
  */
 function measureGrowthMib(): number {
-  const grown = heldMib() - cleanMib;
-  return grown < GROWTH_MIB_MAX / 4 ? grown : usedMib() - cleanMib;
+  const growthMib = measureMemoryMib() - baselineMib;
+  return growthMib < GROWTH_MIB_MAX / 4 ? growthMib : measureLiveMemoryMib() - baselineMib;
 }
 
-const report: string[] = [];
-const SET = '{"Set":{"key":"smuggled","value":"1"}}\n';
+const reportLines: string[] = [];
+const SMUGGLED_SET = '{"Set":{"key":"smuggled","value":"1"}}\n';
 
 let service: FakeService;
 let server: NodeServer;
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   await server?.close();
-  const short = { lineMs: 200, idleMs: 60_000, writeStallMs: 200, lingerMs: 100, ...limits };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits: short });
+  const shortLimits = { lineMs: 200, idleMs: 60_000, writeStallMs: 200, lingerMs: 100, ...limits };
+  server = await NodeServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service,
+    forward: true,
+    limits: shortLimits,
+  });
 }
 
 beforeAll(() => {
-  cleanMib = usedMib();
+  baselineMib = measureLiveMemoryMib();
 });
 
 beforeEach(async () => {
@@ -75,57 +81,62 @@ beforeEach(async () => {
 });
 
 afterEach(async ({ task }) => {
-  expect(await ask(server.port, '{"Get":{"key":"honest"}}\n')).toEqual(['{"status":"not_found"}']);
+  expect(await sendAndReadLines(server.port, '{"Get":{"key":"honest"}}\n')).toEqual([
+    '{"status":"not_found"}',
+  ]);
   expect(service.data.has('smuggled')).toBe(false);
   await server.close();
   expect(server.connectionCount).toBe(0);
   const growthMib = measureGrowthMib();
-  report.push(`${growthMib.toFixed(1).padStart(7)} MiB  ${task.name}`);
+  reportLines.push(`${growthMib.toFixed(1).padStart(7)} MiB  ${task.name}`);
   expect(growthMib).toBeLessThan(GROWTH_MIB_MAX);
 });
 
 afterAll(() => {
   process.stdout.write(
-    `memory after each hostile client, compared with before the first:\n${report.join('\n')}\n`,
+    `memory after each hostile client, compared with before the first:\n${reportLines.join('\n')}\n`,
   );
 });
 
-const tick = (): Promise<void> => new Promise(setImmediate);
+const yieldToEventLoop = (): Promise<void> => new Promise(setImmediate);
 
-/** Writes `piece` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written. */
-async function flood({ socket, closed }: Wire, piece: Uint8Array, bytesMax: number): Promise<number> {
-  let written = 0;
-  while (!socket.closed && socket.writable && written < bytesMax) {
-    written += piece.length;
-    if (!socket.write(piece)) {
+/** Writes `chunk` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written. */
+async function flood({ socket, closed }: Wire, chunk: Uint8Array, bytesMax: number): Promise<number> {
+  let writtenBytes = 0;
+  while (!socket.closed && socket.writable && writtenBytes < bytesMax) {
+    writtenBytes += chunk.length;
+    if (!socket.write(chunk)) {
       await Promise.race([closed, new Promise((resolve) => socket.once('drain', resolve))]);
     }
   }
-  await Promise.race([closed, tick()]);
-  return written;
+  await Promise.race([closed, yieldToEventLoop()]);
+  return writtenBytes;
 }
 
 /** Builds a valid request of the given size, plus a newline. */
 const buildPaddedRequest = (bytes: number): string => `"Status"${' '.repeat(bytes - 8)}\n`;
 
-const parseErrorCode = (answer: string): unknown => {
-  const reply: unknown = JSON.parse(answer.split('\n').at(-2) ?? '{}');
+const parseErrorCode = (response: string): unknown => {
+  const reply: unknown = JSON.parse(response.split('\n').at(-2) ?? '{}');
   return typeof reply === 'object' && reply !== null && 'code' in reply ? reply.code : undefined;
 };
 
 describe('hostile: lines', () => {
   test('a line at the limit is accepted, and a longer one fails with `too_large` and closes the connection', async () => {
     await openServer({ lineMs: 60_000 });
-    const [reply] = await ask(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
+    const [reply] = await sendAndReadLines(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
-    const answer = await untilClosed(server.port, buildPaddedRequest(LIMITS.lineBytesMax + 1) + SET);
-    expect(answer).toBe(
+    const response = await sendAndReadAll(
+      server.port,
+      buildPaddedRequest(LIMITS.lineBytesMax + 1) + SMUGGLED_SET,
+    );
+    expect(response).toBe(
       `{"status":"error","code":"too_large","message":"Cannot read request: the line is over lineBytesMax, which is ${LIMITS.lineBytesMax}"}\n`,
     );
   });
 
   test('a key or value over its limit is rejected, and the connection stays open', async () => {
-    const replies = await ask(
+    const replies = await sendAndReadLines(
       server.port,
       `{"Get":{"key":"${'k'.repeat(65_537)}"}}\n{"Set":{"key":"a","value":"${'v'.repeat(1.5 * MIB + 1)}"}}\n{"Get":{"key":"a"}}\n`,
       3,
@@ -139,32 +150,32 @@ describe('hostile: lines', () => {
 
   test('an endless line in chunks of 64 KiB is cut off while it streams', async () => {
     await openServer({ lineMs: 60_000 });
-    const wire = await open(server.port);
-    const started = performance.now();
-    const written = await flood(wire, Buffer.alloc(65_536, '{'), 256 * MIB);
-    expect(written).toBeLessThan(256 * MIB);
-    expect(performance.now() - started).toBeLessThan(10_000);
+    const wire = await openWire(server.port);
+    const startMs = performance.now();
+    const writtenBytes = await flood(wire, Buffer.alloc(65_536, '{'), 256 * MIB);
+    expect(writtenBytes).toBeLessThan(256 * MIB);
+    expect(performance.now() - startMs).toBeLessThan(10_000);
     expect(parseErrorCode(await wire.closed)).toBe('too_large');
   });
 
   test('an endless line that arrives byte by byte is cut off at the limit', async () => {
     await openServer({ lineBytesMax: 20_000, lineMs: 60_000 });
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     wire.socket.setNoDelay(true);
-    const one = Buffer.from('"');
-    let sent = 0;
-    for (; sent < 60_000 && wire.text() === ''; sent++) {
-      wire.socket.write(one);
-      if (sent % 8 === 0) await tick();
+    const oneByte = Buffer.from('"');
+    let sentBytes = 0;
+    for (; sentBytes < 60_000 && wire.text() === ''; sentBytes++) {
+      wire.socket.write(oneByte);
+      if (sentBytes % 8 === 0) await yieldToEventLoop();
     }
     expect(parseErrorCode(await wire.closed)).toBe('too_large');
-    expect(sent).toBeGreaterThan(20_000);
+    expect(sentBytes).toBeGreaterThan(20_000);
   });
 
   test('endless blank lines use no memory and starve no other client', async () => {
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     const flooding = flood(wire, Buffer.alloc(65_536, '\n'), 64 * MIB);
-    expect(await ask(server.port, '{"Get":{"key":"a"}}\n')).toEqual(['{"status":"not_found"}']);
+    expect(await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n')).toEqual(['{"status":"not_found"}']);
     wire.socket.destroy();
     await flooding;
     expect(service.requests).toHaveLength(1);
@@ -173,33 +184,33 @@ describe('hostile: lines', () => {
   test.each([
     ['deep arrays', '['.repeat(1_000_000)],
     ['deep objects', '{"a":'.repeat(200_000)],
-    ['deep inside a body', `{"Get":{"key":${'['.repeat(100)}${']'.repeat(100)}}}`],
+    ['deep arrays inside a request', `{"Get":{"key":${'['.repeat(100)}${']'.repeat(100)}}}`],
     ['a wide array', `{"Get":[${'{},'.repeat(300_000)}{}]}`],
     ['a huge number', `{"Scan":{"prefix":"a","limit":${'9'.repeat(1_000_000)}}}`],
     ['a huge exponent', '{"Scan":{"prefix":"a","limit":1e400}}'],
     ['2^53 + 1', '{"Scan":{"prefix":"a","limit":9007199254740993}}'],
     ['a duplicate key', '{"Set":{"key":"smuggled","key":"a","value":"1"}}'],
     ['a lone surrogate', '{"Set":{"key":"\\ud800","value":"1"}}'],
-    ['a polluting name', '{"Set":{"key":"a","value":"1","__proto__":{"polluted":1}}}'],
+    ['a __proto__ property', '{"Set":{"key":"a","value":"1","__proto__":{"polluted":1}}}'],
   ])('%s is rejected with `bad_request`, and the connection closes', async (_name, text) => {
-    const answer = await untilClosed(server.port, `${text}\n${SET}`);
-    expect(parseErrorCode(answer)).toBe('bad_request');
-    expect(answer.split('\n')).toHaveLength(2);
-    expect(answer.length).toBeLessThan(500);
+    const response = await sendAndReadAll(server.port, `${text}\n${SMUGGLED_SET}`);
+    expect(parseErrorCode(response)).toBe('bad_request');
+    expect(response.split('\n')).toHaveLength(2);
+    expect(response.length).toBeLessThan(500);
     expect(Object.keys(Object.prototype)).toEqual([]);
     expect(service.requests).toEqual([]);
   });
 
   test('invalid UTF-8 is rejected at every position of a request', async () => {
     const line = encodeUtf8('{"Set":{"key":"smuggled","value":"1"}}\n');
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       Array.from({ length: line.length - 1 }, (_, i) => {
-        const broken = line.slice();
-        broken[i] = 0xff;
-        return untilClosed(server.port, broken);
+        const corruptLine = line.slice();
+        corruptLine[i] = 0xff;
+        return sendAndReadAll(server.port, corruptLine);
       }),
     );
-    expect(answers.map(parseErrorCode)).toEqual(answers.map(() => 'bad_request'));
+    expect(responses.map(parseErrorCode)).toEqual(responses.map(() => 'bad_request'));
     expect(service.requests).toEqual([]);
   });
 
@@ -210,7 +221,7 @@ describe('hostile: lines', () => {
     );
     await Promise.all(
       noise.map(async (bytes) => {
-        const wire = await open(server.port);
+        const wire = await openWire(server.port);
         wire.socket.end(bytes);
         await wire.closed;
       }),
@@ -218,20 +229,20 @@ describe('hostile: lines', () => {
     expect(service.requests).toEqual([]);
   });
 
-  test('randomly corrupted requests never reach the node with data that they do not contain', async () => {
+  test('a randomly corrupted Cas request never reaches the node as an unconditional write', async () => {
     const random = new Random(42);
     const line = '{"Cas":{"key":"k","expected":null,"value":"v","session":{"id":1,"seq":2,"acked_below":1}}}';
-    const damaged = Array.from({ length: 400 }, () => {
+    const corruptLines = Array.from({ length: 400 }, () => {
       const bytes = Buffer.from(line);
       for (let n = random.int(1, 4); n > 0; n--) bytes[random.int(0, bytes.length - 1)] = random.int(0, 255);
       return bytes;
     });
     await Promise.all(
-      damaged.map(async (bytes) => {
-        const wire = await open(server.port);
+      corruptLines.map(async (bytes) => {
+        const wire = await openWire(server.port);
         wire.socket.end(Buffer.concat([bytes, Buffer.from('\n')]));
-        const answer = await wire.closed;
-        for (const reply of answer.split('\n').slice(0, -1))
+        const response = await wire.closed;
+        for (const reply of response.split('\n').slice(0, -1))
           expect(() => JSON.parse(reply) as unknown).not.toThrow();
       }),
     );
@@ -244,11 +255,11 @@ describe('hostile: other protocols', () => {
   test.each(['POST', 'GET', 'OPTIONS'])(
     'an HTTP %s with a command in its body does not execute it',
     async (method) => {
-      const answer = await untilClosed(
+      const response = await sendAndReadAll(
         server.port,
-        `${method} / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${SET.length}\r\n\r\n${SET}`,
+        `${method} / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${SMUGGLED_SET.length}\r\n\r\n${SMUGGLED_SET}`,
       );
-      expect(answer).toMatch(/^HTTP\/1\.1 404 /);
+      expect(response).toMatch(/^HTTP\/1\.1 404 /);
       expect(service.requests).toEqual([]);
     },
   );
@@ -261,72 +272,72 @@ describe('hostile: other protocols', () => {
     ['[1]\n', 'a line begins with'],
     ['\ufeff"Status"\n', 'a byte order mark'],
     ['*1\r\n$4\r\nPING\r\n', 'a line begins with'],
-  ])('%j is rejected with a specific message', async (text, why) => {
-    const answer = await untilClosed(server.port, text + SET);
-    expect(parseErrorCode(answer)).toBe('bad_request');
-    expect(answer).toContain(why);
+  ])('%j is rejected with a specific message', async (text, expectedMessage) => {
+    const response = await sendAndReadAll(server.port, text + SMUGGLED_SET);
+    expect(parseErrorCode(response)).toBe('bad_request');
+    expect(response).toContain(expectedMessage);
     expect(service.requests).toEqual([]);
   });
 
   test('a TLS ClientHello is rejected on its first bytes, without a newline', async () => {
     const hello = Buffer.from('16030100a5010000a10303', 'hex');
-    expect(await untilClosed(server.port, hello)).toContain('this port does not use TLS');
+    expect(await sendAndReadAll(server.port, hello)).toContain('this port does not use TLS');
   });
 });
 
 describe('hostile: timeouts', () => {
   test('a line that does not end times out after lineMs', async () => {
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     wire.socket.write('{"Set":');
-    const started = performance.now();
+    const startMs = performance.now();
     expect(await wire.closed).toBe(
       '{"status":"error","code":"bad_request","message":"Cannot read request: line not finished within 200 ms"}\n',
     );
-    expect(performance.now() - started).toBeGreaterThan(150);
+    expect(performance.now() - startMs).toBeGreaterThan(150);
   });
 
   test('slowloris: 200 clients that trickle bytes do not extend their deadline', async () => {
-    const wires = await Promise.all(Array.from({ length: 200 }, () => open(server.port)));
-    const drip = setInterval(() => {
+    const wires = await Promise.all(Array.from({ length: 200 }, () => openWire(server.port)));
+    const trickleTimer = setInterval(() => {
       for (const { socket } of wires) if (socket.writable) socket.write('"');
     }, 20);
-    const started = performance.now();
-    const answers = await Promise.all(wires.map((wire) => wire.closed));
-    clearInterval(drip);
-    expect(performance.now() - started).toBeLessThan(10_000);
-    expect(answers.every((answer) => answer.includes('line not finished'))).toBe(true);
+    const startMs = performance.now();
+    const responses = await Promise.all(wires.map((wire) => wire.closed));
+    clearInterval(trickleTimer);
+    expect(performance.now() - startMs).toBeLessThan(10_000);
+    expect(responses.every((response) => response.includes('line not finished'))).toBe(true);
   });
 
   test('an idle connection is closed without a message, and a busy one stays open', async () => {
     await openServer({ idleMs: 150 });
-    const held: (() => void)[] = [];
-    service.deliver = (send, request) => (request.kind === 'status' ? held.push(send) : send());
-    const busy = await open(server.port);
+    const heldResponses: (() => void)[] = [];
+    service.deliver = (send, request) => (request.kind === 'status' ? heldResponses.push(send) : send());
+    const busy = await openWire(server.port);
     busy.socket.write('"Status"\n');
-    const idle = await open(server.port);
+    const idle = await openWire(server.port);
     expect(await idle.closed).toBe('');
     await new Promise((resolve) => setTimeout(resolve, 200));
-    held[0]?.();
-    expect(await busy.waitLines(1)).toHaveLength(1);
+    heldResponses[0]?.();
+    expect(await busy.waitForLines(1)).toHaveLength(1);
     busy.socket.destroy();
   });
 
   test('a pause of the server thread does not count against the timeouts of clients', async () => {
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     wire.socket.write('"OpenSession"\n{"Get":');
-    await wire.waitLines(1);
+    await wire.waitForLines(1);
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
     wire.socket.write('{"key":"a"}}\n');
-    expect(await wire.waitLines(2)).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
+    expect(await wire.waitForLines(2)).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
     wire.socket.destroy();
   });
 
   test('a client that never closes its side and keeps sending is reset after lingerMs', async () => {
-    const wire = await open(server.port, { allowHalfOpen: true });
+    const wire = await openWire(server.port, { allowHalfOpen: true });
     wire.socket.write('{bad}\n');
     await wire.ended;
-    await flood(wire, Buffer.from(SET.repeat(1_000)), 1_024 * MIB);
-    while (server.connectionCount > 0) await tick();
+    await flood(wire, Buffer.from(SMUGGLED_SET.repeat(1_000)), 1_024 * MIB);
+    while (server.connectionCount > 0) await yieldToEventLoop();
     wire.socket.destroy();
   });
 });
@@ -335,11 +346,11 @@ describe('hostile: connections', () => {
   test('of 2,000 connections 1,024 are served and the rest rejected or reset, and later ones are accepted', async () => {
     const sockets: Socket[] = [];
     let connectedCount = 0;
-    let goneCount = 0;
-    let told = 0;
+    let closedCount = 0;
+    let overloadedCount = 0;
     await new Promise<void>((resolve) => {
-      const settled = (): void => {
-        if (connectedCount === 2_000 && goneCount === 2_000 - 1_024) resolve();
+      const resolveIfDone = (): void => {
+        if (connectedCount === 2_000 && closedCount === 2_000 - 1_024) resolve();
       };
       for (let i = 0; i < 2_000; i++) {
         const socket = connect(server.port, '127.0.0.1');
@@ -347,136 +358,136 @@ describe('hostile: connections', () => {
         socket.on('error', () => undefined);
         socket.once('connect', () => {
           connectedCount += 1;
-          settled();
+          resolveIfDone();
         });
         socket.on('data', (chunk) => {
           if (
             chunk.toString() ===
             '{"status":"error","code":"overloaded","message":"Cannot accept connection: connectionsMax is 1024"}\n'
           )
-            told += 1;
+            overloadedCount += 1;
         });
         socket.once('close', () => {
-          goneCount += 1;
-          settled();
+          closedCount += 1;
+          resolveIfDone();
         });
       }
     });
     expect(server.connectionCount).toBe(1_024);
-    expect(told).toBeGreaterThanOrEqual(64);
+    expect(overloadedCount).toBeGreaterThanOrEqual(64);
     for (const socket of sockets) socket.destroy();
-    while (server.connectionCount > 0) await tick();
+    while (server.connectionCount > 0) await yieldToEventLoop();
   });
 
   test('a client over the connection limit gets an error, and its requests are not executed', async () => {
     await openServer({ connectionsMax: 1 });
-    const first = await open(server.port);
-    expect(await untilClosed(server.port, SET)).toContain('"code":"overloaded"');
+    const first = await openWire(server.port);
+    expect(await sendAndReadAll(server.port, SMUGGLED_SET)).toContain('"code":"overloaded"');
     first.socket.destroy();
-    while (server.connectionCount > 0) await tick();
+    while (server.connectionCount > 0) await yieldToEventLoop();
   });
 
   test('the server survives 200 resets in the middle of a request or before its response', async () => {
     service.deliver = (send) => setImmediate(send);
     for (let i = 0; i < 200; i++) {
-      const wire = await open(server.port);
+      const wire = await openWire(server.port);
       wire.socket.write(i % 2 === 0 ? '{"Get":{"key"' : '{"Get":{"key":"a"}}\n'.repeat(50));
-      if (i % 4 > 1) await tick();
+      if (i % 4 > 1) await yieldToEventLoop();
       wire.socket.resetAndDestroy();
     }
-    while (server.connectionCount > 0) await tick();
+    while (server.connectionCount > 0) await yieldToEventLoop();
     service.deliver = (send) => send();
   });
 });
 
 describe('hostile: pipelining', () => {
-  test('10,000 requests completed out of order are answered in order, at most 256 at a time', async () => {
+  test('10,000 requests that complete out of order get their responses in order, with at most 256 in flight', async () => {
     const random = new Random(7);
     let inFlight = 0;
     let inFlightMax = 0;
-    const held: (() => void)[] = [];
+    const heldResponses: (() => void)[] = [];
     service.deliver = (send) => {
       inFlight += 1;
       inFlightMax = Math.max(inFlightMax, inFlight);
-      held.push(send);
-      if (held.length === 1) setImmediate(release);
+      heldResponses.push(send);
+      if (heldResponses.length === 1) setImmediate(release);
     };
     const release = (): void => {
-      while (held.length > 0) {
+      while (heldResponses.length > 0) {
         inFlight -= 1;
-        const [send] = held.splice(random.int(0, held.length - 1), 1);
+        const [send] = heldResponses.splice(random.int(0, heldResponses.length - 1), 1);
         send?.();
       }
     };
     for (let i = 0; i < 10_000; i++) service.data.set(`k${i}`, encodeUtf8(`v${i}`));
-    const wire = await open(server.port);
-    const started = performance.now();
+    const wire = await openWire(server.port);
+    const startMs = performance.now();
     wire.socket.write(Array.from({ length: 10_000 }, (_, i) => `{"Get":{"key":"k${i}"}}\n`).join(''));
-    const replies = await wire.waitLines(10_000);
-    const elapsedMs = performance.now() - started;
+    const replies = await wire.waitForLines(10_000);
+    const elapsedMs = performance.now() - startMs;
     expect(replies).toEqual(Array.from({ length: 10_000 }, (_, i) => `{"status":"ok","data":"v${i}"}`));
     expect(inFlightMax).toBe(256);
-    report.push(`          (10,000 pipelined gets in ${elapsedMs.toFixed(0)} ms)`);
+    reportLines.push(`          (10,000 pipelined gets in ${elapsedMs.toFixed(0)} ms)`);
     wire.socket.destroy();
     service.deliver = (send) => send();
   });
 
   test('the server stops reading from a client that sends faster than the node responds', async () => {
-    const held: (() => void)[] = [];
-    service.deliver = (send) => held.push(send);
-    const wire = await open(server.port);
+    const heldResponses: (() => void)[] = [];
+    service.deliver = (send) => heldResponses.push(send);
+    const wire = await openWire(server.port);
     const requests = Buffer.from('{"Get":{"key":"a"}}\n'.repeat(100_000));
     wire.socket.write(requests);
     for (let i = 0; i < 32; i++) wire.socket.write(requests);
     await new Promise((resolve) => setTimeout(resolve, 100));
     expect(service.requests).toHaveLength(256);
-    const takenBytes = wire.socket.bytesWritten - wire.socket.writableLength;
-    expect(takenBytes).toBeLessThan(16 * MIB);
+    const acceptedBytes = wire.socket.bytesWritten - wire.socket.writableLength;
+    expect(acceptedBytes).toBeLessThan(16 * MIB);
     wire.socket.destroy();
     service.deliver = (send) => send();
   });
 
   test('the server stops reading from a client that never reads, and resets it', async () => {
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
-    const beforeMib = usedMib();
-    const wire = await open(server.port);
+    const beforeMib = measureLiveMemoryMib();
+    const wire = await openWire(server.port);
     wire.socket.pause();
-    const written = flood(wire, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
-    while (service.requests.length === 0) await tick();
+    const flooding = flood(wire, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
+    while (service.requests.length === 0) await yieldToEventLoop();
     await new Promise((resolve) => setTimeout(resolve, 100));
-    const taken = service.requests.length;
+    const requestCount = service.requests.length;
     // Each reply has one megabyte, so the limit on unread bytes stops the reading long before 256 requests are in flight.
-    expect(taken).toBeLessThan(64);
-    expect(usedMib() - beforeMib).toBeLessThan(48);
-    while (server.connectionCount > 0) await tick();
+    expect(requestCount).toBeLessThan(64);
+    expect(measureLiveMemoryMib() - beforeMib).toBeLessThan(48);
+    while (server.connectionCount > 0) await yieldToEventLoop();
     expect(service.requests.length).toBeLessThan(64);
     wire.socket.destroy();
-    await written;
+    await flooding;
   });
 
   test('a client that reads slowly gets every byte, even if that takes longer than the stall timeout', async () => {
     await openServer({ writeStallMs: 500 });
     service.data.set('big', new Uint8Array(MIB).fill(0x61));
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     wire.socket.on('data', () => {
       wire.socket.pause();
       setTimeout(() => wire.socket.resume(), 5);
     });
-    const started = performance.now();
+    const startMs = performance.now();
     wire.socket.write('{"Get":{"key":"big"}}\n'.repeat(8));
-    const replies = await wire.waitLines(8);
-    expect(performance.now() - started).toBeGreaterThan(500);
+    const replies = await wire.waitForLines(8);
+    expect(performance.now() - startMs).toBeGreaterThan(500);
     expect(replies.every((reply) => reply.length === MIB + '{"status":"ok","data":""}'.length)).toBe(true);
     wire.socket.destroy();
   });
 
   test('other connections are served during a flood on one connection', async () => {
     service.deliver = (send) => setImmediate(send);
-    const wire = await open(server.port);
+    const wire = await openWire(server.port);
     const flooding = flood(wire, Buffer.from('{"Get":{"key":"a"}}\n'.repeat(3_000)), 4 * MIB);
-    const started = performance.now();
-    for (let i = 0; i < 20; i++) await ask(server.port, '{"Get":{"key":"a"}}\n');
-    expect(performance.now() - started).toBeLessThan(10_000);
+    const startMs = performance.now();
+    for (let i = 0; i < 20; i++) await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n');
+    expect(performance.now() - startMs).toBeLessThan(10_000);
     wire.socket.destroy();
     await flooding;
     service.deliver = (send) => send();

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService } from '../fake-service.ts';
-import { ask, open, untilClosed } from '../wire.ts';
+import { sendAndReadLines, openWire, sendAndReadAll } from '../wire.ts';
 
 let cluster: Cluster;
 let port: number;
@@ -17,57 +17,63 @@ afterAll(() => cluster.stop());
 
 /** Sends requests one at a time, and returns the responses. A request is JSON text, or a value to serialize. */
 async function sendRequests(...requests: readonly unknown[]): Promise<readonly unknown[]> {
-  const answers: unknown[] = [];
+  const responses: unknown[] = [];
   for (const request of requests) {
     const text = typeof request === 'string' ? request.replaceAll('\n', '') : JSON.stringify(request);
-    const [line = ''] = await ask(port, `${text}\n`);
-    answers.push(JSON.parse(line));
+    const [line = ''] = await sendAndReadLines(port, `${text}\n`);
+    responses.push(JSON.parse(line));
   }
-  return answers;
+  return responses;
 }
 
-const index = expect.any(Number);
-const ok = { status: 'ok', index, revision: expect.any(Number) };
+const anyNumber = expect.any(Number);
+const ok = { status: 'ok', index: anyNumber, revision: expect.any(Number) };
 
 test('Set with ttl_ms makes the key expire', async () => {
   const set = { Set: { key: 'brief', value: '1', ttl_ms: 100 } };
   expect(await sendRequests(set, { Get: { key: 'brief' } })).toEqual([ok, { status: 'ok', data: '1' }]);
-  const gone = { status: 'not_found' };
-  await expect.poll(() => sendRequests({ Get: { key: 'brief' } })).toEqual([gone]);
+  const notFound = { status: 'not_found' };
+  await expect.poll(() => sendRequests({ Get: { key: 'brief' } })).toEqual([notFound]);
 });
 
 test('Cas with ttl_ms makes the key expire, and without it the key keeps its TTL', async () => {
   const [key, ttl_ms] = ['swapped', 60_000];
-  const failed = { status: 'error', code: 'compare_failed', message: expect.any(String) };
-  const inBase64 = { key: btoa(key), expected: btoa('0'), value: btoa('2'), ttl_ms, encoding: 'base64' };
+  const compareFailed = { status: 'error', code: 'compare_failed', message: expect.any(String) };
+  const base64Cas = { key: btoa(key), expected: btoa('0'), value: btoa('2'), ttl_ms, encoding: 'base64' };
   expect(
     await sendRequests(
       { Cas: { key, expected: null, value: '1', ttl_ms } },
       { Cas: { key, expected: null, value: '2', ttl_ms } },
-      { Cas: inBase64 },
+      { Cas: base64Cas },
       { Cas: { key, expected: '1', value: '2', ttl_ms: 1000 } },
       { Cas: { key, expected: '2', value: '3' } },
     ),
-  ).toEqual([ok, { ...failed, actual: '1' }, { ...failed, actual: btoa('1'), encoding: 'base64' }, ok, ok]);
-  const gone = [{ status: 'not_found' }];
-  await expect.poll(() => sendRequests({ Get: { key } })).toEqual(gone);
+  ).toEqual([
+    ok,
+    { ...compareFailed, actual: '1' },
+    { ...compareFailed, actual: btoa('1'), encoding: 'base64' },
+    ok,
+    ok,
+  ]);
+  const notFound = [{ status: 'not_found' }];
+  await expect.poll(() => sendRequests({ Get: { key } })).toEqual(notFound);
 });
 
 test('a serializable Get or Scan returns the same as a linearizable one', async () => {
-  const row = { key: 'old', value: '1', revision: index, created: index, version: 1 };
-  const [set, ...found] = await sendRequests(
+  const keyValue = { key: 'old', value: '1', revision: anyNumber, created: anyNumber, version: 1 };
+  const [setResponse, ...readResponses] = await sendRequests(
     { Set: { key: 'old', value: '1' } },
     { Get: { key: 'old', serializable: true } },
     { Get: { key: 'oldest', serializable: true } },
     { Get: { key: btoa('old'), serializable: true, encoding: 'base64' } },
     { Scan: { prefix: 'old', serializable: true } },
   );
-  expect(set).toEqual(ok);
-  expect(found).toEqual([
+  expect(setResponse).toEqual(ok);
+  expect(readResponses).toEqual([
     { status: 'ok', data: '1' },
     { status: 'not_found' },
     { status: 'ok', data: btoa('1'), encoding: 'base64' },
-    { status: 'ok', revision: index, data: [row], more: false },
+    { status: 'ok', revision: anyNumber, data: [keyValue], more: false },
   ]);
 });
 
@@ -80,14 +86,15 @@ test('Txn runs one of its branches, and reports each step like a single request'
     { ...ok, succeeded: true, results: [ok, { status: 'ok', data: '1' }, { ...ok, existed: true }] },
     { ...ok, succeeded: false, results: [{ status: 'ok', data: '2' }, { status: 'not_found' }] },
   ]);
-  const twice = '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
+  const duplicateKeyTxn =
+    '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
   const message = 'Cannot write: the store says duplicateKey';
-  expect(await sendRequests(twice)).toEqual([{ status: 'error', code: 'bad_request', message }]);
+  expect(await sendRequests(duplicateKeyTxn)).toEqual([{ status: 'error', code: 'bad_request', message }]);
 });
 
 test('Txn works in base64 and in a session', async () => {
-  const [opened] = await sendRequests('"OpenSession"');
-  const session = `{"id":${Object(opened).session},"seq":1,"acked_below":1}`;
+  const [sessionResponse] = await sendRequests('"OpenSession"');
+  const session = `{"id":${Object(sessionResponse).session},"seq":1,"acked_below":1}`;
   const txn = `{"Txn":{"then":[{"Set":{"key":"/w==","value":"AA=="}}],"session":${session},"encoding":"base64"}}`;
   const [first, second] = await sendRequests(txn, txn);
   expect(first).toEqual({ ...ok, succeeded: true, results: [ok] });
@@ -96,18 +103,18 @@ test('Txn works in base64 and in a session', async () => {
 
 test('Lock admits one holder, whose token renews and releases it, and is shared with the JS API', async () => {
   const lock = { name: 'job', ttl_ms: 60_000 };
-  const [held, refused] = await sendRequests({ Lock: lock }, { Lock: lock });
-  const { token } = Object(held);
-  expect(held).toEqual({ ...ok, token: index });
-  expect(refused).toEqual({
+  const [lockResponse, rejection] = await sendRequests({ Lock: lock }, { Lock: lock });
+  const { token } = Object(lockResponse);
+  expect(lockResponse).toEqual({ ...ok, token: anyNumber });
+  expect(rejection).toEqual({
     status: 'error',
     code: 'compare_failed',
     message: 'Cannot lock: another client holds it',
   });
-  // oxlint-disable-next-line no-thenable -- a list, which nobody takes for a promise
+  // oxlint-disable-next-line no-thenable -- `then` is an array, so the object is not a thenable
   const write = { if: [{ key: 'job', token }], then: [{ Set: { key: 'by holder', value: '1' } }] };
   expect(await sendRequests({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: true }]);
-  const waiting = cluster.client().lock('job', (_signal, next) => next);
+  const nextToken = cluster.client().lock('job', (_signal, next) => next);
   expect(
     await sendRequests({ Lock: { ...lock, token } }, { Unlock: { name: 'job', token: token + 1 } }),
   ).toEqual([
@@ -115,63 +122,63 @@ test('Lock admits one holder, whose token renews and releases it, and is shared 
     { status: 'error', code: 'compare_failed', message: 'The lock is not held with this token any more' },
   ]);
   expect(await sendRequests({ Unlock: { name: 'job', token } })).toEqual([{ ...ok, token }]);
-  expect(await waiting).toBeGreaterThan(token);
+  expect(await nextToken).toBeGreaterThan(token);
   expect(await sendRequests({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: false, results: [] }]);
 });
 
 test('Watch sends one line per change, even after a half-close, and starts at the given revision', async () => {
   const client = cluster.client();
-  const wire = await open(port, { allowHalfOpen: true });
+  const wire = await openWire(port, { allowHalfOpen: true });
   wire.socket.end('{"Get":{"key":"w/"}}\n{"Watch":{"prefix":"w/"}}\n{"Get":{"key":"never read"}}\n');
-  const [, first = ''] = await wire.waitLines(2);
+  const [, first = ''] = await wire.waitForLines(2);
   const { revision } = JSON.parse(first);
-  expect(JSON.parse(first)).toEqual({ status: 'ok', revision: index });
+  expect(JSON.parse(first)).toEqual({ status: 'ok', revision: anyNumber });
   await client.set('w/a', '1');
   await client.set('other', '1');
   await client.set('w/b', Uint8Array.of(0xff));
   await client.delete('w/a');
-  const lines = (await wire.waitLines(5)).slice(2);
+  const lines = (await wire.waitForLines(5)).slice(2);
   expect(lines).toEqual([
     `{"revision":${revision + 1},"key":"w/a","value":"1","created":${revision + 1},"version":1}`,
     `{"revision":${revision + 3},"key":"dy9i","value":"/w==","created":${revision + 3},"version":1,"encoding":"base64"}`,
     `{"revision":${revision + 4},"key":"w/a","value":null,"created":0,"version":0}`,
   ]);
   wire.socket.destroy();
-  const again = await ask(port, `{"Watch":{"prefix":"w/","after":${revision + 1}}}\n`, 3);
-  expect(again.slice(1)).toEqual(lines.slice(1));
+  const resumedLines = await sendAndReadLines(port, `{"Watch":{"prefix":"w/","after":${revision + 1}}}\n`, 3);
+  expect(resumedLines.slice(1)).toEqual(lines.slice(1));
 });
 
 test('Watch ends with an error if the store never had the start revision', async () => {
-  const told = await untilClosed(port, '{"Watch":{"prefix":"w/","after":99999}}\n');
-  expect(told).toContain('"code":"unavailable","message":"Cannot watch: the newest revision is');
+  const response = await sendAndReadAll(port, '{"Watch":{"prefix":"w/","after":99999}}\n');
+  expect(response).toContain('"code":"unavailable","message":"Cannot watch: the newest revision is');
 });
 
 test('Watch ends with an error if its next revision was compacted', async () => {
   const client = cluster.client();
   for (let i = 0; i < 30; i++) await client.set('w/c', String(i));
-  const told = await untilClosed(port, '{"Watch":{"prefix":"w/","after":2}}\n');
-  expect(told).toContain('"code":"unavailable","message":"Cannot watch: history before revision');
+  const response = await sendAndReadAll(port, '{"Watch":{"prefix":"w/","after":2}}\n');
+  expect(response).toContain('"code":"unavailable","message":"Cannot watch: history before revision');
 });
 
 test('Watch fetches no more than its client reads, and disconnects a client that reads nothing', async () => {
   const service = new FakeService();
   const value = new Uint8Array(2 ** 20).fill(0x61);
-  const row = { key: 'a', createRevision: 1, version: 1, lease: 0n, value };
+  const keyValue = { key: 'a', createRevision: 1, version: 1, lease: 0n, value };
   service.nextWatchEvent = (_request, revision) => ({
     kind: 'changes',
     revision,
-    changes: [{ ...row, modRevision: revision }],
+    changes: [{ ...keyValue, modRevision: revision }],
   });
   const limits = { writeStallMs: 200, lingerMs: 100 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
-  const wire = await open(server.port);
+  const wire = await openWire(server.port);
   wire.socket.pause();
   wire.socket.write('{"Watch":{"prefix":""}}\n');
-  await expect.poll(() => service.wanted).toBeGreaterThan(2);
+  await expect.poll(() => service.watchPollCount).toBeGreaterThan(2);
   await expect.poll(() => server.connectionCount).toBe(0);
   // The kernel's socket buffers absorb some batches.
-  expect(service.wanted).toBeLessThan(32);
-  expect(service.watches).toBe(0);
+  expect(service.watchPollCount).toBeLessThan(32);
+  expect(service.openWatchCount).toBe(0);
   wire.socket.destroy();
   await server.close();
 });
@@ -180,8 +187,8 @@ test('Watch ends when its client is gone, even if nothing changes', async () => 
   const service = new FakeService();
   const limits = { writeStallMs: 40 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
-  await ask(server.port, '{"Watch":{"prefix":"a"}}\n');
+  await sendAndReadLines(server.port, '{"Watch":{"prefix":"a"}}\n');
   await expect.poll(() => server.connectionCount).toBe(0);
-  expect(service.watches).toBe(0);
+  expect(service.openWatchCount).toBe(0);
   await server.close();
 });

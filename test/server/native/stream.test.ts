@@ -23,15 +23,14 @@ import { StoreService } from '../etcd/store-service.ts';
 import { waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
-const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
+const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
-/** Waits until a condition holds. */
-async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await tick();
+async function waitUntil(condition: () => boolean): Promise<void> {
+  while (!condition()) await yieldToEventLoop();
 }
 
 /** The client's end of a connection and its calls. */
-class Wire {
+class TestConnection {
   readonly socket: Socket;
   readonly #http2: Http2Connection;
 
@@ -40,23 +39,23 @@ class Wire {
     this.#http2 = new Http2Connection(this.socket, { role: 'client' });
   }
 
-  call(cluster?: string): NativeTestCall {
+  startCall(cluster?: string): NativeTestCall {
     return new NativeTestCall(this.#http2, cluster);
   }
 }
 
 class NativeTestCall {
   readonly stream: Http2Stream;
-  readonly heard: NodeItem<RemoteReply>[] = [];
-  readonly fields: HeaderField[] = [];
-  readonly #messages = new MessageSplitter(2 ** 31, (message) =>
-    this.heard.push(...decodeNodeItems(message)),
+  readonly receivedItems: NodeItem<RemoteReply>[] = [];
+  readonly headerFields: HeaderField[] = [];
+  readonly #splitter = new MessageSplitter(2 ** 31, (message) =>
+    this.receivedItems.push(...decodeNodeItems(message)),
   );
 
   constructor(http2: Http2Connection, cluster: string | undefined) {
     this.stream = http2.request(encodeCallHeaders(cluster), {
-      onHeaders: (fields) => void this.fields.push(...fields),
-      onData: (chunk) => void this.#messages.push(chunk),
+      onHeaders: (fields) => void this.headerFields.push(...fields),
+      onData: (chunk) => void this.#splitter.push(chunk),
       onEnd: () => undefined,
       onClose: () => undefined,
     });
@@ -67,7 +66,7 @@ class NativeTestCall {
     return this;
   }
 
-  ask(request: Request, count = 1): this {
+  sendRequest(request: Request, count = 1): this {
     return this.send(
       ...Array.from({ length: count }, (_, id) => ({ kind: 'request', id, request }) as const),
     );
@@ -83,37 +82,45 @@ class NativeTestCall {
 
   /** Returns the events that a watch has received. */
   listEvents(id: number): readonly WatchEvent[] {
-    return this.heard.flatMap((item) => (item.kind === 'event' && item.id === id ? [item.event] : []));
+    return this.receivedItems.flatMap((item) =>
+      item.kind === 'event' && item.id === id ? [item.event] : [],
+    );
   }
 
   /** Waits for the call to end, and returns its status. */
-  async ended(): Promise<{ readonly code: number; readonly message: string } | undefined> {
-    await until(() => this.stream.isClosed);
-    return parseGrpcStatus(this.fields);
+  async waitForEnd(): Promise<{ readonly code: number; readonly message: string } | undefined> {
+    await waitUntil(() => this.stream.isClosed);
+    return parseGrpcStatus(this.headerFields);
   }
 }
 
 /** Builds a short message with its length prefix. */
-const message = (...bytes: readonly number[]): Uint8Array =>
+const frameMessage = (...bytes: readonly number[]): Uint8Array =>
   Uint8Array.of(0, 0, 0, 0, bytes.length, ...bytes);
 
 const PUT = createWriteRequest(createPut('smuggled', '1'));
 
 let service: StoreService;
 let server: NodeServer;
-let wires: Wire[] = [];
+let connections: TestConnection[] = [];
 
-async function open(limits: Partial<ServerLimits> = {}): Promise<Wire> {
+async function startServerAndConnect(limits: Partial<ServerLimits> = {}): Promise<TestConnection> {
   await server?.close();
-  const short = { lineMs: 100, idleMs: 60_000, lingerMs: 50, ...limits };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits: short });
-  return more();
+  const shortLimits = { lineMs: 100, idleMs: 60_000, lingerMs: 50, ...limits };
+  server = await NodeServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service,
+    forward: true,
+    limits: shortLimits,
+  });
+  return openConnection();
 }
 
-function more(): Wire {
-  const wire = new Wire(server.port);
-  wires.push(wire);
-  return wire;
+function openConnection(): TestConnection {
+  const connection = new TestConnection(server.port);
+  connections.push(connection);
+  return connection;
 }
 
 beforeEach(() => {
@@ -121,164 +128,173 @@ beforeEach(() => {
 });
 
 afterEach(async () => {
-  const honest = more().call('test').ask({ kind: 'ready' });
-  await until(() => honest.heard.length > 0);
-  expect(honest.heard).toEqual([{ kind: 'reply', id: 0, reply: { kind: 'ok', index: expect.anything() } }]);
-  for (const { socket } of wires) socket.destroy();
-  wires = [];
+  const honestCall = openConnection().startCall('test').sendRequest({ kind: 'ready' });
+  await waitUntil(() => honestCall.receivedItems.length > 0);
+  expect(honestCall.receivedItems).toEqual([
+    { kind: 'reply', id: 0, reply: { kind: 'ok', index: expect.anything() } },
+  ]);
+  for (const { socket } of connections) socket.destroy();
+  connections = [];
   await server.close();
 });
 
 describe('a call is rejected without executing any of its requests', () => {
   test('if it is meant for another cluster', async () => {
-    const call = (await open()).call('green').ask(PUT);
-    await call.ended();
-    expect(parseRejection(call.fields)).toEqual(
+    const call = (await startServerAndConnect()).startCall('green').sendRequest(PUT);
+    await call.waitForEnd();
+    expect(parseRejection(call.headerFields)).toEqual(
       createErrorReply('other_cluster', 'This node belongs to cluster "test"'),
     );
     expect(service.requests).toEqual([]);
   });
 
-  test('if its connection already has such a call', async () => {
-    const wire = await open();
-    const first = wire.call('test').ask({ kind: 'ready' });
-    const second = wire.call('test').ask(PUT);
-    await second.ended();
-    expect(parseRejection(second.fields)?.code).toBe('bad_request');
+  test('if its connection already has a native call', async () => {
+    const connection = await startServerAndConnect();
+    const first = connection.startCall('test').sendRequest({ kind: 'ready' });
+    const second = connection.startCall('test').sendRequest(PUT);
+    await second.waitForEnd();
+    expect(parseRejection(second.headerFields)?.code).toBe('bad_request');
     expect(service.requests).toEqual([{ kind: 'ready' }]);
     expect(first.stream.isClosed).toBe(false);
   });
 });
 
 describe('a call ends, and its further input is ignored,', () => {
-  const tooMany = Buffer.concat([
+  const tooManyItems = Buffer.concat([
     Buffer.of(0, 0, 0, 0x4e, 0x20),
     Buffer.from('0a022200'.repeat(5_000), 'hex'),
   ]);
 
   test.each<[string, Uint8Array]>([
-    ['for bytes that are no Protobuf', message(0xff, 0xff, 0xff)],
-    ['for an item without a kind', message(0x0a, 0)],
-    ['for a request without a kind', message(0x0a, 4, 0x12, 2, 0x12, 0)],
+    ['for bytes that are not Protobuf', frameMessage(0xff, 0xff, 0xff)],
+    ['for an item without a kind', frameMessage(0x0a, 0)],
+    ['for a request without a kind', frameMessage(0x0a, 4, 0x12, 2, 0x12, 0)],
     ['for a message of 4 GiB', Uint8Array.of(0, 0xff, 0xff, 0xff, 0xff)],
     ['for a compressed message', Uint8Array.of(1, 0, 0, 0, 1, 0)],
-    ['for too many items in a message', tooMany],
+    ['for too many items in a message', tooManyItems],
   ])('%s', async (_name, bytes) => {
-    const call = (await open()).call('test');
+    const call = (await startServerAndConnect()).startCall('test');
     call.stream.write(bytes);
-    call.ask(PUT);
-    expect(await call.ended()).toMatchObject({ code: 8, message: expect.stringContaining('essage') });
+    call.sendRequest(PUT);
+    expect(await call.waitForEnd()).toMatchObject({ code: 8, message: expect.stringContaining('essage') });
     expect(service.requests).toEqual([]);
   });
 
   test('if a message stays incomplete', async () => {
-    const call = (await open()).call('test');
+    const call = (await startServerAndConnect()).startCall('test');
     call.stream.write(Uint8Array.of(0, 0, 0, 0, 9, 0x0a));
-    expect(await call.ended()).toEqual({ code: 8, message: 'Timed out waiting for the rest of a message' });
+    expect(await call.waitForEnd()).toEqual({
+      code: 8,
+      message: 'Timed out waiting for the rest of a message',
+    });
   });
 
-  test('when the node stops, after pending requests are answered', async () => {
-    const call = (await open({ lingerMs: 5_000 })).call('test').watch(1, 'w');
-    const held: (() => void)[] = [];
-    service.deliver = (send) => held.push(send);
-    call.ask(PUT);
-    await until(() => held.length === 1);
+  test('when the node stops, after it has responded to pending requests', async () => {
+    const call = (await startServerAndConnect({ lingerMs: 5_000 })).startCall('test').watch(1, 'w');
+    const heldResponses: (() => void)[] = [];
+    service.deliver = (send) => heldResponses.push(send);
+    call.sendRequest(PUT);
+    await waitUntil(() => heldResponses.length === 1);
     const closed = server.close();
     call.send({ kind: 'request', id: 7, request: PUT });
-    await until(() => call.heard.some(({ kind }) => kind === 'reply'));
-    held[0]?.();
-    expect(await call.ended()).toMatchObject({ code: 0 });
-    expect(call.heard.filter(({ kind }) => kind === 'reply')).toMatchObject([
+    await waitUntil(() => call.receivedItems.some(({ kind }) => kind === 'reply'));
+    heldResponses[0]?.();
+    expect(await call.waitForEnd()).toMatchObject({ code: 0 });
+    expect(call.receivedItems.filter(({ kind }) => kind === 'reply')).toMatchObject([
       { id: 7, reply: { kind: 'error', code: 'unavailable' } },
       { id: 0, reply: { kind: 'done' } },
     ]);
     expect(service.requests).toHaveLength(1);
     await closed;
     service.deliver = (send) => send();
-    await open();
+    await startServerAndConnect();
   });
 });
 
-describe('a client costs a bounded amount of memory', () => {
-  test('with requests that are not answered', async () => {
-    const call = (await open({ inFlightMax: 20, writeBufferBytesMax: 30 * MIB })).call('test');
-    const held: (() => void)[] = [];
-    service.deliver = (send) => held.push(send);
-    for (let i = 0; i < 50; i++) call.ask({ kind: 'ready' }, 10);
-    await until(() => held.length === 20);
-    for (let i = 0; i < 5; i++) await tick();
+describe('the server bounds the memory of a client', () => {
+  test('with requests that get no response', async () => {
+    const call = (await startServerAndConnect({ inFlightMax: 20, writeBufferBytesMax: 30 * MIB })).startCall(
+      'test',
+    );
+    const heldResponses: (() => void)[] = [];
+    service.deliver = (send) => heldResponses.push(send);
+    for (let i = 0; i < 50; i++) call.sendRequest({ kind: 'ready' }, 10);
+    await waitUntil(() => heldResponses.length === 20);
+    for (let i = 0; i < 5; i++) await yieldToEventLoop();
     expect(service.requests).toHaveLength(20);
     service.deliver = (send) => send();
-    for (const send of held) send();
-    await until(() => call.heard.length === 500);
+    for (const send of heldResponses) send();
+    await waitUntil(() => call.receivedItems.length === 500);
   });
 
-  test('with a message whose rest has to wait until earlier requests are answered', async () => {
-    const call = (await open({ inFlightMax: 1 })).call('test');
-    const held: (() => void)[] = [];
-    service.deliver = (send) => held.push(send);
+  test('with a message that cannot be read to its end until earlier requests complete', async () => {
+    const call = (await startServerAndConnect({ inFlightMax: 1 })).startCall('test');
+    const heldResponses: (() => void)[] = [];
+    service.deliver = (send) => heldResponses.push(send);
     // These messages exceed the stream's flow-control window.
-    const large = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
-    for (let i = 0; i < 6; i++) call.ask(large);
-    await until(() => held.length === 1);
+    const largePut = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
+    for (let i = 0; i < 6; i++) call.sendRequest(largePut);
+    await waitUntil(() => heldResponses.length === 1);
     await waitForServerClock(400);
     service.deliver = (send) => send();
-    held[0]?.();
-    await until(() => call.heard.length === 6 || call.stream.isClosed);
-    expect(call.heard).toHaveLength(6);
+    heldResponses[0]?.();
+    await waitUntil(() => call.receivedItems.length === 6 || call.stream.isClosed);
+    expect(call.receivedItems).toHaveLength(6);
   });
 
   test('with responses that it does not read', async () => {
-    const wire = await open({ writeStallMs: 100 });
+    const connection = await startServerAndConnect({ writeStallMs: 100 });
     service.apply(createPut('k', 'v'.repeat(MIB)));
-    const call = wire.call('test').ask(createGetRequest('k'), 500);
-    await until(() => service.requests.length > 0);
-    wire.socket.pause();
-    await until(() => server.connectionCount === 0);
+    const call = connection.startCall('test').sendRequest(createGetRequest('k'), 500);
+    await waitUntil(() => service.requests.length > 0);
+    connection.socket.pause();
+    await waitUntil(() => server.connectionCount === 0);
     expect(service.requests.length).toBeLessThan(40);
-    expect(call.heard.length).toBeLessThan(40);
+    expect(call.receivedItems.length).toBeLessThan(40);
   });
 
-  test('with more messages than fit into the budget', async () => {
-    const call = (await open({ inFlightMax: 1, readBufferBytesMax: 20_000 })).call('test');
+  test('with more messages than fit into the read buffer', async () => {
+    const call = (await startServerAndConnect({ inFlightMax: 1, readBufferBytesMax: 20_000 })).startCall(
+      'test',
+    );
     service.deliver = () => undefined;
-    for (let i = 0; i < 200; i++) call.ask({ kind: 'ready' });
-    expect(await call.ended()).toMatchObject({ code: 8, message: /too many requests/ });
+    for (let i = 0; i < 200; i++) call.sendRequest({ kind: 'ready' });
+    expect(await call.waitForEnd()).toMatchObject({ code: 8, message: /too many requests/ });
     service.deliver = (send) => send();
   });
 });
 
 describe('a client that reads slowly', () => {
   test('receives each change once and in order when it resumes, in 1,200 watches', async () => {
-    const wire = await open();
-    const call = wire.call('test');
+    const connection = await startServerAndConnect();
+    const call = connection.startCall('test');
     for (let id = 0; id < 1_200; id++) call.watch(id, `w${id % 3}`);
-    await until(() => call.heard.length === 1_200);
+    await waitUntil(() => call.receivedItems.length === 1_200);
     call.stream.pause();
-    const before = service.machine.store.revision;
+    const startRevision = service.machine.store.revision;
     for (let i = 0; i < 9; i++) {
       service.apply(createPut(`w${i % 3}`, 'v'.repeat(5_000)));
-      await tick();
+      await yieldToEventLoop();
     }
     // Another connection is not delayed.
-    const other = more().call('test').ask(createGetRequest('w1'));
-    await until(() => other.heard.length === 1);
+    const other = openConnection().startCall('test').sendRequest(createGetRequest('w1'));
+    await waitUntil(() => other.receivedItems.length === 1);
     call.stream.resume();
     const revisions = new Map<number, number[]>();
-    let taken = 1_200;
+    let processedCount = 1_200;
     const isComplete = (): boolean => {
-      for (const item of call.heard.slice(taken)) {
+      for (const item of call.receivedItems.slice(processedCount)) {
         if (item.kind !== 'event' || item.event.kind !== 'changes') continue;
-        const own = revisions.get(item.id) ?? [];
-        revisions.set(item.id, own);
-        own.push(...item.event.changes.map(({ modRevision }) => modRevision));
+        const watchRevisions = revisions.get(item.id) ?? [];
+        revisions.set(item.id, watchRevisions);
+        watchRevisions.push(...item.event.changes.map(({ modRevision }) => modRevision));
         call.send({ kind: 'more', id: item.id });
       }
-      taken = call.heard.length;
+      processedCount = call.receivedItems.length;
       return revisions.size === 1_200 && [...revisions.values()].every(({ length }) => length >= 3);
     };
-    await until(isComplete);
-    for (const [id, own] of revisions)
-      expect(own).toEqual([1, 4, 7].map((place) => before + place + (id % 3)));
+    await waitUntil(isComplete);
+    for (const [id, watchRevisions] of revisions)
+      expect(watchRevisions).toEqual([1, 4, 7].map((offset) => startRevision + offset + (id % 3)));
   });
 });

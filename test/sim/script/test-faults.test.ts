@@ -57,19 +57,19 @@ function lock(): Promise<Outcome> {
 
 /** Returns how often a key was written. */
 async function readVersion(key: string): Promise<number> {
-  const { answers } = await call('KV/Range', { key: encode(key) });
-  return Number(Object(at(answers, 0)).kvs?.[0].version ?? 0);
+  const { responses } = await call('KV/Range', { key: encode(key) });
+  return Number(Object(at(responses, 0)).kvs?.[0].version ?? 0);
 }
 
 async function readRevision(): Promise<number> {
-  return Number(Object(at((await call('KV/Range', { key: encode('a') })).answers, 0)).header.revision);
+  return Number(Object(at((await call('KV/Range', { key: encode('a') })).responses, 0)).header.revision);
 }
 
 async function openWatch(options: object = {}): Promise<Call> {
   const watch = client.open('/etcdserverpb.Watch/Watch');
   cleanups.push(() => watch.send({ cancel_request: { watch_id: '0' } }));
   watch.send({ create_request: { key: encode('a'), ...options } });
-  await until('the watch is created', () => watch.answers.length > 0);
+  await until('the watch is created', () => watch.responses.length > 0);
   return watch;
 }
 
@@ -149,12 +149,12 @@ describe('watches', () => {
     const atCompaction = await openWatch({ start_revision: revision });
     const watches = [early, late, atCompaction];
     await readRevision();
-    expect(watches.map(({ answers }) => answers.length)).toEqual([1, 1, 1]);
+    expect(watches.map(({ responses }) => responses.length)).toEqual([1, 1, 1]);
     await run('release watches');
-    await until('all have heard', () => watches.every(({ answers }) => answers.length === 2));
-    for (const { answers } of [early, late])
-      expect(answers[1]).toMatchObject({ canceled: true, compact_revision: revision });
-    expect(atCompaction.answers[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
+    await until('all have heard', () => watches.every(({ responses }) => responses.length === 2));
+    for (const { responses } of [early, late])
+      expect(responses[1]).toMatchObject({ canceled: true, compact_revision: revision });
+    expect(atCompaction.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
   });
 
   test('report no progress while they are held, and miss no event', async () => {
@@ -164,16 +164,16 @@ describe('watches', () => {
     await readRevision();
     await run('run 21m');
     await readRevision();
-    expect(watch.answers).toHaveLength(1);
+    expect(watch.responses).toHaveLength(1);
     await run('release watches\nset a 3');
     const listValues = (): unknown[] =>
-      watch.answers.flatMap((response) => Object(response).events ?? []).map(({ kv }) => kv.value);
+      watch.responses.flatMap((response) => Object(response).events ?? []).map(({ kv }) => kv.value);
     await until('all events have arrived', () => listValues().length === 3);
     expect(listValues()).toEqual(['1', '2', '3'].map(encode));
   });
 
   test('of the lock service are not affected', async () => {
-    const { key } = Object(at((await lock()).answers, 0));
+    const { key } = Object(at((await lock()).responses, 0));
     const revision = await readRevision();
     const waiter = lock();
     while ((await readRevision()) === revision);
@@ -284,12 +284,12 @@ describe('reset', () => {
     const watch = await openWatch();
     await run('run 1s');
     const all = await call('KV/Range', { key: encode('\0'), range_end: encode('\0') });
-    expect(Object(at(all.answers, 0)).kvs).toBeUndefined();
-    expect(Object(at((await call('Lease/LeaseLeases', {})).answers, 0)).leases).toBeUndefined();
+    expect(Object(at(all.responses, 0)).kvs).toBeUndefined();
+    expect(Object(at((await call('Lease/LeaseLeases', {})).responses, 0)).leases).toBeUndefined();
     expect(await readRevision()).toBeGreaterThan(revision);
     for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
     await until('the watch has an event', () =>
-      watch.answers.some((response) => 'events' in Object(response)),
+      watch.responses.some((response) => 'events' in Object(response)),
     );
     await run('run 100ms');
     const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
@@ -304,16 +304,16 @@ describe('reset', () => {
     const watch = await openWatch();
     await run('crash leader\nreset\nset a 1');
     await until('the watch has an event', () =>
-      watch.answers.some((response) => 'events' in Object(response)),
+      watch.responses.some((response) => 'events' in Object(response)),
     );
     await run('wipe n1\nwipe n2\nreset');
-    await until('it has ended', () => 'compact_revision' in Object(watch.answers.at(-1)));
+    await until('it has ended', () => 'compact_revision' in Object(watch.responses.at(-1)));
   });
 });
 
 test('the NOSPACE alarm rejects every request that adds data, until the last alarm is cleared or the store is reset', async () => {
   const alarm = async (action: string, memberID = '0'): Promise<unknown> =>
-    Object(at((await call('Maintenance/Alarm', { action, memberID, alarm: 'NOSPACE' })).answers, 0)).alarms;
+    Object(at((await call('Maintenance/Alarm', { action, memberID, alarm: 'NOSPACE' })).responses, 0)).alarms;
   const key = encode('a');
   await put('a');
   await alarm('ACTIVATE');
@@ -343,8 +343,8 @@ test('the NOSPACE alarm rejects every request that adds data, until the last ala
 test('a snapshot contains the keys while one node is down, and fails when all nodes are down', async () => {
   await put('key in a snapshot');
   await run('crash n1');
-  const { answers } = await call('Maintenance/Snapshot', {});
-  const file = Buffer.concat(answers.map((part) => Buffer.from(Object(part).blob, 'base64')));
+  const { responses } = await call('Maintenance/Snapshot', {});
+  const file = Buffer.concat(responses.map((part) => Buffer.from(Object(part).blob, 'base64')));
   expect(file.includes('key in a snapshot')).toBe(true);
   await run('crash n2\ncrash n3');
   expect(await call('Maintenance/Snapshot', {})).toMatchObject({ code: UNAVAILABLE });

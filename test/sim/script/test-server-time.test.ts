@@ -39,8 +39,8 @@ async function putWithNewLease(key: string, id: string, ttlSeconds: number): Pro
 }
 
 async function hasKey(key: string): Promise<boolean> {
-  const { answers } = await client.call(`${KV}/Range`, { key: encode(key) });
-  return Object(at(answers, 0)).count === '1';
+  const { responses } = await client.call(`${KV}/Range`, { key: encode(key) });
+  return Object(at(responses, 0)).count === '1';
 }
 
 test('time runs by default and after a reset, so a lease expires by itself', async () => {
@@ -83,7 +83,7 @@ test('a lease expires after exactly its TTL, although its keep-alive stream is o
   await putWithNewLease('session', '7', 60);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   stream.send({ ID: '7' });
-  await until('it is renewed', () => stream.answers.length === 1);
+  await until('it is renewed', () => stream.responses.length === 1);
   await run('run 59.999s');
   expect(await hasKey('session')).toBe(true);
   await run('run 1ms');
@@ -100,17 +100,17 @@ test('a renewal that arrives during a jump in time gets its response afterwards'
     stream.send({ ID: '7' });
   });
   await run('run 1m');
-  await until('it is renewed', () => stream.answers.length === 1);
-  const { answers } = await client.call(`${LEASE}/LeaseTimeToLive`, { ID: '7' });
-  expect(answers).toMatchObject([{ TTL: '3600' }]);
+  await until('it is renewed', () => stream.responses.length === 1);
+  const { responses } = await client.call(`${LEASE}/LeaseTimeToLive`, { ID: '7' });
+  expect(responses).toMatchObject([{ TTL: '3600' }]);
 });
 
 test('progress notifications follow the clock of the store', async () => {
   const watch = client.open('/etcdserverpb.Watch/Watch');
   watch.send({ create_request: { key: encode('a'), progress_notify: true } });
-  await until('it has begun', () => watch.answers.length === 1);
+  await until('it has begun', () => watch.responses.length === 1);
   await run('run 31m');
-  await until('it has three notifications', () => watch.answers.length === 4);
+  await until('it has three notifications', () => watch.responses.length === 4);
 });
 
 test.each([

@@ -46,8 +46,8 @@ async function put(client: GrpcClient, key: string, lease = '0'): Promise<Outcom
 }
 
 async function countKeys(client: GrpcClient, key: string): Promise<unknown> {
-  const { answers } = await client.call(`${KV}/Range`, { key: encode(key) });
-  return answers.map((response) => Object(response).count ?? '0').join();
+  const { responses } = await client.call(`${KV}/Range`, { key: encode(key) });
+  return responses.map((response) => Object(response).count ?? '0').join();
 }
 
 test('reset gives the next test an empty store without faults', async () => {
@@ -64,7 +64,7 @@ test('reset gives the next test an empty store without faults', async () => {
 test('time stays stopped while a watch waits, and the same requests give the same revisions', async () => {
   const watch = connectTo().open('/etcdserverpb.Watch/Watch');
   watch.send({ create_request: { key: encode('a') } });
-  await until('it has begun', () => watch.answers.length === 1);
+  await until('it has begun', () => watch.responses.length === 1);
   const before = store.cluster.time.nowMs();
   await new Promise((resolve) => void setTimeout(resolve, 50));
   expect(store.cluster.time.nowMs()).toBe(before);
@@ -72,7 +72,9 @@ test('time stays stopped while a watch waits, and the same requests give the sam
   const other = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = connectTo(other);
   const second = await put(client, 'a');
-  expect(Object(at(first.answers, 0)).header.revision).toBe(Object(at(second.answers, 0)).header.revision);
+  expect(Object(at(first.responses, 0)).header.revision).toBe(
+    Object(at(second.responses, 0)).header.revision,
+  );
   client.close();
   await other.stop();
 });

@@ -28,7 +28,7 @@ async function start(options: Partial<TestStoreOptions> = {}) {
     const call = client.open('/etcdserverpb.Watch/Watch', fields);
     call.send({ create_request: { key: KEY } });
     return () =>
-      call.answers.flatMap((response) => Object(response).events ?? []).map(({ kv }) => Number(kv.version));
+      call.responses.flatMap((response) => Object(response).events ?? []).map(({ kv }) => Number(kv.version));
   };
   return { store, address, port, client, run, put, watch };
 }
@@ -56,7 +56,7 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
     put(),
   ]);
   expect([health.status, written.code, status.leader]).toEqual([200, 0, status.header.member_id]);
-  await until('the streams have answered', () => versions().length >= 2 && renewals.answers.length === 1);
+  await until('the streams have answered', () => versions().length >= 2 && renewals.responses.length === 1);
   expect(versions()).toEqual([1, 2]);
 });
 
