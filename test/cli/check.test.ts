@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import type { Operation } from '../../src/sim/linearizability/history.ts';
-import { script } from '../sim/linearizability/history-script.ts';
+import { parseHistoryScript } from '../sim/linearizability/history-script.ts';
 import { type CommandResult, runInProcess } from './fake-context.ts';
 import { formatHistory } from '../support/history.ts';
 
@@ -31,12 +31,12 @@ async function runCheck(
   return await runInProcess(['check', file, ...args], { isTty });
 }
 
-const STALE_READ_HISTORY = script(
+const STALE_READ_HISTORY = parseHistoryScript(
   '1 set k a 1000000-2500000 \n 1 set k b 3000000-4000000 \n 12 get k a 14000000-15000000',
 );
 
 /** This history has many concurrent swaps with repeated values, and a wrong response at the end. */
-const HARD_HISTORY = script(
+const HARD_HISTORY = parseHistoryScript(
   [
     ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 7} v${(i * 3 + 1) % 7} done 0-100`),
     ...Array.from({ length: 5 }, (_, i) => `${40 + i} set k v${i} 0-100`),
@@ -47,13 +47,13 @@ const HARD_HISTORY = script(
 
 describe('oxide-kv check', () => {
   test('passes a linearizable history', async () => {
-    const history = script('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
+    const history = parseHistoryScript('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
     expect(await runCheck(history)).toEqual({
       code: 0,
       out: 'Linearizable: 4 operations, of which 1 failed and 1 are unknown\n',
       err: '',
     });
-    expect((await runCheck(script('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
+    expect((await runCheck(parseHistoryScript('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
     expect(await runCheck('')).toEqual({ code: 0, out: 'Linearizable: 0 operations\n', err: '' });
     expect(await runCheck(history, ['--json'])).toEqual({
       code: 0,
@@ -158,7 +158,7 @@ describe('oxide-kv check', () => {
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
       const { out, err } = await runCheck(
-        script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'),
+        parseHistoryScript('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'),
         [],
         true,
       );

@@ -4,7 +4,7 @@ import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { playRandomly, withExecutor } from '../../sim/time-travel/traced-executor.ts';
+import { runRandomCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 
 interface Delivery {
   readonly message: Message;
@@ -87,7 +87,7 @@ export function expectTruePredictions(
   context: Pick<RunSetup, 'broken' | 'extensions'>,
 ): Promise<ReadonlySet<RegExp>> {
   return withExecutor({ nodes: 5, seed, ...context }, async (executor) => {
-    await playRandomly(executor, seed, 30);
+    await runRandomCommands(executor, seed, 30);
     if (context.broken === undefined) expect(executor.time.violation(), `seed ${seed}`).toBeUndefined();
     const trace = executor.time.trace();
     const checkedPatterns = new Set<RegExp>();

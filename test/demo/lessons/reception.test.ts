@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { explainReception } from '../../../src/demo/lessons/reception.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { play, withExecutor } from '../../sim/time-travel/traced-executor.ts';
+import { runCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
 import { makeLongWhere } from '../../support/long.ts';
 import { expectTruePredictions } from './predictions.ts';
 
@@ -30,7 +30,7 @@ test.each([
 ])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
   const context = { ...rule, extensions: [] };
   return withExecutor({ ...context, eager: [1] }, async (executor) => {
-    await play(executor, script);
+    await runCommands(executor, script);
     const frame = defined(executor.time.trace().at(-1), 'frame');
     const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');
     const reception = explainReception(defined(pending, 'request').message, frame, context);

@@ -1,4 +1,4 @@
-/** A node whose state a test sets, to give the checkers of a simulation good and bad histories. */
+/** A fake node whose state a test sets directly, to feed valid and invalid histories to the invariant checkers. */
 import { at } from '../../../src/lib/assert.ts';
 import type { LogIndex, NodeId, Term } from '../../../src/raft/entry.ts';
 import { type Config, bootstrapConfig } from '../../../src/raft/membership.ts';
@@ -7,7 +7,8 @@ import type { SentVote, Observation } from '../../../src/sim/engine/host.ts';
 
 export interface FakeEntry {
   readonly term: Term;
-  readonly what: string;
+  /** One character that stands for the entry's content. */
+  readonly letter: string;
 }
 
 export class FakeNode {
@@ -36,7 +37,7 @@ export class FakeNode {
   /** The whole log, including the entries that a snapshot has replaced. */
   entries: FakeEntry[] = [];
   #observedEntries: FakeEntry[] = [];
-  #isNew = true;
+  #isFirstObservation = true;
 
   constructor(id: NodeId, voters: readonly NodeId[] = [1, 2, 3]) {
     this.id = id;
@@ -44,20 +45,20 @@ export class FakeNode {
   }
 
   /** Appends one entry for each letter. */
-  append(term: Term, what: string): this {
-    for (const c of what) this.entries.push({ term, what: c });
+  append(term: Term, letters: string): this {
+    for (const letter of letters) this.entries.push({ term, letter: letter });
     return this;
   }
 
   /** Commits and applies everything up to `index`. */
-  commits(index: LogIndex): this {
+  commitUpTo(index: LogIndex): this {
     this.commit = index;
     this.applied = index;
     return this;
   }
 
   /** Makes the node the leader, and appends its no-op entry. */
-  leads(term: Term): this {
+  becomeLeader(term: Term): this {
     this.term = term;
     this.vote = this.id;
     this.role = 'leader';
@@ -65,7 +66,7 @@ export class FakeNode {
     return this.append(term, '-');
   }
 
-  votes(term: Term, candidate: NodeId): this {
+  voteFor(term: Term, candidate: NodeId): this {
     this.term = term;
     this.vote = candidate;
     this.granted.push({ term, candidate });
@@ -73,7 +74,7 @@ export class FakeNode {
   }
 
   /** Copies the log of another node. */
-  copies(other: FakeNode, upTo: LogIndex = other.entries.length): this {
+  copyLogFrom(other: FakeNode, upTo: LogIndex = other.entries.length): this {
     this.entries = other.entries.slice(0, upTo);
     this.term = Math.max(this.term, other.term);
     this.role = 'follower';
@@ -82,24 +83,26 @@ export class FakeNode {
   }
 
   /** Makes the next observation the first one after a restart. */
-  restarts(): this {
-    this.#isNew = true;
+  restart(): this {
+    this.#isFirstObservation = true;
     this.role = 'follower';
     this.leader = 0;
     return this;
   }
 
   /** Returns the node's state, with the changes since the last call. */
-  show(): Observation {
-    const base = this.first - 1;
-    const unchangedCount = this.#isNew ? base : Math.max(base, this.#countUnchangedEntries());
-    const isCut = !this.#isNew && unchangedCount < this.#observedEntries.length;
+  takeObservation(): Observation {
+    const baseIndex = this.first - 1;
+    const unchangedCount = this.#isFirstObservation
+      ? baseIndex
+      : Math.max(baseIndex, this.#countUnchangedEntries());
+    const isTruncated = !this.#isFirstObservation && unchangedCount < this.#observedEntries.length;
     const appended = this.entries
       .slice(unchangedCount)
-      .map(({ term, what }, i) => ({ index: unchangedCount + i + 1, term, crc: what.charCodeAt(0) }));
+      .map(({ term, letter }, i) => ({ index: unchangedCount + i + 1, term, crc: letter.charCodeAt(0) }));
     this.#observedEntries = [...this.entries];
-    this.#isNew = false;
-    const last = this.entries.length;
+    this.#isFirstObservation = false;
+    const lastIndex = this.entries.length;
     return {
       raft: {
         id: this.id,
@@ -110,8 +113,8 @@ export class FakeNode {
         commit: this.commit,
         applied: this.applied,
         first: this.first,
-        last: { index: last, term: this.#termAt(last) },
-        durable: this.durable ?? last,
+        last: { index: lastIndex, term: this.#termAt(lastIndex) },
+        durable: this.durable ?? lastIndex,
         deadlineMs: 0,
         peers: this.peers,
         votes: [],
@@ -123,15 +126,15 @@ export class FakeNode {
       },
       storage: this.storage,
       isAbstaining: this.isAbstaining,
-      base: { index: base, term: this.baseTerm ?? this.#termAt(base) },
-      truncatedAfter: isCut ? unchangedCount : undefined,
+      base: { index: baseIndex, term: this.baseTerm ?? this.#termAt(baseIndex) },
+      truncatedAfter: isTruncated ? unchangedCount : undefined,
       appended,
       snapshotIndex: this.snapshotIndex,
       stateHash:
         this.stateHash ??
         this.entries
           .slice(0, this.applied)
-          .map(({ what }) => what)
+          .map(({ letter }) => letter)
           .join(''),
     };
   }

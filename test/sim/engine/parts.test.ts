@@ -84,11 +84,11 @@ describe('NodeClock', () => {
 describe('Network', () => {
   test('keeps the order of a link that does not reorder', () => {
     const net = createNetwork({ jitterMs: 50 });
-    let last = 0;
+    let lastArrivalMs = 0;
     for (let i = 0; i < 200; i++) {
       const [arrival] = net.send(1, 2, HEARTBEAT, i).arrivals;
-      expect(arrival?.atMs).toBeGreaterThan(last);
-      last = arrival?.atMs ?? 0;
+      expect(arrival?.atMs).toBeGreaterThan(lastArrivalMs);
+      lastArrivalMs = arrival?.atMs ?? 0;
     }
   });
 
@@ -126,11 +126,11 @@ describe('Network', () => {
 
   test('loses the frames in flight when a connection is reset, but no later ones', () => {
     const net = createNetwork({});
-    const before = net.send(1, 2, HEARTBEAT, 0).frameNumber;
+    const frameBeforeReset = net.send(1, 2, HEARTBEAT, 0).frameNumber;
     net.reset(1, 2);
-    const after = net.send(1, 2, HEARTBEAT, 0).frameNumber;
-    expect(net.recordArrival(1, 2, before)).toBe(false);
-    expect(net.recordArrival(1, 2, after)).toBe(true);
+    const frameAfterReset = net.send(1, 2, HEARTBEAT, 0).frameNumber;
+    expect(net.recordArrival(1, 2, frameBeforeReset)).toBe(false);
+    expect(net.recordArrival(1, 2, frameAfterReset)).toBe(true);
   });
 
   test('holds frames back while a link is clogged, and drops those beyond its capacity', () => {
@@ -202,7 +202,7 @@ function computeHash(feed: (hash: RunHash) => void): string {
 
 describe('RunHash', () => {
   test('depends on every number, text and byte, and on their order', () => {
-    const all = new Set([
+    const hashes = new Set([
       computeHash(() => undefined),
       computeHash((hash) => hash.addNumber(1)),
       computeHash((hash) => hash.addNumber(1.5)),
@@ -219,20 +219,20 @@ describe('RunHash', () => {
         hash.addNumber(1);
       }),
     ]);
-    expect(all.size).toBe(9);
+    expect(hashes.size).toBe(9);
   });
 });
 
 describe('a sync that reports success without writing', () => {
-  test.each([true, false])('loses its data in a power cut (lies: %s)', (lies) => {
+  test.each([true, false])('loses its data in a power cut (sync skipped: %s)', (isSyncSkipped) => {
     const fs = new CrashFileSystem();
-    if (lies) fs.intercept = ({ kind }) => (kind.startsWith('sync') ? { kind: 'lie' } : undefined);
+    if (isSyncSkipped) fs.intercept = ({ kind }) => (kind.startsWith('sync') ? { kind: 'lie' } : undefined);
     const file = fs.open('a', 'create');
     file.write(new Uint8Array([1, 2, 3]), 0);
     file.sync();
     fs.syncDirectory('');
     expect(fs.peekFile('a').length).toBe(3);
-    expect(fs.hasPendingChanges).toBe(lies);
-    expect(fs.crash(new Random(1), 'worst').exists('a')).toBe(!lies);
+    expect(fs.hasPendingChanges).toBe(isSyncSkipped);
+    expect(fs.crash(new Random(1), 'worst').exists('a')).toBe(!isSyncSkipped);
   });
 });

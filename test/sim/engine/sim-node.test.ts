@@ -58,7 +58,7 @@ class NodeDriver {
     });
   }
 
-  turn(requests: readonly Request[] = [], afterMs = 1): HostResult {
+  runTurn(requests: readonly Request[] = [], afterMs = 1): HostResult {
     this.#nowMs += afterMs;
     return this.#node.call({
       kind: 'turn',
@@ -73,14 +73,14 @@ class NodeDriver {
   }
 
   /** Starts the node, which must succeed, and lets it win an uncontested election. */
-  lead(): void {
+  startAsLeader(): void {
     expectUp(this.start());
-    expectUp(this.turn());
-    expectUp(this.turn([], 1000));
-    expect(expectUp(this.turn()).observation.raft.role).toBe('leader');
+    expectUp(this.runTurn());
+    expectUp(this.runTurn([], 1000));
+    expect(expectUp(this.runTurn()).observation.raft.role).toBe('leader');
   }
 
-  disk(state: Partial<DiskState>): void {
+  setDiskState(state: Partial<DiskState>): void {
     this.#node.call({ kind: 'disk', state: { ...HEALTHY_DISK, ...state } });
   }
 
@@ -98,59 +98,59 @@ function createPutRequest(key: string, value: string): Request {
   return createWriteRequest(createPut(key, value));
 }
 
-function describeReply({ replies }: UpResult): string {
+function extractFirstValue({ replies }: UpResult): string {
   return extractValue(at(replies, 0).reply);
 }
 
 describe('SimNode', () => {
   test('responds to requests in its turns, and reports the appended entries', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    const writeResult = expectUp(driver.turn([createPutRequest('a', '1')]));
+    driver.startAsLeader();
+    const writeResult = expectUp(driver.runTurn([createPutRequest('a', '1')]));
     expect(writeResult.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
     const { appended, raft, stateHash } = writeResult.observation;
     expect(appended).toMatchObject([{ index: raft.last.index, term: raft.term }]);
-    const idle = expectUp(driver.turn());
+    const idle = expectUp(driver.runTurn());
     expect(idle.observation).toMatchObject({ appended: [], truncatedAfter: undefined, stateHash });
-    expect(describeReply(expectUp(driver.turn([createGetRequest('a')])))).toBe('1');
+    expect(extractFirstValue(expectUp(driver.runTurn([createGetRequest('a')])))).toBe('1');
   });
 
   test('keeps acknowledged writes through a power cut that loses all unsynced data', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    expectUp(driver.turn([createPutRequest('a', '1')]));
+    driver.startAsLeader();
+    expectUp(driver.runTurn([createPutRequest('a', '1')]));
     expect(driver.call({ kind: 'cutPower', mode: 'worst' })).toMatchObject({
       kind: 'down',
       cause: 'requested',
     });
-    driver.lead();
-    expect(describeReply(expectUp(driver.turn([createGetRequest('a')])))).toBe('1');
+    driver.startAsLeader();
+    expect(extractFirstValue(expectUp(driver.runTurn([createGetRequest('a')])))).toBe('1');
   });
 
   test('reports its whole log in the first observation after a start', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    const before = expectUp(driver.turn([createPutRequest('a', '1'), createPutRequest('b', '2')])).observation
-      .raft.last.index;
+    driver.startAsLeader();
+    const lastIndex = expectUp(driver.runTurn([createPutRequest('a', '1'), createPutRequest('b', '2')]))
+      .observation.raft.last.index;
     driver.call({ kind: 'crash' });
     const { observation } = expectUp(driver.start());
     expect(observation.appended.map(({ index }) => index)).toEqual(
-      Array.from({ length: before }, (_, i) => i + 1),
+      Array.from({ length: lastIndex }, (_, i) => i + 1),
     );
   });
 
   test('is empty after a wipe', () => {
     const driver = new NodeDriver();
-    driver.lead();
+    driver.startAsLeader();
     driver.call({ kind: 'wipe' });
     expect(expectUp(driver.start()).observation.raft).toMatchObject({ term: 0, last: { index: 0 } });
   });
 
   test('goes down in the call during which the power is cut', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    driver.disk({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
-    expect(driver.turn([createPutRequest('a', '1')])).toMatchObject({
+    driver.startAsLeader();
+    driver.setDiskState({ faults: [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] });
+    expect(driver.runTurn([createPutRequest('a', '1')])).toMatchObject({
       kind: 'down',
       cause: 'powerCut',
       replies: [],
@@ -160,51 +160,53 @@ describe('SimNode', () => {
 
   test('reports a failed disk after one I/O error, and recovers after a restart', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    driver.disk({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
-    const failed = expectUp(driver.turn([createPutRequest('a', '1')]));
+    driver.startAsLeader();
+    driver.setDiskState({ faults: [{ atCall: 1, kind: 'write', fault: { kind: 'error', errno: 'EIO' } }] });
+    const failed = expectUp(driver.runTurn([createPutRequest('a', '1')]));
     expect(failed.observation.storage).toBe('failed');
     expect(failed.replies).toMatchObject([{ reply: { kind: 'error' } }]);
     driver.call({ kind: 'crash' });
-    driver.lead();
-    expect(expectUp(driver.turn([createPutRequest('a', '2')])).replies).toMatchObject([
+    driver.startAsLeader();
+    expect(expectUp(driver.runTurn([createPutRequest('a', '2')])).replies).toMatchObject([
       { reply: { kind: 'done' } },
     ]);
   });
 
-  test('reports a full disk, and becomes leader again once there is free space', () => {
+  test('reports a full disk, and becomes leader again after a restart with free space', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    driver.disk({ freeBytes: 20 });
-    expect(expectUp(driver.turn([createPutRequest('a', 'x'.repeat(100))])).observation.storage).toBe('full');
+    driver.startAsLeader();
+    driver.setDiskState({ freeBytes: 20 });
+    expect(expectUp(driver.runTurn([createPutRequest('a', 'x'.repeat(100))])).observation.storage).toBe(
+      'full',
+    );
     driver.call({ kind: 'crash' });
-    driver.disk({});
-    driver.lead();
+    driver.setDiskState({});
+    driver.startAsLeader();
   });
 
   test('reports how long a slow disk blocked it', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    expect(expectUp(driver.turn([createPutRequest('a', '1')])).diskMs).toBe(0);
-    driver.disk({ syncMs: 30 });
-    expect(expectUp(driver.turn([createPutRequest('a', '2')])).diskMs).toBeGreaterThanOrEqual(30);
-    driver.disk({});
-    expect(expectUp(driver.turn([createPutRequest('a', '3')])).diskMs).toBe(0);
+    driver.startAsLeader();
+    expect(expectUp(driver.runTurn([createPutRequest('a', '1')])).diskMs).toBe(0);
+    driver.setDiskState({ syncMs: 30 });
+    expect(expectUp(driver.runTurn([createPutRequest('a', '2')])).diskMs).toBeGreaterThanOrEqual(30);
+    driver.setDiskState({});
+    expect(expectUp(driver.runTurn([createPutRequest('a', '3')])).diskMs).toBe(0);
   });
 
   test('refuses to start from a disk with a flipped bit', () => {
     const driver = new NodeDriver();
-    driver.lead();
-    for (let i = 0; i < 20; i++) expectUp(driver.turn([createPutRequest(`key ${i}`, 'value')]));
+    driver.startAsLeader();
+    for (let i = 0; i < 20; i++) expectUp(driver.runTurn([createPutRequest(`key ${i}`, 'value')]));
     driver.call({ kind: 'crash' });
-    const done = driver.call({ kind: 'damage', method: 'flip' });
-    expect(done).toMatchObject({ kind: 'done', description: expect.stringMatching(/^flipped bit/) });
+    const damageResult = driver.call({ kind: 'damage', method: 'flip' });
+    expect(damageResult).toMatchObject({ kind: 'done', description: expect.stringMatching(/^flipped bit/) });
     expect(driver.start()).toMatchObject({ kind: 'down', cause: 'corruption' });
   });
 
   test('reports an error that is not a disk fault as a bug', () => {
     const driver = new NodeDriver();
-    driver.lead();
+    driver.startAsLeader();
     const malformedFrame = { from: 2, bytes: new Uint8Array([1, 2, 3]) };
     const turn = {
       kind: 'turn',
@@ -244,10 +246,10 @@ const HELLO = {
 } as const;
 
 /** Creates a turn in which n2 asks for a vote. */
-function createVoteTurn(term: number, before: readonly Envelope[]): HostCall {
+function createVoteTurn(term: number, precedingEnvelopes: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
   const vote: Envelope = { kind: 'raft', message: { kind: 'vote', pre: false, from: 2, to: 1, term, last } };
-  const frames = [{ from: 2, bytes: ENVELOPES_CODEC.encode([...before, vote]) }];
+  const frames = [{ from: 2, bytes: ENVELOPES_CODEC.encode([...precedingEnvelopes, vote]) }];
   return {
     kind: 'turn',
     nowMs: term,
@@ -261,11 +263,11 @@ function createVoteTurn(term: number, before: readonly Envelope[]): HostCall {
 }
 
 /** Returns the result of a turn in which the node votes while its power is cut. */
-function voteDuringPowerCut(broken: string | undefined): HostResult {
+function voteDuringPowerCut(mutantName: string | undefined): HostResult {
   const node = new SimNode(new SimDisk({ seed: 'test' }), mutantRegistry);
   node.call({
     kind: 'start',
-    plan: { ...PLAN, voters: [1, 2, 3], broken },
+    plan: { ...PLAN, voters: [1, 2, 3], broken: mutantName },
     bootId: 1,
     nowMs: 0,
     clockRate: 1,

@@ -25,21 +25,21 @@ const OBSERVER: SchedulerObserver = {
   onRequestLost: ignore,
 };
 
-/** Node 1 responds to a request and sends a frame to node 2 after its disk has blocked it for `afterMs`. */
+/** Node 1 responds to a request and sends a frame to node 2 after its disk has blocked it for `syncMs`. */
 class SlowHost implements NodeHost {
   /** When frames arrived at node 2, on that node's clock. */
-  readonly arrived: number[] = [];
-  readonly #afterMs: number;
+  readonly arrivalTimesMs: number[] = [];
+  readonly #syncMs: number;
 
   constructor(afterMs: number) {
-    this.#afterMs = afterMs;
+    this.#syncMs = afterMs;
   }
 
   call(node: number, call: HostCall): HostResult {
     const emptyOutput = { sentFrames: [], replies: [], sentVotes: [], messageCount: 0 };
     if (call.kind === 'crash') return { kind: 'down', reason: 'crashed', cause: 'requested', ...emptyOutput };
-    const afterMs = this.#afterMs;
-    const observation = new FakeNode(node).show();
+    const afterMs = this.#syncMs;
+    const observation = new FakeNode(node).takeObservation();
     const up = {
       kind: 'up',
       deadlineMs: Infinity,
@@ -49,7 +49,7 @@ class SlowHost implements NodeHost {
       ...emptyOutput,
     } as const;
     if (call.kind !== 'turn') return up;
-    if (node === 2 && call.frames.length > 0) this.arrived.push(call.nowMs);
+    if (node === 2 && call.frames.length > 0) this.arrivalTimesMs.push(call.nowMs);
     if (node === 2 || call.requests.length === 0) return up;
     const replies = call.requests.map(({ id }) => ({
       id,
@@ -63,10 +63,10 @@ class SlowHost implements NodeHost {
 function createCluster(afterMs: number): {
   readonly host: SlowHost;
   readonly scheduler: Scheduler;
-  readonly answers: string[];
+  readonly responses: string[];
 } {
   const host = new SlowHost(afterMs);
-  const answers: string[] = [];
+  const responses: string[] = [];
   const scheduler = new Scheduler({
     nodes: [1, 2],
     plan: {
@@ -101,18 +101,18 @@ function createCluster(afterMs: number): {
   scheduler.submit(
     1,
     OPEN_SESSION,
-    (response) => void answers.push(response === 'lost' ? response : response.kind),
+    (response) => void responses.push(response === 'lost' ? response : response.kind),
   );
-  return { host, scheduler, answers };
+  return { host, scheduler, responses };
 }
 
 describe('a node on a slow disk', () => {
   test('sends its output when the sync is done, and not before', () => {
-    const { host, scheduler, answers } = createCluster(500);
+    const { host, scheduler, responses } = createCluster(500);
     scheduler.run(500);
-    expect([host.arrived.length, answers]).toEqual([0, []]);
+    expect([host.arrivalTimesMs.length, responses]).toEqual([0, []]);
     scheduler.run(520);
-    expect([host.arrived.length, answers]).toEqual([1, ['ok']]);
+    expect([host.arrivalTimesMs.length, responses]).toEqual([1, ['ok']]);
   });
 
   test('sends nothing if it crashes or loses the connection during the sync', () => {
@@ -120,20 +120,20 @@ describe('a node on a slow disk', () => {
     crashed.scheduler.run(300);
     crashed.scheduler.crash(1);
     crashed.scheduler.run(1000);
-    expect([crashed.host.arrived.length, crashed.answers]).toEqual([0, ['lost']]);
-    const cut = createCluster(500);
-    cut.scheduler.run(300);
-    cut.scheduler.reconnect(1, 2);
-    cut.scheduler.run(1000);
-    expect([cut.host.arrived.length, cut.answers]).toEqual([0, ['ok']]);
+    expect([crashed.host.arrivalTimesMs.length, crashed.responses]).toEqual([0, ['lost']]);
+    const disconnected = createCluster(500);
+    disconnected.scheduler.run(300);
+    disconnected.scheduler.reconnect(1, 2);
+    disconnected.scheduler.run(1000);
+    expect([disconnected.host.arrivalTimesMs.length, disconnected.responses]).toEqual([0, ['ok']]);
   });
 
   test('sends at once when its disk is repaired', () => {
-    const { host, scheduler, answers } = createCluster(500);
+    const { host, scheduler, responses } = createCluster(500);
     scheduler.run(300);
     scheduler.healDisk(1);
     scheduler.run(310);
-    expect([host.arrived.length, answers]).toEqual([1, ['ok']]);
+    expect([host.arrivalTimesMs.length, responses]).toEqual([1, ['ok']]);
   });
 });
 
@@ -141,7 +141,7 @@ test('groupOutputBatches() groups output by the time it is sent, and keeps its o
   const sentFrames = [0, 0, 5, 9].map((afterMs) => ({ to: 2, bytes: FRAME, afterMs }));
   const replies = [5, 7].map((afterMs, id) => ({ id, reply: { kind: 'ok', index: 1 } as const, afterMs }));
   const batches = groupOutputBatches({ sentFrames, replies });
-  expect(batches.map((one) => [one.afterMs, one.sentFrames.length, one.replies.length])).toEqual([
+  expect(batches.map((batch) => [batch.afterMs, batch.sentFrames.length, batch.replies.length])).toEqual([
     [0, 2, 0],
     [5, 1, 1],
     [7, 0, 1],

@@ -4,7 +4,7 @@ import type { Config } from '../../../src/raft/membership.ts';
 import type { FakeNode } from '../engine/fake-node.ts';
 import { FakeCluster, expectViolation } from './fake-cluster.ts';
 
-function config(voters: readonly number[], outgoing: readonly number[] = []): Config {
+function createConfig(voters: readonly number[], outgoing: readonly number[] = []): Config {
   return {
     voters,
     outgoing,
@@ -15,152 +15,152 @@ function config(voters: readonly number[], outgoing: readonly number[] = []): Co
   };
 }
 
-/** Appends a configuration entry to the node's log. */
-function configure(node: FakeNode, next: Config, term = 1): void {
+function appendConfig(node: FakeNode, config: Config, term = 1): void {
   node.append(term, `c`);
-  node.config = next;
+  node.config = config;
   node.configIndex = node.entries.length;
 }
 
 /** Creates five nodes, of which the first three form a cluster that n1 leads. All entries are committed. */
 function createCluster(): FakeCluster {
-  const fakes = new FakeCluster(3, 5);
-  return fakes.elect('a').commit();
+  const cluster = new FakeCluster(3, 5);
+  return cluster.elect('a').commit();
 }
 
-function follow(fakes: FakeCluster, ...ids: number[]): void {
+/** Copies the leader's log, configuration and commit index to these nodes, and lets the checker observe them. */
+function replicateTo(cluster: FakeCluster, ...ids: number[]): void {
   for (const id of ids) {
-    const node = fakes.node(id);
-    const leader = fakes.node(1);
-    node.copies(leader);
+    const node = cluster.node(id);
+    const leader = cluster.node(1);
+    node.copyLogFrom(leader);
     node.config = leader.config;
     node.configIndex = leader.configIndex;
-    node.commits(leader.commit);
-    fakes.observe(id);
+    node.commitUpTo(leader.commit);
+    cluster.observe(id);
   }
 }
 
 describe('configuration safety', () => {
   test('accepts replacing all voters but one through a joint configuration', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, config([1, 4, 5], [1, 2, 3]));
-    fakes.observe(1);
-    follow(fakes, 2, 4);
-    leader.commits(leader.entries.length);
-    fakes.observe(1);
-    configure(leader, config([1, 4, 5]));
-    fakes.observe(1);
-    follow(fakes, 4, 5);
-    leader.commits(leader.entries.length);
-    fakes.observe(1);
-    follow(fakes, 2, 3, 4, 5);
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, createConfig([1, 4, 5], [1, 2, 3]));
+    cluster.observe(1);
+    replicateTo(cluster, 2, 4);
+    leader.commitUpTo(leader.entries.length);
+    cluster.observe(1);
+    appendConfig(leader, createConfig([1, 4, 5]));
+    cluster.observe(1);
+    replicateTo(cluster, 4, 5);
+    leader.commitUpTo(leader.entries.length);
+    cluster.observe(1);
+    replicateTo(cluster, 2, 3, 4, 5);
     // The old majority may be gone now.
     for (const id of [2, 3]) {
-      fakes.checker.recordWipe(id);
-      fakes.start(id);
-      fakes.node(id).entries = [];
-      fakes.node(id).commits(0);
-      fakes.node(id).configIndex = 0;
-      fakes.observe(id);
+      cluster.checker.recordWipe(id);
+      cluster.start(id);
+      cluster.node(id).entries = [];
+      cluster.node(id).commitUpTo(0);
+      cluster.node(id).configIndex = 0;
+      cluster.observe(id);
     }
   });
 
   test('detects committing an entry that only one side of a joint configuration has', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, config([1, 4, 5], [1, 2, 3]));
-    fakes.observe(1);
-    follow(fakes, 2, 3);
-    leader.commits(leader.entries.length);
-    expectViolation('committed is durable', () => fakes.observe(1));
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, createConfig([1, 4, 5], [1, 2, 3]));
+    cluster.observe(1);
+    replicateTo(cluster, 2, 3);
+    leader.commitUpTo(leader.entries.length);
+    expectViolation('committed is durable', () => cluster.observe(1));
   });
 
   test('accepts an entry that only the new voters have after a joint configuration, even if the leader failed in that turn', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, config([1, 4, 5], [1, 2, 3]));
-    fakes.observe(1);
-    follow(fakes, 2, 4);
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, createConfig([1, 4, 5], [1, 2, 3]));
+    cluster.observe(1);
+    replicateTo(cluster, 2, 4);
     leader.append(1, 'x');
-    fakes.observe(1);
-    follow(fakes, 4);
+    cluster.observe(1);
+    replicateTo(cluster, 4);
     // The leader commits the joint configuration and appends the next one. Its disk fails before it is observed with that
     // configuration.
-    leader.commits(leader.entries.length);
-    configure(leader, config([1, 4, 5]));
+    leader.commitUpTo(leader.entries.length);
+    appendConfig(leader, createConfig([1, 4, 5]));
     leader.role = 'follower';
     leader.storage = 'failed';
-    fakes.observe(1);
-    follow(fakes, 4);
+    cluster.observe(1);
+    replicateTo(cluster, 4);
   });
 
   test('detects voters that change without a joint configuration', () => {
-    const fakes = createCluster();
-    configure(fakes.node(1), config([1, 2, 3, 4]));
-    expectViolation('configuration safety', () => fakes.observe(1));
+    const cluster = createCluster();
+    appendConfig(cluster.node(1), createConfig([1, 2, 3, 4]));
+    expectViolation('configuration safety', () => cluster.observe(1));
   });
 
   test('detects a joint configuration with the wrong outgoing voters', () => {
-    const fakes = createCluster();
-    configure(fakes.node(1), config([1, 4], [1, 2]));
-    expectViolation('configuration safety', () => fakes.observe(1));
+    const cluster = createCluster();
+    appendConfig(cluster.node(1), createConfig([1, 4], [1, 2]));
+    expectViolation('configuration safety', () => cluster.observe(1));
   });
 
   test('detects voters that differ from those of the preceding joint configuration', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, config([1, 2, 4], [1, 2, 3]));
-    fakes.observe(1);
-    follow(fakes, 2, 4);
-    leader.commits(leader.entries.length);
-    fakes.observe(1);
-    configure(leader, config([1, 2, 5]));
-    expectViolation('configuration safety', () => fakes.observe(1));
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, createConfig([1, 2, 4], [1, 2, 3]));
+    cluster.observe(1);
+    replicateTo(cluster, 2, 4);
+    leader.commitUpTo(leader.entries.length);
+    cluster.observe(1);
+    appendConfig(leader, createConfig([1, 2, 5]));
+    expectViolation('configuration safety', () => cluster.observe(1));
   });
 
   test('detects two uncommitted configurations in one log', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, { ...config([1, 2, 3]), learners: [4] });
-    fakes.observe(1);
-    configure(leader, { ...config([1, 2, 3]), learners: [4, 5] });
-    expectViolation('configuration safety', () => fakes.observe(1));
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, { ...createConfig([1, 2, 3]), learners: [4] });
+    cluster.observe(1);
+    appendConfig(leader, { ...createConfig([1, 2, 3]), learners: [4, 5] });
+    expectViolation('configuration safety', () => cluster.observe(1));
   });
 
   test('accepts truncating and replacing an uncommitted configuration', () => {
-    const fakes = createCluster();
-    const node = fakes.node(3);
-    configure(node, { ...config([1, 2, 3]), learners: [4] });
-    fakes.observe(3);
+    const cluster = createCluster();
+    const node = cluster.node(3);
+    appendConfig(node, { ...createConfig([1, 2, 3]), learners: [4] });
+    cluster.observe(3);
     node.entries.pop();
     node.term = 2;
-    configure(node, { ...config([1, 2, 3]), learners: [5] }, 2);
-    fakes.observe(3);
+    appendConfig(node, { ...createConfig([1, 2, 3]), learners: [5] }, 2);
+    cluster.observe(3);
   });
 
   test('detects two different configurations at one log position', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, { ...config([1, 2, 3]), learners: [4] });
-    fakes.observe(1);
-    fakes.node(2).copies(leader);
-    fakes.node(2).config = { ...config([1, 2, 3]), learners: [5] };
-    fakes.node(2).configIndex = leader.configIndex;
-    expectViolation('configuration safety', () => fakes.observe(2));
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, { ...createConfig([1, 2, 3]), learners: [4] });
+    cluster.observe(1);
+    cluster.node(2).copyLogFrom(leader);
+    cluster.node(2).config = { ...createConfig([1, 2, 3]), learners: [5] };
+    cluster.node(2).configIndex = leader.configIndex;
+    expectViolation('configuration safety', () => cluster.observe(2));
   });
 
   test('detects a leader elected by only the new voters during a joint configuration', () => {
-    const fakes = createCluster();
-    const leader = fakes.node(1);
-    configure(leader, config([1, 4, 5], [1, 2, 3]));
-    fakes.observe(1);
-    follow(fakes, 4, 5);
-    fakes.node(5).votes(2, 4);
-    fakes.node(1).role = 'follower';
-    fakes.node(1).votes(2, 4);
-    fakes.observe(5, 1);
-    fakes.node(4).leads(2);
-    expectViolation('election safety', () => fakes.observe(4));
+    const cluster = createCluster();
+    const leader = cluster.node(1);
+    appendConfig(leader, createConfig([1, 4, 5], [1, 2, 3]));
+    cluster.observe(1);
+    replicateTo(cluster, 4, 5);
+    cluster.node(5).voteFor(2, 4);
+    cluster.node(1).role = 'follower';
+    cluster.node(1).voteFor(2, 4);
+    cluster.observe(5, 1);
+    cluster.node(4).becomeLeader(2);
+    expectViolation('election safety', () => cluster.observe(4));
   });
 });

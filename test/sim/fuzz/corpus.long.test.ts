@@ -5,30 +5,30 @@ import { expect, test } from 'vitest';
 import { type CorpusEntry, replayEntry, parseCorpus } from '../../support/corpus.ts';
 
 /** When the code changes, a seed may produce a different run. One of this many following seeds must then catch the mutant. */
-const NEIGHBOURS = 12;
+const FOLLOWING_SEED_COUNT = 12;
 /** A seed takes at most a second on an idle machine, but longer on a busy one. */
 const TIMEOUT_MS = 60_000;
 
 /** Whether the seed, or one of the next few seeds, catches the mutant. */
 function isCaught(entry: CorpusEntry): boolean {
-  for (let i = 0; i <= NEIGHBOURS; i++)
+  for (let i = 0; i <= FOLLOWING_SEED_COUNT; i++)
     if (replayEntry({ ...entry, seed: entry.seed + i }) !== undefined) return true;
   return false;
 }
 
 const corpus = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
-const broken = corpus.filter((entry) => entry.broken !== undefined);
+const mutantEntries = corpus.filter((entry) => entry.broken !== undefined);
 
 test('the seeds without a mutant show no violation', { timeout: 8 * TIMEOUT_MS }, () => {
   for (const entry of corpus.filter((each) => each.broken === undefined))
     expect(replayEntry(entry), `${entry.profile} ${entry.seed}`).toBeUndefined();
 });
 
-test.each(broken.map((entry) => [entry.broken, entry] as const))(
+test.each(mutantEntries.map((entry) => [entry.broken, entry] as const))(
   'still catches %s',
   (name, entry) => {
-    const why = `${entry.profile} ${entry.seed} and those after it catch ${name} no more: npm run tool -- corpus --find finds another seed`;
-    expect(isCaught(entry), why).toBe(true);
+    const failureMessage = `${entry.profile} ${entry.seed} and the next seeds no longer catch ${name}. Find another seed with: npm run tool -- corpus --find`;
+    expect(isCaught(entry), failureMessage).toBe(true);
   },
   TIMEOUT_MS,
 );

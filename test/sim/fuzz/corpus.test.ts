@@ -36,21 +36,23 @@ const SLOW_SEEDS: ReadonlySet<string> = new Set([
 ]);
 
 describe('the corpus', () => {
-  const broken = CORPUS.filter((entry) => entry.broken !== undefined);
-  const seen = new Map(
+  const mutantEntries = CORPUS.filter((entry) => entry.broken !== undefined);
+  const entriesByFailure = new Map(
     CORPUS.filter((entry) => entry.broken === undefined).map((entry) => [entry.showed, entry]),
   );
 
   test('has a seed for every mutant', () => {
-    const names = new Set(broken.map((entry) => entry.broken));
-    const breakable = MUTANTS.map(({ name }) => name);
-    const missing = breakable.filter((name) => !names.has(name));
+    const coveredNames = new Set(mutantEntries.map((entry) => entry.broken));
+    const mutantNames = MUTANTS.map(({ name }) => name);
+    const missing = mutantNames.filter((name) => !coveredNames.has(name));
     expect(missing, 'find seeds for them: npm run tool -- corpus --find').toEqual([]);
   });
 
-  const named = [...seen.values()].map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const);
+  const namedEntries = [...entriesByFailure.values()].map(
+    (entry) => [`${entry.profile} ${entry.seed}`, entry] as const,
+  );
 
-  test.each(named.filter(([name]) => !SLOW_SEEDS.has(name)))(
+  test.each(namedEntries.filter(([name]) => !SLOW_SEEDS.has(name)))(
     'shows no violation: %s',
     (_, entry) => {
       expect(replayEntry(entry)).toBeUndefined();

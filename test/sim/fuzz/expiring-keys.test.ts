@@ -11,45 +11,45 @@ import { expectViolation } from './fake-cluster.ts';
 /**
  * Runs for ten simulated minutes, and returns the number of requests of each kind.
  *
- * @param part the fraction of its time to live for which the store keeps a key
+ * @param ttlFraction the fraction of its time to live for which the store keeps a key
  */
-function run(part: number): ReadonlyMap<string, number> {
-  const endsMs = new Map<string, number>();
+function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
+  const expiryMsByKey = new Map<string, number>();
   const counts = new Map<string, number>();
   let nowMs = 0;
-  const answer = (request: Request): Reply => {
+  const respond = (request: Request): Reply => {
     counts.set(request.kind, (counts.get(request.kind) ?? 0) + 1);
     if (request.kind === 'query' && request.query.kind === 'row') {
-      const isThere = (endsMs.get(request.query.key) ?? 0) > nowMs;
-      return createGetReply(isThere ? new Uint8Array(1) : undefined);
+      const isPresent = (expiryMsByKey.get(request.query.key) ?? 0) > nowMs;
+      return createGetReply(isPresent ? new Uint8Array(1) : undefined);
     }
     const operation = decodeWriteOperation(request)?.operation;
-    if (operation?.kind !== 'put') throw new Error('No put');
+    if (operation?.kind !== 'put') throw new Error('Expected a put');
     const { key, lease, ignoreValue } = operation;
     const revision = 2;
-    if (ignoreValue && (endsMs.get(key) ?? 0) <= nowMs) {
+    if (ignoreValue && (expiryMsByKey.get(key) ?? 0) <= nowMs) {
       const reason = 'keyNotFound';
-      const refused = { kind: 'refused', reason, revision, compactedRevision: 0 } as const;
-      return { kind: 'done', index: 1, result: refused };
+      const rejection = { kind: 'refused', reason, revision, compactedRevision: 0 } as const;
+      return { kind: 'done', index: 1, result: rejection };
     }
-    endsMs.set(key, nowMs + (decodeKeyLeaseTtl(lease) ?? 0) * part);
+    expiryMsByKey.set(key, nowMs + (decodeKeyLeaseTtl(lease) ?? 0) * ttlFraction);
     return createPutReply(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {
     clockSpread: 0.1,
     nowMs: () => nowMs,
-    send: (_node, request, done) => done(answer(request)),
+    send: (_node, request, done) => done(respond(request)),
   });
   for (; nowMs < 600_000; nowMs = keys.deadlineMs) keys.tick([1, 2, 3]);
   return counts;
 }
 
 test('a key that expires early is a violation, whether or not it was renewed', () => {
-  expectViolation('time to live', () => run(0.89));
+  expectViolation('time to live', () => runWorkload(0.89));
 });
 
-test('a key that expires early within the allowed clock drift is no violation', () => {
-  const counts = run(0.92);
+test('a key that expires early within the allowed clock drift is not a violation', () => {
+  const counts = runWorkload(0.92);
   expect(counts.get('query')).toBeGreaterThan(500);
   expect(counts.get('write')).toBeGreaterThan(500);
 });

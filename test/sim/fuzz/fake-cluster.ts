@@ -10,10 +10,10 @@ export class FakeCluster {
   readonly nodes: readonly FakeNode[];
   readonly #bootIds: Map<number, number> = new Map();
 
-  /** Creates `all` nodes, of which the first `count` are voters. */
-  constructor(count = 3, all: number = count) {
-    const ids = Array.from({ length: all }, (_, i) => i + 1);
-    const voters = ids.slice(0, count);
+  /** Creates `nodeCount` nodes, of which the first `voterCount` are voters. */
+  constructor(voterCount = 3, nodeCount: number = voterCount) {
+    const ids = Array.from({ length: nodeCount }, (_, i) => i + 1);
+    const voters = ids.slice(0, voterCount);
     this.checker = new InvariantChecker({ voters });
     this.nodes = ids.map((id) => new FakeNode(id, voters));
     for (const id of ids) this.start(id);
@@ -27,39 +27,39 @@ export class FakeCluster {
     const bootId = (this.#bootIds.get(id) ?? 0) + 1;
     this.#bootIds.set(id, bootId);
     this.checker.recordStart(id, bootId);
-    this.node(id).restarts();
+    this.node(id).restart();
   }
 
   /** Lets the checker observe these nodes in order, or all nodes if none are given. */
   observe(...ids: number[]): void {
     for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids)
       this.checker.checkNode(id, {
-        observation: this.node(id).show(),
+        observation: this.node(id).takeObservation(),
         sentVotes: this.node(id).granted.splice(0),
       });
   }
 
-  down(id: number, inTurn = false): void {
-    this.checker.recordDown(id, { cause: 'requested', reason: 'crashed', sentVotes: [] }, inTurn);
+  crash(id: number, isDuringTurn = false): void {
+    this.checker.recordDown(id, { cause: 'requested', reason: 'crashed', sentVotes: [] }, isDuringTurn);
   }
 
   /**
-   * Elects n1 in term 1 with the vote of n2 (and of n3 with five nodes), and gives all nodes the entries in `what`. Nothing is
-   * committed.
+   * Elects n1 in term 1 with the vote of n2 (and of n3 with five nodes), and gives all nodes one entry for each of the `letters`.
+   * Nothing is committed.
    */
-  elect(what: string): this {
-    for (const id of this.nodes.length > 3 ? [2, 3] : [2]) this.node(id).votes(1, 1);
+  elect(letters: string): this {
+    for (const id of this.nodes.length > 3 ? [2, 3] : [2]) this.node(id).voteFor(1, 1);
     this.observe();
-    this.node(1).leads(1).append(1, what);
+    this.node(1).becomeLeader(1).append(1, letters);
     this.observe(1);
-    for (const node of this.nodes) if (node.id !== 1) node.copies(this.node(1));
+    for (const node of this.nodes) if (node.id !== 1) node.copyLogFrom(this.node(1));
     this.observe();
     return this;
   }
 
   /** Commits all entries of n1 on all nodes. */
   commit(): this {
-    for (const node of this.nodes) node.commits(this.node(1).entries.length);
+    for (const node of this.nodes) node.commitUpTo(this.node(1).entries.length);
     this.observe();
     return this;
   }

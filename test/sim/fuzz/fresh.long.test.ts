@@ -5,8 +5,8 @@ import { replayEntry } from '../../support/corpus.ts';
 
 const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
 
-/** Whether the members change all the time in this run of the core. */
-function isTurnover(seed: number): boolean {
+/** Whether this seed's run of the Raft core changes its members continuously. */
+function hasMemberTurnover(seed: number): boolean {
   return generateCorePlan(seed).faults.some(({ kind }) => kind === 'turnover');
 }
 
@@ -28,10 +28,10 @@ test.each([
 );
 
 test(
-  `finds no violation where members change all the time: from ${FIRST_SEED} on`,
+  `finds no violation with continuous membership changes: seeds from ${FIRST_SEED} on`,
   { timeout: 240_000 },
   () => {
-    const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(isTurnover);
+    const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberTurnover);
     expect(seeds.length).toBeGreaterThan(10);
     for (const seed of seeds)
       expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();

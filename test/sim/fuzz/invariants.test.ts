@@ -16,28 +16,28 @@ function setFullMatch(cluster: FakeCluster): void {
 describe('election safety', () => {
   test('detects a second leader in a term', () => {
     const cluster = new FakeCluster().elect('a');
-    // Without its directory, n2 counts as a different voter, so both leaders have a majority.
+    // After its data directory is wiped, n2 counts as a different voter, so both leaders have a majority.
     cluster.checker.recordWipe(2);
     cluster.start(2);
     cluster.node(2).entries = [];
-    cluster.node(2).votes(1, 3);
+    cluster.node(2).voteFor(1, 3);
     cluster.observe(2);
     cluster.node(3).vote = 3;
-    cluster.node(3).leads(1);
+    cluster.node(3).becomeLeader(1);
     expectViolation('election safety', () => cluster.observe(3));
   });
 
   test('accepts one leader in each term', () => {
     const cluster = new FakeCluster().elect('a').commit();
-    cluster.node(3).votes(2, 2);
+    cluster.node(3).voteFor(2, 2);
     cluster.observe(3);
-    cluster.node(2).leads(2);
+    cluster.node(2).becomeLeader(2);
     cluster.observe();
   });
 
   test('detects a restarted leader that leads the same term again', () => {
     const cluster = new FakeCluster().elect('a');
-    cluster.down(1);
+    cluster.crash(1);
     cluster.start(1);
     cluster.node(1).role = 'leader';
     expectViolation('election safety', () => cluster.observe(1));
@@ -45,16 +45,16 @@ describe('election safety', () => {
 
   test('detects a leader without the votes of a majority', () => {
     const cluster = new FakeCluster(5);
-    cluster.node(2).votes(1, 1);
+    cluster.node(2).voteFor(1, 1);
     cluster.observe();
-    cluster.node(1).leads(1);
+    cluster.node(1).becomeLeader(1);
     expectViolation('election safety', () => cluster.observe(1));
   });
 
   test('counts the votes that a node sent before it crashed', () => {
     const cluster = new FakeCluster();
     cluster.checker.recordDown(2, { ...POWER_CUT, sentVotes: [{ term: 1, candidate: 1 }] }, true);
-    cluster.node(1).leads(1);
+    cluster.node(1).becomeLeader(1);
     cluster.observe(1);
   });
 });
@@ -62,13 +62,13 @@ describe('election safety', () => {
 describe('one vote per term', () => {
   test('accepts the same vote twice, and detects a different vote, even after a restart', () => {
     const cluster = new FakeCluster();
-    cluster.node(2).votes(3, 1);
+    cluster.node(2).voteFor(3, 1);
     cluster.observe();
-    cluster.node(2).votes(3, 1);
+    cluster.node(2).voteFor(3, 1);
     cluster.observe();
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
-    cluster.node(2).votes(3, 3);
+    cluster.node(2).voteFor(3, 3);
     expectViolation('one vote per term', () => cluster.observe(2));
   });
 
@@ -76,13 +76,13 @@ describe('one vote per term', () => {
     const cluster = new FakeCluster();
     cluster.checker.recordDown(2, { ...POWER_CUT, sentVotes: [{ term: 1, candidate: 1 }] }, true);
     cluster.start(2);
-    cluster.node(2).votes(1, 3);
+    cluster.node(2).voteFor(1, 3);
     expectViolation('one vote per term', () => cluster.observe(2));
   });
 
   test('counts a leader as having voted for itself', () => {
     const cluster = new FakeCluster();
-    cluster.node(2).votes(1, 1);
+    cluster.node(2).voteFor(1, 1);
     cluster.observe();
     cluster.node(2).vote = 2;
     cluster.node(2).role = 'leader';
@@ -93,19 +93,19 @@ describe('one vote per term', () => {
     const cluster = new FakeCluster();
     Object.assign(cluster.node(2), { term: 3, vote: 2, role: 'candidate', storage: 'full' });
     cluster.observe();
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
-    cluster.node(2).votes(3, 1);
+    cluster.node(2).voteFor(3, 1);
     cluster.observe(2);
   });
 
   test('lets a wiped node vote again', () => {
     const cluster = new FakeCluster();
-    cluster.node(2).votes(3, 1);
+    cluster.node(2).voteFor(3, 1);
     cluster.observe();
     cluster.checker.recordWipe(2);
     cluster.start(2);
-    cluster.node(2).votes(3, 3);
+    cluster.node(2).voteFor(3, 3);
     cluster.observe();
   });
 });
@@ -129,31 +129,31 @@ describe('durable before reply', () => {
 
   test("requires acknowledged entries to match the leader's log", () => {
     const cluster = new FakeCluster();
-    cluster.node(3).votes(1, 2);
+    cluster.node(3).voteFor(1, 2);
     cluster.observe();
-    cluster.node(2).leads(1).append(1, 'x');
+    cluster.node(2).becomeLeader(1).append(1, 'x');
     cluster.observe(2);
-    cluster.node(3).votes(2, 1);
+    cluster.node(3).voteFor(2, 1);
     cluster.observe(3);
-    cluster.node(1).leads(2).append(2, 'a');
+    cluster.node(1).becomeLeader(2).append(2, 'a');
     setFullMatch(cluster);
     expectViolation('durable before reply', () => cluster.observe(1));
   });
 
-  test('accepts an acknowledgement from before the entry was lost or observed', () => {
+  test('accepts an acknowledgement of an entry that the follower has since lost, or stored just before a crash', () => {
     const cluster = new FakeCluster().elect('ab');
-    cluster.node(2).votes(2, 2);
+    cluster.node(2).voteFor(2, 2);
     cluster.node(2).entries.pop();
     cluster.observe(2);
     setFullMatch(cluster);
     cluster.observe(1);
-    cluster.down(3, true);
+    cluster.crash(3, true);
     cluster.node(1).append(1, 'c');
     cluster.node(1).peers = [{ id: 3, mode: 'replicate', match: 4, next: 5 }];
     cluster.observe(1);
   });
 
-  test('detects a leader with a failed disk, and accepts such a follower', () => {
+  test('detects a leader with a failed disk, and accepts a follower with one', () => {
     const cluster = new FakeCluster().elect('a');
     cluster.node(2).storage = 'failed';
     cluster.observe(2, 2);
@@ -163,7 +163,7 @@ describe('durable before reply', () => {
 });
 
 describe('leader append-only', () => {
-  test('accepts a leader that appends and a follower that truncates', () => {
+  test('accepts a leader that appends entries', () => {
     const cluster = new FakeCluster().elect('abc');
     cluster.node(1).append(1, 'd');
     cluster.node(2).entries.pop();
@@ -180,9 +180,9 @@ describe('leader append-only', () => {
 });
 
 describe('log matching', () => {
-  test('detects equal positions with different earlier entries', () => {
+  test('detects two logs that have the same index and term, but different earlier entries', () => {
     const cluster = new FakeCluster().elect('abc');
-    cluster.node(3).entries = [{ term: 1, what: '?' }, ...cluster.node(3).entries.slice(1)];
+    cluster.node(3).entries = [{ term: 1, letter: '?' }, ...cluster.node(3).entries.slice(1)];
     expectViolation('log matching', () => cluster.observe(3));
   });
 
@@ -190,11 +190,11 @@ describe('log matching', () => {
     const cluster = new FakeCluster().elect('');
     cluster.node(1).append(1, 'ab');
     cluster.observe(1);
-    cluster.node(3).votes(2, 2);
+    cluster.node(3).voteFor(2, 2);
     cluster.observe(3);
-    cluster.node(2).leads(2).append(2, 'xy');
+    cluster.node(2).becomeLeader(2).append(2, 'xy');
     cluster.observe(2);
-    cluster.node(1).copies(cluster.node(2));
+    cluster.node(1).copyLogFrom(cluster.node(2));
     cluster.observe();
   });
 
@@ -208,7 +208,7 @@ describe('log matching', () => {
     cluster.observe(3);
     cluster.node(3).first = 3;
     cluster.node(3).snapshotIndex = 2;
-    cluster.node(3).commits(2);
+    cluster.node(3).commitUpTo(2);
     cluster.node(3).baseTerm = 2;
     expectViolation('log matching', () => cluster.observe(3));
   });
@@ -225,7 +225,7 @@ describe('log matching', () => {
     cluster.node(3).term = 2;
     cluster.node(3).first = 3;
     cluster.node(3).snapshotIndex = 2;
-    cluster.node(3).commits(2);
+    cluster.node(3).commitUpTo(2);
     cluster.observe(3, 3);
   });
 
@@ -235,7 +235,7 @@ describe('log matching', () => {
     cluster.node(3).term = 1;
     cluster.node(3).first = 3;
     cluster.node(3).snapshotIndex = 2;
-    cluster.node(3).commits(2);
+    cluster.node(3).commitUpTo(2);
     expectViolation('log matching', () => cluster.observe(3));
   });
 });
@@ -243,32 +243,32 @@ describe('log matching', () => {
 describe('leader completeness', () => {
   test('detects a leader that lacks a committed entry', () => {
     const cluster = new FakeCluster(5).elect('ab');
-    for (const id of [1, 2, 3]) cluster.node(id).commits(3);
+    for (const id of [1, 2, 3]) cluster.node(id).commitUpTo(3);
     cluster.node(5).entries.length = 1;
     cluster.observe(5);
     cluster.observe();
-    for (const id of [3, 4]) cluster.node(id).votes(2, 5);
+    for (const id of [3, 4]) cluster.node(id).voteFor(2, 5);
     cluster.observe();
-    cluster.node(5).leads(2);
+    cluster.node(5).becomeLeader(2);
     expectViolation('leader completeness', () => cluster.observe(5));
   });
 
-  test('a leader of an earlier term, elected late, may lack what a later term has committed', () => {
+  test('accepts a late leader of an earlier term that lacks entries committed in a later term', () => {
     const cluster = new FakeCluster(5);
     // n5 campaigns in term 1 and gets the votes of n3 and n4, which it receives much later.
-    cluster.node(3).votes(1, 5);
-    cluster.node(4).votes(1, 5);
+    cluster.node(3).voteFor(1, 5);
+    cluster.node(4).voteFor(1, 5);
     cluster.observe();
-    cluster.node(2).votes(2, 1);
-    cluster.node(3).votes(2, 1);
+    cluster.node(2).voteFor(2, 1);
+    cluster.node(3).voteFor(2, 1);
     cluster.observe();
-    cluster.node(1).leads(2).append(2, 'a');
+    cluster.node(1).becomeLeader(2).append(2, 'a');
     cluster.observe(1);
-    for (const id of [2, 3]) cluster.node(id).copies(cluster.node(1));
+    for (const id of [2, 3]) cluster.node(id).copyLogFrom(cluster.node(1));
     cluster.observe(2, 3);
-    cluster.node(1).commits(2);
+    cluster.node(1).commitUpTo(2);
     cluster.observe(1);
-    cluster.node(5).leads(1);
+    cluster.node(5).becomeLeader(1);
     cluster.observe(5);
   });
 });
@@ -276,12 +276,12 @@ describe('leader completeness', () => {
 describe('equal states', () => {
   test('detects different states at the same index, also after a restart', () => {
     const cluster = new FakeCluster().elect('ab').commit();
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
-    cluster.node(2).commits(2);
+    cluster.node(2).commitUpTo(2);
     cluster.node(2).stateHash = 'bad';
     cluster.observe(2);
-    cluster.node(2).commits(3);
+    cluster.node(2).commitUpTo(3);
     expectViolation('equal states', () => cluster.observe(2));
   });
 
@@ -293,27 +293,27 @@ describe('equal states', () => {
 });
 
 describe('committed is durable', () => {
-  test('detects a leader that counts a copy before it is durable', () => {
+  test('detects a leader that counts a replica of an entry before it is durable', () => {
     const cluster = new FakeCluster();
-    cluster.node(2).votes(1, 1);
+    cluster.node(2).voteFor(1, 1);
     cluster.observe();
-    cluster.node(1).leads(1).append(1, 'a');
+    cluster.node(1).becomeLeader(1).append(1, 'a');
     cluster.observe(1);
-    cluster.node(2).copies(cluster.node(1));
+    cluster.node(2).copyLogFrom(cluster.node(1));
     cluster.node(2).durable = 1;
     cluster.observe(2);
-    cluster.node(1).commits(2);
+    cluster.node(1).commitUpTo(2);
     expectViolation('committed is durable', () => cluster.observe(1));
   });
 
   test('counts a node that crashed while acknowledging, until it restarts', () => {
     const cluster = new FakeCluster();
-    cluster.node(2).votes(1, 1);
+    cluster.node(2).voteFor(1, 1);
     cluster.observe();
-    cluster.node(1).leads(1).append(1, 'a');
+    cluster.node(1).becomeLeader(1).append(1, 'a');
     cluster.observe(1);
-    cluster.down(2, true);
-    cluster.node(1).commits(2);
+    cluster.crash(2, true);
+    cluster.node(1).commitUpTo(2);
     cluster.observe(1);
     cluster.start(2);
     expectViolation('committed is durable', () => cluster.observe(2));
@@ -321,36 +321,36 @@ describe('committed is durable', () => {
 
   test('detects a node that lost a committed entry in a restart, even if others have it', () => {
     const cluster = new FakeCluster().elect('ab').commit();
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
     cluster.node(2).entries.length = 2;
-    cluster.node(2).commits(2);
+    cluster.node(2).commitUpTo(2);
     expectViolation('committed is durable', () => cluster.observe(2));
   });
 
   test('lets a node lack a committed entry only while it abstains', () => {
     const cluster = new FakeCluster().elect('ab').commit();
     for (const id of [2, 3]) {
-      cluster.down(id);
+      cluster.crash(id);
       cluster.start(id);
       cluster.node(id).entries.length = 2;
-      cluster.node(id).commits(2);
+      cluster.node(id).commitUpTo(2);
       cluster.node(id).isAbstaining = true;
       cluster.observe(id);
     }
     for (const id of [2, 3]) cluster.node(id).isAbstaining = false;
     expectViolation('committed is durable', () => {
       cluster.observe(2, 3);
-      cluster.node(1).append(1, 'c').commits(4);
+      cluster.node(1).append(1, 'c').commitUpTo(4);
       cluster.observe(1);
     });
   });
 
   test('accepts the loss of an uncommitted entry', () => {
     const cluster = new FakeCluster().elect('ab');
-    cluster.node(2).commits(1);
+    cluster.node(2).commitUpTo(1);
     cluster.observe(2);
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
     cluster.node(2).entries.length = 1;
     cluster.observe(2);
@@ -362,13 +362,13 @@ describe('committed is durable', () => {
       cluster.checker.recordWipe(id);
       cluster.start(id);
       cluster.node(id).entries = [];
-      cluster.node(id).commits(0);
+      cluster.node(id).commitUpTo(0);
       cluster.observe(id);
     }
     cluster.checker.recordWipe(4);
     cluster.start(4);
     cluster.node(4).entries = [];
-    cluster.node(4).commits(0);
+    cluster.node(4).commitUpTo(0);
     expectViolation('committed is durable', () => cluster.observe(4));
   });
 });
@@ -376,43 +376,43 @@ describe('committed is durable', () => {
 describe('committed is immutable', () => {
   test('detects a node that commits a different entry', () => {
     const cluster = new FakeCluster().elect('ab');
-    cluster.node(1).commits(3);
+    cluster.node(1).commitUpTo(3);
     cluster.observe(1);
     cluster.node(3).term = 2;
-    cluster.node(3).entries = [...cluster.node(3).entries.slice(0, 2), { term: 2, what: 'x' }];
-    cluster.node(3).commits(3);
+    cluster.node(3).entries = [...cluster.node(3).entries.slice(0, 2), { term: 2, letter: 'x' }];
+    cluster.node(3).commitUpTo(3);
     expectViolation('committed is immutable', () => cluster.observe(3));
   });
 
   test('detects a snapshot of different entries', () => {
     const cluster = new FakeCluster().elect('ab');
-    cluster.node(2).entries = [...cluster.node(2).entries.slice(0, 1), { term: 2, what: 'x' }];
+    cluster.node(2).entries = [...cluster.node(2).entries.slice(0, 1), { term: 2, letter: 'x' }];
     cluster.node(2).term = 2;
     cluster.observe(2);
-    cluster.node(2).copies(cluster.node(1));
+    cluster.node(2).copyLogFrom(cluster.node(1));
     cluster.observe(2);
     cluster.commit();
     cluster.node(3).first = 3;
     cluster.node(3).snapshotIndex = 2;
     cluster.node(3).baseTerm = 2;
     cluster.node(3).entries = cluster.node(3).entries.slice(0, 2);
-    cluster.node(3).commits(2);
-    cluster.down(3);
+    cluster.node(3).commitUpTo(2);
+    cluster.crash(3);
     cluster.start(3);
     expectViolation('committed is immutable', () => cluster.observe(3));
   });
 });
 
 /**
- * Observes n3 with two of three entries committed, and a log that begins after them. Before that, n3 had `durable` entries on
- * disk.
+ * Observes n3 with two of three entries committed, a log that begins after them, and the given overrides. In the previous
+ * observation, n3 had `durableIndex` entries on disk.
  */
-function observeCompacted(change: Partial<FakeNode>, durable = 1): void {
+function observeCompacted(overrides: Partial<FakeNode>, durableIndex = 1): void {
   const cluster = new FakeCluster().elect('ab');
-  cluster.node(3).durable = durable;
+  cluster.node(3).durable = durableIndex;
   cluster.observe(3);
-  cluster.node(3).commits(2);
-  Object.assign(cluster.node(3), { first: 3, ...change });
+  cluster.node(3).commitUpTo(2);
+  Object.assign(cluster.node(3), { first: 3, ...overrides });
   cluster.observe(3);
 }
 
@@ -424,10 +424,10 @@ describe('index order', () => {
     ['commit', { commit: 9 }],
     ['durable', { durable: 9 }],
     ['term', { term: 0 }],
-  ] as const)('detects %s out of order', (_, change) => {
+  ] as const)('detects %s out of order', (_, overrides) => {
     const cluster = new FakeCluster().elect('ab');
-    cluster.node(3).commits(2);
-    Object.assign(cluster.node(3), change);
+    cluster.node(3).commitUpTo(2);
+    Object.assign(cluster.node(3), overrides);
     expectViolation('index order', () => cluster.observe(3));
   });
 
@@ -443,11 +443,11 @@ describe('monotonic state', () => {
   test.each([
     ['term', (node: FakeNode): void => void (node.term = 1)],
     ['vote', (node: FakeNode): void => void (node.vote = 3)],
-    ['commit', (node: FakeNode): void => void node.commits(1)],
+    ['commit', (node: FakeNode): void => void node.commitUpTo(1)],
     ['applied', (node: FakeNode): void => void (node.applied = 1)],
   ] as const)('detects %s moving backwards', (_, change) => {
     const cluster = new FakeCluster().elect('ab').commit();
-    cluster.node(2).votes(2, 2);
+    cluster.node(2).voteFor(2, 2);
     cluster.observe(2);
     change(cluster.node(2));
     expectViolation('monotonic state', () => cluster.observe(2));
@@ -455,11 +455,11 @@ describe('monotonic state', () => {
 
   test('accepts lower commit and applied indexes after a restart, but not an older term or a different vote', () => {
     const cluster = new FakeCluster().elect('ab').commit();
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
-    cluster.node(2).commits(0);
+    cluster.node(2).commitUpTo(0);
     cluster.observe(2);
-    cluster.down(2);
+    cluster.crash(2);
     cluster.start(2);
     cluster.node(2).vote = 0;
     expectViolation('monotonic state', () => cluster.observe(2));
@@ -468,25 +468,28 @@ describe('monotonic state', () => {
   test.each([
     ['full', undefined],
     ['ok', 'monotonic state'],
-  ] as const)('lets a crash lose the term only if the disk was full: disk %s', (storage, violated) => {
-    const cluster = new FakeCluster().elect('ab').commit();
-    const before = cluster.node(2).term;
-    cluster.node(2).storage = storage;
-    cluster.node(2).votes(before + 1, 0);
-    cluster.observe(2);
-    cluster.down(2);
-    cluster.start(2);
-    cluster.node(2).storage = 'ok';
-    cluster.node(2).votes(before, 1);
-    if (violated === undefined) cluster.observe(2);
-    else expectViolation(violated, () => cluster.observe(2));
-  });
+  ] as const)(
+    'lets a crash lose the term only if the disk was full: disk %s',
+    (storage, violatedInvariant) => {
+      const cluster = new FakeCluster().elect('ab').commit();
+      const previousTerm = cluster.node(2).term;
+      cluster.node(2).storage = storage;
+      cluster.node(2).voteFor(previousTerm + 1, 0);
+      cluster.observe(2);
+      cluster.crash(2);
+      cluster.start(2);
+      cluster.node(2).storage = 'ok';
+      cluster.node(2).voteFor(previousTerm, 1);
+      if (violatedInvariant === undefined) cluster.observe(2);
+      else expectViolation(violatedInvariant, () => cluster.observe(2));
+    },
+  );
 });
 
 describe('assertion', () => {
   test('detects a crash caused by a bug, and accepts an injected crash', () => {
     const cluster = new FakeCluster();
-    cluster.down(1);
+    cluster.crash(1);
     expectViolation('assertion', () =>
       cluster.checker.recordDown(2, { cause: 'bug', reason: 'Index out of range', sentVotes: [] }, true),
     );
@@ -501,10 +504,10 @@ describe('Invariants', () => {
       if (leader === undefined) return;
       leader.append(1, 'abcdefghij');
       cluster.observe(1);
-      for (const node of others) node.copies(leader);
+      for (const node of others) node.copyLogFrom(leader);
       cluster.observe();
       for (const node of cluster.nodes) {
-        node.commits(leader.entries.length);
+        node.commitUpTo(leader.entries.length);
         node.snapshotIndex = node.applied;
         node.first = node.applied - 4;
       }

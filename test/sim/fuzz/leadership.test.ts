@@ -1,4 +1,4 @@
-/** Tests the checks of leaders for leases from earlier terms, and for disks that are too slow. */
+/** Tests the leader checker, which detects unexpired leases from earlier terms, and leaders whose disks are too slow. */
 import { describe, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
@@ -10,19 +10,19 @@ import { expectViolation } from './fake-cluster.ts';
 const IDLE_TURN = { diskMs: 0, appendedCount: 0 };
 
 /** Creates a node that leads a term, and holds a lease until its own clock shows `leaseUntilMs`. */
-function leader(
+function createLeader(
   id: number,
   term: number,
   leaseUntilMs = 0,
   voters: readonly number[] = [1, 2, 3],
 ): ScheduledNode {
-  const scheduled = new ScheduledNode(id, new Random(id));
+  const scheduledNode = new ScheduledNode(id, new Random(id));
   const node = new FakeNode(id, voters);
-  node.leads(term);
+  node.becomeLeader(term);
   node.leaseUntilMs = leaseUntilMs;
-  const { raft, storage } = node.show();
+  const { raft, storage } = node.takeObservation();
   const base = { index: 0, term: 0 };
-  scheduled.observation = {
+  scheduledNode.observation = {
     raft,
     storage,
     base,
@@ -32,61 +32,62 @@ function leader(
     snapshotIndex: 0,
     stateHash: '',
   };
-  scheduled.bootId = 1;
-  return scheduled;
+  scheduledNode.bootId = 1;
+  return scheduledNode;
 }
 
 describe('a lease of an earlier term', () => {
   test('must have expired when a later leader is elected', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
-    const winner = leader(2, 5);
-    checker.checkNode(winner, IDLE_TURN, [leader(1, 4, 1000), winner], 1000);
+    const winner = createLeader(2, 5);
+    checker.checkNode(winner, IDLE_TURN, [createLeader(1, 4, 1000), winner], 1000);
     expectViolation('linearizable read', () =>
       new LeaderChecker({ storageStallMs: 100 }).checkNode(
         winner,
         IDLE_TURN,
-        [leader(1, 4, 1001), winner],
+        [createLeader(1, 4, 1001), winner],
         1000,
       ),
     );
   });
 
   test('is measured by the clock of its holder', () => {
-    const winner = leader(2, 5);
-    const old = leader(1, 4, 1000);
-    old.clock.setRate(0.5, 0);
+    const winner = createLeader(2, 5);
+    const oldLeader = createLeader(1, 4, 1000);
+    oldLeader.clock.setRate(0.5, 0);
     expectViolation('linearizable read', () =>
-      new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [old], 1999),
+      new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [oldLeader], 1999),
     );
-    new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [old], 2000);
+    new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [oldLeader], 2000);
   });
 
   test('is compared once for each election, and not with later terms', () => {
     const checker = new LeaderChecker({ storageStallMs: 100 });
-    checker.checkNode(leader(2, 5), IDLE_TURN, [leader(1, 6, 9000)], 0);
-    checker.checkNode(leader(2, 5), IDLE_TURN, [leader(1, 4, 9000)], 0);
+    checker.checkNode(createLeader(2, 5), IDLE_TURN, [createLeader(1, 6, 9000)], 0);
+    checker.checkNode(createLeader(2, 5), IDLE_TURN, [createLeader(1, 4, 9000)], 0);
   });
 });
 
 describe('a disk that is too slow for a leader', () => {
-  const slow = { diskMs: 101, appendedCount: 1 };
+  const slowTurn = { diskMs: 101, appendedCount: 1 };
 
-  function afterTurn(syncMs: number, turn: typeof slow, voters?: readonly number[]): () => void {
+  // Lets the checker observe a leader's first turn, and returns a function that lets it observe `turn`.
+  function prepareSecondTurn(syncMs: number, turn: typeof slowTurn, voters?: readonly number[]): () => void {
     const checker = new LeaderChecker({ storageStallMs: 100 });
-    const node = leader(1, 3, 0, voters);
+    const node = createLeader(1, 3, 0, voters);
     node.syncMs = syncMs;
     // A node may write in the turn in which it wins, because only then does it learn that its disk is slow.
-    checker.checkNode(node, slow, [node], 0);
+    checker.checkNode(node, slowTurn, [node], 0);
     return () => checker.checkNode(node, turn, [node], 10);
   }
 
   test('is a violation if the leader does not step down', () => {
-    expectViolation('availability', afterTurn(101, slow));
+    expectViolation('availability', prepareSecondTurn(101, slowTurn));
   });
 
-  test('is no violation if the disk is fast enough, nothing was written, or no other node can lead', () => {
-    afterTurn(100, slow)();
-    afterTurn(101, { diskMs: 101, appendedCount: 0 })();
-    afterTurn(101, slow, bootstrapConfig([1]).voters)();
+  test('is not a violation if the sync is within the limit, nothing was written, or no other node can lead', () => {
+    prepareSecondTurn(100, slowTurn)();
+    prepareSecondTurn(101, { diskMs: 101, appendedCount: 0 })();
+    prepareSecondTurn(101, slowTurn, bootstrapConfig([1]).voters)();
   });
 });

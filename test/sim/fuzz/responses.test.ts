@@ -15,7 +15,7 @@ import { ResponseChecker } from '../../../src/sim/fuzz/responses.ts';
 import { expectViolation } from './fake-cluster.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
-function set(session?: readonly [id: number, seq: number, ackedBelow?: number]): Request {
+function createSetRequest(session?: readonly [id: number, seq: number, ackedBelow?: number]): Request {
   const put = createPut('k', 'v');
   if (session === undefined) return createWriteRequest(put);
   const [id, seq, ackedBelow = 0] = session;
@@ -29,46 +29,52 @@ function createFailedCas(text: string): Reply {
 
 /** Creates a checker that has seen these requests and responses in order, with ids counted from 1. */
 function createChecker(...exchanges: readonly (readonly [Request, Reply])[]): ResponseChecker {
-  const judge = new ResponseChecker();
+  const checker = new ResponseChecker();
   for (const [i, [request, reply]] of exchanges.entries()) {
-    judge.recordRequest(i + 1, request);
-    judge.checkResponse(i + 1, reply);
+    checker.recordRequest(i + 1, request);
+    checker.checkResponse(i + 1, reply);
   }
-  return judge;
+  return checker;
 }
 
 describe('the invariant "one response"', () => {
   test('detects a second response', () => {
-    const judge = createChecker([set(), createPutReply(1)]);
-    expectViolation('one response', () => judge.checkResponse(1, createPutReply(1)));
+    const checker = createChecker([createSetRequest(), createPutReply(1)]);
+    expectViolation('one response', () => checker.checkResponse(1, createPutReply(1)));
   });
 
   test('detects a response to a request that was lost in a crash', () => {
-    const judge = createChecker();
-    judge.recordRequest(1, set());
-    judge.forgetRequest(1);
-    expectViolation('one response', () => judge.checkResponse(1, createPutReply(1)));
+    const checker = createChecker();
+    checker.recordRequest(1, createSetRequest());
+    checker.forgetRequest(1);
+    expectViolation('one response', () => checker.checkResponse(1, createPutReply(1)));
   });
 
   test('detects a response of the wrong kind, and accepts an error for any request', () => {
     createChecker([createGetRequest('k'), { kind: 'error', code: 'unavailable', message: '' }]);
     expectViolation('one response', () => createChecker([createGetRequest('k'), createPutReply(1)]));
-    expectViolation('one response', () => createChecker([set(), createGetReply(undefined)]));
+    expectViolation('one response', () => createChecker([createSetRequest(), createGetReply(undefined)]));
   });
 });
 
 describe('the invariant "classified errors"', () => {
   test('detects an unknown error code', () => {
     const reply: Reply = JSON.parse('{"kind":"error","code":"EIO","message":"i/o error"}');
-    expectViolation('classified errors', () => createChecker([set(), reply]));
+    expectViolation('classified errors', () => createChecker([createSetRequest(), reply]));
   });
 });
 
 describe('the invariant "exactly once"', () => {
   test('requires the same response to a retried command', () => {
-    createChecker([set([1, 1]), createPutReply(5)], [set([1, 1]), createPutReply(5)]);
+    createChecker(
+      [createSetRequest([1, 1]), createPutReply(5)],
+      [createSetRequest([1, 1]), createPutReply(5)],
+    );
     expectViolation('exactly once', () =>
-      createChecker([set([1, 1]), createPutReply(5)], [set([1, 1]), createPutReply(6)]),
+      createChecker(
+        [createSetRequest([1, 1]), createPutReply(5)],
+        [createSetRequest([1, 1]), createPutReply(6)],
+      ),
     );
   });
 
@@ -81,19 +87,22 @@ describe('the invariant "exactly once"', () => {
   });
 
   test('detects two writes at one index', () => {
-    createChecker([set(), createPutReply(5)], [set(), createPutReply(6)]);
+    createChecker([createSetRequest(), createPutReply(5)], [createSetRequest(), createPutReply(6)]);
     expectViolation('exactly once', () =>
-      createChecker([set(), createPutReply(5)], [set(), createPutReply(5)]),
+      createChecker([createSetRequest(), createPutReply(5)], [createSetRequest(), createPutReply(5)]),
     );
     expectViolation('exactly once', () =>
-      createChecker([set([1, 1]), createPutReply(5)], [set([1, 2]), createPutReply(5)]),
+      createChecker(
+        [createSetRequest([1, 1]), createPutReply(5)],
+        [createSetRequest([1, 2]), createPutReply(5)],
+      ),
     );
   });
 
   test('accepts a snapshot that ends at the index of a write', () => {
     const compact: Request = { kind: 'compact' };
     expect(() =>
-      createChecker([set(), createPutReply(5)], [compact, { kind: 'ok', index: 5 }]),
+      createChecker([createSetRequest(), createPutReply(5)], [compact, { kind: 'ok', index: 5 }]),
     ).not.toThrow();
   });
 });

@@ -4,9 +4,9 @@ import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/service
 import { expectViolation } from './fake-cluster.ts';
 
 /** Creates a meter for three nodes that has counted the given messages and appended entries. */
-function createMeter(messages: number, copies = 30): TrafficMeter {
+function createMeter(messageCount: number, appendedCount = 30): TrafficMeter {
   const meter = new TrafficMeter({ memberCount: 3, heartbeatMs: 50 });
-  meter.recordTurn(1, messages, copies);
+  meter.recordTurn(1, messageCount, appendedCount);
   return meter;
 }
 
@@ -48,10 +48,10 @@ describe('bounded traffic', () => {
 
 describe('availability', () => {
   test('accepts steady writes, and detects a long gap', () => {
-    const watch = new AvailabilityChecker(100, 0);
-    for (let t = 50; t <= 500; t += 50) watch.recordAck(t);
-    watch.check(600);
-    expectViolation('availability', () => watch.check(601));
-    expectViolation('availability', () => watch.recordAck(700));
+    const checker = new AvailabilityChecker(100, 0);
+    for (let t = 50; t <= 500; t += 50) checker.recordAck(t);
+    checker.check(600);
+    expectViolation('availability', () => checker.check(601));
+    expectViolation('availability', () => checker.recordAck(700));
   });
 });

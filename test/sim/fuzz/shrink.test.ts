@@ -3,18 +3,21 @@ import { describe, expect, it } from 'vitest';
 import type { RunFailure, RunOptions, RunResult } from '../../../src/sim/fuzz/report.ts';
 import { shrink } from '../../../src/sim/fuzz/shrink.ts';
 
-const STEPS = 40;
+const FAULT_COUNT = 40;
 
-/** Creates a system that violates `invariant` when all of these faults are injected. */
+/**
+ * Creates a system that violates the invariant "target" when all of `neededFaults` are injected. Otherwise it violates another
+ * invariant when all of `otherFaults` are injected.
+ */
 function createFailingSystem(
-  needed: readonly number[],
-  other: readonly number[] = [],
+  neededFaults: readonly number[],
+  otherFaults: readonly number[] = [],
 ): (options: RunOptions) => RunResult {
   return ({ seed, omit }) => {
-    const done = Array.from({ length: STEPS }, (_, number) => number).filter(
+    const injectedFaults = Array.from({ length: FAULT_COUNT }, (_, number) => number).filter(
       (number) => omit?.has(number) !== true,
     );
-    const script = done.map((number) => ({ number, atMs: number, text: `fault ${number}` }));
+    const script = injectedFaults.map((number) => ({ number, atMs: number, text: `fault ${number}` }));
     const report = {
       profile: 'core',
       seed,
@@ -26,31 +29,37 @@ function createFailingSystem(
       paths: [],
       isVacuous: false,
     } as const;
-    const fails = (numbers: readonly number[]): boolean => numbers.every((number) => done.includes(number));
-    const failure = (invariant: string): RunFailure => ({
+    const areAllInjected = (numbers: readonly number[]): boolean =>
+      numbers.every((number) => injectedFaults.includes(number));
+    const createFailure = (invariant: string): RunFailure => ({
       invariant,
       message: '',
       atMs: 1,
       event: 1,
       script,
     });
-    if (fails(needed)) return { report, failure: failure('wanted') };
-    return { report, failure: other.length > 0 && fails(other) ? failure('another') : undefined };
+    if (areAllInjected(neededFaults)) return { report, failure: createFailure('target') };
+    return {
+      report,
+      failure: otherFaults.length > 0 && areAllInjected(otherFaults) ? createFailure('another') : undefined,
+    };
   };
 }
 
 function shrinkScript(
-  needed: readonly number[],
-  other?: readonly number[],
+  neededFaults: readonly number[],
+  otherFaults?: readonly number[],
   runsMax = 1000,
 ): readonly number[] {
-  const run = createFailingSystem(needed, other);
+  const run = createFailingSystem(neededFaults, otherFaults);
   const { failure } = run({ seed: 1 });
-  if (failure === undefined) throw new Error('the whole script fails');
-  const shrunk = shrink(run, { seed: 1 }, failure, runsMax);
-  const again = run({ seed: 1, omit: new Set(shrunk.omit) });
-  expect(again.failure, 'what is told to be left out shows the same failure').toEqual(shrunk.failure);
-  return shrunk.failure.script.map((step) => step.number);
+  if (failure === undefined) throw new Error('Expected the whole script to fail');
+  const shrinkResult = shrink(run, { seed: 1 }, failure, runsMax);
+  const replay = run({ seed: 1, omit: new Set(shrinkResult.omit) });
+  expect(replay.failure, 'a replay without the omitted faults fails in the same way').toEqual(
+    shrinkResult.failure,
+  );
+  return shrinkResult.failure.script.map((step) => step.number);
 }
 
 describe('shrink()', () => {
@@ -70,9 +79,9 @@ describe('shrink()', () => {
   it('returns the best result so far when it reaches the limit on runs', () => {
     const run = createFailingSystem([3, 30]);
     const { failure } = run({ seed: 1 });
-    if (failure === undefined) throw new Error('the whole script fails');
-    const shrunk = shrink(run, { seed: 1 }, failure, 3);
-    expect(shrunk.runCount).toBe(3);
-    expect(shrunk.failure.script.length).toBeGreaterThan(2);
+    if (failure === undefined) throw new Error('Expected the whole script to fail');
+    const shrinkResult = shrink(run, { seed: 1 }, failure, 3);
+    expect(shrinkResult.runCount).toBe(3);
+    expect(shrinkResult.failure.script.length).toBeGreaterThan(2);
   });
 });

@@ -4,7 +4,7 @@ import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { createNodeRunner } from '../../../src/sim/fuzz/simulation.ts';
 
-function run(seed: number, omit: readonly number[] = []): RunResult {
+function runSeed(seed: number, omit: readonly number[] = []): RunResult {
   return createNodeRunner('full')({ seed, omit: new Set(omit) }, mutantRegistry);
 }
 
@@ -12,11 +12,11 @@ function run(seed: number, omit: readonly number[] = []): RunResult {
 const SEED = 14;
 
 describe('a run', () => {
-  const sound = run(SEED);
+  const baseline = runSeed(SEED);
 
   test('is determined by its seed', () => {
-    expect(run(SEED)).toEqual(sound);
-    expect(run(11).report.hash).not.toBe(sound.report.hash);
+    expect(runSeed(SEED)).toEqual(baseline);
+    expect(runSeed(11).report.hash).not.toBe(baseline.report.hash);
   });
 
   test('has the same result with and without a trace', () => {
@@ -25,27 +25,27 @@ describe('a run', () => {
       { seed: SEED, trace: (line) => void lines.push(line) },
       mutantRegistry,
     );
-    expect(traced).toEqual(sound);
+    expect(traced).toEqual(baseline);
     expect(lines.length).toBeGreaterThan(100);
   });
 
-  test('keeps the times of the remaining faults when some are omitted', () => {
-    expect(Object.values(sound.report.faults).reduce((sum, count) => sum + count, 0)).toBeGreaterThan(5);
-    const none = run(
+  test('injects no faults if all of them are omitted', () => {
+    expect(Object.values(baseline.report.faults).reduce((sum, count) => sum + count, 0)).toBeGreaterThan(5);
+    const faultlessRun = runSeed(
       SEED,
       Array.from({ length: 1000 }, (_, i) => i + 1),
     );
-    expect(none.report.faults).toEqual({});
-    expect(none.failure).toBeUndefined();
+    expect(faultlessRun.report.faults).toEqual({});
+    expect(faultlessRun.failure).toBeUndefined();
   });
 });
 
 describe('a run detects nodes that', () => {
   test.each(['cuts-on-every-append', 'commits-one-short'])('follow the broken rule %s', (broken) => {
-    const failed = Array.from({ length: 40 }, (_, i) => i + 2).some(
+    const hasFailed = Array.from({ length: 40 }, (_, i) => i + 2).some(
       (seed) => createNodeRunner('full')({ seed, broken }, mutantRegistry).failure !== undefined,
     );
-    expect(failed).toBe(true);
+    expect(hasFailed).toBe(true);
   });
 
   test('break a rule, and reports the faults that led to the violation', () => {

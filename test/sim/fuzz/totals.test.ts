@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { NO_TOTALS, addTotals, createTotals } from '../../../src/sim/fuzz/totals.ts';
 
-function result(seed: number, invariant?: string): RunResult {
+function createRunResult(seed: number, invariant?: string): RunResult {
   const report = {
     profile: 'core',
     seed,
@@ -23,9 +23,9 @@ function result(seed: number, invariant?: string): RunResult {
 describe('addTotals()', () => {
   it('gives the same sum in any order and grouping', () => {
     const [a, b, c] = [
-      createTotals(result(1), false),
-      createTotals(result(2, 'election safety'), true),
-      createTotals(result(3, 'one vote per term'), false),
+      createTotals(createRunResult(1), false),
+      createTotals(createRunResult(2, 'election safety'), true),
+      createTotals(createRunResult(3, 'one vote per term'), false),
     ];
     const sum = addTotals(addTotals(addTotals(NO_TOTALS, a), b), c);
     expect(addTotals(c, addTotals(b, a))).toEqual({ ...sum, faults: sum.faults, paths: sum.paths });
@@ -50,7 +50,7 @@ describe('addTotals()', () => {
   it('keeps a bounded number of failures', () => {
     let sum = NO_TOTALS;
     for (let seed = 1; seed <= 300; seed++)
-      sum = addTotals(sum, createTotals(result(seed, 'election safety'), false));
+      sum = addTotals(sum, createTotals(createRunResult(seed, 'election safety'), false));
     expect(sum.seeds).toBe(300);
     expect(sum.failures.length).toBe(100);
   });

@@ -26,20 +26,20 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 interface PendingRequest {
   readonly node: number;
   readonly request: Request;
-  readonly done: (respond: ClientResponse) => void;
+  readonly done: (response: ClientResponse) => void;
 }
 
 /** A single-threaded store with sessions, which behaves as a correct cluster should. */
-class Store {
-  readonly rows: Map<string, Uint8Array> = new Map();
-  readonly #answers: Map<string, Reply> = new Map();
+class FakeStore {
+  readonly values: Map<string, Uint8Array> = new Map();
+  readonly #cachedResponses: Map<string, Reply> = new Map();
   index = 0;
 
-  answer(request: Request): Reply {
+  respond(request: Request): Reply {
     switch (request.kind) {
       case 'query': {
-        if (request.query.kind === 'row') return createGetReply(this.rows.get(request.query.key));
-        const rows = Array.from(this.rows, ([key, value]) => createKeyValue(key, value));
+        if (request.query.kind === 'row') return createGetReply(this.values.get(request.query.key));
+        const rows = Array.from(this.values, ([key, value]) => createKeyValue(key, value));
         const result = { kind: 'page', revision: 1, rows, more: false } as const;
         return { kind: 'read', index: this.index, result };
       }
@@ -50,7 +50,7 @@ class Store {
       case 'compact':
       case 'changeMembers':
       case 'transferLeader':
-        throw new Error(`No client asks ${request.kind}`);
+        throw new Error(`Unexpected request: ${request.kind}`);
       default:
         return unreachable(request);
     }
@@ -59,33 +59,33 @@ class Store {
   #write(command: Command): Reply {
     if (command.kind === 'openSession') return { kind: 'session', id: (this.index += 1) };
     const { session, operation } = command;
-    const name = session === undefined ? undefined : `${session.id}/${session.seq}`;
-    const known = name === undefined ? undefined : this.#answers.get(name);
-    if (known !== undefined) return known;
-    const respond = this.#apply(operation);
-    if (name !== undefined) this.#answers.set(name, respond);
-    return respond;
+    const cacheKey = session === undefined ? undefined : `${session.id}/${session.seq}`;
+    const cachedResponse = cacheKey === undefined ? undefined : this.#cachedResponses.get(cacheKey);
+    if (cachedResponse !== undefined) return cachedResponse;
+    const response = this.#apply(operation);
+    if (cacheKey !== undefined) this.#cachedResponses.set(cacheKey, response);
+    return response;
   }
 
   #apply(operation: KvOperation): Reply {
     const index = (this.index += 1);
     if (operation.kind === 'deleteRange')
-      return createDeleteReply(index, this.rows.delete(operation.range.start));
-    if (operation.kind !== 'put') throw new Error(`No client asks for ${operation.kind}`);
+      return createDeleteReply(index, this.values.delete(operation.range.start));
+    if (operation.kind !== 'put') throw new Error(`Unexpected operation: ${operation.kind}`);
     const { key, value, onlyIf } = operation;
-    const actual = this.rows.get(key);
+    const actual = this.values.get(key);
     if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value)
       return createUnmetReply(index, actual);
-    this.rows.set(key, fromLatin1(value));
+    this.values.set(key, fromLatin1(value));
     return createPutReply(index);
   }
 }
 
 /** Connects clients to a store, and lets the test control the delivery of each request. */
 class Harness {
-  readonly store: Store = new Store();
-  readonly asks: PendingRequest[] = [];
-  readonly all: PendingRequest[] = [];
+  readonly store: FakeStore = new FakeStore();
+  readonly pendingRequests: PendingRequest[] = [];
+  readonly sentRequests: PendingRequest[] = [];
   readonly workload: Workload;
   nowMs = 0;
 
@@ -99,36 +99,36 @@ class Harness {
       hasScans: true,
       nowMs: () => this.nowMs,
       send: (node, request, done) => {
-        this.asks.push({ node, request, done });
-        this.all.push({ node, request, done });
+        this.pendingRequests.push({ node, request, done });
+        this.sentRequests.push({ node, request, done });
       },
       ...options,
     });
   }
 
-  act(mayBegin = true): void {
-    this.workload.tick([1, 2, 3], mayBegin);
+  tick(canBegin = true): void {
+    this.workload.tick([1, 2, 3], canBegin);
   }
 
   /** Advances the time, and passes every request to `respond`. If that returns undefined, the request gets no response. */
   run(
     ms: number,
     respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined,
-    mayBegin = true,
+    canBegin = true,
   ): void {
     for (let t = 0; t < ms; t += 5) {
       this.nowMs += 5;
-      for (const pendingRequest of this.asks.splice(0)) {
+      for (const pendingRequest of this.pendingRequests.splice(0)) {
         const reply = respond(pendingRequest);
         if (reply !== undefined) pendingRequest.done(reply);
       }
-      this.act(mayBegin);
+      this.tick(canBegin);
     }
   }
 
-  settle(): void {
+  runUntilIdle(): void {
     for (let i = 0; i < 10_000 && !this.workload.isIdle; i++)
-      this.run(5, ({ request }) => this.store.answer(request), false);
+      this.run(5, ({ request }) => this.store.respond(request), false);
     expect(this.workload.isIdle).toBe(true);
   }
 }
@@ -145,55 +145,57 @@ function getWrittenValue(request: Request): string | undefined {
 
 /** Returns the kind of the request's operation or query. */
 function getKind(request: Request): string {
-  const asked = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
-  return asked?.kind === 'put' && asked.onlyIf !== undefined ? 'cas' : (asked ?? request).kind;
+  const content = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
+  return content?.kind === 'put' && content.onlyIf !== undefined ? 'cas' : (content ?? request).kind;
 }
 
-/** Returns a handler that randomly responds, fails or stays silent, in every possible way. */
+/** Returns a handler that randomly responds to a request, rejects it, loses it or ignores it, with or without executing it. */
 function createUnreliableHandler(
-  store: Store,
+  store: FakeStore,
   random: Random,
 ): (pendingRequest: PendingRequest) => Reply | 'lost' | undefined {
   return ({ request }) => {
-    const refusal = { kind: 'error', message: '' } as const;
+    const rejection = { kind: 'error', message: '' } as const;
     switch (random.int(0, 11)) {
       case 0:
         return 'lost';
       case 1:
-        store.answer(request);
+        store.respond(request);
         return 'lost';
       case 2:
         return undefined;
       case 3:
-        store.answer(request);
+        store.respond(request);
         return undefined;
       case 4:
-        return { ...refusal, code: 'not_leader', leader: { id: 2, client: '' } };
+        return { ...rejection, code: 'not_leader', leader: { id: 2, client: '' } };
       case 5:
-        return { ...refusal, code: 'unavailable' };
+        return { ...rejection, code: 'unavailable' };
       case 6:
-        if (isWrite(request)) store.answer(request);
-        return isWrite(request) ? { ...refusal, code: 'unknown' } : store.answer(request);
+        if (isWrite(request)) store.respond(request);
+        return isWrite(request) ? { ...rejection, code: 'unknown' } : store.respond(request);
       case 7:
         return decodeWriteOperation(request)?.session === undefined
-          ? store.answer(request)
-          : { ...refusal, code: 'session_expired' };
+          ? store.respond(request)
+          : { ...rejection, code: 'session_expired' };
       default:
-        return store.answer(request);
+        return store.respond(request);
     }
   };
 }
 
 /** Returns a function that runs the clients against a store that misbehaves after a while. */
-function createFaultyRun(wrong: (harness: Harness, pendingRequest: PendingRequest) => Reply): () => void {
+function createFaultyRun(
+  respondWrongly: (harness: Harness, pendingRequest: PendingRequest) => Reply,
+): () => void {
   return () => {
     const harness = new Harness();
-    harness.run(1000, ({ request }) => harness.store.answer(request));
-    harness.run(5000, (pendingRequest) => wrong(harness, pendingRequest));
-    harness.settle();
+    harness.run(1000, ({ request }) => harness.store.respond(request));
+    harness.run(5000, (pendingRequest) => respondWrongly(harness, pendingRequest));
+    harness.runUntilIdle();
     harness.workload.beginFinalReads();
-    harness.act(false);
-    harness.settle();
+    harness.tick(false);
+    harness.runUntilIdle();
     harness.workload.checkLinearizable();
   };
 }
@@ -201,13 +203,13 @@ function createFaultyRun(wrong: (harness: Harness, pendingRequest: PendingReques
 describe('Workload', () => {
   test('runs one operation per client at a time, with all keys and all kinds of operations', () => {
     const harness = new Harness();
-    let waiting = 0;
+    let pendingCountMax = 0;
     harness.run(5000, (pendingRequest) => {
-      waiting = Math.max(waiting, harness.asks.length + 1);
-      return harness.store.answer(pendingRequest.request);
+      pendingCountMax = Math.max(pendingCountMax, harness.pendingRequests.length + 1);
+      return harness.store.respond(pendingRequest.request);
     });
-    expect(waiting).toBeLessThanOrEqual(4);
-    const kinds = new Set(harness.all.map(({ request }) => getKind(request)));
+    expect(pendingCountMax).toBeLessThanOrEqual(4);
+    const kinds = new Set(harness.sentRequests.map(({ request }) => getKind(request)));
     expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'page', 'put', 'row', 'write']);
     const { ok, failed, unknown } = harness.workload.counts;
     expect(ok).toBe(harness.workload.history.length);
@@ -223,8 +225,8 @@ describe('Workload', () => {
   test('is deterministic for a seed', () => {
     const texts = ['x', 'x', 'y'].map((seed) => {
       const harness = new Harness({ seed });
-      harness.run(500, ({ request }) => harness.store.answer(request));
-      return JSON.stringify(harness.all);
+      harness.run(500, ({ request }) => harness.store.respond(request));
+      return JSON.stringify(harness.sentRequests);
     });
     expect(texts[0]).toBe(texts[1]);
     expect(texts[0]).not.toBe(texts[2]);
@@ -235,10 +237,10 @@ describe('Workload', () => {
     (seed) => {
       const harness = new Harness({ seed: `${seed}`, hasScans: seed % 2 === 0 });
       harness.run(1500, createUnreliableHandler(harness.store, new Random(`mood ${seed}`)));
-      harness.settle();
+      harness.runUntilIdle();
       harness.workload.beginFinalReads();
-      harness.act(false);
-      harness.settle();
+      harness.tick(false);
+      harness.runUntilIdle();
       expect(harness.workload.checkLinearizable()).toBe(true);
       const { ok, failed, unknown } = harness.workload.counts;
       expect(Math.min(ok, failed, unknown)).toBeGreaterThan(0);
@@ -250,85 +252,87 @@ describe('Workload', () => {
     const harness = new Harness();
     harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
     const attempts = new Map<string, PendingRequest[]>();
-    for (const pendingRequest of harness.all) {
+    for (const pendingRequest of harness.sentRequests) {
       const value = getWrittenValue(pendingRequest.request);
       if (value === undefined) continue;
       attempts.set(value, [...(attempts.get(value) ?? []), pendingRequest]);
     }
-    const repeated = [...attempts.values()].filter((asks) => asks.length > 1);
-    expect(repeated.length).toBeGreaterThan(20);
-    for (const asks of repeated) {
-      const tags = new Set(asks.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)));
+    const retriedWrites = [...attempts.values()].filter((requests) => requests.length > 1);
+    expect(retriedWrites.length).toBeGreaterThan(20);
+    for (const requests of retriedWrites) {
+      const tags = new Set(
+        requests.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)),
+      );
       expect(tags.size).toBe(1);
     }
   });
 
   test('never retries a write without a session if it may have taken effect', () => {
     const harness = new Harness();
-    harness.run(2000, ({ request }) => (isWrite(request) ? 'lost' : harness.store.answer(request)));
-    const loose = harness.all.filter(
+    harness.run(2000, ({ request }) => (isWrite(request) ? 'lost' : harness.store.respond(request)));
+    const sessionlessWrites = harness.sentRequests.filter(
       ({ request }) => isWrite(request) && decodeWriteOperation(request)?.session === undefined,
     );
-    const values = loose.map(({ request }) => getWrittenValue(request));
-    const sets = values.filter((value) => value !== undefined);
-    expect(sets.length).toBeGreaterThan(10);
-    expect(new Set(sets).size).toBe(sets.length);
+    const values = sessionlessWrites.map(({ request }) => getWrittenValue(request));
+    const setValues = values.filter((value) => value !== undefined);
+    expect(setValues.length).toBeGreaterThan(10);
+    expect(new Set(setValues).size).toBe(setValues.length);
   });
 
   test('follows the leader hint in an error', () => {
     const harness = new Harness({ clientCount: 1 });
-    let refused = 0;
+    let rejectionCount = 0;
     harness.run(1000, ({ node, request }) => {
-      if (node === 3) return harness.store.answer(request);
-      refused += 1;
-      expect(harness.all.length).toBeGreaterThan(0);
+      if (node === 3) return harness.store.respond(request);
+      rejectionCount += 1;
+      expect(harness.sentRequests.length).toBeGreaterThan(0);
       return { kind: 'error', code: 'not_leader', message: '', leader: { id: 3, client: '' } };
     });
-    const first = harness.all.findIndex(({ node }) => node !== 3);
-    expect(refused).toBeGreaterThan(5);
-    expect(harness.all[first + 1]?.node).toBe(3);
+    const firstRejectedIndex = harness.sentRequests.findIndex(({ node }) => node !== 3);
+    expect(rejectionCount).toBeGreaterThan(5);
+    expect(harness.sentRequests[firstRejectedIndex + 1]?.node).toBe(3);
   });
 
   test('continues as a new process after an operation with an unknown outcome', () => {
     const harness = new Harness({ clientCount: 1 });
     harness.run(20_000, createUnreliableHandler(harness.store, new Random('mood')));
-    const open = new Set<number>();
+    const abandonedProcesses = new Set<number>();
     for (const { process, outcome } of harness.workload.history) {
-      expect(open.has(process)).toBe(false);
-      if (outcome === 'unknown') open.add(process);
+      expect(abandonedProcesses.has(process)).toBe(false);
+      if (outcome === 'unknown') abandonedProcesses.add(process);
     }
-    expect(open.size).toBeGreaterThan(3);
+    expect(abandonedProcesses.size).toBeGreaterThan(3);
   });
 
-  test('times out, ignores late responses, and begins no operation when told not to', () => {
+  test('times out, ignores late responses, and begins no operation while `canBegin` is false', () => {
     const harness = new Harness({ clientCount: 1, clientTimeoutMs: 100 });
     harness.run(100, () => undefined);
-    const [first] = harness.all;
+    const [first] = harness.sentRequests;
     assert(first !== undefined, 'a first request');
     harness.run(2000, () => undefined);
-    expect(harness.all.length).toBeGreaterThan(2);
-    first.done(harness.store.answer(first.request));
+    expect(harness.sentRequests.length).toBeGreaterThan(2);
+    first.done(harness.store.respond(first.request));
     first.done('lost');
-    harness.settle();
-    const count = harness.all.length;
-    harness.run(500, ({ request }) => harness.store.answer(request), false);
-    expect(harness.all.length).toBe(count);
+    harness.runUntilIdle();
+    const count = harness.sentRequests.length;
+    harness.run(500, ({ request }) => harness.store.respond(request), false);
+    expect(harness.sentRequests.length).toBe(count);
   });
 
   test('waits while no node is available', () => {
     const harness = new Harness();
     harness.nowMs = 1;
     harness.workload.tick([], true);
-    expect(harness.all).toEqual([]);
+    expect(harness.sentRequests).toEqual([]);
     expect(harness.workload.deadlineMs).toBeGreaterThan(1);
     harness.nowMs = 500;
-    harness.act();
-    expect(harness.all.length).toBe(4);
+    harness.tick();
+    expect(harness.sentRequests.length).toBe(4);
   });
 
   test('reports its next deadline', () => {
     const harness = new Harness({ clientCount: 1 });
-    harness.act();
+    harness.tick();
     expect(harness.workload.deadlineMs).toBe(50);
     expect(harness.workload.isIdle).toBe(false);
   });
@@ -348,13 +352,14 @@ describe('a faulty store is detected', () => {
   });
 
   test('when it returns a stale read', () => {
-    const old = new Map<string, Uint8Array>();
+    const staleValues = new Map<string, Uint8Array>();
     expectViolation(
       'linearizable read',
       createFaultyRun((harness, { request }) => {
-        if (old.size === 0) for (const [key, value] of harness.store.rows) old.set(key, value);
-        if (request.kind !== 'query' || request.query.kind !== 'row') return harness.store.answer(request);
-        return createGetReply(old.get(request.query.key));
+        if (staleValues.size === 0)
+          for (const [key, value] of harness.store.values) staleValues.set(key, value);
+        if (request.kind !== 'query' || request.query.kind !== 'row') return harness.store.respond(request);
+        return createGetReply(staleValues.get(request.query.key));
       }),
     );
   });
@@ -363,10 +368,10 @@ describe('a faulty store is detected', () => {
     expectViolation(
       'linearizable read',
       createFaultyRun((harness, { request }) => {
-        const respond = harness.store.answer(request);
+        const response = harness.store.respond(request);
         return getWrittenValue(request) !== undefined
           ? { kind: 'error', code: 'unavailable', message: '' }
-          : respond;
+          : response;
       }),
     );
   });
@@ -376,7 +381,8 @@ describe('a faulty store is detected', () => {
       'state machine safety',
       createFaultyRun((harness, { request }) => {
         const operation = decodeWriteOperation(request)?.operation;
-        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return harness.store.answer(request);
+        if (operation?.kind !== 'put' || operation.onlyIf === undefined)
+          return harness.store.respond(request);
         harness.store.index += 1;
         const { value } = operation.onlyIf;
         return createUnmetReply(harness.store.index, value === undefined ? undefined : fromLatin1(value));
@@ -390,9 +396,11 @@ describe('histories', () => {
     const harness = new Harness();
     harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
     const { history } = harness.workload;
-    const unknown = history.filter(({ outcome }) => outcome === 'unknown');
-    expect(unknown.length).toBeGreaterThan(5);
-    expect(unknown.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(true);
+    const unknownOperations = history.filter(({ outcome }) => outcome === 'unknown');
+    expect(unknownOperations.length).toBeGreaterThan(5);
+    expect(unknownOperations.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(
+      true,
+    );
     const scans = history.filter(({ action }) => action.kind === 'txn');
     expect(scans.length).toBeGreaterThan(5);
     for (const { action } of scans)

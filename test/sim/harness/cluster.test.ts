@@ -1,11 +1,13 @@
-/** Tests the virtual-time cluster, whose clock advances only by the milliseconds that a response takes. */
+/**
+ * Tests the virtual-time cluster. Unless a test calls `advance()`, its clock moves only while a request waits for its response.
+ */
 import { afterEach, expect, test } from 'vitest';
 import { SimulatedCluster } from '../../../src/simulate.ts';
 
 const MINUTE_MS = 60_000;
 const clusters: SimulatedCluster[] = [];
 
-async function start(): Promise<SimulatedCluster> {
+async function startCluster(): Promise<SimulatedCluster> {
   const cluster = await SimulatedCluster.start();
   clusters.push(cluster);
   return cluster;
@@ -15,8 +17,8 @@ afterEach(async () => {
   await Promise.all(clusters.splice(0).map((cluster) => cluster.stop()));
 });
 
-test('advance() lets half an hour of a session pass at once', async () => {
-  const cluster = await start();
+test('advance() lets a TTL of half an hour expire at once', async () => {
+  const cluster = await startCluster();
   const client = cluster.client();
   await client.set('session', 'ann', { ttlMs: 30 * MINUTE_MS });
   await cluster.advance(29 * MINUTE_MS);
@@ -26,22 +28,22 @@ test('advance() lets half an hour of a session pass at once', async () => {
 });
 
 test('time stands still while a test waits for anything but a response', async () => {
-  const cluster = await start();
+  const cluster = await startCluster();
   const [ann, ben] = [cluster.client(), cluster.client()];
   const order: string[] = [];
-  const held = ann.lock('job', () => new Promise<void>((resolve) => setTimeout(resolve, 50)));
+  const annLock = ann.lock('job', () => new Promise<void>((resolve) => setTimeout(resolve, 50)));
   await ann.set('a', '1');
   const atMs = cluster.view().atMs;
-  const got = ben.lock('job', () => void order.push('ben'));
-  await held;
+  const benLock = ben.lock('job', () => void order.push('ben'));
+  await annLock;
   expect(cluster.view().atMs - atMs).toBeLessThan(100);
   await cluster.advance(1000);
-  await got;
+  await benLock;
   expect(order).toEqual(['ben']);
 });
 
 test('has the same methods as a cluster on threads', async () => {
-  const cluster = await start();
+  const cluster = await startCluster();
   const client = cluster.client();
   const leader = await cluster.leader();
   await client.set('a', '1');
@@ -57,7 +59,7 @@ test('has the same methods as a cluster on threads', async () => {
 });
 
 test('a write finds a new leader when the old one is lost while the cluster is quiescent', async () => {
-  const cluster = await start();
+  const cluster = await startCluster();
   const client = cluster.client();
   await client.set('a', '1');
   await cluster.advance(MINUTE_MS);

@@ -7,54 +7,60 @@ import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
 
 /** The real clock, saved here because simulated code sees virtual time. */
-const realMs = performance.now.bind(performance);
+const readRealMs = performance.now.bind(performance);
 
-function compute(ms: number): void {
-  for (const untilMs = realMs() + ms; realMs() < untilMs;);
+function busyWait(ms: number): void {
+  for (const untilMs = readRealMs() + ms; readRealMs() < untilMs;);
 }
 
-/** Two workers compete for a job, whose claim never expires. Each begins with some computation. */
-const jobs =
-  (workMs: number, isLost: boolean) =>
+/**
+ * Creates a simulation in which two workers compete for a job, whose claim never expires. Each worker first uses `workMs` of real
+ * time. The job is lost if the worker that claimed it is killed, but the simulation fails only with `shouldCheckJob`.
+ */
+const createJobSimulation =
+  (workMs: number, shouldCheckJob: boolean) =>
   async ({ spawn, client }: Simulation): Promise<void> => {
     await client.set('job', 'x');
     for (const name of ['anna', 'ben'])
       spawn(
         name,
-        async ({ client: own }) => {
-          compute(workMs);
-          if ((await own.get('job')) === undefined) return;
-          if (!(await own.cas('claim', undefined, 'mine'))) return;
+        async ({ client: ownClient }) => {
+          busyWait(workMs);
+          if ((await ownClient.get('job')) === undefined) return;
+          if (!(await ownClient.cas('claim', undefined, 'mine'))) return;
           await sleep(10);
-          await own.delete('job');
+          await ownClient.delete('job');
         },
         { restarts: true },
       );
     await sleep(10_000);
-    if (isLost) expect(await client.get('job')).toBeUndefined();
+    if (shouldCheckJob) expect(await client.get('job')).toBeUndefined();
   };
 
 test('a simulation that runs out of time fails, and says how much time it needs', async () => {
-  const error = await captureFailure({ timeoutMs: 2000 }, jobs(150, true));
+  const error = await captureFailure({ timeoutMs: 2000 }, createJobSimulation(150, true));
   expect(error).toMatchObject({ name: 'OxideError', code: 'simulation_incomplete' });
   expect(error.message).toMatch(
     /^No fault found, but only \d+ of \d+ fault points were tried\. Give the test \d+ s\.\n/,
   );
   const [, seconds] = /simulate\(\{ timeoutMs: (\d+)_000 \}/.exec(error.message) ?? [];
-  const found = await captureFailure({ timeoutMs: Number(seconds) * 1000 }, jobs(0, true));
-  expect(found.message).toMatch(/is killed/);
+  const faultError = await captureFailure(
+    { timeoutMs: Number(seconds) * 1000 },
+    createJobSimulation(0, true),
+  );
+  expect(faultError.message).toMatch(/is killed/);
 });
 
 test('without the seeds option, every fault injection point is tried', async () => {
-  const { runs } = await simulate({ timeoutMs: 60_000 }, jobs(0, false));
-  const error = await captureFailure({ timeoutMs: 2000 }, jobs(150, false));
+  const { runs } = await simulate({ timeoutMs: 60_000 }, createJobSimulation(0, false));
+  const error = await captureFailure({ timeoutMs: 2000 }, createJobSimulation(150, false));
   const [, points] = /of (\d+) fault points/.exec(error.message) ?? [];
   expect(runs).toBeGreaterThan(Number(points));
 });
 
 test('slow but correct code passes if it has no fault injection points', async () => {
   const { runs } = await simulate({ timeoutMs: 1500 }, async ({ client }) => {
-    compute(900);
+    busyWait(900);
     await client.set('a', '1');
   });
   expect(runs).toBe(1);
@@ -81,9 +87,9 @@ test('virtual time waits for a module, however long it takes to load', async () 
   const server: string = 'data:text/javascript,export const price = 5; // slow server';
   register(`data:text/javascript,${encodeURIComponent(hooks)}`);
   await simulate({ seeds: 2, faults: false }, async ({ spawn, client }) => {
-    spawn('anna', async ({ client: own }) => {
+    spawn('anna', async ({ client: ownClient }) => {
       const { price }: { price: number } = await import(/* @vite-ignore */ server);
-      await own.increment('income', price);
+      await ownClient.increment('income', price);
     });
     await sleep(1000);
     expect(await client.getText('income')).toBe('5');

@@ -12,16 +12,16 @@ export async function captureFailure(
     if (error instanceof Error) return error;
     throw error;
   }
-  throw new Error('The simulation held');
+  throw new Error('Expected the simulation to fail');
 }
 
 /** Returns the warnings that Node.js emits during `run`. */
 export async function captureWarnings(run: () => Promise<unknown>): Promise<string> {
   const warnings: string[] = [];
-  const listen = (warning: Error): void => void warnings.push(warning.message);
-  process.on('warning', listen);
+  const onWarning = (warning: Error): void => void warnings.push(warning.message);
+  process.on('warning', onWarning);
   await run();
   await new Promise((resolve) => setImmediate(resolve));
-  process.off('warning', listen);
+  process.off('warning', onWarning);
   return warnings.join('\n');
 }

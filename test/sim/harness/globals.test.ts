@@ -10,7 +10,7 @@ import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure, captureWarnings } from './failure.ts';
 
 const RealDate = Date;
-const OWNERS: readonly object[] = [
+const PATCHED_OBJECTS: readonly object[] = [
   globalThis,
   timers,
   timersPromises,
@@ -29,7 +29,7 @@ const OWNERS: readonly object[] = [
 
 /** Lists the current functions of all objects that a simulation patches. */
 function listFunctions(): readonly unknown[] {
-  return OWNERS.flatMap((owner) =>
+  return PATCHED_OBJECTS.flatMap((owner) =>
     Object.values(Object.getOwnPropertyDescriptors(owner))
       .map(({ value }): unknown => value)
       .filter((value) => typeof value === 'function'),
@@ -37,8 +37,8 @@ function listFunctions(): readonly unknown[] {
 }
 
 /** Samples each clock and random source in a simulation, after some virtual time has passed. */
-async function sample(): Promise<readonly unknown[]> {
-  const begunMs = Date.now();
+async function sampleGlobals(): Promise<readonly unknown[]> {
+  const startMs = Date.now();
   const [seconds, ns] = process.hrtime();
   await sleep(1000);
   await scheduler.wait(1000);
@@ -51,11 +51,11 @@ async function sample(): Promise<readonly unknown[]> {
   });
   const signal = AbortSignal.timeout(1000);
   await new Promise((resolve) => signal.addEventListener('abort', resolve));
-  const [laterSeconds, laterNs] = process.hrtime([seconds, ns]);
+  const [elapsedSeconds, elapsedNs] = process.hrtime([seconds, ns]);
   return [
-    Date.now() - begunMs,
-    new Date().getTime() - begunMs,
-    laterSeconds + laterNs / 1e9,
+    Date.now() - startMs,
+    new Date().getTime() - startMs,
+    elapsedSeconds + elapsedNs / 1e9,
     signal.reason.name,
     new Date() instanceof Date,
     new Date().constructor === Date,
@@ -66,15 +66,15 @@ async function sample(): Promise<readonly unknown[]> {
 
 test('simulated code has virtual time and seeded numbers, the same in each run', async () => {
   const samples: (readonly unknown[])[] = [];
-  await simulate({ seeds: 1 }, async () => void samples.push(await sample()));
+  await simulate({ seeds: 1 }, async () => void samples.push(await sampleGlobals()));
   const [first, second] = samples;
   expect(first).toEqual(second);
   expect(first?.slice(0, 6)).toEqual([5000, 5000, 5, 'TimeoutError', true, true]);
 });
 
 test('code outside a simulation gets the real globals, and all are restored afterwards, even after a failure', async () => {
-  const before = listFunctions();
-  const begunMs = performance.now();
+  const functionsBefore = listFunctions();
+  const startMs = performance.now();
   const simulation = captureFailure({ seeds: 1 }, async () => {
     await sleep(3_600_000);
     throw new Error('an hour later');
@@ -84,13 +84,13 @@ test('code outside a simulation gets the real globals, and all are restored afte
   const year = new Date().getFullYear();
   expect(Math.abs(new RealDate(performance.timeOrigin + performance.now()).getFullYear() - year)).toBe(0);
   await sleep(5);
-  expect(performance.now() - begunMs).toBeLessThan(60_000);
+  expect(performance.now() - startMs).toBeLessThan(60_000);
   expect((await simulation).message).toMatch(/^an hour later/);
-  const after = new Set(listFunctions());
-  expect(before.filter((each) => !after.has(each))).toEqual([]);
+  const functionsAfter = new Set(listFunctions());
+  expect(functionsBefore.filter((each) => !functionsAfter.has(each))).toEqual([]);
 });
 
-test('a source of nondeterminism is reported with its line', async () => {
+test('a nondeterministic run is reported with the first event that differs', async () => {
   let runs = 0;
   const error = await captureFailure({ seeds: 5 }, async ({ client }) => {
     runs += 1;
@@ -106,8 +106,8 @@ function captureSimulationWarnings(body: (simulation: Simulation) => unknown): P
 test('virtual time waits while a file is read, and a warning names the line', async () => {
   const values: (string | undefined)[] = [];
   const warnings = await captureSimulationWarnings(async ({ client }) => {
-    const text = readFile(new URL(import.meta.url), 'utf8').then(() => client.set('a', 'file'));
-    await Promise.all([text, sleep(100).then(() => client.set('a', 'timer'))]);
+    const writeAfterRead = readFile(new URL(import.meta.url), 'utf8').then(() => client.set('a', 'file'));
+    await Promise.all([writeAfterRead, sleep(100).then(() => client.set('a', 'timer'))]);
     values.push(await client.getText('a'));
   });
   expect(new Set(values)).toEqual(new Set(['timer']));
@@ -115,12 +115,12 @@ test('virtual time waits while a file is read, and a warning names the line', as
 });
 
 test('a real timer and an open port cause warnings, and an otherwise idle test waits for them', async () => {
-  const real = setTimeout;
+  const realSetTimeout = setTimeout;
   const warnings = await captureSimulationWarnings(async ({ client }) => {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     await client.set('a', '1');
-    await new Promise((resolve) => real(resolve, 5));
+    await new Promise((resolve) => realSetTimeout(resolve, 5));
     server.close();
   });
   expect(warnings).toMatch(/a socket at .*globals\.test\.ts:\d+/);

@@ -44,9 +44,9 @@ test('ids never repeat, even for the same seed, whereas numbers depend on the se
     runs.push({ ids, numbers });
   };
   for (let i = 0; i < 10; i++) await simulate({ seeds: 1 }, body);
-  const all = runs.flatMap(({ ids }) => ids);
-  expect(all.length).toBeGreaterThan(600);
-  expect(new Set(all).size).toBe(all.length);
+  const allIds = runs.flatMap(({ ids }) => ids);
+  expect(allIds.length).toBeGreaterThan(600);
+  expect(new Set(allIds).size).toBe(allIds.length);
   expect(new Set(runs.map(({ numbers }) => numbers.join())).size).toBe(1);
 });
 
@@ -76,7 +76,7 @@ async function storeIds({ client }: Simulation): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-ids-'));
   rmdirSync(folder);
   for (const id of [folder, ...(await generateIds())]) await client.set(`job/${id}`, JSON.stringify({ id }));
-  // oxlint-disable-next-line no-console -- it becomes a part of the run
+  // oxlint-disable-next-line no-console -- the output becomes part of the run's event log
   console.log(...(await generateIds()));
 }
 
@@ -110,6 +110,6 @@ test.each([
   ['visits=17, at 1766578484000', 'visits=17, at 1766578484000'],
   ['orders-of-customers-17', 'orders-of-customers-17'],
   ['2026-01-01T00:00:05.000Z', '2026-01-01T00:00:05.000Z'],
-])('%s is compared as %s', (text, compared) => {
-  expect(new IdNormalizer().normalize(text)).toBe(compared);
+])('%s is compared as %s', (text, normalizedText) => {
+  expect(new IdNormalizer().normalize(text)).toBe(normalizedText);
 });

@@ -1,4 +1,4 @@
-/** Faults last long enough for the locks of their process to expire. */
+/** Tests that injected faults last long enough for the locks of the affected process to expire. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type SingleFault, listSingleFaults } from '../../../src/sim/harness/faults.ts';
@@ -14,7 +14,11 @@ interface SharedLock {
 }
 
 /** Waits for a lock, and holds it for a moment. Records a takeover if the previous holder has not finished. */
-async function work({ name, client }: ProcessContext, ttlMs: number, lock: SharedLock): Promise<void> {
+async function holdLockBriefly(
+  { name, client }: ProcessContext,
+  ttlMs: number,
+  lock: SharedLock,
+): Promise<void> {
   while (!(await client.cas('lock', undefined, name, { ttlMs }))) await sleep(ttlMs / 5);
   if (lock.holder !== undefined) lock.takeovers.push(`${lock.holder} to ${name}`);
   lock.holder = name;
@@ -23,13 +27,13 @@ async function work({ name, client }: ProcessContext, ttlMs: number, lock: Share
   if ((await client.getText('lock')) === name) await client.delete('lock');
 }
 
-async function run(body: TestBody, single?: SingleFault): Promise<RunResult> {
-  const leave = simulateGlobals(globalThis);
+async function runWithFault(body: TestBody, single?: SingleFault): Promise<RunResult> {
+  const restoreGlobals = simulateGlobals(globalThis);
   try {
     const faults = single === undefined ? { kind: 'none' as const } : { kind: 'single' as const, single };
     return await runOnce({ seed: 1, nodes: 3, faults, hangTimeoutMs: 600_000, log: new EventLog() }, body);
   } finally {
-    leave();
+    restoreGlobals();
   }
 }
 
@@ -41,19 +45,19 @@ test.each([1000, 90_000])(
       takeovers = [];
       const lock: SharedLock = { holder: undefined, takeovers };
       for (const name of ['anna', 'ben'])
-        spawn(name, (context) => work(context, ttlMs, lock), { restarts: true });
+        spawn(name, (context) => holdLockBriefly(context, ttlMs, lock), { restarts: true });
       await sleep(3 * ttlMs + 10_000);
     };
-    const calm = await run(body);
+    const faultlessRun = await runWithFault(body);
     expect(takeovers).toEqual([]);
-    const found = new Set<string>();
-    for (const single of listSingleFaults(calm.log, calm.processes)) {
+    const takeoverFaults = new Set<string>();
+    for (const single of listSingleFaults(faultlessRun.log, faultlessRun.processes)) {
       if (single.process !== 'anna' || single.fault === 'isolate') continue;
-      const { hasActiveFault } = await run(body, single);
+      const { hasActiveFault } = await runWithFault(body, single);
       expect(hasActiveFault).toBe(false);
-      if (takeovers.includes('anna to ben')) found.add(single.fault);
+      if (takeovers.includes('anna to ben')) takeoverFaults.add(single.fault);
     }
-    expect([...found].toSorted()).toEqual(['crash', 'freeze']);
+    expect([...takeoverFaults].toSorted()).toEqual(['crash', 'freeze']);
   },
 );
 
@@ -64,14 +68,14 @@ test('a pause outlasts the lock of its holder, even a long one', async () => {
       if (!(await client.cas('lock', undefined, name, { ttlMs: 90_000 }))) return;
       holder = name;
       await sleep(20);
-      if (holder !== name) throw new Error('Two work at a time');
+      if (holder !== name) throw new Error('Two lock holders');
     };
-    const again = async (context: ProcessContext): Promise<void> => {
+    const runRepeatedly = async (context: ProcessContext): Promise<void> => {
       for (let i = 0; i < 80; i++) await server(context).then(() => sleep(1500));
     };
-    await Promise.all(['anna', 'ben'].map((name) => spawn(name, again).done));
+    await Promise.all(['anna', 'ben'].map((name) => spawn(name, runRepeatedly).done));
   });
-  expect(error.message).toMatch(/Two work at a time[^]*is paused for 92000 ms/);
+  expect(error.message).toMatch(/Two lock holders[^]*is paused for 92000 ms/);
 });
 
 test('a fault that would outlast the test is shortened', async () => {
@@ -79,9 +83,9 @@ test('a fault that would outlast the test is shortened', async () => {
     let visits = 0;
     spawn('anna', async ({ client }) => {
       await client.cas('lock', undefined, 'anna', { ttlMs: 60_000 });
-      const before = visits;
+      const visitsBefore = visits;
       await sleep(20);
-      if (visits > before) throw new Error('A visit gets lost');
+      if (visits > visitsBefore) throw new Error('A visit gets lost');
     });
     spawn('ben', () => sleep(1000).then(() => (visits += 1)));
     await sleep(10_000);

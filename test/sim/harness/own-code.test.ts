@@ -5,18 +5,20 @@ import { OxideError } from '../../../src/client.ts';
 import { type ProcessContext, type Simulation, simulate } from '../../../src/simulate.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
-/** Acquires the leader lock repeatedly. `newest` is the token of the latest holder. */
-async function lead({ client }: ProcessContext, all: { newest: number }): Promise<never> {
+/** Acquires the leader lock repeatedly, and throws if the lock passes to another process before the signal is aborted. */
+async function competeForLock({ client }: ProcessContext, shared: { latestToken: number }): Promise<never> {
   const work = async (signal: AbortSignal, token: number): Promise<void> => {
-    all.newest = token;
+    shared.latestToken = token;
     for (let lastMs = performance.now(); !signal.aborted; lastMs = performance.now()) {
-      await sleep(LOOK_MS);
+      await sleep(POLL_MS);
       // Right after its own pause, a process may find that it has been superseded.
-      const hasStood = performance.now() - lastMs > 2 * LOOK_MS;
-      if (!signal.aborted && all.newest > token && !hasStood)
-        throw new Error(`Another has the lock ${all.newest}, and the holder of ${token} was not told`);
+      const wasPaused = performance.now() - lastMs > 2 * POLL_MS;
+      if (!signal.aborted && shared.latestToken > token && !wasPaused)
+        throw new Error(
+          `The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`,
+        );
     }
   };
   for (;;) {
@@ -29,40 +31,41 @@ async function lead({ client }: ProcessContext, all: { newest: number }): Promis
   }
 }
 
-async function leaders({ spawn }: Simulation): Promise<void> {
-  const all = { newest: 0 };
-  for (const name of ['anna', 'ben']) spawn(name, (context) => lead(context, all), { restarts: true });
+async function runLockCompetition({ spawn }: Simulation): Promise<void> {
+  const shared = { latestToken: 0 };
+  for (const name of ['anna', 'ben'])
+    spawn(name, (context) => competeForLock(context, shared), { restarts: true });
   await sleep(15_000);
 }
 
-async function addFive({ client }: ProcessContext): Promise<void> {
+async function incrementFiveTimes({ client }: ProcessContext): Promise<void> {
   for (let i = 0; i < 5; i++) {
     await client.increment('sum');
     await sleep(500 * Math.random());
   }
 }
 
-async function sums({ spawn, client, settle }: Simulation): Promise<void> {
-  const seen: number[] = [];
-  const reader = spawn('reader', async ({ client: own }) => {
-    for await (const { value } of own.watch('sum', { after: 0 })) {
-      seen.push(Number(value));
-      if (seen.at(-1) === 10) return;
+async function runWatchedCounter({ spawn, client, settle }: Simulation): Promise<void> {
+  const watchedSums: number[] = [];
+  const reader = spawn('reader', async ({ client: ownClient }) => {
+    for await (const { value } of ownClient.watch('sum', { after: 0 })) {
+      watchedSums.push(Number(value));
+      if (watchedSums.at(-1) === 10) return;
     }
   });
-  await Promise.all([spawn('anna', addFive).done, spawn('ben', addFive).done]);
+  await Promise.all([spawn('anna', incrementFiveTimes).done, spawn('ben', incrementFiveTimes).done]);
   await settle();
   expect(await client.getText('sum')).toBe('10');
   await reader.done;
   // The watch may have started late, with the sum at that time.
-  const [first = 0] = seen;
-  expect(seen).toEqual(Array.from({ length: 11 - first }, (_, i) => first + i));
+  const [first = 0] = watchedSums;
+  expect(watchedSums).toEqual(Array.from({ length: 11 - first }, (_, i) => first + i));
 }
 
 test('the signal of a lock is aborted before another process acquires the lock', async () => {
-  await simulate({ seeds: scaleIterations(150) }, leaders);
+  await simulate({ seeds: scaleIterations(150) }, runLockCompetition);
 });
 
 test('a watch delivers each change once and in order, and transactions lose no update', async () => {
-  await simulate({ seeds: scaleIterations(300) }, sums);
+  await simulate({ seeds: scaleIterations(300) }, runWatchedCounter);
 });

@@ -9,20 +9,20 @@ import { scaleIterations } from '../../support/iterations.ts';
 import { LONG } from '../../support/long.ts';
 import { findBlocks, compileExample } from '../../support/readme.ts';
 
-const PAGE = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
-const MISTAKES = ['visits', 'leader', 'invoices', 'payments'];
+const README = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
+const BUG_EXAMPLES = ['visits', 'leader', 'invoices', 'payments'];
 
-const load = createRequire(import.meta.url);
+const requireModule = createRequire(import.meta.url);
 
-/** Runs the test in the code blocks with these marks. */
-async function play(marks: readonly string[], seeds: number): Promise<void> {
-  const code = ['common', ...marks].map((mark) => findBlocks(mark, PAGE)[0]).join('\n');
+/** Runs the test in the README's code blocks that carry these markers. */
+async function runExample(markers: readonly string[], seeds: number): Promise<void> {
+  const code = ['common', ...markers].map((marker) => findBlocks(marker, README)[0]).join('\n');
   const tests: (() => unknown)[] = [];
   await compileExample(code)({
     // The wrapper looks up `sleep` at each call, as an import would, and so gets the simulated version.
     sleep: (ms: number) => sleep(ms),
     OxideError,
-    Fastify: load('fastify'),
+    Fastify: requireModule('fastify'),
     expect,
     simulate: (options: SimulateOptions, body: (simulation: Simulation) => unknown) =>
       simulate({ ...options, seeds }, body),
@@ -38,15 +38,15 @@ function formatReport(error: unknown): string {
   return text.replace(' // Object.is equality', '');
 }
 
-test.each(MISTAKES)('%s: the bug is found, and reported as the guide shows', async (mark) => {
-  const error: unknown = await play([mark], 100).catch((reason: unknown) => reason);
-  expect(`${formatReport(error)}\n`).toBe(findBlocks(mark, PAGE)[1]);
+test.each(BUG_EXAMPLES)('%s: the bug is found, and reported as the guide shows', async (marker) => {
+  const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
+  expect(`${formatReport(error)}\n`).toBe(findBlocks(marker, README)[1]);
 });
 
-test.each(MISTAKES)('%s: the fix passes', LONG, async (mark) => {
-  await play([mark, `${mark}-repaired`], scaleIterations(100));
+test.each(BUG_EXAMPLES)('%s: the fix passes', LONG, async (marker) => {
+  await runExample([marker, `${marker}-repaired`], scaleIterations(100));
 });
 
 test('HTTP handlers can be simulated', async () => {
-  await play(['http'], 50);
+  await runExample(['http'], 50);
 });

@@ -1,4 +1,4 @@
-/** Tests that what typical programs do besides using the store either works in a simulation or is reported. */
+/** Tests Node.js features that typical programs use besides the store. Each either works in a simulation or is reported. */
 import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import { OxideError, getErrorMessage } from '../../../src/lib/errors.ts';
@@ -23,18 +23,20 @@ test('process.exit() ends the process that calls it, and a server starts again',
   expect(error.message).toMatch(/^anna exits with code 3/);
 });
 
-/** A fake database, which performs one insert at a time. */
-class Queue {
-  rows = 0;
-  #last: Promise<unknown> = Promise.resolve();
+/** Performs one insert at a time. */
+class FakeDatabase {
+  rowCount = 0;
+  #lastInsertion: Promise<unknown> = Promise.resolve();
 
   insert(): Promise<void> {
-    const insertion = this.#last.then(() => sleep(5 * Math.random())).then(() => void (this.rows += 1));
-    this.#last = insertion;
+    const insertion = this.#lastInsertion
+      .then(() => sleep(5 * Math.random()))
+      .then(() => void (this.rowCount += 1));
+    this.#lastInsertion = insertion;
     return insertion;
   }
 
-  async refuse(): Promise<never> {
+  async fail(): Promise<never> {
     await sleep(1);
     throw new Error('No');
   }
@@ -45,33 +47,33 @@ test(
   LONG,
   async () => {
     await simulate({ seeds: 30 }, async ({ spawn, service }) => {
-      const database = service(new Queue());
+      const database = service(new FakeDatabase());
       // Vitest waits for each `expect().rejects`, even in a process that was killed.
       const server = async (): Promise<void> => {
         await database.insert();
-        const why = await database.refuse().catch(getErrorMessage);
-        expect(why).toBe('No');
+        const errorMessage = await database.fail().catch(getErrorMessage);
+        expect(errorMessage).toBe('No');
       };
       await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
-      expect(database.rows).toBeGreaterThan(1);
+      expect(database.rowCount).toBeGreaterThan(1);
     });
     await simulate({ seeds: 1 }, async ({ spawn, service }) => {
-      const database = service(new Queue());
-      let isTold = false;
-      const anna = spawn('anna', () => database.insert().then(() => (isTold = true)));
+      const database = service(new FakeDatabase());
+      let hasResult = false;
+      const anna = spawn('anna', () => database.insert().then(() => (hasResult = true)));
       await sleep(1);
       anna.crash();
       await sleep(10);
-      expect([database.rows, isTold]).toEqual([1, false]);
+      expect([database.rowCount, hasResult]).toEqual([1, false]);
     });
   },
 );
 
 test('Vitest waits in virtual time', async () => {
   await simulate({ seeds: 3 }, async ({ spawn, client }) => {
-    spawn('anna', async ({ client: own }) => {
+    spawn('anna', async ({ client: ownClient }) => {
       await sleep(3000);
-      await own.set('x', '1');
+      await ownClient.set('x', '1');
     });
     await vi.waitFor(async () => expect(await client.getText('x')).toBe('1'), { timeout: 60_000 });
     await expect.poll(() => client.getText('x'), { timeout: 60_000 }).toBe('1');
@@ -94,19 +96,19 @@ test('clocks agree with each other, and an interval does not wait for the work i
     expect(today).toBe(new Date().toISOString().slice(0, 10));
     expect(Math.abs(performance.timeOrigin + performance.now() - Date.now())).toBeLessThan(2);
     expect(process.uptime()).toBeCloseTo(performance.now() / 1000);
-    const begunMs = performance.now();
+    const startMs = performance.now();
     let count = 0;
     for await (const value of ticks(100, 'tick')) {
       expect(value).toBe('tick');
       await sleep(50);
       if ((count += 1) === 10) break;
     }
-    expect(performance.now() - begunMs).toBeCloseTo(1050, 0);
+    expect(performance.now() - startMs).toBeCloseTo(1050, 0);
     const controller = new AbortController();
-    const cut = (async () => {
+    const abortedLoop = (async () => {
       for await (const _ of ticks(100, undefined, { signal: controller.signal })) controller.abort();
     })();
-    await expect(cut).rejects.toThrow('aborted');
+    await expect(abortedLoop).rejects.toThrow('aborted');
   });
 });
 
@@ -128,12 +130,12 @@ test('an error that occurs only in the first runs is not lost', async () => {
 });
 
 test('a deadlock is reported with the events that led to it', async () => {
-  const move = (from: string, to: string) => async (client: { lock: Lock }) => {
+  const lockInOrder = (firstKey: string, secondKey: string) => async (client: { lock: Lock }) => {
     for (;;)
       try {
-        await client.lock(from, async () => {
+        await client.lock(firstKey, async () => {
           await sleep(50);
-          await client.lock(to, () => sleep(10));
+          await client.lock(secondKey, () => sleep(10));
         });
       } catch (error) {
         if (!(error instanceof OxideError)) throw error;
@@ -141,8 +143,8 @@ test('a deadlock is reported with the events that led to it', async () => {
   };
   type Lock = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
   const error = await captureFailure({ timeoutMs: 1500, hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
-    const anna = spawn('anna', ({ client }) => move('a', 'b')(client));
-    const ben = spawn('ben', ({ client }) => move('b', 'a')(client));
+    const anna = spawn('anna', ({ client }) => lockInOrder('a', 'b')(client));
+    const ben = spawn('ben', ({ client }) => lockInOrder('b', 'a')(client));
     await Promise.all([anna.done, ben.done]);
   });
   expect(error.message).toMatch(/^A run does not end/);

@@ -17,8 +17,10 @@ interface Part {
 
 const PAUSE_MS = 1000;
 const WORK_MS = 12_000;
-/** This is longer than any lock lasts, so that all work gets done. */
-const REST_MS = 15_000;
+/**
+ * How long the service runs without faults before it is checked. This is longer than any lock lasts, so that all work gets done.
+ */
+const RECOVERY_MS = 15_000;
 
 async function readNumber(
   store: { getText(key: string): Promise<string | undefined> },
@@ -29,8 +31,8 @@ async function readNumber(
 
 /** Allows at most three requests in ten seconds. */
 function limiter(isCorrect: boolean): Part {
-  const allowed = new Map<string, number>();
-  const mayPass = async (client: Client, key: string): Promise<boolean> => {
+  const allowedCounts = new Map<string, number>();
+  const tryAdmit = async (client: Client, key: string): Promise<boolean> => {
     if (isCorrect)
       return client.transaction(async (tx) => {
         const count = await readNumber(tx, key);
@@ -44,9 +46,9 @@ function limiter(isCorrect: boolean): Part {
   return {
     work: async ({ client }) => {
       const key = `requests/${Math.floor(Date.now() / 10_000)}`;
-      if (await mayPass(client, key)) allowed.set(key, (allowed.get(key) ?? 0) + 1);
+      if (await tryAdmit(client, key)) allowedCounts.set(key, (allowedCounts.get(key) ?? 0) + 1);
     },
-    check: () => expect(Math.max(...allowed.values()), 'requests in ten seconds').toBeLessThan(4),
+    check: () => expect(Math.max(...allowedCounts.values()), 'requests in ten seconds').toBeLessThan(4),
   };
 }
 
@@ -71,7 +73,7 @@ function idempotency(isCorrect: boolean): Part {
   };
 }
 
-/** Each item that is sold must be removed from the stock. */
+/** Sells four apples, and must write exactly one bill for each. The key `apples` counts the apples that were sold. */
 function stock(isCorrect: boolean): Part {
   const sell = async (client: Client): Promise<void> => {
     if (isCorrect)
@@ -94,8 +96,8 @@ function stock(isCorrect: boolean): Part {
 
 /** Each order causes a message, which is sent by whichever server finds it in the outbox. */
 function outbox(isCorrect: boolean): Part {
-  const letters = new Set<string>();
-  const order = async (client: Client, id: string): Promise<void> => {
+  const sentMessages = new Set<string>();
+  const placeOrder = async (client: Client, id: string): Promise<void> => {
     if (isCorrect)
       return client.transaction(async (tx) => {
         if ((await tx.get(`order/${id}`)) !== undefined) return;
@@ -107,25 +109,25 @@ function outbox(isCorrect: boolean): Part {
   };
   return {
     work: async ({ client }) => {
-      await order(client, '1');
+      await placeOrder(client, '1');
       for (const { key } of await client.scan('outbox/')) {
         await sleep(20);
-        letters.add(String(key));
+        sentMessages.add(String(key));
         await client.delete(key);
       }
     },
-    check: () => expect([...letters], 'letters').toEqual(['outbox/1']),
+    check: () => expect([...sentMessages], 'messages').toEqual(['outbox/1']),
   };
 }
 
 /** Each job must be done, even if a worker dies. */
 function queue(isCorrect: boolean): Part {
-  const claims = isCorrect ? { ttlMs: 5000 } : {};
+  const claimOptions = isCorrect ? { ttlMs: 5000 } : {};
   return {
     work: async ({ name, client }) => {
       await client.cas('job/1', undefined, 'to do');
       if ((await client.getText('job/1')) !== 'to do') return;
-      if (!(await client.cas('claim/1', undefined, name, claims))) return;
+      if (!(await client.cas('claim/1', undefined, name, claimOptions))) return;
       await sleep(20);
       await client.set('job/1', 'done');
     },
@@ -136,17 +138,17 @@ function queue(isCorrect: boolean): Part {
 /** Each backup must be made by only one server. */
 function cron(isCorrect: boolean): Part {
   const backups: string[] = [];
-  const mayRun = async (client: Client, due: string): Promise<boolean> => {
-    if (isCorrect) return client.cas(`backup/${due}`, undefined, 'mine', { ttlMs: 60_000 });
-    if ((await client.getText('backup')) === due) return false;
-    await client.set('backup', due);
+  const tryClaim = async (client: Client, dueTime: string): Promise<boolean> => {
+    if (isCorrect) return client.cas(`backup/${dueTime}`, undefined, 'mine', { ttlMs: 60_000 });
+    if ((await client.getText('backup')) === dueTime) return false;
+    await client.set('backup', dueTime);
     return true;
   };
   return {
     work: async ({ client }) => {
-      const due = new Date(Math.ceil(Date.now() / 5000) * 5000);
-      await sleep(due.getTime() - Date.now());
-      if (await mayRun(client, due.toISOString())) backups.push(due.toISOString());
+      const dueTime = new Date(Math.ceil(Date.now() / 5000) * 5000);
+      await sleep(dueTime.getTime() - Date.now());
+      if (await tryClaim(client, dueTime.toISOString())) backups.push(dueTime.toISOString());
     },
     check: () => expect(backups, 'backups').toEqual([...new Set(backups)]),
   };
@@ -168,16 +170,16 @@ async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
   }
 }
 
-/** Creates the service with these parts. The parts in `broken` have their race condition. */
-export function createService(names: readonly PartName[], broken: readonly PartName[] = []) {
+/** Creates the service with these parts. The parts in `racyParts` have their race condition. */
+export function createService(names: readonly PartName[], racyParts: readonly PartName[] = []) {
   return async ({ spawn, client, settle }: Simulation): Promise<void> => {
-    const parts = names.map((name) => PARTS[name](!broken.includes(name)));
+    const parts = names.map((name) => PARTS[name](!racyParts.includes(name)));
     const server = (context: ProcessContext): Promise<unknown> =>
       Promise.all(parts.map((part) => repeat(context, part)));
     for (const name of ['anna', 'ben']) spawn(name, server, { restarts: true });
     await sleep(WORK_MS);
     await settle();
-    await sleep(REST_MS);
+    await sleep(RECOVERY_MS);
     for (const { check } of parts) await check(client);
   };
 }
@@ -186,6 +188,6 @@ export function createService(names: readonly PartName[], broken: readonly PartN
 export async function expectRaceFound(name: PartName): Promise<void> {
   const error = await captureFailure({}, createService([name], [name]));
   expect(error.message).toMatch(
-    /^(?:AssertionError: )?(?:requests|orders|bills|letters|the job|backups)|^No fault found, but only|^A run does not end in time/,
+    /^(?:AssertionError: )?(?:requests|orders|bills|messages|the job|backups)|^No fault found, but only|^A run does not end in time/,
   );
 }

@@ -9,7 +9,7 @@ const ENDPOINTS = 'a:9001+b:9001';
 const ACCOUNTS = ['ann', 'bob', 'cleo', 'dora'];
 
 /** Repeatedly transfers 1 from one account to the next. */
-async function send(): Promise<void> {
+async function runTransfers(): Promise<void> {
   const client = await connect(ENDPOINTS);
   for (let i = 0; i < 6; i++) {
     const [from = '', to = ''] = [ACCOUNTS[i % 4], ACCOUNTS[(i + 1) % 4]];
@@ -25,21 +25,21 @@ async function send(): Promise<void> {
   }
 }
 
-async function balances({ spawn, settle }: Simulation): Promise<void> {
+async function checkTotalBalance({ spawn, settle }: Simulation): Promise<void> {
   const client = await connect(ENDPOINTS);
-  const sum = (): Promise<number> =>
+  const readTotal = (): Promise<number> =>
     client.transaction(async (tx) => {
-      const all = await Promise.all(ACCOUNTS.map((name) => tx.getText(name)));
-      return all.reduce((total, each) => total + Number(each), 0);
+      const balances = await Promise.all(ACCOUNTS.map((name) => tx.getText(name)));
+      return balances.reduce((total, each) => total + Number(each), 0);
     });
   await client.transaction((tx) => ACCOUNTS.forEach((name) => tx.set(name, '10')));
-  const senders = ['anna', 'ben'].map((name) => spawn(name, send, { restarts: true }));
-  expect(await sum()).toBe(40);
+  const senders = ['anna', 'ben'].map((name) => spawn(name, runTransfers, { restarts: true }));
+  expect(await readTotal()).toBe(40);
   await Promise.all(senders.map(({ done }) => done));
   await settle();
-  expect(await sum()).toBe(40);
+  expect(await readTotal()).toBe(40);
 }
 
 test('transfers between clusters preserve the total balance, whichever process dies', async () => {
-  await simulate({ seeds: scaleIterations(150) }, balances);
+  await simulate({ seeds: scaleIterations(150) }, checkTotalBalance);
 });

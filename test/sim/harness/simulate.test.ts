@@ -24,8 +24,8 @@ test('simulate() reports the seed and the events of a failure, and keeps the err
   });
   expect(error).toMatchObject({ name: 'AssertionError', actual: '1', expected: '2' });
   expect(error.stack).toContain('simulate.test.ts');
-  const [head = '', log = '', again = ''] = error.message.split('\n\n').slice(1);
-  expect(head).toMatch(/^Seed 1 fails after 5\.\d{3} s of virtual time, without faults:$/);
+  const [heading = '', log = '', replayHint = ''] = error.message.split('\n\n').slice(1);
+  expect(heading).toMatch(/^Seed 1 fails after 5\.\d{3} s of virtual time, without faults:$/);
   expect(
     log
       .replaceAll(/^ +5\.\d{3} s +/gm, '')
@@ -38,7 +38,7 @@ test('simulate() reports the seed and the events of a failure, and keeps the err
     'b        visits=1',
     'test     get visits → 1',
   ]);
-  expect(again).toMatch(
+  expect(replayHint).toMatch(
     /OXIDE_SEED=1\n.*npx oxide-kv replay node_modules\/\.cache\/oxide-kv\/seed-1-\w{4}\.okv/,
   );
 });
@@ -46,63 +46,63 @@ test('simulate() reports the seed and the events of a failure, and keeps the err
 test('replaying the file of a failure reproduces what the store did', async () => {
   const error = await captureFailure({ seeds: 1 }, async ({ client }) => {
     await client.set('visits', '1');
-    throw new Error('no more');
+    throw new Error('deliberate failure');
   });
   const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
-  const shared = await decodeRun(readFileSync(path, 'utf8'));
-  const cluster = await VirtualCluster.start({ ...shared, isForReplay: true });
+  const sharedRun = await decodeRun(readFileSync(path, 'utf8'));
+  const cluster = await VirtualCluster.start({ ...sharedRun, isForReplay: true });
   // This rejects if the replay differs from the recording.
-  await cluster.playSharedRun(shared);
-  expect(cluster.hash.startsWith(shared.position.hash)).toBe(true);
+  await cluster.playSharedRun(sharedRun);
+  expect(cluster.hash.startsWith(sharedRun.position.hash)).toBe(true);
   await cluster.stop();
 });
 
 test('a process that was killed runs neither its promises nor `finally`, and starts again from the beginning', async () => {
-  const lives: string[] = [];
+  const events: string[] = [];
   await simulate({ seeds: 1 }, async ({ spawn }) => {
-    lives.length = 0;
+    events.length = 0;
     const server = spawn('anna', async ({ client }) => {
-      lives.push('begins');
+      events.push('begins');
       try {
         await client.set('a', '1');
         await sleep(1000);
-        lives.push('ends');
+        events.push('ends');
       } finally {
-        lives.push('finally');
+        events.push('finally');
       }
     });
     await sleep(500);
     server.crash();
     await sleep(5000);
-    expect(lives).toEqual(['begins']);
+    expect(events).toEqual(['begins']);
     server.restart();
     await server.done;
   });
-  expect(lives).toEqual(['begins', 'begins', 'ends', 'finally']);
+  expect(events).toEqual(['begins', 'begins', 'ends', 'finally']);
 });
 
 test('a frozen process is paused while its clocks advance, and one that is cut off gets its response later', async () => {
   await simulate({ seeds: 1 }, async ({ spawn, client }) => {
     const gapsMs: number[] = [];
-    const ticks = spawn('anna', async () => {
+    const ticker = spawn('anna', async () => {
       for (let i = 0; i < 3; i++) {
-        const begunMs = performance.now();
+        const startMs = performance.now();
         await sleep(100);
-        gapsMs.push(Math.round(performance.now() - begunMs));
+        gapsMs.push(Math.round(performance.now() - startMs));
       }
     });
-    const writer = spawn('ben', async ({ client: own }) => {
+    const writer = spawn('ben', async ({ client: ownClient }) => {
       await sleep(100);
-      await own.set('a', '1');
+      await ownClient.set('a', '1');
     });
     await sleep(150);
-    ticks.freeze();
+    ticker.freeze();
     writer.isolate();
     await sleep(3000);
     expect(gapsMs).toEqual([100]);
-    ticks.thaw();
+    ticker.thaw();
     writer.rejoin();
-    await Promise.all([ticks.done, writer.done]);
+    await Promise.all([ticker.done, writer.done]);
     expect(gapsMs).toEqual([100, 3050, 100]);
     expect(await client.getText('a')).toBe('1');
   });
@@ -120,15 +120,15 @@ test('a test can inject faults into nodes by hand, and settle() ends all faults'
 });
 
 test('a test that waits for something that never happens fails at once as hanging', async () => {
-  const realMs = performance.now();
+  const realStartMs = performance.now();
   const error = await captureFailure({}, async ({ client }) => {
     for await (const change of client.watch('nobody writes this')) expect(change).toBeUndefined();
   });
   expect(error.message).toMatch(/^The test hangs/);
-  expect(performance.now() - realMs).toBeLessThan(5000);
+  expect(performance.now() - realStartMs).toBeLessThan(5000);
 });
 
-function run(work: () => unknown): (simulation: Simulation) => Promise<void> {
+function createBody(work: () => unknown): (simulation: Simulation) => Promise<void> {
   return async ({ spawn }) => {
     spawn('anna', work);
     await sleep(1000);
@@ -136,31 +136,31 @@ function run(work: () => unknown): (simulation: Simulation) => Promise<void> {
 }
 
 test('an error that a process throws, or leaves unhandled, ends the run', async () => {
-  const thrown = await captureFailure(
+  const thrownError = await captureFailure(
     {},
-    run(() => Promise.reject(new Error('thrown'))),
+    createBody(() => Promise.reject(new Error('thrown'))),
   );
-  const late = await captureFailure(
+  const unhandledError = await captureFailure(
     {},
-    run(() => void sleep(10).then(() => Promise.reject(new Error('forgotten')))),
+    createBody(() => void sleep(10).then(() => Promise.reject(new Error('forgotten')))),
   );
-  const inTimer = await captureFailure(
+  const timerError = await captureFailure(
     {},
-    run(() => void setTimeout(() => expect('a timer').toBe('b'), 10)),
+    createBody(() => void setTimeout(() => expect('a timer').toBe('b'), 10)),
   );
-  expect([thrown, late, inTimer].map(({ message }) => message.split('\n')[0])).toEqual([
+  expect([thrownError, unhandledError, timerError].map(({ message }) => message.split('\n')[0])).toEqual([
     'thrown',
     'forgotten',
     "expected 'a timer' to be 'b' // Object.is equality",
   ]);
-  expect(thrown.message).toContain('anna     ends with an error: thrown');
+  expect(thrownError.message).toContain('anna     ends with an error: thrown');
 });
 
 test('what a process prints is part of the events', async () => {
   const error = await captureFailure({}, async ({ spawn }) => {
-    // oxlint-disable-next-line no-console -- that is the point
+    // oxlint-disable-next-line no-console -- this test checks console output
     await spawn('anna', () => console.log('%s has %d', 'anna', 3, { a: 1 })).done;
-    throw new Error('so');
+    throw new Error('deliberate failure');
   });
   expect(error.message).toContain('anna     anna has 3 { a: 1 }');
 });
@@ -180,8 +180,8 @@ test(
   'a simulation without the seeds option ends before the default timeout of test runners',
   LONG,
   async () => {
-    const clock = new Int32Array(new SharedArrayBuffer(4));
-    const { runs } = await simulate({}, () => void Atomics.wait(clock, 0, 0, 400));
+    const waitBuffer = new Int32Array(new SharedArrayBuffer(4));
+    const { runs } = await simulate({}, () => void Atomics.wait(waitBuffer, 0, 0, 400));
     expect(runs).toBeGreaterThan(1);
     expect(runs).toBeLessThan(10);
   },
@@ -202,20 +202,20 @@ test(
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
   // The simulation cannot detect this wait, just as with import() in test runners.
-  const loaded = new Promise((resolve) => setTimeout(resolve, 50));
-  let kept: ReturnType<typeof connect> | undefined;
+  const moduleLoad = new Promise((resolve) => setTimeout(resolve, 50));
+  let globalClient: ReturnType<typeof connect> | undefined;
   let runs = 0;
   const error = await captureFailure({ seeds: 5, faults: false }, async ({ spawn, client }) => {
     for (const name of ['anna', 'ben'])
       spawn(name, async () => {
-        await loaded;
-        await (await (kept ??= connect('127.0.0.1:1'))).set(name, '1');
+        await moduleLoad;
+        await (await (globalClient ??= connect('127.0.0.1:1'))).set(name, '1');
       });
     await sleep(1000);
     runs += 1;
     // This must hold in the first run too.
     expect(await client.scan('')).toHaveLength(2);
-    if (runs > 3) throw new Error('so');
+    if (runs > 3) throw new Error('deliberate failure');
   });
   expect(error.message).toMatch(/ s {2}anna {5}anna=1\n/);
   expect(error.message).toMatch(/ s {2}ben {6}ben=1\n/);

@@ -6,62 +6,69 @@ import { simulate } from '../../../src/simulate.ts';
 
 /** Uses timers in every possible way, and returns what they did. */
 async function useTimers(): Promise<readonly unknown[]> {
-  const seen: unknown[] = [];
-  const see = (what: unknown) => (): void => void seen.push(what);
+  const observations: unknown[] = [];
+  const createRecorder = (value: unknown) => (): void => void observations.push(value);
 
   // Timers can be cleared by their ids, given as numbers or as strings.
-  clearTimeout(Number(setTimeout(see('never: its number'), 5)));
-  clearInterval(String(Number(setTimeout(see('never: the text of its number'), 5))));
-  const table = { [Number(setInterval(see('never: a key'), 5))]: 'a job' };
-  for (const number of Object.keys(table)) clearInterval(number);
+  clearTimeout(Number(setTimeout(createRecorder('never: cleared by its numeric id'), 5)));
+  clearInterval(String(Number(setTimeout(createRecorder('never: cleared by its id as a string'), 5))));
+  const jobsByTimerId = {
+    [Number(setInterval(createRecorder('never: cleared by an object key'), 5))]: 'a job',
+  };
+  for (const timerId of Object.keys(jobsByTimerId)) clearInterval(timerId);
   clearTimeout(Number.NaN);
   clearTimeout('none');
   clearTimeout(undefined);
 
   const timer = setTimeout(function (this: unknown) {
-    seen.push(this === timer);
+    observations.push(this === timer);
   }, 5);
-  seen.push(timer.hasRef(), timer.unref().hasRef(), timer.ref().hasRef(), timer.refresh() === timer);
+  observations.push(timer.hasRef(), timer.unref().hasRef(), timer.ref().hasRef(), timer.refresh() === timer);
   const immediate = setImmediate(function (this: unknown) {
-    seen.push(this === immediate);
+    observations.push(this === immediate);
   });
-  seen.push(immediate.hasRef());
-  let beats = 0;
+  observations.push(immediate.hasRef());
+  let intervalCount = 0;
   setInterval(function (this: NodeJS.Timeout) {
-    beats += 1;
-    if (beats === 3) clearTimeout(this);
+    intervalCount += 1;
+    if (intervalCount === 3) clearTimeout(this);
   }, 5);
 
   // `refresh()` restarts a timer that has fired, but not one that was cleared.
-  let rounds = 0;
-  const again = setTimeout(() => {
-    rounds += 1;
-    if (rounds < 3) again.refresh();
+  let refreshedCount = 0;
+  const refreshedTimer = setTimeout(() => {
+    refreshedCount += 1;
+    if (refreshedCount < 3) refreshedTimer.refresh();
   }, 5);
-  const stopped = setTimeout(see('never: it was stopped'), 5);
-  clearTimeout(stopped);
-  stopped.refresh();
-  setTimeout(see('never: it was closed'), 5).close();
-  setTimeout(see('never: it was disposed of'), 5)[Symbol.dispose]();
+  const clearedTimer = setTimeout(createRecorder('never: it was stopped'), 5);
+  clearTimeout(clearedTimer);
+  clearedTimer.refresh();
+  setTimeout(createRecorder('never: it was closed'), 5).close();
+  setTimeout(createRecorder('never: it was disposed of'), 5)[Symbol.dispose]();
 
   await sleep(100);
-  seen.push(beats, rounds, await promisify(setTimeout)(5, 'a value'), await promisify(setImmediate)('now'));
+  observations.push(
+    intervalCount,
+    refreshedCount,
+    await promisify(setTimeout)(5, 'a value'),
+    await promisify(setImmediate)('now'),
+  );
   for await (const value of ticks(5, 'tick')) {
-    seen.push(value);
+    observations.push(value);
     break;
   }
-  const aborted = { signal: AbortSignal.abort(new Error('why')) };
-  const reason = await sleep(5, undefined, aborted).catch((error: unknown) => error);
-  seen.push(
+  const abortedOptions = { signal: AbortSignal.abort(new Error('the abort reason')) };
+  const reason = await sleep(5, undefined, abortedOptions).catch((error: unknown) => error);
+  observations.push(
     Reflect.get(Object(reason), 'code'),
     Reflect.get(Object(Reflect.get(Object(reason), 'cause')), 'message'),
   );
   try {
     Reflect.apply(setTimeout, undefined, ['no function']);
   } catch (error) {
-    seen.push(Reflect.get(Object(error), 'code'));
+    observations.push(Reflect.get(Object(error), 'code'));
   }
-  return seen;
+  return observations;
 }
 
 test('timers behave the same inside and outside a simulation', async () => {

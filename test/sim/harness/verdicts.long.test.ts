@@ -12,37 +12,37 @@ import { captureFailure, captureWarnings } from './failure.ts';
 type Body = (simulation: Simulation) => unknown;
 
 /** Makes the real clock run faster, as it seems to do on a slow machine. */
-function slowDownMachine(times: number): void {
+function slowDownMachine(factor: number): void {
   const now = performance.now.bind(performance);
-  const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() * times);
+  const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() * factor);
   onTestFinished(() => spy.mockRestore());
 }
 
-async function count({ client }: ProcessContext): Promise<void> {
+async function incrementFiveTimes({ client }: ProcessContext): Promise<void> {
   for (let i = 0; i < 5; i++) await client.increment('n');
 }
 
 test.each<[string, Body]>([
-  ['returns at once', ({ spawn }) => void spawn('anna', count)],
+  ['returns at once', ({ spawn }) => void spawn('anna', incrementFiveTimes)],
   [
     'only reads a key',
     async ({ spawn, client }) => {
-      spawn('anna', count);
+      spawn('anna', incrementFiveTimes);
       await client.get('n');
     },
   ],
   [
     'only writes some keys',
     async ({ spawn, client }) => {
-      spawn('anna', count, { restarts: true });
+      spawn('anna', incrementFiveTimes, { restarts: true });
       for (const key of ['a', 'b']) await client.set(key, '1');
     },
   ],
   [
     'waits before it starts the process',
     async ({ spawn }) => {
-      await spawn('ben', count).done;
-      spawn('anna', count);
+      await spawn('ben', incrementFiveTimes).done;
+      spawn('anna', incrementFiveTimes);
     },
   ],
 ])('a test that %s is warned that its process was not tested', async (_, body) => {
@@ -52,18 +52,18 @@ test.each<[string, Body]>([
 });
 
 test.each<[string, Body]>([
-  ['its end', ({ spawn }) => spawn('anna', count).done],
+  ['its end', ({ spawn }) => spawn('anna', incrementFiveTimes).done],
   [
     'some time',
     async ({ spawn }) => {
-      spawn('anna', count);
+      spawn('anna', incrementFiveTimes);
       await sleep(20);
     },
   ],
   [
     'a change',
     async ({ spawn, client }) => {
-      spawn('anna', count);
+      spawn('anna', incrementFiveTimes);
       await client.watch('n')[Symbol.asyncIterator]().next();
       await client.get('n');
     },
@@ -72,15 +72,15 @@ test.each<[string, Body]>([
   expect(await captureWarnings(() => simulate({ seeds: 1 }, body))).toBe('');
 });
 
-const hash = (): Promise<unknown> => promisify(pbkdf2)('secret', 'salt', 200_000, 32, 'sha256');
+const computeHash = (): Promise<unknown> => promisify(pbkdf2)('secret', 'salt', 200_000, 32, 'sha256');
 
 test.each<[string, number, () => Promise<unknown>]>([
-  ['a hash', 10_000, hash],
+  ['a hash', 10_000, computeHash],
   ['a compression', 10_000, async () => promisify(gunzip)(await promisify(gzip)(Buffer.alloc(4e6, 'abc')))],
   ['a compression that fails', 1, () => promisify(gunzip)('no gzip').catch(() => undefined)],
   ['a child process', 4, () => promisify(execFile)(process.execPath, ['-e', 'setTimeout(() => {}, 300)'])],
-])('virtual time waits for %s on a slow machine', async (_, times, work) => {
-  slowDownMachine(times);
+])('virtual time waits for %s on a slow machine', async (_, slowdownFactor, work) => {
+  slowDownMachine(slowdownFactor);
   await simulate({ seeds: 1 }, async ({ spawn }) => {
     await spawn('anna', async ({ client }) => {
       await client.get('a');
@@ -91,20 +91,20 @@ test.each<[string, number, () => Promise<unknown>]>([
 });
 
 test('virtual time waits for work that is done only after a fault', async () => {
-  let hashes = 0;
+  let hashCount = 0;
   await simulate({ seeds: 6 }, async ({ spawn }) => {
     await spawn('anna', async ({ client }) => {
-      const beganMs = Date.now();
+      const startMs = Date.now();
       await client.get('a');
-      if (Date.now() - beganMs < 500) return;
-      await hash();
-      hashes += 1;
+      if (Date.now() - startMs < 500) return;
+      await computeHash();
+      hashCount += 1;
     }).done;
   });
-  expect(hashes).toBeGreaterThan(0);
+  expect(hashCount).toBeGreaterThan(0);
 });
 
-const forbidRestarts: Body = async ({ spawn }) => {
+const failOnRestart: Body = async ({ spawn }) => {
   let starts = 0;
   const server = async ({ client }: ProcessContext): Promise<void> => {
     starts += 1;
@@ -122,10 +122,10 @@ const forbidRestarts: Body = async ({ spawn }) => {
 test('a slow machine reports the same faults as a fast one', async () => {
   vi.stubEnv('OXIDE_SEED', '302');
   onTestFinished(() => void vi.unstubAllEnvs());
-  const fast = await captureFailure({ nodes: 1 }, forbidRestarts);
-  expect(fast.message).toMatch(/with 1 of its \d+ faults/);
+  const fastMachineError = await captureFailure({ nodes: 1 }, failOnRestart);
+  expect(fastMachineError.message).toMatch(/with 1 of its \d+ faults/);
   slowDownMachine(1000);
-  expect((await captureFailure({ nodes: 1 }, forbidRestarts)).message).toBe(fast.message);
+  expect((await captureFailure({ nodes: 1 }, failOnRestart)).message).toBe(fastMachineError.message);
 });
 
 const writeAndRead = async ({ name, client }: ProcessContext): Promise<void> => {
@@ -136,7 +136,7 @@ const writeAndRead = async ({ name, client }: ProcessContext): Promise<void> => 
 };
 
 test.each(['freeze', 'crash', 'isolate'] as const)(
-  'every read in a report shows the last write before it, whenever a process has to %s',
+  'every read in a report shows the last write before it, whenever the fault "%s" hits a process',
   async (fault) => {
     for (let atMs = 1; atMs < 30; atMs += 4) {
       const { message } = await captureFailure({ seeds: 1 }, async ({ spawn }) => {
@@ -156,9 +156,9 @@ test.each(['freeze', 'crash', 'isolate'] as const)(
       let value: string | undefined;
       const events = [...message.matchAll(/n=(\w+)|get n → (\w+)/g)];
       expect(events.length).toBeGreaterThan(5);
-      for (const [, written, read] of events) {
-        value = written ?? value;
-        expect(read ?? value, message).toBe(value);
+      for (const [, writtenValue, readValue] of events) {
+        value = writtenValue ?? value;
+        expect(readValue ?? value, message).toBe(value);
       }
     }
   },

@@ -14,17 +14,20 @@ import {
   type HistoryParams,
   SMALL_HISTORY,
   generateCorrectHistory,
-  script,
+  parseHistoryScript,
 } from './history-script.ts';
 
 describe('checkHistory() accepts', () => {
   test.each([
-    ['nothing', ''],
-    ['a read of nothing', '1 get k - 0-1'],
+    ['an empty history', ''],
+    ['a read of an absent key', '1 get k - 0-1'],
     ['a read after a write', '1 set k a 0-1 \n 2 get k a 2-3'],
-    ['a read during a write, old and new', '1 set k a 0-9 \n 2 get k - 1-2 \n 2 get k a 3-4'],
+    [
+      'reads during a write that see the old and then the new value',
+      '1 set k a 0-9 \n 2 get k - 1-2 \n 2 get k a 3-4',
+    ],
     ['writes in either order', '1 set k a 0-5 \n 2 set k b 1-6 \n 3 get k a 7-8'],
-    ['operations that touch in one instant', '1 set k a 0-5 \n 2 get k - 5-6'],
+    ['an operation that starts at the instant another ends', '1 set k a 0-5 \n 2 get k - 5-6'],
     ['a failed write that nobody saw', '1 set k a 0-1! \n 2 get k - 2-3'],
     ['an unknown write that never took effect', '1 set k a 0-? \n 2 get k - 2-3'],
     ['an unknown write that took effect late', '1 set k a 0-? \n 2 get k - 2-3 \n 2 get k a 9-10'],
@@ -35,7 +38,7 @@ describe('checkHistory() accepts', () => {
     ['an unknown read', '1 set k a 0-1 \n 2 get k x 2-? \n 2 get k a 3-4'],
     ['a cas that swaps', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k b 4-5'],
     ['a cas whose comparison fails', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k a 4-5'],
-    ['a cas on absence', '1 cas k - a done 0-1 \n 2 cas k - b refused 2-3 \n 3 get k a 4-5'],
+    ['a cas that expects an absent key', '1 cas k - a done 0-1 \n 2 cas k - b refused 2-3 \n 3 get k a 4-5'],
     ['one of two concurrent swaps', '1 cas k - a done 0-5 \n 2 cas k - b refused 1-4'],
     ['an unknown cas that took effect', '1 set k a 0-1 \n 2 cas k a b 2-? \n 3 get k b 4-5'],
     ['unknown swaps in a row', '1 cas k - a 0-? \n 2 cas k a b 0-? \n 3 cas k b c 0-? \n 4 get k c 4-5'],
@@ -62,7 +65,7 @@ describe('checkHistory() accepts', () => {
     ['a transaction whose cas fails', '1 cas a z y refused & set b x 0-1 \n 2 get a - & get b x 2-3'],
     ['the key __proto__', '1 set __proto__ a 0-1 \n 2 get __proto__ a 2-3 \n 3 get constructor - 0-1'],
   ])('%s', (_, text) => {
-    expect(checkHistory(script(text))).toEqual({ kind: 'linearizable' });
+    expect(checkHistory(parseHistoryScript(text))).toEqual({ kind: 'linearizable' });
   });
 });
 
@@ -70,12 +73,16 @@ describe('checkHistory() rejects', () => {
   test.each([
     ['a stale read', '1 set k a 0-1 \n 1 set k b 2-3 \n 2 get k a 4-5', 3],
     ['a lost write', '1 set k a 0-1 \n 2 get k - 2-3', 2],
-    ['a value from nowhere', '1 get k z 0-1', 1],
+    ['a value that no operation wrote', '1 get k z 0-1', 1],
     ['a value from the future', '1 get k a 0-1 \n 2 set k a 2-3', 2],
-    ['a read that goes back', '1 set k a 0-9 \n 2 get k a 1-2 \n 3 get k - 3-4', 3],
+    [
+      'a read that returns an older value than an earlier read',
+      '1 set k a 0-9 \n 2 get k a 1-2 \n 3 get k - 3-4',
+      3,
+    ],
     ['reads in different orders', '1 set k a 0-3 \n 2 set k b 0-3 \n 3 get k a 4-5 \n 4 get k b 6-7', 4],
     ['a failed write that was seen', '1 set k a 0-1! \n 2 get k a 2-3', 2],
-    ['a failed unseen delete', '1 set k a 0-1 \n 2 delete k 2-3! \n 3 get k - 4-5', 2],
+    ['a failed delete that took effect', '1 set k a 0-1 \n 2 delete k 2-3! \n 3 get k - 4-5', 2],
     [
       'an unknown write that took effect twice',
       '1 set k a 0-? \n 2 get k a 1-2 \n 3 set k b 3-4 \n 4 get k b 5-6 \n 4 get k a 7-8',
@@ -87,12 +94,12 @@ describe('checkHistory() rejects', () => {
     ['a failed cas although the value matched', '1 set k a 0-1 \n 2 cas k a b refused 2-3', 2],
     ['a swap without effect', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k a 4-5', 2],
     ['a failed cas that took effect', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k c 4-5', 2],
-    ['a delete of nothing', '1 delete k there 0-1', 1],
+    ['a delete that finds a key that was never written', '1 delete k there 0-1', 1],
     ['a delete that missed an existing key', '1 set k a 0-1 \n 2 delete k absent 2-3', 2],
     ['a delete without effect', '1 set k a 0-1 \n 2 delete k there 2-3 \n 3 get k a 4-5', 2],
     ['one value deleted twice', '1 set k a 0-1 \n 2 delete k there 2-5 \n 3 delete k there 2-5', 2],
     ['a torn transaction', '1 set a x & set b x 0-9 \n 2 get a x 1-2 \n 3 get b - 3-4', 3],
-    ['a scan that saw half', '1 set a x & set b x 0-9 \n 2 get a x & get b - 1-2', 2],
+    ['a scan that saw half of a transaction', '1 set a x & set b x 0-9 \n 2 get a x & get b - 1-2', 2],
     [
       'two scans that disagree',
       '1 set a x 0-9 \n 2 set b x 0-9 \n 3 get a x & get b - 1-8 \n 4 get a - & get b x 1-8',
@@ -105,24 +112,26 @@ describe('checkHistory() rejects', () => {
     ],
     ['write skew', '1 get a - & set b x 0-9 \n 2 get b - & set a x 0-9', 2],
   ])('%s', (_, text, lineCount) => {
-    const verdict = checkHistory(script(text));
+    const verdict = checkHistory(parseHistoryScript(text));
     expect(verdict.kind).toBe('violation');
     if (verdict.kind === 'violation')
       expect(verdict.explanation.lines, verdict.explanation.reason).toHaveLength(lineCount);
   });
 
   test('a violation on one key among many, and names the key', () => {
-    const good = Array.from({ length: 50 }, (_, i) => `1 set g${i} a 0-1 \n 2 get g${i} a 2-3`);
-    const verdict = checkHistory(script(`${good.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`));
+    const validLines = Array.from({ length: 50 }, (_, i) => `1 set g${i} a 0-1 \n 2 get g${i} a 2-3`);
+    const verdict = checkHistory(
+      parseHistoryScript(`${validLines.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`),
+    );
     expect(verdict).toMatchObject({ kind: 'violation', keys: ['bad'] });
   });
 });
 
 describe('the explanation', () => {
   test('does not blame an unwritten value when the initial state is unknown', () => {
-    const history = script('1 set k b 2-3 \n 2 get k a 4-5');
+    const history = parseHistoryScript('1 set k b 2-3 \n 2 get k a 4-5');
     const verdict = checkHistory(history, { initialState: 'unknown' });
-    if (verdict.kind !== 'violation') throw new Error('No violation');
+    if (verdict.kind !== 'violation') throw new Error('Expected a violation');
     expect(verdict.explanation.reason).toMatch(
       /^No order fits. The longest is #1. Next must be #2, but it saw "a"/,
     );
@@ -159,45 +168,46 @@ describe('the explanation', () => {
       'No order fits. First must be #1, but it found something to delete and "k" holds nothing',
     ],
   ])('of %j', (text, lines, reason) => {
-    const verdict = checkHistory(script(text));
-    if (verdict.kind !== 'violation') throw new Error('No violation');
+    const verdict = checkHistory(parseHistoryScript(text));
+    if (verdict.kind !== 'violation') throw new Error('Expected a violation');
     expect(verdict.explanation.lines.map((line) => line.text)).toEqual(lines);
     expect(verdict.explanation.reason).toBe(reason);
   });
 });
 
 /** Checks linearizability by brute force, trying every order of every subset of the operations with unknown outcomes. */
-function hasOrder(left: readonly Operation[], values: ReadonlyMap<string, string>): boolean {
-  const due = left.filter(({ outcome }) => outcome === 'ok');
-  if (due.length === 0) return true;
-  return left.some((next) => {
-    if (next.outcome === 'fail' || due.some(({ end }) => end !== undefined && end < next.start)) return false;
-    const after = new Map(values);
+function hasOrder(remainingOperations: readonly Operation[], values: ReadonlyMap<string, string>): boolean {
+  const okOperations = remainingOperations.filter(({ outcome }) => outcome === 'ok');
+  if (okOperations.length === 0) return true;
+  return remainingOperations.some((next) => {
+    if (next.outcome === 'fail' || okOperations.some(({ end }) => end !== undefined && end < next.start))
+      return false;
+    const nextValues = new Map(values);
     for (const step of listSteps(next.action)) {
-      if (!perform(step, after, next.outcome === 'ok')) return false;
+      if (!applyStep(step, nextValues, next.outcome === 'ok')) return false;
     }
     return hasOrder(
-      left.filter((other) => other !== next),
-      after,
+      remainingOperations.filter((other) => other !== next),
+      nextValues,
     );
   });
 }
 
 /** Applies one step. Returns false if its response is wrong. */
-function perform(step: Step, values: Map<string, string>, hasResponse: boolean): boolean {
-  const before = values.get(step.key);
+function applyStep(step: Step, values: Map<string, string>, hasResponse: boolean): boolean {
+  const oldValue = values.get(step.key);
   switch (step.kind) {
     case 'get':
-      return !hasResponse || before === step.value;
+      return !hasResponse || oldValue === step.value;
     case 'set':
       values.set(step.key, step.value);
       return true;
     case 'delete':
       values.delete(step.key);
-      return !hasResponse || step.existed === undefined || step.existed === (before !== undefined);
+      return !hasResponse || step.existed === undefined || step.existed === (oldValue !== undefined);
     case 'cas':
-      if (before === step.expected) values.set(step.key, step.value);
-      return !hasResponse || step.swapped === undefined || step.swapped === (before === step.expected);
+      if (oldValue === step.expected) values.set(step.key, step.value);
+      return !hasResponse || step.swapped === undefined || step.swapped === (oldValue === step.expected);
     default:
       return unreachable(step);
   }
@@ -205,11 +215,11 @@ function perform(step: Step, values: Map<string, string>, hasResponse: boolean):
 
 /** Whether the operations of an explanation really are not linearizable, for any initial value if the explanation claims so. */
 function isValidExplanation({ lines, reason }: Explanation): boolean {
-  const told = lines.map(({ operation }) => operation);
+  const operations = lines.map(({ operation }) => operation);
   if (!reason.startsWith('No order fits')) return lines.length > 0;
   let initialStates: ReadonlyMap<string, string>[] = [new Map()];
   if (reason.includes('what was there before')) {
-    const keys = new Set(told.flatMap(({ action }) => listSteps(action).map(({ key }) => key)));
+    const keys = new Set(operations.flatMap(({ action }) => listSteps(action).map(({ key }) => key)));
     for (const key of keys) {
       initialStates = initialStates.flatMap((values) => [
         values,
@@ -217,7 +227,7 @@ function isValidExplanation({ lines, reason }: Explanation): boolean {
       ]);
     }
   }
-  return !initialStates.some((values) => hasOrder(told, values));
+  return !initialStates.some((values) => hasOrder(operations, values));
 }
 
 /** Returns the step with a random, possibly wrong response. */
@@ -237,9 +247,13 @@ function falsifyResponse(random: Random, step: Step): Step {
 }
 
 /** Returns the history with a few responses, outcomes and times changed. */
-function corruptHistory(random: Random, history: readonly Operation[], share: number): readonly Operation[] {
+function corruptHistory(
+  random: Random,
+  history: readonly Operation[],
+  probability: number,
+): readonly Operation[] {
   return history.map((operation) => {
-    if (!random.chance(share)) return operation;
+    if (!random.chance(probability)) return operation;
     const { action } = operation;
     if (random.chance(0.2) && operation.end !== undefined) {
       const shift = BigInt(random.int(0, 20_000_000));
@@ -258,28 +272,33 @@ describe('checkHistory() agrees with trying every order', () => {
     ['of everything on one key', SMALL_HISTORY, 2000],
     [
       'of plain reads and writes',
-      { ...SMALL_HISTORY, values: 0, share: { ...SMALL_HISTORY.share, delete: 0, cas: 0 } },
+      { ...SMALL_HISTORY, values: 0, ratios: { ...SMALL_HISTORY.ratios, delete: 0, cas: 0 } },
       1500,
     ],
     [
       'of many swaps',
-      { ...SMALL_HISTORY, share: { ...SMALL_HISTORY.share, set: 0.2, cas: 0.5, unknown: 0.4 } },
+      { ...SMALL_HISTORY, ratios: { ...SMALL_HISTORY.ratios, set: 0.2, cas: 0.5, unknown: 0.4 } },
       1500,
     ],
     [
       'of transactions on two keys',
-      { ...SMALL_HISTORY, keys: 2, share: { ...SMALL_HISTORY.share, txn: 0.5 } },
+      { ...SMALL_HISTORY, keys: 2, ratios: { ...SMALL_HISTORY.ratios, txn: 0.5 } },
       2000,
     ],
     [
       'of mostly unknown operations',
-      { ...SMALL_HISTORY, operations: 7, keys: 2, share: { ...SMALL_HISTORY.share, txn: 0.3, unknown: 0.6 } },
+      {
+        ...SMALL_HISTORY,
+        operations: 7,
+        keys: 2,
+        ratios: { ...SMALL_HISTORY.ratios, txn: 0.3, unknown: 0.6 },
+      },
       1000,
     ],
     ['of seven operations at once', { ...SMALL_HISTORY, operations: 7, processes: 7, values: 3 }, 700],
-  ])('%s', (_, params, most) => {
-    const count = scaleIterations(most);
-    let bad = 0;
+  ])('%s', (_, params, iterationsMax) => {
+    const count = scaleIterations(iterationsMax);
+    let violationCount = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`${seed}`);
       const history = corruptHistory(random, generateCorrectHistory(random, params), 0.3);
@@ -287,39 +306,39 @@ describe('checkHistory() agrees with trying every order', () => {
       const verdict = checkHistory(history);
       if (verdict.kind !== expected) expect.fail(`seed ${seed}: ${verdict.kind}, not ${expected}`);
       if (verdict.kind !== 'violation') continue;
-      bad += 1;
+      violationCount += 1;
       if (!isValidExplanation(verdict.explanation))
         expect.fail(`seed ${seed}: the explanation proves nothing`);
       if (verdict.explanation.reason.includes('does not fit'))
         expect.fail(`seed ${seed}: ${verdict.explanation.reason}`);
     }
-    expect(bad).toBeGreaterThan(count / 20);
-    expect(bad).toBeLessThan(count * 0.95);
+    expect(violationCount).toBeGreaterThan(count / 20);
+    expect(violationCount).toBeLessThan(count * 0.95);
   });
 
   test('rejects the suffix of a history only if no initial state fits it', () => {
     const count = scaleIterations(1500);
-    let [bad, caught] = [0, 0];
+    let [violationCount, detectedCount] = [0, 0];
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`open ${seed}`);
       const history = corruptHistory(random, generateCorrectHistory(random, SMALL_HISTORY), 0.3);
-      const isUntold = history.some(
+      const hasUnknownCasResult = history.some(
         ({ action, outcome }) => outcome === 'ok' && action.kind === 'cas' && action.swapped === undefined,
       );
-      if (isUntold) continue;
+      if (hasUnknownCasResult) continue;
       const { key } = at(listSteps(at(history, 0).action), 0);
       const initialStates = [
         new Map(),
         ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([[key, value]])),
       ];
-      const isBad = !initialStates.some((values) => hasOrder(history, values));
+      const isViolation = !initialStates.some((values) => hasOrder(history, values));
       const { kind } = checkHistory(history, { initialState: 'unknown' });
-      if (isBad) bad += 1;
-      if (kind === 'violation') caught += 1;
-      if (kind === 'violation') expect(isBad, `seed ${seed}`).toBe(true);
+      if (isViolation) violationCount += 1;
+      if (kind === 'violation') detectedCount += 1;
+      if (kind === 'violation') expect(isViolation, `seed ${seed}`).toBe(true);
     }
-    expect(bad).toBeGreaterThan(count / 8);
-    expect(caught).toBeGreaterThan(0.9 * bad);
+    expect(violationCount).toBeGreaterThan(count / 8);
+    expect(detectedCount).toBeGreaterThan(0.9 * violationCount);
   });
 
   test('the fast check and the search agree on registers', () => {
@@ -328,20 +347,20 @@ describe('checkHistory() agrees with trying every order', () => {
       processes: 5,
       keys: 1,
       values: 0,
-      share: { set: 0.4, delete: 0, cas: 0, txn: 0, unknown: 0.1, fail: 0 },
+      ratios: { set: 0.4, delete: 0, cas: 0, txn: 0, unknown: 0.1, fail: 0 },
     };
     const count = scaleIterations(1500);
-    let bad = 0;
+    let violationCount = 0;
     for (let seed = 1; seed <= count; seed++) {
       const random = new Random(`register ${seed}`);
       const moves = compileHistory(injectStaleReads(random, generateCorrectHistory(random, params)));
-      const quick = checkRegister(moves);
+      const fastVerdict = checkRegister(moves);
       const { kind } = search(moves, { stepsMax: 1_000_000 });
-      if (quick.kind !== kind) expect.fail(`seed ${seed}: ${quick.kind}, not ${kind}`);
-      if (quick.kind === 'violation') bad += 1;
+      if (fastVerdict.kind !== kind) expect.fail(`seed ${seed}: ${fastVerdict.kind}, not ${kind}`);
+      if (fastVerdict.kind === 'violation') violationCount += 1;
     }
-    expect(bad).toBeGreaterThan(count / 8);
-    expect(bad).toBeLessThan(0.95 * count);
+    expect(violationCount).toBeGreaterThan(count / 8);
+    expect(violationCount).toBeLessThan(0.95 * count);
   });
 });
 
@@ -357,57 +376,60 @@ function injectStaleReads(random: Random, history: readonly Operation[]): readon
 describe('checkHistory() on runs of a correct store', () => {
   test.each<[string, HistoryParams]>([
     ['of 300 operations on a key', MIXED_HISTORY],
-    ['with values that come again', { ...MIXED_HISTORY, values: 3 }],
-    ['with many unknown operations', { ...MIXED_HISTORY, share: { ...MIXED_HISTORY.share, unknown: 0.2 } }],
+    ['with repeated values', { ...MIXED_HISTORY, values: 3 }],
+    ['with many unknown operations', { ...MIXED_HISTORY, ratios: { ...MIXED_HISTORY.ratios, unknown: 0.2 } }],
     [
       'with transactions and scans',
-      { ...MIXED_HISTORY, keys: 4, share: { ...MIXED_HISTORY.share, txn: 0.3 } },
+      { ...MIXED_HISTORY, keys: 4, ratios: { ...MIXED_HISTORY.ratios, txn: 0.3 } },
     ],
-  ])('accepts all %s', (_, params) => {
+  ])('accepts all histories %s', (_, params) => {
     for (let seed = 1; seed <= scaleIterations(200); seed++) {
       const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), params));
-      expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, bigintText)}`).toBe('linearizable');
+      expect(verdict.kind, `seed ${seed}: ${JSON.stringify(verdict, replaceBigint)}`).toBe('linearizable');
     }
   });
 
   test('detects a stale read', () => {
     const count = scaleIterations(60);
-    let tried = 0;
+    let testedCount = 0;
     for (let seed = 1; seed <= count; seed++) {
       const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
-      const stale = withStaleRead(history);
-      if (stale === undefined) continue;
-      tried += 1;
-      const verdict = checkHistory(stale);
+      const staleHistory = withStaleRead(history);
+      if (staleHistory === undefined) continue;
+      testedCount += 1;
+      const verdict = checkHistory(staleHistory);
       expect(verdict.kind, `seed ${seed}`).toBe('violation');
       if (verdict.kind === 'violation')
         expect(verdict.explanation.lines.length, `seed ${seed}`).toBeLessThan(9);
     }
-    expect(tried).toBeGreaterThan(count / 2);
+    expect(testedCount).toBeGreaterThan(count / 2);
   });
 
-  test('detects a lost write', () => {
+  test('detects a read of a write that is marked as failed', () => {
     const count = scaleIterations(200);
-    let caught = 0;
+    let explainedCount = 0;
     for (let seed = 1; seed <= count; seed++) {
       const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
-      const seen = new Set(history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])));
-      const lost = history.find(
-        ({ action, outcome }) => action.kind === 'set' && outcome === 'ok' && seen.has(action.value),
+      const readValues = new Set(
+        history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])),
       );
-      const failed = history.map((operation): Operation =>
-        operation === lost ? { ...operation, outcome: 'fail' } : operation,
+      const observedWrite = history.find(
+        ({ action, outcome }) => action.kind === 'set' && outcome === 'ok' && readValues.has(action.value),
       );
-      const verdict = checkHistory(failed);
+      const corruptedHistory = history.map((operation): Operation =>
+        operation === observedWrite ? { ...operation, outcome: 'fail' } : operation,
+      );
+      const verdict = checkHistory(corruptedHistory);
       expect(verdict.kind, `seed ${seed}`).toBe('violation');
       if (verdict.kind !== 'violation') continue;
-      if (verdict.explanation.lines.some(({ operation }) => operation.outcome === 'fail')) caught += 1;
+      if (verdict.explanation.lines.some(({ operation }) => operation.outcome === 'fail'))
+        explainedCount += 1;
     }
-    expect(caught).toBeGreaterThan(0.8 * count);
+    expect(explainedCount).toBeGreaterThan(0.8 * count);
   });
 });
 
-function bigintText(_: string, value: unknown): unknown {
+function replaceBigint(_: string, value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }
 

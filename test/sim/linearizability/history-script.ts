@@ -11,7 +11,7 @@ import type { Action, Operation, Outcome, Step } from '../../../src/sim/lineariz
  *   1 delete k there 3-4    2 delete k absent 5-6    3 delete k 7-?    4 set k b 7-9!
  *   5 get k a & set m b 8-9
  */
-export function script(text: string): readonly Operation[] {
+export function parseHistoryScript(text: string): readonly Operation[] {
   const lines = text.split('\n').map((line) => line.trim());
   return lines.filter((line) => line !== '').map(parseOperation);
 }
@@ -19,10 +19,10 @@ export function script(text: string): readonly Operation[] {
 function parseOperation(line: string): Operation {
   const match = /^(\d+) (.*) (\d+)-(\d+|\?)(!?)$/.exec(line);
   if (match === null) throw new Error(`Cannot read "${line}"`);
-  const [, process = '', what = '', start = '', end = '', mark = ''] = match;
-  const steps = what.split(' & ').map(parseStep);
+  const [, process = '', stepsText = '', start = '', end = '', failureMark = ''] = match;
+  const steps = stepsText.split(' & ').map(parseStep);
   const action: Action = steps.length === 1 ? at(steps, 0) : { kind: 'txn', steps };
-  let outcome: Outcome = mark === '!' ? 'fail' : 'ok';
+  let outcome: Outcome = failureMark === '!' ? 'fail' : 'ok';
   if (end === '?') outcome = 'unknown';
   return {
     process: Number(process),
@@ -64,7 +64,7 @@ export interface HistoryParams {
   /** The number of values to choose from. With 0, every write has a unique value. */
   readonly values: number;
   /** The fraction of the operations that has each kind or outcome. */
-  readonly share: {
+  readonly ratios: {
     readonly set: number;
     readonly delete: number;
     readonly cas: number;
@@ -80,7 +80,7 @@ export const SMALL_HISTORY: HistoryParams = {
   processes: 3,
   keys: 1,
   values: 2,
-  share: { set: 0.35, delete: 0.1, cas: 0.2, txn: 0, unknown: 0.25, fail: 0.05 },
+  ratios: { set: 0.35, delete: 0.1, cas: 0.2, txn: 0, unknown: 0.25, fail: 0.05 },
 };
 
 /** These histories resemble a part of a real run on one key. */
@@ -89,7 +89,7 @@ export const MIXED_HISTORY: HistoryParams = {
   processes: 8,
   keys: 1,
   values: 0,
-  share: { set: 0.3, delete: 0.05, cas: 0.15, txn: 0, unknown: 0.02, fail: 0.02 },
+  ratios: { set: 0.3, delete: 0.05, cas: 0.15, txn: 0, unknown: 0.02, fail: 0.02 },
 };
 
 /**
@@ -97,104 +97,105 @@ export const MIXED_HISTORY: HistoryParams = {
  * end. An operation with an unknown outcome may take effect long after its client gave up, or not at all. All times are distinct.
  */
 export function generateCorrectHistory(random: Random, params: HistoryParams): readonly Operation[] {
-  const held = new Map<string, string>();
-  const drafts: Draft[] = [];
-  let now = 0;
-  let written = 0;
-  const free = Array.from({ length: params.processes }, () => 0);
+  const store = new Map<string, string>();
+  const drafts: DraftOperation[] = [];
+  let lastEffectTime = 0;
+  let stepCount = 0;
+  const freeAtByProcess = Array.from({ length: params.processes }, () => 0);
   for (let i = 0; i < params.operations; i++) {
     const process = random.int(0, params.processes - 1);
-    const start = Math.max(at(free, process), now - random.int(0, 20)) + random.ratio();
-    const moment = Math.max(now, start) + random.ratio();
-    now = moment;
-    const end = moment + random.int(0, 20) + random.ratio();
-    free[process] = end;
-    const kinds = Array.from({ length: random.chance(params.share.txn) ? random.int(2, 3) : 1 }, () =>
+    const start = Math.max(at(freeAtByProcess, process), lastEffectTime - random.int(0, 20)) + random.ratio();
+    const effectTime = Math.max(lastEffectTime, start) + random.ratio();
+    lastEffectTime = effectTime;
+    const end = effectTime + random.int(0, 20) + random.ratio();
+    freeAtByProcess[process] = end;
+    const kinds = Array.from({ length: random.chance(params.ratios.txn) ? random.int(2, 3) : 1 }, () =>
       pickKind(random, params),
     );
-    const asked = kinds.map((kind) => generateStep(random, params, held, kind, `v${++written}`));
-    drafts.push({ process, start, moment, end, asked, outcome: pickOutcome(random, params, asked) });
+    const steps = kinds.map((kind) => generateStep(random, params, store, kind, `v${++stepCount}`));
+    drafts.push({ process, start, effectTime, end, steps, outcome: pickOutcome(random, params, steps) });
   }
-  const late = drafts.map((draft) =>
+  const delayedDrafts = drafts.map((draft) =>
     draft.outcome === 'unknown' && random.chance(0.5)
       ? {
           ...draft,
-          moment: random.chance(0.3) ? Infinity : draft.moment + random.int(0, 60) + random.ratio(),
+          effectTime: random.chance(0.3) ? Infinity : draft.effectTime + random.int(0, 60) + random.ratio(),
         }
       : draft,
   );
-  held.clear();
-  const done = new Map<Draft, Action>();
-  for (const draft of late.toSorted((a, b) => a.moment - b.moment)) {
-    const happens = draft.outcome !== 'fail' && draft.moment !== Infinity;
-    const steps = draft.asked.map((step) => (happens ? perform(step, held) : step));
-    done.set(draft, steps.length === 1 ? at(steps, 0) : { kind: 'txn', steps });
+  store.clear();
+  const actionByDraft = new Map<DraftOperation, Action>();
+  for (const draft of delayedDrafts.toSorted((a, b) => a.effectTime - b.effectTime)) {
+    const takesEffect = draft.outcome !== 'fail' && draft.effectTime !== Infinity;
+    const steps = draft.steps.map((step) => (takesEffect ? applyStep(step, store) : step));
+    actionByDraft.set(draft, steps.length === 1 ? at(steps, 0) : { kind: 'txn', steps });
   }
-  return late.map((draft) => ({
+  return delayedDrafts.map((draft) => ({
     process: draft.process,
-    action: done.get(draft) ?? at(draft.asked, 0),
+    action: actionByDraft.get(draft) ?? at(draft.steps, 0),
     start: BigInt(Math.round(draft.start * 1e6)),
     end: draft.outcome === 'unknown' ? undefined : BigInt(Math.round(draft.end * 1e6)),
     outcome: draft.outcome,
   }));
 }
 
-interface Draft {
+/** An operation whose times and outcome are chosen, but whose steps have no responses yet. */
+interface DraftOperation {
   readonly process: number;
   readonly start: number;
-  readonly moment: number;
+  readonly effectTime: number;
   readonly end: number;
-  readonly asked: readonly Step[];
+  readonly steps: readonly Step[];
   readonly outcome: Outcome;
 }
 
-function pickOutcome(random: Random, { share }: HistoryParams, asked: readonly Step[]): Outcome {
-  if (asked.every(({ kind }) => kind === 'get')) return 'ok';
-  const draw = random.ratio();
-  if (draw < share.unknown) return 'unknown';
-  return draw < share.unknown + share.fail ? 'fail' : 'ok';
+function pickOutcome(random: Random, { ratios }: HistoryParams, steps: readonly Step[]): Outcome {
+  if (steps.every(({ kind }) => kind === 'get')) return 'ok';
+  const roll = random.ratio();
+  if (roll < ratios.unknown) return 'unknown';
+  return roll < ratios.unknown + ratios.fail ? 'fail' : 'ok';
 }
 
-function pickKind(random: Random, { share }: HistoryParams): Step['kind'] {
-  const draw = random.ratio();
-  if (draw < share.set) return 'set';
-  if (draw < share.set + share.delete) return 'delete';
-  return draw < share.set + share.delete + share.cas ? 'cas' : 'get';
+function pickKind(random: Random, { ratios }: HistoryParams): Step['kind'] {
+  const roll = random.ratio();
+  if (roll < ratios.set) return 'set';
+  if (roll < ratios.set + ratios.delete) return 'delete';
+  return roll < ratios.set + ratios.delete + ratios.cas ? 'cas' : 'get';
 }
 
 function generateStep(
   random: Random,
   params: HistoryParams,
-  held: Map<string, string>,
+  store: Map<string, string>,
   kind: Step['kind'],
-  unique: string,
+  uniqueValue: string,
 ): Step {
   const key = `k${random.int(1, params.keys)}`;
-  const value = params.values === 0 ? unique : `v${random.int(1, params.values)}`;
+  const value = params.values === 0 ? uniqueValue : `v${random.int(1, params.values)}`;
   if (kind === 'get') return { kind, key, value: undefined };
   if (kind === 'delete') {
-    held.delete(key);
+    store.delete(key);
     return { kind, key, existed: undefined };
   }
   // The expected value is usually the current one, so that some swaps succeed.
-  const expected = random.chance(0.7) ? held.get(key) : `v${random.int(1, 3)}`;
-  held.set(key, value);
+  const expected = random.chance(0.7) ? store.get(key) : `v${random.int(1, 3)}`;
+  store.set(key, value);
   return kind === 'set' ? { kind, key, value } : { kind, key, expected, value, swapped: undefined };
 }
 
 /** Applies the step, and returns it with its response. */
-function perform(step: Step, held: Map<string, string>): Step {
+function applyStep(step: Step, store: Map<string, string>): Step {
   switch (step.kind) {
     case 'get':
-      return { ...step, value: held.get(step.key) };
+      return { ...step, value: store.get(step.key) };
     case 'set':
-      held.set(step.key, step.value);
+      store.set(step.key, step.value);
       return step;
     case 'delete':
-      return { ...step, existed: held.delete(step.key) };
+      return { ...step, existed: store.delete(step.key) };
     case 'cas': {
-      const swapped = held.get(step.key) === step.expected;
-      if (swapped) held.set(step.key, step.value);
+      const swapped = store.get(step.key) === step.expected;
+      if (swapped) store.set(step.key, step.value);
       return { ...step, swapped };
     }
     default:

@@ -11,7 +11,7 @@ import {
   HistoryReader,
 } from '../../../src/sim/linearizability/history.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { type HistoryParams, generateCorrectHistory, script } from './history-script.ts';
+import { type HistoryParams, generateCorrectHistory, parseHistoryScript } from './history-script.ts';
 import { formatHistory, parseHistory } from '../../support/history.ts';
 
 const HISTORY_PARAMS: HistoryParams = {
@@ -19,10 +19,10 @@ const HISTORY_PARAMS: HistoryParams = {
   processes: 5,
   keys: 3,
   values: 0,
-  share: { set: 0.3, delete: 0.1, cas: 0.2, txn: 0.3, unknown: 0.1, fail: 0.1 },
+  ratios: { set: 0.3, delete: 0.1, cas: 0.2, txn: 0.3, unknown: 0.1, fail: 0.1 },
 };
 
-function read(text: string): ReturnType<typeof parseHistory> {
+function parseText(text: string): ReturnType<typeof parseHistory> {
   return parseHistory(encodeUtf8(text));
 }
 
@@ -55,9 +55,9 @@ describe('formatOperation() and parseHistory()', () => {
       '{"process":5,"op":"txn","ops":[{"op":"get","key":"a","value":"1"},{"op":"set","key":"b","value":"2"}],"start":"8","end":"9","outcome":"ok"}',
     ],
   ])('%s', (text, line) => {
-    const operation = at(script(text), 0);
+    const operation = at(parseHistoryScript(text), 0);
     expect(formatOperation(operation)).toBe(line);
-    expect(read(line)).toEqual([operation]);
+    expect(parseText(line)).toEqual([operation]);
   });
 
   test('round-trip random histories, in chunks of any size', () => {
@@ -65,32 +65,34 @@ describe('formatOperation() and parseHistory()', () => {
       const random = new Random(seed);
       const history = generateCorrectHistory(random, HISTORY_PARAMS);
       const bytes = encodeUtf8(formatHistory(history));
-      const told = parseHistory(bytes);
-      expect(formatHistory(told)).toBe(formatHistory(history));
+      const parsedHistory = parseHistory(bytes);
+      expect(formatHistory(parsedHistory)).toBe(formatHistory(history));
       const reader = new HistoryReader();
-      for (let from = 0; from < bytes.length;) {
+      for (let offset = 0; offset < bytes.length;) {
         const size = random.int(1, 200);
-        reader.push(bytes.slice(from, from + size));
-        from += size;
+        reader.push(bytes.slice(offset, offset + size));
+        offset += size;
       }
-      expect(formatHistory(reader.finish()), `seed ${seed}`).toBe(formatHistory(told));
+      expect(formatHistory(reader.finish()), `seed ${seed}`).toBe(formatHistory(parsedHistory));
       expect(reader.operationCount).toBe(history.length);
     }
   });
 
   test('preserve times that do not fit in a double', () => {
-    expect(read(readLine('"1732300000000000001"', '"1732300000000000002"'))).toMatchObject([
+    expect(parseText(createGetLine('"1732300000000000001"', '"1732300000000000002"'))).toMatchObject([
       { start: 1_732_300_000_000_000_001n, end: 1_732_300_000_000_000_002n },
     ]);
-    expect(read(readLine('-5', '7'))).toMatchObject([{ start: -5n, end: 7n }]);
-    expect(() => read(readLine('1732300000000000001', '1732300000000000002'))).toThrow(/start is 173/);
+    expect(parseText(createGetLine('-5', '7'))).toMatchObject([{ start: -5n, end: 7n }]);
+    expect(() => parseText(createGetLine('1732300000000000001', '1732300000000000002'))).toThrow(
+      /start is 173/,
+    );
   });
 
   test('accept extra fields, carriage returns, empty lines and a missing final newline', () => {
     const text =
       '\n{"outcome":"ok","op":"get","key":"k","value":"v","expected":null,"swapped":false,"existed":false,"ops":[],"node":"n1","start":"1","end":"2","process":0}\r\n\r\n' +
       '{"process":0,"op":"set","key":"k","value":"v","start":"1","end":null,"outcome":"unknown"}';
-    expect(read(text)).toEqual(script('0 get k v 1-2 \n 0 set k v 1-?'));
+    expect(parseText(text)).toEqual(parseHistoryScript('0 get k v 1-2 \n 0 set k v 1-?'));
   });
 
   test('preserve any key and value', () => {
@@ -99,42 +101,42 @@ describe('formatOperation() and parseHistory()', () => {
       const action = { kind: 'cas', key: name, expected: name, value: name, swapped: true } as const;
       const operation = { process: 0, action, start: 1n, end: 2n, outcome: 'ok' } as const;
       expect(formatOperation(operation)).not.toContain('\n');
-      expect(read(formatOperation(operation))).toEqual([operation]);
+      expect(parseText(formatOperation(operation))).toEqual([operation]);
     }
   });
 });
 
-function readLine(start: string, end: string): string {
+function createGetLine(start: string, end: string): string {
   return `{"process":0,"op":"get","key":"k","value":null,"start":${start},"end":${end},"outcome":"ok"}`;
 }
 
 describe('parseHistory() rejects', () => {
-  const good = '{"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}';
+  const validLine = '{"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}';
 
   test.each([
     ['{', 'it is not JSON'],
     ['[]', 'it is a list, expected an object'],
     ['null', 'it is null, expected an object'],
-    [good.replace('"ok"', '"okay"'), 'outcome is "okay", expected "ok", "fail" or "unknown"'],
-    [good.replace(',"outcome":"ok"', ''), 'outcome is missing, expected "ok", "fail" or "unknown"'],
-    [good.replace('1,', '1.5,'), 'process is 1.5, expected a whole number'],
-    [good.replace('"set"', '"put"'), 'op is "put", expected "get", "set", "delete", "cas" or "txn"'],
-    [good.replace('"set"', '"cas"'), 'swapped is missing, expected true or false'],
-    [good.replace('"key":"k",', ''), 'key is missing, expected text'],
-    [good.replace('"k"', '{}'), 'key is an object, expected text'],
-    [good.replace('"v"', 'null'), 'value is null, expected text'],
-    [good.replace('"10"', '"1e3"'), 'start is "1e3", expected nanoseconds as a string of digits'],
-    [good.replace('"25"', '"9"'), 'end is 9, before start 10'],
-    [good.replace(',"end":"25"', ''), 'end is missing, expected nanoseconds as a string of digits'],
-    [good.replace('"set"', '"txn"'), 'ops is missing, expected a list'],
+    [validLine.replace('"ok"', '"okay"'), 'outcome is "okay", expected "ok", "fail" or "unknown"'],
+    [validLine.replace(',"outcome":"ok"', ''), 'outcome is missing, expected "ok", "fail" or "unknown"'],
+    [validLine.replace('1,', '1.5,'), 'process is 1.5, expected a whole number'],
+    [validLine.replace('"set"', '"put"'), 'op is "put", expected "get", "set", "delete", "cas" or "txn"'],
+    [validLine.replace('"set"', '"cas"'), 'swapped is missing, expected true or false'],
+    [validLine.replace('"key":"k",', ''), 'key is missing, expected text'],
+    [validLine.replace('"k"', '{}'), 'key is an object, expected text'],
+    [validLine.replace('"v"', 'null'), 'value is null, expected text'],
+    [validLine.replace('"10"', '"1e3"'), 'start is "1e3", expected nanoseconds as a string of digits'],
+    [validLine.replace('"25"', '"9"'), 'end is 9, before start 10'],
+    [validLine.replace(',"end":"25"', ''), 'end is missing, expected nanoseconds as a string of digits'],
+    [validLine.replace('"set"', '"txn"'), 'ops is missing, expected a list'],
     [
-      good.replace('"set"', '"txn","ops":[{"op":"txn","ops":[]}]'),
+      validLine.replace('"set"', '"txn","ops":[{"op":"txn","ops":[]}]'),
       'op is "txn", expected "get", "set", "delete" or "cas"',
     ],
-    [good.replace('"v"', `"v","op":"${'x'.repeat(500)}"`), `op is "${'x'.repeat(40)}…", expected`],
+    [validLine.replace('"v"', `"v","op":"${'x'.repeat(500)}"`), `op is "${'x'.repeat(40)}…", expected`],
     ['{"__proto__":{"outcome":"ok","process":1}}', 'outcome is missing'],
   ])('%s', (line, reason) => {
-    const error = catchError(() => read(`${good}\n\n${line}\n${good}`));
+    const error = catchError(() => parseText(`${validLine}\n\n${line}\n${validLine}`));
     expect(error).toBeInstanceOf(HistoryError);
     expect(error).toMatchObject({ line: 3 });
     expect(String(error)).toContain(`HistoryError: Cannot read history: line 3: ${reason}`);
@@ -145,17 +147,17 @@ describe('parseHistory() rejects', () => {
   });
 
   test.each([
-    ['a line that is too long, before it is held', 84, 1000, 100, 'longer than 84 bytes'],
-    ['more operations than it takes', 85, 1000, 2, 'more than 2 operations'],
-    ['more bytes than it takes', 85, 200, 100, 'more than 200 bytes in all'],
+    ['a line that is too long, before it is buffered', 84, 1000, 100, 'longer than 84 bytes'],
+    ['more operations than the limit', 85, 1000, 2, 'more than 2 operations'],
+    ['more bytes than the limit', 85, 200, 100, 'more than 200 bytes in all'],
   ])('%s', (_, lineBytesMax, bytesMax, operationsMax, reason) => {
     const reader = new HistoryReader({ ...HISTORY_LIMITS, lineBytesMax, bytesMax, operationsMax });
-    const short = encodeUtf8(`${good.replace('"key":"k"', '"key":""')}\n`);
-    expect([good.length, short.length]).toEqual([85, 85]);
-    reader.push(short);
-    reader.push(short);
+    const shortLine = encodeUtf8(`${validLine.replace('"key":"k"', '"key":""')}\n`);
+    expect([validLine.length, shortLine.length]).toEqual([85, 85]);
+    reader.push(shortLine);
+    reader.push(shortLine);
     const error = catchError(() => {
-      reader.push(encodeUtf8(good));
+      reader.push(encodeUtf8(validLine));
       reader.finish();
     });
     expect(error).toMatchObject({ line: 3, message: `Cannot read history: line 3: ${reason}` });
@@ -183,10 +185,10 @@ function catchError(run: () => unknown): unknown {
 }
 
 test('parseHistory() throws only HistoryError for any input', () => {
-  const seeds = encodeUtf8(
+  const validBytes = encodeUtf8(
     formatHistory(generateCorrectHistory(new Random('fuzz'), { ...HISTORY_PARAMS, operations: 6 })),
   );
-  const pieces = [
+  const jsonFragments = [
     '"',
     '{',
     '}',
@@ -204,26 +206,29 @@ test('parseHistory() throws only HistoryError for any input', () => {
     '9',
   ];
   const seedCount = scaleIterations(30_000);
-  let refused = 0;
+  let rejectionCount = 0;
   for (let seed = 1; seed <= seedCount; seed++) {
     const random = new Random(seed);
-    const bytes = Uint8Array.from(seeds);
+    const bytes = Uint8Array.from(validBytes);
     for (let i = random.int(1, 4); i > 0; i--) {
-      const place = random.int(0, bytes.length - 1);
-      if (random.chance(0.5)) bytes[place] = random.int(0, 255);
+      const offset = random.int(0, bytes.length - 1);
+      if (random.chance(0.5)) bytes[offset] = random.int(0, 255);
       else
         bytes.set(
-          encodeUtf8(at(pieces, random.int(0, pieces.length - 1))).subarray(0, bytes.length - place),
-          place,
+          encodeUtf8(at(jsonFragments, random.int(0, jsonFragments.length - 1))).subarray(
+            0,
+            bytes.length - offset,
+          ),
+          offset,
         );
     }
     const error = catchError(() => parseHistory(bytes.subarray(0, random.int(0, bytes.length))));
     if (error !== undefined && !(error instanceof HistoryError))
       throw new Error(`seed ${seed}`, { cause: error });
-    if (error !== undefined) refused += 1;
+    if (error !== undefined) rejectionCount += 1;
   }
-  expect(refused).toBeGreaterThan(seedCount / 3);
-  expect(refused).toBeLessThan(seedCount);
+  expect(rejectionCount).toBeGreaterThan(seedCount / 3);
+  expect(rejectionCount).toBeLessThan(seedCount);
 });
 
 test('HistoryClock keeps the order of events that have the same time in milliseconds', () => {

@@ -18,12 +18,12 @@ import {
   type HistoryParams,
   SMALL_HISTORY,
   generateCorrectHistory,
-  script,
+  parseHistoryScript,
 } from './history-script.ts';
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
-  const hard = script(
+  const hardHistory = parseHistoryScript(
     [
       ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 5} v${(i * 3 + 1) % 5} 0-100`),
       ...Array.from({ length: 5 }, (_, i) => `${40 + i} set k v${i} 0-100`),
@@ -33,40 +33,44 @@ describe('checkHistory() within limits', () => {
   );
 
   test('returns `undecided` at the step limit, deterministically', () => {
-    const easy = script('1 set e a 0-1');
-    const verdict = checkHistory([...hard, ...easy], { stepsMax: 50_000 });
+    const easyHistory = parseHistoryScript('1 set e a 0-1');
+    const verdict = checkHistory([...hardHistory, ...easyHistory], { stepsMax: 50_000 });
     expect(verdict).toMatchObject({ kind: 'undecided', keys: ['k'] });
-    expect(checkHistory([...hard, ...easy], { stepsMax: 50_000 })).toEqual(verdict);
+    expect(checkHistory([...hardHistory, ...easyHistory], { stepsMax: 50_000 })).toEqual(verdict);
     if (verdict.kind === 'undecided') expect(verdict.steps).toBeLessThan(50_100);
   });
 
   test('stops when isOver returns true', () => {
-    let asked = 0;
-    const verdict = checkHistory(hard, { shouldStop: () => ++asked > 40 });
+    let callCount = 0;
+    const verdict = checkHistory(hardHistory, { shouldStop: () => ++callCount > 40 });
     expect(verdict).toMatchObject({ kind: 'undecided' });
-    expect(asked).toBeLessThan(50);
+    expect(callCount).toBeLessThan(50);
   });
 
   test('finds a violation on another key despite a key that is hard to check', () => {
-    const bad = script('1 set bad a 0-1 \n 2 get bad - 2-3');
-    expect(checkHistory([...hard, ...bad], { stepsMax: 50_000 })).toMatchObject({ keys: ['bad'] });
+    const badHistory = parseHistoryScript('1 set bad a 0-1 \n 2 get bad - 2-3');
+    expect(checkHistory([...hardHistory, ...badHistory], { stepsMax: 50_000 })).toMatchObject({
+      keys: ['bad'],
+    });
   });
 
   test('reports its progress', () => {
-    const judged: number[] = [];
-    checkHistory(script('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'), {
-      onProgress: (count) => judged.push(count),
+    const progressCounts: number[] = [];
+    checkHistory(parseHistoryScript('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'), {
+      onProgress: (count) => progressCounts.push(count),
     });
-    expect(judged).toEqual([2, 3]);
+    expect(progressCounts).toEqual([2, 3]);
   });
 
   test('handles times that are far apart', () => {
-    const far = script('1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4');
-    expect(checkHistory(far).kind).toBe('linearizable');
-    const [first, second, third] = [at(far, 0), at(far, 1), at(far, 2)];
-    const late = { ...third, start: 9_007_199_254_740_996n, end: 9_007_199_254_740_997n };
-    expect(checkHistory([first, second, late]).kind).toBe('violation');
-    expect(checkHistory([first, second, { ...late, start: 9_007_199_254_740_995n }]).kind).toBe(
+    const history = parseHistoryScript(
+      '1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4',
+    );
+    expect(checkHistory(history).kind).toBe('linearizable');
+    const [first, second, third] = [at(history, 0), at(history, 1), at(history, 2)];
+    const lateRead = { ...third, start: 9_007_199_254_740_996n, end: 9_007_199_254_740_997n };
+    expect(checkHistory([first, second, lateRead]).kind).toBe('violation');
+    expect(checkHistory([first, second, { ...lateRead, start: 9_007_199_254_740_995n }]).kind).toBe(
       'linearizable',
     );
   });
@@ -78,8 +82,8 @@ describe('checkHistory() finishes in time', () => {
     ['100,000 operations on 500 keys', { ...MIXED_HISTORY, operations: 200 }, 500, 5000],
     ['3,000 operations of 8 clients on a key', { ...MIXED_HISTORY, operations: 3000 }, 1, 500],
     [
-      '3,000 plain ones',
-      { ...MIXED_HISTORY, operations: 3000, share: { ...MIXED_HISTORY.share, delete: 0, cas: 0 } },
+      '3,000 plain reads and writes on a key',
+      { ...MIXED_HISTORY, operations: 3000, ratios: { ...MIXED_HISTORY.ratios, delete: 0, cas: 0 } },
       1,
       500,
     ],
@@ -90,8 +94,8 @@ describe('checkHistory() finishes in time', () => {
         withKey(operation, `key ${i}`),
       ),
     ).flat();
-    const judge = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
-    expect(measureMinCpuMs(limitMs, () => judge)).toBeLessThan(limitMs);
+    const check = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
+    expect(measureMinCpuMs(limitMs, () => check)).toBeLessThan(limitMs);
   });
 });
 
@@ -135,7 +139,7 @@ describe('shrinking', () => {
     ['1 get k a 0-1 \n 2 cas k a b refused 2-3', 'violation'],
     ['1 get k a & get m b 0-1 \n 2 get m c 2-3', 'violation'],
   ])('checks %j against the values that the keys may have had before', (text, verdict) => {
-    const suspects = script(text).map((original) => ({ original, weakened: original }));
+    const suspects = parseHistoryScript(text).map((original) => ({ original, weakened: original }));
     expect(checkSuspects(suspects, 'unknown')).toBe(verdict);
   });
 });
@@ -146,21 +150,21 @@ function checkSuspects(suspects: readonly Suspect[], initialState: InitialState)
 }
 
 test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
-  const held = Int32Array.of(1, 2);
-  const failed = new FailedConfigurations(held, 4);
-  failed.setPlaced(3, true);
-  failed.add(7, [0, 1], [3]);
-  expect(failed.has(7, [0, 1])).toBe(true);
-  expect(failed.has(7, [0])).toBe(false);
-  expect(failed.has(8, [0, 1])).toBe(false);
+  const values = Int32Array.of(1, 2);
+  const cache = new FailedConfigurations(values, 4);
+  cache.setPlaced(3, true);
+  cache.add(7, [0, 1], [3]);
+  expect(cache.has(7, [0, 1])).toBe(true);
+  expect(cache.has(7, [0])).toBe(false);
+  expect(cache.has(8, [0, 1])).toBe(false);
   // A real search would report this change, which would also change the hash.
-  held[1] = 3;
-  expect(failed.has(7, [0, 1])).toBe(false);
-  held[1] = 2;
-  failed.setPlaced(2, true);
-  expect(failed.has(7, [0, 1])).toBe(true);
-  failed.setPlaced(3, false);
-  expect(failed.has(7, [0, 1])).toBe(false);
+  values[1] = 3;
+  expect(cache.has(7, [0, 1])).toBe(false);
+  values[1] = 2;
+  cache.setPlaced(2, true);
+  expect(cache.has(7, [0, 1])).toBe(true);
+  cache.setPlaced(3, false);
+  expect(cache.has(7, [0, 1])).toBe(false);
 });
 
 test('the search prunes a move that overwrites a value that a later operation needs', () => {

@@ -12,7 +12,11 @@ import { ClientHistory } from '../../../src/sim/linearizability/client-history.t
 import { createRequestListener } from '../../../src/sim/time-travel/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { generateCorrectHistory, MIXED_HISTORY, script } from '../linearizability/history-script.ts';
+import {
+  generateCorrectHistory,
+  MIXED_HISTORY,
+  parseHistoryScript,
+} from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
@@ -24,8 +28,8 @@ function createHistory(): ClientHistory {
 }
 
 /** Records operations in a history, in the order in which they began and ended. */
-function play(history: ClientHistory, operations: readonly Operation[]): void {
-  const moments = operations.flatMap((operation) => {
+function recordAll(history: ClientHistory, operations: readonly Operation[]): void {
+  const events = operations.flatMap((operation) => {
     const step = at(listSteps(operation.action), 0);
     let recording: ReturnType<ClientHistory['begin']> | undefined;
     const begin = { at: operation.start, run: () => void (recording = history.begin('screen', step)) };
@@ -35,34 +39,40 @@ function play(history: ClientHistory, operations: readonly Operation[]): void {
     };
     return [begin, end];
   });
-  for (const { run } of moments.toSorted((a, b) => (a.at < b.at ? -1 : 1))) run();
+  for (const { run } of events.toSorted((a, b) => (a.at < b.at ? -1 : 1))) run();
 }
 
 describe('the verdict', () => {
   test('lists exactly the responses that contradict each other', () => {
     const history = createHistory();
-    play(history, script('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
+    recordAll(
+      history,
+      parseHistoryScript('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'),
+    );
     expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: [] });
-    play(history, script('1 get k red 8-9'));
+    recordAll(history, parseHistoryScript('1 get k red 8-9'));
     const contradiction = defined(history.status.violation, 'contradiction');
     expect(contradiction.lines.map(({ text }) => text)).toEqual(['set "k" to "blue"', 'get "k" saw "red"']);
   });
 
   test('allows for a pending write to have taken effect', () => {
     const history = createHistory();
-    play(history, script('1 set k red 0-1'));
+    recordAll(history, parseHistoryScript('1 set k red 0-1'));
     const write = history.begin('screen', { kind: 'set', key: 'k', value: 'blue' });
-    play(history, script('1 get k blue 0-1 \n 1 get k blue 2-3'));
+    recordAll(history, parseHistoryScript('1 get k blue 0-1 \n 1 get k blue 2-3'));
     expect(history.status.violation).toBeUndefined();
     write.end('fail', { kind: 'set', key: 'k', value: 'blue' });
-    play(history, script('1 get k blue 0-1'));
+    recordAll(history, parseHistoryScript('1 get k blue 0-1'));
     expect(history.status.violation).toBeDefined();
   });
 
-  test('reports no violation if other programs may write unseen', () => {
+  test('reports no violation if the writes of other programs are not recorded', () => {
     const history = createHistory();
     history.markWriteMissed();
-    play(history, script('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
+    recordAll(
+      history,
+      parseHistoryScript('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'),
+    );
     expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: ['k'] });
   });
 });
@@ -77,10 +87,10 @@ describe('a long history', () => {
         values: seed % 2 === 0 ? 3 : 0,
       });
       const history = createHistory();
-      play(history, operations);
+      recordAll(history, operations);
       expect(history.status, `seed ${seed}`).toMatchObject({ violation: undefined, uncheckableKeys: [] });
       const { key } = at(listSteps(at(operations, 0).action), 0);
-      play(history, script(`1 set ${key} new 0-1 \n 1 get ${key} old 2-3`));
+      recordAll(history, parseHistoryScript(`1 set ${key} new 0-1 \n 1 get ${key} old 2-3`));
       expect(history.status.violation, `seed ${seed}`).toBeDefined();
     }
   });
@@ -103,42 +113,42 @@ describe('a long history', () => {
 
 describe('requests of external clients', () => {
   const tag = { id: 7, seq: 1, ackedBelow: 1 };
-  const set = (value: string, session = tag): Parameters<ClientRequestListener>[0] =>
+  const createSet = (value: string, session = tag): Parameters<ClientRequestListener>[0] =>
     createWriteRequest(createPut('k', value), session);
 
   test('account for the values that the user reads', () => {
     const history = createHistory();
-    play(history, script('1 set k red 0-1'));
-    createRequestListener(history)(set('blue'))(createPutReply(2));
-    play(history, script('1 get k blue 0-1'));
+    recordAll(history, parseHistoryScript('1 set k red 0-1'));
+    createRequestListener(history)(createSet('blue'))(createPutReply(2));
+    recordAll(history, parseHistoryScript('1 get k blue 0-1'));
     expect(history.status).toEqual({ responseCount: 3, violation: undefined, uncheckableKeys: [] });
   });
 
   test('count as one write, however often they are retried', () => {
     const history = createHistory();
     const recordRequest = createRequestListener(history);
-    recordRequest(set('red'))('lost');
-    play(history, script('1 get k red 0-1 \n 1 set k blue 2-3'));
-    recordRequest(set('red'))(createPutReply(2));
-    play(history, script('1 get k blue 0-1'));
+    recordRequest(createSet('red'))('lost');
+    recordAll(history, parseHistoryScript('1 get k red 0-1 \n 1 set k blue 2-3'));
+    recordRequest(createSet('red'))(createPutReply(2));
+    recordAll(history, parseHistoryScript('1 get k blue 0-1'));
     expect(history.status.violation).toBeUndefined();
   });
 
   test('may take effect if they were rejected and then retried', () => {
     const history = createHistory();
     const recordRequest = createRequestListener(history);
-    recordRequest(set('red'))({ kind: 'error', code: 'not_leader', message: '' });
-    play(history, script('1 set k blue 2-3'));
-    recordRequest(set('red'))(createPutReply(2));
-    play(history, script('1 get k red 0-1'));
+    recordRequest(createSet('red'))({ kind: 'error', code: 'not_leader', message: '' });
+    recordAll(history, parseHistoryScript('1 set k blue 2-3'));
+    recordRequest(createSet('red'))(createPutReply(2));
+    recordAll(history, parseHistoryScript('1 get k red 0-1'));
     expect(history.status.violation).toBeUndefined();
   });
 
   test('leave the result unchecked if the history cannot express them', () => {
     const history = createHistory();
-    play(history, script('1 set k red 0-1'));
+    recordAll(history, parseHistoryScript('1 set k red 0-1'));
     createRequestListener(history)(createWriteRequest({ kind: 'leaseRevoke', id: 1n }));
-    play(history, script('1 get k blue 0-1'));
+    recordAll(history, parseHistoryScript('1 get k blue 0-1'));
     expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: ['k'] });
   });
 });

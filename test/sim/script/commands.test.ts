@@ -59,10 +59,10 @@ describe('parseCommand()', () => {
     ['load 501', /or load 500/],
     ['load 1.5', /or load 500/],
     ['constructor', /lists the commands/],
-  ])('suggests the right syntax for "%s"', (text, why) => {
+  ])('suggests the right syntax for "%s"', (text, expectedMessage) => {
     expect(parseCommand(text)).toMatchObject({
       kind: 'error',
-      message: expect.stringMatching(why) as unknown,
+      message: expect.stringMatching(expectedMessage) as unknown,
     });
   });
 });

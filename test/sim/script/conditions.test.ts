@@ -68,10 +68,10 @@ describe('a condition', () => {
     expect(findMismatch(`leader n${other}`, cluster.view())).toBe(`leader n${leader}`);
     expect(findMismatch('two leaders', cluster.view())).toBe(`only n${leader}`);
     expect(findMismatch('color = red', cluster.view())).toBe(`no color on n${leader}`);
-    const written = runCommand('set color red');
+    const pendingWrite = runCommand('set color red');
     await runCommand('expect waiting');
     await runCommand('run until ok');
-    await written;
+    await pendingWrite;
     await runCommand(`expect color = red on n${leader}`);
     await expect(runCommand('expect color = blue')).rejects.toThrow(
       `Expected color = blue, found color = red on n${leader}`,
@@ -93,13 +93,15 @@ describe('a condition', () => {
   test('counts a write as lost once no node has it any more', async () => {
     const { leader } = cluster.view();
     await runCommand(`isolate n${leader}`);
-    const written = expect(runCommand(`set color pink via n${leader}`)).rejects.toThrow(/may or may not/);
+    const pendingWrite = expect(runCommand(`set color pink via n${leader}`)).rejects.toThrow(
+      /may or may not/,
+    );
     await runCommand('run until copies 1');
     await expect(runCommand('expect lost')).rejects.toThrow('a node still has it');
     await runCommand('run 2s');
     await expect(runCommand('expect lost')).rejects.toThrow('found a node still has it');
     await runCommand('heal');
     await runCommand('run until lost');
-    await written;
+    await pendingWrite;
   });
 });

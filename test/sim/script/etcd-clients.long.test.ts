@@ -1,6 +1,6 @@
 /**
- * Runs real clients of etcd against the built `oxide-etcd`: the etcdctl sessions of the guide, and the faulty and the correct programs of
- * etcd-clients.go.
+ * Runs real etcd clients against the built `oxide-etcd`: the etcdctl sessions of the guide, and the faulty and correct programs
+ * in etcd-clients.go.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,7 +14,7 @@ import { requirePrograms, skipBecause } from '../../support/requirements.ts';
 const SOURCE = 'test/sim/script/etcd-clients.go';
 /** Debian installs the sources of Go libraries here. */
 const GOPATH = '/usr/share/gocode';
-const RUNS = Array.from({ length: 10 }, (_, index) => index);
+const RUN_INDEXES = Array.from({ length: 10 }, (_, index) => index);
 
 /** Compiling the libraries takes most of the time, and it is faster without optimizations and debug information. */
 const BUILD_FLAGS = [
@@ -58,8 +58,8 @@ test(
     for (const step of steps) {
       const [command = '', ...lines] = step.split('\n');
       const args = ['-ec', command.replace('localhost:2379', address)];
-      const printed = await run(args, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
-      expect(printed, command).toBe(lines.join('\n'));
+      const output = await run(args, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
+      expect(output, command).toBe(lines.join('\n'));
     }
   },
 );
@@ -92,7 +92,7 @@ describe("etcd's Go client", requirements, () => {
     ['watch', 'the watcher keeps asking for a compacted revision'],
     ['retry', 'one increment counted 2'],
   ])('%s: only the faulty program fails, every time', async (name, failure) => {
-    for (const index of RUNS) {
+    for (const index of RUN_INDEXES) {
       expect(await runProgram(name, 'faulty', index)).toBe(`fail: ${failure}\n`);
       expect(await runProgram(name, 'correct', index)).toBe('pass\n');
     }
@@ -102,11 +102,11 @@ describe("etcd's Go client", requirements, () => {
   test.concurrent.each(['keep-alive', 'expiry'])(
     '%s: only the faulty program fails, every time',
     async (name) => {
-      const pairs = RUNS.map((index) =>
+      const pairs = RUN_INDEXES.map((index) =>
         Promise.all([runProgram(name, 'faulty', index), runProgram(name, 'correct', index)]),
       );
       expect(await Promise.all(pairs)).toEqual(
-        RUNS.map(() => ['fail: the service is no longer registered\n', 'pass\n']),
+        RUN_INDEXES.map(() => ['fail: the service is no longer registered\n', 'pass\n']),
       );
     },
   );

@@ -23,9 +23,19 @@ function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: 
 
 test('actions that need virtual time fail with a message that suggests the simulated demo', async () => {
   const { run } = openExecutor(await getSharedCluster());
-  const time = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
-  const messages = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
-  for (const line of [...time, ...messages, 'power cut'])
+  const timeCommands = [
+    'run',
+    'stop',
+    'run 1s',
+    'run until leader',
+    'step',
+    'back',
+    'faster',
+    'undo',
+    'share',
+  ];
+  const messageCommands = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
+  for (const line of [...timeCommands, ...messageCommands, 'power cut'])
     await expect(run(line), line).rejects.toThrow('demo --simulated');
 });
 
@@ -59,17 +69,17 @@ test('all other actions work on a real cluster under load', async () => {
 test('another program that writes and deletes the same keys causes no false violation', LONG, async () => {
   const cluster = await getSharedCluster();
   const { executor, run } = openExecutor(cluster);
-  const other = await connect(cluster.node(1).client);
-  onTestFinished(() => other.close());
+  const otherClient = await connect(cluster.node(1).client);
+  onTestFinished(() => otherClient.close());
   await run('load 200');
   await until('the load has written', async () => {
-    await other.set('load/c', '2');
-    await other.clear('load/a');
+    await otherClient.set('load/c', '2');
+    await otherClient.clear('load/a');
     expect(executor.summary.verdict).not.toBe('violated');
     return executor.summary.acknowledgedCount > 150;
   });
   await run('set color red');
-  await other.delete('color');
+  await otherClient.delete('color');
   await run('get color');
   expect(executor.summary.verdict).toBe('unchecked');
   await run('set color blue');

@@ -9,10 +9,10 @@ import type { ActionResult } from '../../../src/sim/script/action.ts';
 const cleanups: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
-  for (const each of cleanups.splice(0)) await each();
+  for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
-async function start(broken?: string): Promise<Executor> {
+async function startExecutor(broken?: string): Promise<Executor> {
   const cluster = await VirtualCluster.start({
     mutantRegistry: mutantRegistry,
     nodes: 5,
@@ -35,9 +35,9 @@ function runCommand(executor: Executor, text: string): Promise<ActionResult> {
   return executor.perform(parsed.action);
 }
 
-/** Waits for a leader other than `old`, and returns it. */
-async function waitForNewLeader({ cluster }: Executor, old: number): Promise<number> {
-  const hasNewLeader = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== old;
+/** Waits for a leader other than `oldLeader`, and returns it. */
+async function waitForNewLeader({ cluster }: Executor, oldLeader: number): Promise<number> {
+  const hasNewLeader = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== oldLeader;
   while (!hasNewLeader()) await new Promise((resolve) => setImmediate(resolve));
   return cluster.view().leader;
 }
@@ -48,12 +48,12 @@ async function writeToMinority(executor: Executor): Promise<void> {
   const others = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `n${id}`);
   await runCommand(executor, `partition n${leader} ${others[0]} | ${others.slice(1).join(' ')}`);
   await runCommand(executor, `set color red via n${leader}`).catch(() => undefined);
-  const next = await waitForNewLeader(executor, leader);
-  await runCommand(executor, `get color via n${next}`);
+  const newLeader = await waitForNewLeader(executor, leader);
+  await runCommand(executor, `get color via n${newLeader}`);
 }
 
 test('a write is lost if two of five nodes count as a majority', async () => {
-  const executor = await start('commits-one-short');
+  const executor = await startExecutor('commits-one-short');
   await writeToMinority(executor);
   const { violation } = executor.history.status;
   expect(violation?.lines.map(({ text }) => text)).toEqual([
@@ -63,15 +63,17 @@ test('a write is lost if two of five nodes count as a majority', async () => {
 });
 
 test('"expect history" fails with the responses that contradict each other', async () => {
-  const executor = await start('commits-one-short');
+  const executor = await startExecutor('commits-one-short');
   expect(await runCommand(executor, 'expect history')).toEqual({ text: 'Yes: history' });
   await writeToMinority(executor);
-  const found = 'set "color" to "red", then get "color" saw nothing';
-  await expect(runCommand(executor, 'expect history')).rejects.toThrow(`Expected history, found ${found}`);
+  const violationText = 'set "color" to "red", then get "color" saw nothing';
+  await expect(runCommand(executor, 'expect history')).rejects.toThrow(
+    `Expected history, found ${violationText}`,
+  );
 });
 
 test('the same actions cause no violation in the correct store', async () => {
-  const executor = await start();
+  const executor = await startExecutor();
   await writeToMinority(executor);
   expect(executor.history.status).toEqual({ responseCount: 1, violation: undefined, uncheckableKeys: [] });
 });

@@ -1,4 +1,4 @@
-/** Tests that replies are checked by their revisions while other programs write unseen. */
+/** Tests that responses are checked by their revisions, even if other programs make writes that are not recorded. */
 import { describe, expect, test } from 'vitest';
 import type { Clock } from '../../../src/client/clock.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
@@ -83,7 +83,7 @@ test('old keys are forgotten', async () => {
 });
 
 /** A correct store with etcd's revisions. */
-class Store {
+class FakeStore {
   #revision = 1;
   readonly #keyValues = new Map<string, { value: string; modRevision: number }>();
 
@@ -104,7 +104,7 @@ class Store {
 test('a correct store has no violation, despite overlapping requests, timeouts and writes of other programs', async () => {
   for (let seed = 1; seed <= 100; seed++) {
     const random = new Random(`revisions ${seed}`);
-    const [store, history] = [new Store(), new RevisionHistory(CLOCK)];
+    const [store, history] = [new FakeStore(), new RevisionHistory(CLOCK)];
     const delay = async (): Promise<void> => {
       while (random.chance(0.8)) await Promise.resolve();
     };
@@ -118,10 +118,10 @@ test('a correct store has no violation, despite overlapping requests, timeouts a
           { kind: 'cas', key, expected: random.chance(0.5) ? 'a' : undefined, value },
         ]);
         const send = async (): Promise<ObservedStep> => {
-          const applied = delay().then(() => store.apply(step));
+          const pendingResult = delay().then(() => store.apply(step));
           if (random.chance(0.05)) throw new OxideError('unknown', 'timed out');
-          await applied.then(delay);
-          return applied;
+          await pendingResult.then(delay);
+          return pendingResult;
         };
         await (isRecorded ? history.record('load', step, send, (reply) => reply) : send()).catch(
           () => undefined,

@@ -5,12 +5,12 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 
 /** Runs a script on three nodes, of which n1 is elected first, and returns the lines of its output. */
-async function play(source: string): Promise<readonly string[]> {
+async function runOnNewCluster(source: string): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   const outputLines: string[] = [];
   try {
-    await runScript(parseScript(source), cluster, (what) =>
-      outputLines.push('number' in what ? what.text : `  ${what.text}`),
+    await runScript(parseScript(source), cluster, (output) =>
+      outputLines.push('number' in output ? output.text : `  ${output.text}`),
     );
   } finally {
     await cluster.stop();
@@ -18,22 +18,22 @@ async function play(source: string): Promise<readonly string[]> {
   return outputLines;
 }
 
-const scripts = new URL('scripts/', import.meta.url);
+const scriptsDirectory = new URL('scripts/', import.meta.url);
 
 describe('a script', () => {
-  test.each(readdirSync(scripts))('%s meets its expectations', async (name) => {
-    const source = readFileSync(new URL(name, scripts), 'utf8');
-    const outputLines = await play(source);
+  test.each(readdirSync(scriptsDirectory))('%s meets its expectations', async (name) => {
+    const source = readFileSync(new URL(name, scriptsDirectory), 'utf8');
+    const outputLines = await runOnNewCluster(source);
     expect(outputLines.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
   });
 
   test('reports an unknown outcome if it ends before a response', async () => {
-    const outputLines = await play('run until leader\nset color red via n1\nrun 1ms');
+    const outputLines = await runOnNewCluster('run until leader\nset color red via n1\nrun 1ms');
     expect(outputLines.at(-1)).toMatch(/^ {2}set color red via n1: unknown: /);
   });
 
   test('produces output that is a valid script too', async () => {
-    const outputLines = await play('run until leader\n\n# a comment\nset color red\nrun until ok');
+    const outputLines = await runOnNewCluster('run until leader\n\n# a comment\nset color red\nrun until ok');
     expect(outputLines.at(-1)).toBe('  set color red: ok, at index 3');
     expect(parseScript(outputLines.join('\n')).map(({ text }) => text)).toEqual([
       'run until leader',
@@ -53,7 +53,7 @@ describe('a line that fails', () => {
     ['crash n7', 'line 1: There is no node 7'],
     ['drop snapshots', 'line 1: No such message is in flight'],
     ['run until committed 5 within 10ms', 'line 1: Expected committed 5, found committed 0'],
-  ])('%j', async (source, why) => {
-    await expect(play(source)).rejects.toThrow(why);
+  ])('%j', async (source, expectedMessage) => {
+    await expect(runOnNewCluster(source)).rejects.toThrow(expectedMessage);
   });
 });

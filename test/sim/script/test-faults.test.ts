@@ -1,4 +1,4 @@
-/** The faults of the test server as clients of each protocol see them, and `reset` after every command. */
+/** Tests the faults of the test server as clients of each protocol see them, and that `reset` undoes every command. */
 import { connect } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
@@ -39,7 +39,7 @@ async function run(script: string): Promise<void> {
   expect(await store.run(script)).toMatchObject({ kind: 'ok' });
 }
 
-function encode(text: string): string {
+function toBase64(text: string): string {
   return Buffer.from(text).toString('base64');
 }
 
@@ -48,33 +48,33 @@ function call(method: string, request: object): Promise<Outcome> {
 }
 
 function put(key: string): Promise<Outcome> {
-  return call('KV/Put', { key: encode(key), value: encode('v') });
+  return call('KV/Put', { key: toBase64(key), value: toBase64('v') });
 }
 
 function lock(): Promise<Outcome> {
-  return client.call('/v3lockpb.Lock/Lock', { name: encode('l') });
+  return client.call('/v3lockpb.Lock/Lock', { name: toBase64('l') });
 }
 
 /** Returns how often a key was written. */
 async function readVersion(key: string): Promise<number> {
-  const { responses } = await call('KV/Range', { key: encode(key) });
+  const { responses } = await call('KV/Range', { key: toBase64(key) });
   return Number(Object(at(responses, 0)).kvs?.[0].version ?? 0);
 }
 
 async function readRevision(): Promise<number> {
-  return Number(Object(at((await call('KV/Range', { key: encode('a') })).responses, 0)).header.revision);
+  return Number(Object(at((await call('KV/Range', { key: toBase64('a') })).responses, 0)).header.revision);
 }
 
 async function openWatch(options: object = {}): Promise<Call> {
   const watch = client.open('/etcdserverpb.Watch/Watch');
   cleanups.push(() => watch.send({ cancel_request: { watch_id: '0' } }));
-  watch.send({ create_request: { key: encode('a'), ...options } });
+  watch.send({ create_request: { key: toBase64('a'), ...options } });
   await until('the watch is created', () => watch.responses.length > 0);
   return watch;
 }
 
 /** Sends text on a connection of its own, and returns a function that reads all that has arrived. */
-function send(text: string): () => string {
+function sendText(text: string): () => string {
   const socket = connect(port, '127.0.0.1').setEncoding('utf8');
   let received = '';
   socket.on('data', (chunk: string) => (received += chunk)).write(text);
@@ -84,7 +84,7 @@ function send(text: string): () => string {
 
 function post(path: string, request: object): () => string {
   const body = JSON.stringify(request);
-  return send(`POST /v3/${path} HTTP/1.1\r\nHost: here\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  return sendText(`POST /v3/${path} HTTP/1.1\r\nHost: here\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
 }
 
 function waitForMatch(read: () => string, pattern: RegExp): Promise<unknown> {
@@ -94,67 +94,72 @@ function waitForMatch(read: () => string, pattern: RegExp): Promise<unknown> {
 describe.each([
   {
     protocol: 'the gateway',
-    watch: () => post('watch', { create_request: { key: encode('a') } }),
-    write: () => post('kv/put', { key: encode('a'), value: encode('v') }),
-    event: /"events"/,
-    compacted: /"compact_revision"/,
-    unavailable: /unhealthy cluster|the test has failed/,
-    unknown: /possibly due to connection lost/,
+    watch: () => post('watch', { create_request: { key: toBase64('a') } }),
+    write: () => post('kv/put', { key: toBase64('a'), value: toBase64('v') }),
+    eventPattern: /"events"/,
+    compactedPattern: /"compact_revision"/,
+    unavailablePattern: /unhealthy cluster|the test has failed/,
+    unknownPattern: /possibly due to connection lost/,
   },
   {
     protocol: 'JSON lines',
-    watch: () => send('{"Watch":{"prefix":"a"}}\n'),
-    write: () => send('{"Set":{"key":"a","value":"v"}}\n'),
-    event: /"key":"a"/,
-    compacted: /compacted/,
-    unavailable: /"code":"unavailable"/,
-    unknown: /"code":"unknown"/,
+    watch: () => sendText('{"Watch":{"prefix":"a"}}\n'),
+    write: () => sendText('{"Set":{"key":"a","value":"v"}}\n'),
+    eventPattern: /"key":"a"/,
+    compactedPattern: /compacted/,
+    unavailablePattern: /"code":"unavailable"/,
+    unknownPattern: /"code":"unknown"/,
   },
-])('through $protocol', ({ watch, write, event, compacted, unavailable, unknown }) => {
-  test.each([
-    ['release watches', event],
-    ['disconnect watches', unavailable],
-    ['compact\nrelease watches', compacted],
-  ])('a held watch gets nothing until %j', async (script, expected) => {
-    const read = watch();
-    await waitForMatch(read, /revision/);
-    await run('hold watches');
-    await put('a');
-    await put('a');
-    expect(read()).not.toMatch(event);
-    await run(script);
-    await waitForMatch(read, expected);
-    expect(event.test(read())).toBe(expected === event);
-  });
+])(
+  'through $protocol',
+  ({ watch, write, eventPattern, compactedPattern, unavailablePattern, unknownPattern }) => {
+    test.each([
+      ['release watches', eventPattern],
+      ['disconnect watches', unavailablePattern],
+      ['compact\nrelease watches', compactedPattern],
+    ])('a held watch gets nothing until %j', async (script, expected) => {
+      const read = watch();
+      await waitForMatch(read, /revision/);
+      await run('hold watches');
+      await put('a');
+      await put('a');
+      expect(read()).not.toMatch(eventPattern);
+      await run(script);
+      await waitForMatch(read, expected);
+      expect(eventPattern.test(read())).toBe(expected === eventPattern);
+    });
 
-  test('a failed write is not applied, and one without a response is applied once', async () => {
-    await run('fail 1\nlose response');
-    await waitForMatch(write(), unavailable);
-    expect(await readVersion('a')).toBe(0);
-    await waitForMatch(write(), unknown);
-    expect(await readVersion('a')).toBe(1);
-  });
-});
+    test('a failed write is not applied, and one without a response is applied once', async () => {
+      await run('fail 1\nlose response');
+      await waitForMatch(write(), unavailablePattern);
+      expect(await readVersion('a')).toBe(0);
+      await waitForMatch(write(), unknownPattern);
+      expect(await readVersion('a')).toBe(1);
+    });
+  },
+);
 
 describe('watches', () => {
   test('end with `Unavailable` when disconnected, and fail on release if their revision was compacted while they were held', async () => {
-    const first = await openWatch();
-    const next = String((await readRevision()) + 1);
+    const disconnectedWatch = await openWatch();
+    const nextRevision = String((await readRevision()) + 1);
     await run('hold watches\ndisconnect watches');
-    expect(await first.outcome).toMatchObject({ code: UNAVAILABLE });
-    const early = await openWatch({ start_revision: next });
+    expect(await disconnectedWatch.outcome).toMatchObject({ code: UNAVAILABLE });
+    const earlyWatch = await openWatch({ start_revision: nextRevision });
     await run('set a 1\nset a 2\ncompact');
     const revision = String(await readRevision());
-    const late = await openWatch({ start_revision: next });
-    const atCompaction = await openWatch({ start_revision: revision });
-    const watches = [early, late, atCompaction];
+    const lateWatch = await openWatch({ start_revision: nextRevision });
+    const watchAtCompaction = await openWatch({ start_revision: revision });
+    const watches = [earlyWatch, lateWatch, watchAtCompaction];
     await readRevision();
     expect(watches.map(({ responses }) => responses.length)).toEqual([1, 1, 1]);
     await run('release watches');
-    await until('all have heard', () => watches.every(({ responses }) => responses.length === 2));
-    for (const { responses } of [early, late])
+    await until('every watch has a second response', () =>
+      watches.every(({ responses }) => responses.length === 2),
+    );
+    for (const { responses } of [earlyWatch, lateWatch])
       expect(responses[1]).toMatchObject({ canceled: true, compact_revision: revision });
-    expect(atCompaction.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
+    expect(watchAtCompaction.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
   });
 
   test('report no progress while they are held, and miss no event', async () => {
@@ -169,7 +174,7 @@ describe('watches', () => {
     const listValues = (): unknown[] =>
       watch.responses.flatMap((response) => Object(response).events ?? []).map(({ kv }) => kv.value);
     await until('all events have arrived', () => listValues().length === 3);
-    expect(listValues()).toEqual(['1', '2', '3'].map(encode));
+    expect(listValues()).toEqual(['1', '2', '3'].map(toBase64));
   });
 
   test('of the lock service are not affected', async () => {
@@ -184,16 +189,16 @@ describe('watches', () => {
 });
 
 describe('requests', () => {
-  const key = encode('/é/1');
+  const key = toBase64('/é/1');
   test.each([
     ['KV/Put', { key }, true],
-    ['KV/Put', { key: encode('/é') }, false],
-    ['KV/Range', { key: encode('/'), range_end: encode('0') }, true],
-    ['KV/Range', { key: encode('/'), range_end: encode('/é/') }, false],
-    ['KV/DeleteRange', { key: encode('\0'), range_end: encode('\0') }, true],
+    ['KV/Put', { key: toBase64('/é') }, false],
+    ['KV/Range', { key: toBase64('/'), range_end: toBase64('0') }, true],
+    ['KV/Range', { key: toBase64('/'), range_end: toBase64('/é/') }, false],
+    ['KV/DeleteRange', { key: toBase64('\0'), range_end: toBase64('\0') }, true],
     ['KV/Txn', { compare: [{ key }] }, true],
     ['KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }, true],
-    ['KV/Txn', { success: [{ request_put: { key: encode('a') } }] }, false],
+    ['KV/Txn', { success: [{ request_put: { key: toBase64('a') } }] }, false],
     ['Lease/LeaseGrant', { TTL: '5' }, false],
   ])('%s %j matches the key prefix of a fault: %s', async (method, request, isMatch) => {
     await run('fail 1 /é/');
@@ -206,7 +211,7 @@ describe('requests', () => {
     expect(await call('Lease/LeaseKeepAlive', { ID: '7' })).toMatchObject({ code: 0 });
     expect(await call('Maintenance/Status', {})).toMatchObject({ code: 0 });
     expect(await call('Cluster/MemberList', {})).toMatchObject({ code: 0 });
-    await waitForMatch(send('GET /health HTTP/1.1\r\nHost: here\r\n\r\n'), /^HTTP\/1.1 200/);
+    await waitForMatch(sendText('GET /health HTTP/1.1\r\nHost: here\r\n\r\n'), /^HTTP\/1.1 200/);
     await openWatch();
     const outcomes = [await put('a'), await put('a'), await put('a')];
     expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, UNAVAILABLE, 0]);
@@ -215,7 +220,7 @@ describe('requests', () => {
   test('lose their response only if they write keys and are applied', async () => {
     await run('lose response');
     expect(await call('Lease/LeaseGrant', { TTL: '5' })).toMatchObject({ code: 0 });
-    expect(await call('KV/Put', { key: encode('a'), lease: '9' })).toMatchObject({ code: 5 });
+    expect(await call('KV/Put', { key: toBase64('a'), lease: '9' })).toMatchObject({ code: 5 });
     const outcomes = await Promise.all([put('a'), put('a')]);
     expect(outcomes.map(({ code }) => code)).toEqual([UNAVAILABLE, 0]);
     expect(await readVersion('a')).toBe(2);
@@ -223,14 +228,14 @@ describe('requests', () => {
 
   test('are delayed on the clock of the store, and `reset` fails those that still wait', async () => {
     await run('delay 1 2s a\ndelay 1 1h b');
-    const [soon, late] = [put('a'), put('b')];
+    const [shortDelayPut, longDelayPut] = [put('a'), put('b')];
     await readVersion('c');
     await run('run 1900ms');
     expect(await readVersion('a')).toBe(0);
     await run('run 200ms');
-    expect(await soon).toMatchObject({ code: 0 });
+    expect(await shortDelayPut).toMatchObject({ code: 0 });
     await run('reset');
-    expect(await late).toMatchObject({ code: UNAVAILABLE });
+    expect(await longDelayPut).toMatchObject({ code: UNAVAILABLE });
   });
 });
 
@@ -246,7 +251,7 @@ test('"help" lists the commands, and an error points to it or suggests a valid c
 });
 
 describe('reset', () => {
-  /** Commands that need a certain state, or more nodes than there are. */
+  /** Replacement scripts for the example commands that need a certain state, or more nodes than this cluster has. */
   const SCRIPTS: Readonly<Record<string, string>> = {
     'thaw n1': 'freeze n1\nthaw n1',
     'timeout n1': 'transfer n2\ntimeout n1',
@@ -276,15 +281,15 @@ describe('reset', () => {
     const revision = await readRevision();
     await run(script);
     // Without a majority, this write still waits when the reset begins.
-    const pending = put('/jobs/late');
+    const pendingPut = put('/jobs/late');
     await call('Maintenance/Alarm', {});
     await run('reset');
-    await pending;
+    await pendingPut;
     expect(store.cluster.view().time?.isRunning).toBe(false);
     const watch = await openWatch();
     await run('run 1s');
-    const all = await call('KV/Range', { key: encode('\0'), range_end: encode('\0') });
-    expect(Object(at(all.responses, 0)).kvs).toBeUndefined();
+    const fullRange = await call('KV/Range', { key: toBase64('\0'), range_end: toBase64('\0') });
+    expect(Object(at(fullRange.responses, 0)).kvs).toBeUndefined();
     expect(Object(at((await call('Lease/LeaseLeases', {})).responses, 0)).leases).toBeUndefined();
     expect(await readRevision()).toBeGreaterThan(revision);
     for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
@@ -307,37 +312,37 @@ describe('reset', () => {
       watch.responses.some((response) => 'events' in Object(response)),
     );
     await run('wipe n1\nwipe n2\nreset');
-    await until('it has ended', () => 'compact_revision' in Object(watch.responses.at(-1)));
+    await until('the watch has ended', () => 'compact_revision' in Object(watch.responses.at(-1)));
   });
 });
 
 test('the NOSPACE alarm rejects every request that adds data, until the last alarm is cleared or the store is reset', async () => {
-  const alarm = async (action: string, memberID = '0'): Promise<unknown> =>
+  const callAlarm = async (action: string, memberID = '0'): Promise<unknown> =>
     Object(at((await call('Maintenance/Alarm', { action, memberID, alarm: 'NOSPACE' })).responses, 0)).alarms;
-  const key = encode('a');
+  const key = toBase64('a');
   await put('a');
-  await alarm('ACTIVATE');
-  expect(await alarm('ACTIVATE', '2')).toEqual([{ memberID: '2', alarm: 'NOSPACE' }]);
-  expect(await alarm('GET')).toHaveLength(2);
-  expect(await alarm('DEACTIVATE')).toEqual([{ alarm: 'NOSPACE' }]);
-  expect(await alarm('DEACTIVATE')).toBeUndefined();
-  const rejected = await Promise.all([
+  await callAlarm('ACTIVATE');
+  expect(await callAlarm('ACTIVATE', '2')).toEqual([{ memberID: '2', alarm: 'NOSPACE' }]);
+  expect(await callAlarm('GET')).toHaveLength(2);
+  expect(await callAlarm('DEACTIVATE')).toEqual([{ alarm: 'NOSPACE' }]);
+  expect(await callAlarm('DEACTIVATE')).toBeUndefined();
+  const rejections = await Promise.all([
     put('a'),
     call('KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }),
     call('Lease/LeaseGrant', { TTL: '60' }),
   ]);
-  expect(rejected.map(({ message }) => message)).toEqual(
+  expect(rejections.map(({ message }) => message)).toEqual(
     Array(3).fill('etcdserver: mvcc: database space exceeded'),
   );
   expect(await readVersion('a')).toBe(1);
   await call('KV/DeleteRange', { key });
   expect(await readVersion('a')).toBe(0);
-  await alarm('DEACTIVATE', '2');
+  await callAlarm('DEACTIVATE', '2');
   await put('a');
   expect(await readVersion('a')).toBe(1);
-  await alarm('ACTIVATE');
+  await callAlarm('ACTIVATE');
   await run('reset');
-  expect(await alarm('GET')).toBeUndefined();
+  expect(await callAlarm('GET')).toBeUndefined();
 });
 
 test('a snapshot contains the keys while one node is down, and fails when all nodes are down', async () => {

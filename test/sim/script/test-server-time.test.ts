@@ -1,4 +1,4 @@
-/** The clock of the test server, and the leases that depend on it. */
+/** Tests the clock of the test server, and the leases that depend on it. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TestStore } from '../../../src/sim/script/test-server.ts';
@@ -25,12 +25,12 @@ async function run(script: string): Promise<void> {
   expect(await store.run(script)).toMatchObject({ kind: 'ok' });
 }
 
-function encode(text: string): string {
+function toBase64(text: string): string {
   return Buffer.from(text).toString('base64');
 }
 
 async function put(key: string, lease = '0'): Promise<void> {
-  expect(await client.call(`${KV}/Put`, { key: encode(key), lease })).toMatchObject({ code: 0 });
+  expect(await client.call(`${KV}/Put`, { key: toBase64(key), lease })).toMatchObject({ code: 0 });
 }
 
 async function putWithNewLease(key: string, id: string, ttlSeconds: number): Promise<void> {
@@ -39,7 +39,7 @@ async function putWithNewLease(key: string, id: string, ttlSeconds: number): Pro
 }
 
 async function hasKey(key: string): Promise<boolean> {
-  const { responses } = await client.call(`${KV}/Range`, { key: encode(key) });
+  const { responses } = await client.call(`${KV}/Range`, { key: toBase64(key) });
   return Object(at(responses, 0)).count === '1';
 }
 
@@ -70,7 +70,7 @@ test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   },
 );
 
-test('a request that needs an election moves a stopped clock until it is answered', async () => {
+test('a request that needs an election moves a stopped clock until it gets its response', async () => {
   await putWithNewLease('session', '7', 5);
   await run('crash leader');
   const beforeMs = store.cluster.time.nowMs();
@@ -83,7 +83,7 @@ test('a lease expires after exactly its TTL, although its keep-alive stream is o
   await putWithNewLease('session', '7', 60);
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   stream.send({ ID: '7' });
-  await until('it is renewed', () => stream.responses.length === 1);
+  await until('the lease is renewed', () => stream.responses.length === 1);
   await run('run 59.999s');
   expect(await hasKey('session')).toBe(true);
   await run('run 1ms');
@@ -95,22 +95,22 @@ test('a renewal that arrives during a jump in time gets its response afterwards'
   const stream = client.open(`${LEASE}/LeaseKeepAlive`);
   // With a node down, the jump takes long enough for the renewal to arrive.
   await run('transfer n1\ncrash n3');
-  const stop = store.cluster.time.runEvery(1000, () => {
-    stop();
+  const stopTimer = store.cluster.time.runEvery(1000, () => {
+    stopTimer();
     stream.send({ ID: '7' });
   });
   await run('run 1m');
-  await until('it is renewed', () => stream.responses.length === 1);
+  await until('the lease is renewed', () => stream.responses.length === 1);
   const { responses } = await client.call(`${LEASE}/LeaseTimeToLive`, { ID: '7' });
   expect(responses).toMatchObject([{ TTL: '3600' }]);
 });
 
 test('progress notifications follow the clock of the store', async () => {
   const watch = client.open('/etcdserverpb.Watch/Watch');
-  watch.send({ create_request: { key: encode('a'), progress_notify: true } });
-  await until('it has begun', () => watch.responses.length === 1);
+  watch.send({ create_request: { key: toBase64('a'), progress_notify: true } });
+  await until('the watch is created', () => watch.responses.length === 1);
   await run('run 31m');
-  await until('it has three notifications', () => watch.responses.length === 4);
+  await until('the watch has three notifications', () => watch.responses.length === 4);
 });
 
 test.each([
@@ -122,10 +122,10 @@ test.each([
   ['1234567812345678', '1311768465173141112'],
   ['1234567812345678', '1234567812345678'],
   ['-5', '-5'],
-])('"expire %s" ends lease %s and no other', async (word, id) => {
+])('"expire %s" ends lease %s and no other', async (keyOrLeaseId, id) => {
   await putWithNewLease('schlüssel 1', id, 60);
   await putWithNewLease('other', '10', 60);
-  await run(`expire ${word}`);
+  await run(`expire ${keyOrLeaseId}`);
   expect([await hasKey('schlüssel 1'), await hasKey('other')]).toEqual([false, true]);
 });
 
@@ -133,7 +133,7 @@ test('`expire` prefers a key to a lease id, and changes nothing if it finds no l
   await putWithNewLease('session', '16', 60);
   await put('16');
   expect((await store.run('expire 16')).text).toMatch(/key "16" has no lease/);
-  for (const word of ['10', '0', 'missing', '9999999999999999999'])
-    expect((await store.run(`expire ${word}`)).text).toContain(`no key or lease "${word}"`);
+  for (const keyOrLeaseId of ['10', '0', 'missing', '9999999999999999999'])
+    expect((await store.run(`expire ${keyOrLeaseId}`)).text).toContain(`no key or lease "${keyOrLeaseId}"`);
   expect(await hasKey('session')).toBe(true);
 });

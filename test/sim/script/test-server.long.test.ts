@@ -30,7 +30,7 @@ interface Watcher {
 }
 
 const folder = installPackage('etcd3', '1.1.2');
-// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- as declared above
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the package matches the Etcd3 interface above
 const { Etcd3: Client } = createRequire(join(folder, 'package.json'))(folder) as {
   readonly Etcd3: new (options: { readonly hosts: readonly string[] }) => Etcd3;
 };
@@ -43,11 +43,11 @@ interface Controls {
 type Suite = Readonly<Record<string, (client: Etcd3, controls: Controls) => Promise<void>>>;
 
 const SUITE: Suite = {
-  'a lease expires in a leap, although its client renews it': async (client, { run }) => {
+  'a lease expires during a jump in time, although its client renews it': async (client, { run }) => {
     const lease = client.lease(1800);
-    const renewed = new Promise<void>((resolve) => void lease.once('keepaliveSucceeded', resolve));
+    const firstRenewal = new Promise<void>((resolve) => void lease.once('keepaliveSucceeded', resolve));
     await lease.put('session').value('ann');
-    await renewed;
+    await firstRenewal;
     await run('run 29m');
     expect(await client.get('session').string()).toBe('ann');
     await run('run 31m');
@@ -69,12 +69,14 @@ const SUITE: Suite = {
     expect(await client.get('color').string()).toBe('blue');
   },
 
-  'a watch goes on after a partition': async (client, { run }) => {
+  'a watch continues after a partition': async (client, { run }) => {
     const watcher = await client.watch().key('color').create();
-    const seen = new Promise((resolve) => watcher.once('put', ({ value }) => resolve(value.toString())));
+    const watchedValue = new Promise((resolve) =>
+      watcher.once('put', ({ value }) => resolve(value.toString())),
+    );
     await run('isolate leader');
     await client.put('color').value('green');
-    expect(await seen).toBe('green');
+    expect(await watchedValue).toBe('green');
   },
 };
 
@@ -99,15 +101,15 @@ async function runSuite(): Promise<readonly string[]> {
 }
 
 test('an etcd test suite with leases, elections and partitions needs no sleep, and gives the same revisions in two runs', async () => {
-  const first = await runSuite();
-  expect(first).toHaveLength(Object.keys(SUITE).length);
-  expect(await runSuite()).toEqual(first);
+  const firstRevisions = await runSuite();
+  expect(firstRevisions).toHaveLength(Object.keys(SUITE).length);
+  expect(await runSuite()).toEqual(firstRevisions);
 }, 120_000);
 
 test('a lease of five seconds with keep-alive survives 10,000 puts, and the clock keeps pace with real time', async () => {
   const store = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
-  const [realMs, storeMs] = [performance.now(), store.cluster.time.nowMs()];
+  const [realStartMs, storeStartMs] = [performance.now(), store.cluster.time.nowMs()];
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '5' });
   const stream = client.open('/etcdserverpb.Lease/LeaseKeepAlive');
   const renewalTimer = setInterval(() => stream.send({ ID: '7' }), 5000 / 3);
@@ -119,10 +121,10 @@ test('a lease of five seconds with keep-alive survives 10,000 puts, and the cloc
   for (let i = 0; i < 10_000; i++)
     expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', lease: '7' })).code).toBe(0);
   // Load on the machine cannot break this: it only makes the real time longer.
-  expect(store.cluster.time.nowMs() - storeMs).toBeLessThan(performance.now() - realMs + 1000);
+  expect(store.cluster.time.nowMs() - storeStartMs).toBeLessThan(performance.now() - realStartMs + 1000);
 }, 120_000);
 
-test('the history outlasts many writes, large values and full disks, until it reaches its size limit', async () => {
+test('the history survives many writes, large values and full disks, until it reaches its size limit', async () => {
   const store = await TestStore.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = new GrpcClient(Number(store.addresses[0]?.split(':')[1]));
   onTestFinished(async () => {
@@ -131,19 +133,19 @@ test('the history outlasts many writes, large values and full disks, until it re
   });
   const put = async (value: string): Promise<void> =>
     expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', value })).code).toBe(0);
-  const isKept = async (): Promise<boolean> =>
+  const hasFirstWrite = async (): Promise<boolean> =>
     (await client.call('/etcdserverpb.KV/Range', { key: 'YQ==', revision: '2' })).code === 0;
   const mebibyte = Buffer.alloc(2 ** 20, 'v').toString('base64');
 
   for (let i = 0; i < 65; i++) await Promise.all(Array.from({ length: 100 }, () => put('')));
-  expect(await isKept()).toBe(true);
+  expect(await hasFirstWrite()).toBe(true);
   for (let i = 0; i < 20; i++) await put(mebibyte);
-  expect(await isKept()).toBe(true);
+  expect(await hasFirstWrite()).toBe(true);
   expect(await store.run('stop\ndisk n1 full\nset b 1')).toMatchObject({ kind: 'failed' });
   expect(await store.run('run 5s\ndisk n1 healthy\nrun 5s')).toMatchObject({ kind: 'ok' });
-  expect(await isKept()).toBe(true);
+  expect(await hasFirstWrite()).toBe(true);
   for (let i = 0; i < 50; i++) await put(mebibyte);
-  expect(await isKept()).toBe(false);
+  expect(await hasFirstWrite()).toBe(false);
 }, 120_000);
 
 test('no call ends with `DeadlineExceeded` before its deadline, because the Go client would then retry it', async () => {
@@ -160,7 +162,7 @@ test('no call ends with `DeadlineExceeded` before its deadline, because the Go c
     expect(code).toBe(4);
     return performance.now() - sentAtMs;
   };
-  // The calls begin at all moments between two of the server's checks.
+  // The calls start 20 ms apart, so that their deadlines fall at different points between the server's deadline checks.
   const calls = [measureCall()];
   const sendTimer = setInterval(() => calls.push(measureCall()), 20);
   await calls[0]?.finally(() => clearInterval(sendTimer));

@@ -25,8 +25,8 @@ afterEach(async () => {
   await store.stop();
 });
 
-function connectTo(to: TestStore = store): GrpcClient {
-  const client = new GrpcClient(Number(at(to.addresses, 0).split(':')[1]));
+function connectTo(targetStore: TestStore = store): GrpcClient {
+  const client = new GrpcClient(Number(at(targetStore.addresses, 0).split(':')[1]));
   clients.push(client);
   return client;
 }
@@ -37,16 +37,16 @@ async function run(script: string): Promise<string> {
 }
 
 /** Encodes a key or value as the JSON gateway does. */
-function encode(text: string): string {
+function toBase64(text: string): string {
   return Buffer.from(text).toString('base64');
 }
 
 async function put(client: GrpcClient, key: string, lease = '0'): Promise<Outcome> {
-  return await client.call(`${KV}/Put`, { key: encode(key), value: encode('here'), lease });
+  return await client.call(`${KV}/Put`, { key: toBase64(key), value: toBase64('here'), lease });
 }
 
 async function countKeys(client: GrpcClient, key: string): Promise<unknown> {
-  const { responses } = await client.call(`${KV}/Range`, { key: encode(key) });
+  const { responses } = await client.call(`${KV}/Range`, { key: toBase64(key) });
   return responses.map((response) => Object(response).count ?? '0').join();
 }
 
@@ -63,20 +63,20 @@ test('reset gives the next test an empty store without faults', async () => {
 
 test('time stays stopped while a watch waits, and the same requests give the same revisions', async () => {
   const watch = connectTo().open('/etcdserverpb.Watch/Watch');
-  watch.send({ create_request: { key: encode('a') } });
-  await until('it has begun', () => watch.responses.length === 1);
-  const before = store.cluster.time.nowMs();
+  watch.send({ create_request: { key: toBase64('a') } });
+  await until('the watch is created', () => watch.responses.length === 1);
+  const beforeMs = store.cluster.time.nowMs();
   await new Promise((resolve) => void setTimeout(resolve, 50));
-  expect(store.cluster.time.nowMs()).toBe(before);
-  const first = await put(connectTo(), 'a');
-  const other = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
-  const client = connectTo(other);
-  const second = await put(client, 'a');
-  expect(Object(at(first.responses, 0)).header.revision).toBe(
-    Object(at(second.responses, 0)).header.revision,
+  expect(store.cluster.time.nowMs()).toBe(beforeMs);
+  const firstPut = await put(connectTo(), 'a');
+  const otherStore = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+  const client = connectTo(otherStore);
+  const secondPut = await put(client, 'a');
+  expect(Object(at(firstPut.responses, 0)).header.revision).toBe(
+    Object(at(secondPut.responses, 0)).header.revision,
   );
   client.close();
-  await other.stop();
+  await otherStore.stop();
 });
 
 test('another node leads after two seconds without the leader, and no client loses its connection', async () => {
@@ -98,22 +98,22 @@ test('names the line that is invalid or has failed, and rejects commands from we
   expect(store.cluster.node(1).state).toBe('running');
   expect(await run('a'.repeat(70_000))).toMatch(/^400 .*too large/);
   const headers = { origin: 'http://example.com' };
-  const foreign = await fetch(`http://${store.addresses[0]}/do`, {
+  const crossOriginResponse = await fetch(`http://${store.addresses[0]}/do`, {
     method: 'POST',
     body: 'crash n1',
     headers,
   });
-  expect(foreign.status).toBe(403);
+  expect(crossOriginResponse.status).toBe(403);
   expect(store.cluster.node(1).state).toBe('running');
 });
 
 test('the commands in the README can be executed', async () => {
-  const scripts = findBlocks('tests')
+  const matches = findBlocks('tests')
     .join('')
     .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);
-  const shown = Array.from(scripts, ([, script = '']) => script);
-  expect(shown).toHaveLength(3);
-  for (const script of shown) {
+  const readmeScripts = Array.from(matches, ([, script = '']) => script);
+  expect(readmeScripts).toHaveLength(3);
+  for (const script of readmeScripts) {
     expect(await run(script), script).toBe('200 ok');
   }
 });

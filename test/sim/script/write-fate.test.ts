@@ -14,7 +14,7 @@ import {
 const cleanups: (() => Promise<unknown>)[] = [];
 
 afterEach(async () => {
-  for (const each of cleanups.splice(0)) await each();
+  for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
 /** Writes to an isolated leader, and returns the state of that write after each command. */
@@ -43,10 +43,10 @@ async function trackWrite(
   const response = executor.perform({ kind: 'request', request, via: leader }).catch(() => undefined);
   for (const command of commands) {
     await runCommand(command.replace('LEADER', `n${leader}`));
-    const fate = write?.outcome;
+    const outcome = write?.outcome;
     const holders =
-      write !== undefined && fate === 'logged' ? listNodesWithWrite(write, cluster.view().nodes) : [];
-    states.push([fate, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
+      write !== undefined && outcome === 'logged' ? listNodesWithWrite(write, cluster.view().nodes) : [];
+    states.push([outcome, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
   await Promise.all([executor.close(), response]);
   return states;

@@ -1,4 +1,4 @@
-/** A cluster in memory runs exactly like one that keeps its data in a directory. */
+/** Tests that a cluster in memory runs exactly like one that keeps its data in a directory. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

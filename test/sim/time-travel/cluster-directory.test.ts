@@ -51,12 +51,12 @@ describe('the data directory of a VirtualCluster', () => {
       await first.removeNode(leader);
       await first.stop();
 
-      const real = await Cluster.start({ dataDir });
-      onTestFinished(() => real.stop());
-      expect(real.nodes.map(({ id }) => id)).toEqual([1, 2, 3].filter((id) => id !== leader));
-      expect(await real.client().getText('color')).toBe('red');
-      await real.client().set('color', 'blue');
-      await real.stop();
+      const realCluster = await Cluster.start({ dataDir });
+      onTestFinished(() => realCluster.stop());
+      expect(realCluster.nodes.map(({ id }) => id)).toEqual([1, 2, 3].filter((id) => id !== leader));
+      expect(await realCluster.client().getText('color')).toBe('red');
+      await realCluster.client().set('color', 'blue');
+      await realCluster.stop();
 
       const second = await startCluster({ dataDir });
       expect(await second.client().getText('color')).toBe('blue');
@@ -85,7 +85,7 @@ describe('the data directory of a VirtualCluster', () => {
     second.onEvent(
       ({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && rejectingNodes.add(node),
     );
-    await until('both others refuse it', () => rejectingNodes.size === 2);
+    await until('both other nodes reject n1', () => rejectingNodes.size === 2);
     expect(await second.client().getText('color')).toBe('red');
   });
 });

@@ -11,7 +11,7 @@ import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 const KEY = 'YQ==';
 const NEEDS_LEADER = { hasleader: 'true' };
 
-async function start(options: Partial<TestStoreOptions> = {}) {
+async function startStore(options: Partial<TestStoreOptions> = {}) {
   const listen = [{ host: '127.0.0.1', port: 0 }];
   const store = await TestStore.start({ nodes: 3, seed: 1, isStopped: true, listen, ...options });
   const address = at(store.addresses, 0);
@@ -24,8 +24,9 @@ async function start(options: Partial<TestStoreOptions> = {}) {
   const run = async (script: string): Promise<void> =>
     expect(await store.run(script), script).toMatchObject({ kind: 'ok' });
   const put = () => client.call('/etcdserverpb.KV/Put', { key: KEY, value: KEY }, NEEDS_LEADER);
-  const watch = (fields = {}): (() => readonly number[]) => {
-    const call = client.open('/etcdserverpb.Watch/Watch', fields);
+  // Opens a watch, and returns a function that lists the key versions that it has received.
+  const watch = (headers = {}): (() => readonly number[]) => {
+    const call = client.open('/etcdserverpb.Watch/Watch', headers);
     call.send({ create_request: { key: KEY } });
     return () =>
       call.responses.flatMap((response) => Object(response).events ?? []).map(({ kv }) => Number(kv.version));
@@ -44,28 +45,31 @@ function countTo(last: number): readonly number[] {
 const FAULTS = ['crash', 'freeze', 'isolate', 'wipe', 'restart', 'remove'].map((verb) => `${verb} leader`);
 
 test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', async (fault) => {
-  const { address, client, run, put, watch } = await start();
-  const versions = watch(NEEDS_LEADER);
+  const { address, client, run, put, watch } = await startStore();
+  const listVersions = watch(NEEDS_LEADER);
   await client.call('/etcdserverpb.Lease/LeaseGrant', { ID: '7', TTL: '60' });
   const renewals = client.open('/etcdserverpb.Lease/LeaseKeepAlive', NEEDS_LEADER);
   await run(fault);
   renewals.send({ ID: '7' });
-  const [health, status, written] = await Promise.all([
+  const [health, status, putOutcome] = await Promise.all([
     fetch(`http://${address}/health`),
     put().then(() => post(address, 'maintenance/status')),
     put(),
   ]);
-  expect([health.status, written.code, status.leader]).toEqual([200, 0, status.header.member_id]);
-  await until('the streams have answered', () => versions().length >= 2 && renewals.responses.length === 1);
-  expect(versions()).toEqual([1, 2]);
+  expect([health.status, putOutcome.code, status.leader]).toEqual([200, 0, status.header.member_id]);
+  await until(
+    'both streams have responses',
+    () => listVersions().length >= 2 && renewals.responses.length === 1,
+  );
+  expect(listVersions()).toEqual([1, 2]);
 });
 
 test.each(['crash', 'freeze', 'isolate'] as const)(
-  'writes in flight take effect once and a watch sees each once, whenever the leader suffers a %s',
+  'writes in flight take effect once and a watch sees each once, whenever the fault "%s" hits the leader',
   async (fault) => {
-    const { store, run, put, watch } = await start();
+    const { store, run, put, watch } = await startStore();
     const { cluster } = store;
-    const versions = watch();
+    const listVersions = watch();
     await put();
     for (const delayMs of countTo(12)) {
       for (const from of countTo(3))
@@ -83,16 +87,16 @@ test.each(['crash', 'freeze', 'isolate'] as const)(
       await run('run 20ms');
       await run(`${{ crash: 'restart', freeze: 'thaw', isolate: 'rejoin' }[fault]} n${leader.id}\nrun 1s`);
     }
-    await until('the watch has caught up', () => versions().length >= 13);
-    expect(versions()).toEqual(countTo(13));
+    await until('the watch has caught up', () => listVersions().length >= 13);
+    expect(listVersions()).toEqual(countTo(13));
   },
 );
 
 test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 | n2 | n3'])(
   'after the commands %j, calls fail as in etcd and a watch waits for a majority',
   async (fault) => {
-    const { address, client, run, put, watch } = await start();
-    const versions = watch();
+    const { address, client, run, put, watch } = await startStore();
+    const listVersions = watch();
     await put();
     await run(`${fault}\nrun 3s`);
     expect(await put()).toMatchObject({ code: 14, message: 'etcdserver: no leader' });
@@ -102,16 +106,19 @@ test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 |
     expect(await health.json()).toEqual({ health: 'false', reason: 'RAFT NO LEADER' });
     const body = 'heal\nrestart all\nrun until leader';
     expect((await fetch(`http://${address}/do`, { method: 'POST', body })).status).toBe(200);
-    const laterVersions = watch();
+    const listLaterVersions = watch();
     await put();
-    await until('the watches have the write', () => versions().length >= 2 && laterVersions().length > 0);
-    expect([versions(), laterVersions()]).toEqual([[1, 2], [2]]);
+    await until(
+      'the watches have the write',
+      () => listVersions().length >= 2 && listLaterVersions().length > 0,
+    );
+    expect([listVersions(), listLaterVersions()]).toEqual([[1, 2], [2]]);
   },
 );
 
 test('a watch continues after the disks were full, and after its last event was compacted', async () => {
-  const { client, run, put, watch } = await start();
-  const versions = watch();
+  const { client, run, put, watch } = await startStore();
+  const listVersions = watch();
   await put();
   for (let i = 0; i < 3; i++) await client.call('/etcdserverpb.KV/Put', { key: 'Yg==' });
   expect(await client.call('/etcdserverpb.KV/Compact', { revision: '5' })).toMatchObject({ code: 0 });
@@ -119,12 +126,12 @@ test('a watch continues after the disks were full, and after its last event was 
   expect((await put()).code).not.toBe(0);
   await run('run 5s\ndisk n1 healthy\ndisk n2 healthy\ndisk n3 healthy\nrun 3s');
   await put();
-  await until('the watch has the write', () => versions().length >= 2);
-  expect(versions()).toEqual(countTo(versions().length));
+  await until('the watch has the write', () => listVersions().length >= 2);
+  expect(listVersions()).toEqual(countTo(listVersions().length));
 });
 
-test('requests are answered while a reset replaces all nodes', async () => {
-  const { run, put } = await start();
+test('requests get responses while a reset replaces all nodes', async () => {
+  const { run, put } = await startStore();
   await run('wipe n2');
   const state = { isReset: false };
   const writers = countTo(4).map(async () => {
@@ -137,11 +144,11 @@ test('requests are answered while a reset replaces all nodes', async () => {
 });
 
 test('the members have the advertised URLs, or else the address that the client has dialled', async () => {
-  const named = await start({ name: 'main', advertisedUrls: ['http://etcd:2379'] });
-  expect((await post(named.address, 'cluster/member/list')).members).toMatchObject(
+  const namedStore = await startStore({ name: 'main', advertisedUrls: ['http://etcd:2379'] });
+  expect((await post(namedStore.address, 'cluster/member/list')).members).toMatchObject(
     ['main', 'main-2', 'main-3'].map((name) => ({ name, clientURLs: ['http://etcd:2379'] })),
   );
-  const { port } = await start({ nodes: 1, advertisedUrls: ['http://0.0.0.0:2379'] });
+  const { port } = await startStore({ nodes: 1, advertisedUrls: ['http://0.0.0.0:2379'] });
   const portForwarder = createServer((socket) => socket.pipe(dial(port, '127.0.0.1')).pipe(socket));
   await once(portForwarder.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => void portForwarder.close());
@@ -152,7 +159,7 @@ test('the members have the advertised URLs, or else the address that the client 
 });
 
 test('two stores with the same seed differ only in their cluster and session ids', async () => {
-  const [one, other] = [await start(), await start()];
+  const [one, other] = [await startStore(), await startStore()];
   await expect(connect([one.address, other.address])).rejects.toMatchObject({ code: 'other_cluster' });
   const sessions = [await sendLine(one.address, 'OpenSession'), await sendLine(other.address, 'OpenSession')];
   expect(sessions).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
@@ -162,12 +169,12 @@ test('two stores with the same seed differ only in their cluster and session ids
   await client.increment('n');
   await one.run('crash leader');
   expect(await client.increment('n')).toBe(2);
-  const sameSeedStores = [await start(), await start()];
+  const sameSeedStores = [await startStore(), await startStore()];
   for (const { run, put } of sameSeedStores) await put().then(() => run('crash leader').then(put));
   expect(at(sameSeedStores, 0).store.cluster.hash).toBe(at(sameSeedStores, 1).store.cluster.hash);
 });
 
 test('starting fails if a port is in use', async () => {
-  const { port } = await start({ nodes: 1 });
-  await expect(start({ listen: [{ host: '127.0.0.1', port }] })).rejects.toThrow('the port is taken');
+  const { port } = await startStore({ nodes: 1 });
+  await expect(startStore({ listen: [{ host: '127.0.0.1', port }] })).rejects.toThrow('the port is taken');
 });

@@ -22,7 +22,7 @@ function createTempDirectory(): string {
   return folder;
 }
 
-/** Files below a real directory, by path. */
+/** Returns the contents of all files below a real directory as hex, by path. */
 function readRealFiles(path: string): ReadonlyMap<string, string> {
   if (!existsSync(path)) return new Map();
   const files = readdirSync(path, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
@@ -34,7 +34,7 @@ function readRealFiles(path: string): ReadonlyMap<string, string> {
   );
 }
 
-/** Files that a power cut would certainly leave, by path. */
+/** Returns the contents of the files that would survive any power cut as hex, by path. */
 function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(
     new Random('unused'),
@@ -62,7 +62,7 @@ const NAMES = ['a', 'b', 'log/1', 'log/2', 'log/3'].map((name) => `data/${name}`
 /** Performs one random file operation. The disk rejects an invalid one, as any disk would. */
 function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File>, random: Random): void {
   const name = at(NAMES, random.int(0, NAMES.length - 1));
-  const other = at(NAMES, random.int(0, NAMES.length - 1));
+  const otherName = at(NAMES, random.int(0, NAMES.length - 1));
   const file = openFiles.get(name);
   const bytes = Uint8Array.from({ length: random.int(1, 40) }, () => random.int(0, 255));
   const operations = [
@@ -72,7 +72,7 @@ function performRandomOperation(fs: CrashFileSystem, openFiles: Map<string, File
     () => file?.truncate(random.int(0, 60)),
     () => file?.sync(),
     () => file?.sync(),
-    () => fs.rename(name, other),
+    () => fs.rename(name, otherName),
     () => fs.remove(name),
     () => fs.syncDirectory('data'),
     () => fs.syncDirectory('data/log'),

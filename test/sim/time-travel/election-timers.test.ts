@@ -5,13 +5,13 @@ import type { Extension } from '../../../src/sim/time-travel/api.ts';
 import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
-async function start(options: VirtualClusterOptions): Promise<VirtualCluster> {
+async function startCluster(options: VirtualClusterOptions): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start(options);
   onTestFinished(() => cluster.stop());
   return cluster;
 }
 
-async function play(cluster: VirtualCluster, source: string): Promise<void> {
+async function runCommands(cluster: VirtualCluster, source: string): Promise<void> {
   await runScript(parseScript(source.replaceAll('; ', '\n')), cluster, () => undefined);
 }
 
@@ -20,10 +20,10 @@ function listRoles(cluster: VirtualCluster): readonly string[] {
 }
 
 test('"timeout" makes a candidate at once, which deposes a live leader', async () => {
-  const cluster = await start({ nodes: 3, seed: 1, eager: [1], extensions: [] });
-  await play(cluster, 'run until leader n1; run 70ms; timeout n3');
+  const cluster = await startCluster({ nodes: 3, seed: 1, eager: [1], extensions: [] });
+  await runCommands(cluster, 'run until leader n1; run 70ms; timeout n3');
   expect(listRoles(cluster)).toEqual(['leader 1', 'follower 1', 'candidate 2']);
-  await play(cluster, 'timeout n3; run 20ms');
+  await runCommands(cluster, 'timeout n3; run 20ms');
   expect(listRoles(cluster)).toEqual(['follower 3', 'follower 3', 'leader 3']);
 });
 
@@ -32,23 +32,23 @@ test.each([
   ['crash n2; timeout n2', 'n2 is crashed, so its election timer is not running'],
   ['freeze n2; timeout n2', 'n2 is frozen, so its election timer is not running'],
   ['timeout n7', 'There is no node 7'],
-])('rejects "%s"', async (source, why) => {
-  const cluster = await start({ nodes: 3, seed: 1, eager: [1] });
-  await expect(play(cluster, `run until leader; ${source}`)).rejects.toThrow(why);
+])('rejects "%s"', async (source, expectedMessage) => {
+  const cluster = await startCluster({ nodes: 3, seed: 1, eager: [1] });
+  await expect(runCommands(cluster, `run until leader; ${source}`)).rejects.toThrow(expectedMessage);
 });
 
 test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { extensions: ['check-quorum'] }])(
   'a shared run keeps its timeouts and extensions: %j',
   async (setup) => {
-    const first = await start({ nodes: 3, seed: 1 });
+    const first = await startCluster({ nodes: 3, seed: 1 });
     await first.time.restart({ nodes: 3, seed: 2, eager: [1], ...setup });
-    await play(
+    await runCommands(
       first,
       'timeout n2; run until leader; run 70ms; timeout n3; timeout n3; run 50ms; isolate leader; run 1s',
     );
     const run = await decodeRun(await first.time.share());
     expect(run.extensions).toEqual(setup.extensions);
-    const second = await start({ ...run, isForReplay: true });
+    const second = await startCluster({ ...run, isForReplay: true });
     await second.playSharedRun(run);
     expect(second.hash).toBe(first.hash);
   },

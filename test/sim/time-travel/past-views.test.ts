@@ -15,26 +15,29 @@ function createPosition(atMs: number): Position {
   return { step: atMs, atMs, actCount: Math.floor(atMs / 2), hash: '' };
 }
 
-/** Creates views at 0, 1, … ms, with an event at each of `events`. */
-function createPastViews(count: number, events: readonly number[]): PastViews {
+/** Creates views at 0, 1, … ms, with an event at each of `eventTimesMs`. */
+function createPastViews(count: number, eventTimesMs: readonly number[]): PastViews {
   const cluster = new FakeCluster(3);
   const past = new PastViews();
   for (let atMs = 0; atMs < count; atMs++)
-    past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: events.includes(atMs) });
+    past.add(createView(cluster, atMs), {
+      position: createPosition(atMs),
+      isEvent: eventTimesMs.includes(atMs),
+    });
   return past;
 }
 
 describe('PastViews', () => {
   test('steps back and forward by views and by events, and ends in the present', () => {
     const past = createPastViews(10, [2, 5]);
-    const positions = (['turn', 'event', 'event', 'event', 'turn'] as const).map((to) => {
-      past.stepBack(to);
+    const backwardTimes = (['turn', 'event', 'event', 'event', 'turn'] as const).map((stepUnit) => {
+      past.stepBack(stepUnit);
       return past.shownView?.atMs;
     });
-    expect(positions).toEqual([8, 5, 2, 0, 0]);
+    expect(backwardTimes).toEqual([8, 5, 2, 0, 0]);
     expect(past.shownView?.time).toMatchObject({ isPast: true, isRunning: false });
-    const forwardTimes = (['turn', 'event', 'event', 'event'] as const).map((to) => {
-      past.stepForward(to);
+    const forwardTimes = (['turn', 'event', 'event', 'event'] as const).map((stepUnit) => {
+      past.stepForward(stepUnit);
       return past.shownView?.atMs;
     });
     expect(forwardTimes).toEqual([1, 2, 5, undefined]);
@@ -65,11 +68,11 @@ describe('PastViews', () => {
     for (const atMs of [0, 1, 2])
       past.add(createView(cluster, atMs), { position: createPosition(atMs), isEvent: false });
     past.stepBack('turn');
-    const later = past.shownView?.nodes[0]?.status;
+    const laterStatus = past.shownView?.nodes[0]?.status;
     past.stepBack('turn');
-    const earlier = past.shownView?.nodes[0]?.status;
-    expect(later?.local.log).toBe(earlier?.local.log);
-    expect(later?.local.recentKeys).toBe(earlier?.local.recentKeys);
+    const earlierStatus = past.shownView?.nodes[0]?.status;
+    expect(laterStatus?.local.log).toBe(earlierStatus?.local.log);
+    expect(laterStatus?.local.recentKeys).toBe(earlierStatus?.local.recentKeys);
   });
 
   test('discards the oldest views when it is full', () => {

@@ -1,4 +1,4 @@
-/** A run on a simulated cluster does not depend on the runs before it. */
+/** Tests that a run on a simulated cluster does not depend on the runs before it. */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
@@ -12,7 +12,7 @@ test.each(['add', 'replace n3'])(
       await executor.close();
       await executor.cluster.stop();
     });
-    const play = async (): Promise<unknown> => {
+    const recordRun = async (): Promise<unknown> => {
       await executor.time.restart({ nodes: 3, seed: 1, eager: [1], extensions: [], isTraced: true });
       executor.syncWithClock();
       const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
@@ -22,8 +22,8 @@ test.each(['add', 'replace n3'])(
         .trace()
         .map(({ atMs, servers }) => [atMs, servers.map(({ id, log }) => [id, log.length])]);
     };
-    const first = await play();
+    const firstTrace = await recordRun();
     expect(executor.cluster.nodes.map(({ id }) => id)).toEqual([1, 2, 3, 4]);
-    expect(await play()).toEqual(first);
+    expect(await recordRun()).toEqual(firstTrace);
   },
 );

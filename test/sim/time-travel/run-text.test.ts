@@ -17,31 +17,31 @@ import { crc32 } from '../../../src/lib/crc32.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** Executes commands as a user would type them. */
-async function perform(cluster: VirtualCluster, commands: readonly string[]): Promise<Executor> {
-  const stage = new Executor(cluster);
+async function runCommands(cluster: VirtualCluster, commands: readonly string[]): Promise<Executor> {
+  const executor = new Executor(cluster);
   onTestFinished(async () => {
-    await stage.close();
+    await executor.close();
     await cluster.stop();
   });
   for (const command of commands) {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(parsed.message);
-    const done = stage.perform(parsed.action);
+    const completion = executor.perform(parsed.action);
     // Only the commands that let time run are awaited.
-    if (parsed.action.kind === 'runFor') await done;
-    else done.catch(() => undefined);
+    if (parsed.action.kind === 'runFor') await completion;
+    else completion.catch(() => undefined);
   }
-  return stage;
+  return executor;
 }
 
 /** Replays a run on a new cluster, with an executor that observes it. */
 async function replay(
   run: SharedRun,
-): Promise<{ readonly cluster: VirtualCluster; readonly stage: Executor }> {
+): Promise<{ readonly cluster: VirtualCluster; readonly executor: Executor }> {
   const cluster = await VirtualCluster.start({ ...run, mutantRegistry: mutantRegistry, isForReplay: true });
-  const stage = await perform(cluster, []);
+  const executor = await runCommands(cluster, []);
   await cluster.playSharedRun(run);
-  return { cluster, stage };
+  return { cluster, executor };
 }
 
 function createRun(...actions: readonly VirtualAction[]): SharedRun {
@@ -68,7 +68,7 @@ async function readRejection(text: string): Promise<string> {
   } catch (error) {
     return String(error);
   }
-  return 'it was taken';
+  return 'not rejected';
 }
 
 /** Creates a text with a valid checksum for any body. */
@@ -95,14 +95,14 @@ const SCRIPT = [
 describe('a run as text', () => {
   test('replays identically on another cluster, with all its events, and can be continued', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
-    const { history } = await perform(first, SCRIPT);
+    const { history } = await runCommands(first, SCRIPT);
     const text = await first.time.share();
     expect(text.length).toBeLessThan(1000);
-    const { cluster, stage } = await replay(await decodeRun(text));
+    const { cluster, executor } = await replay(await decodeRun(text));
     expect(cluster.hash).toBe(first.hash);
     expect(listRunningNodes(cluster.view())).toEqual(listRunningNodes(first.view()));
     expect(cluster.time.commands()).toEqual(first.time.commands());
-    expect(stage.history.status).toEqual(history.status);
+    expect(executor.history.status).toEqual(history.status);
     expect(await cluster.time.share()).toBe(text);
     const events: ClusterEvent[] = [];
     cluster.onEvent((event) => events.push(event));
@@ -112,7 +112,7 @@ describe('a run as text', () => {
     cluster.time.control('eventBack');
     expect(cluster.view().atMs).toBeLessThan(first.view().atMs);
     cluster.time.control('event');
-    await stage.perform({ kind: 'undo' });
+    await executor.perform({ kind: 'undo' });
     expect(cluster.node(1).state).toBe('running');
   });
 
@@ -126,7 +126,7 @@ describe('a run as text', () => {
       singleEntries: true,
     } as const;
     await first.time.restart(setup);
-    await perform(first, [
+    await runCommands(first, [
       'run until leader',
       'set color red',
       'run until ok',
@@ -152,23 +152,23 @@ describe('a run as text', () => {
 
   test('does not grow with the time that a watch is open, and is the same in a replay without the watch', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, engine: 'lsm' });
-    const stage = await perform(first, ['run until leader']);
+    const executor = await runCommands(first, ['run until leader']);
     const client = first.client();
-    const [written, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
+    const [pendingWrite, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
     const watchedValues: string[] = [];
     const reading = (async () => {
       for await (const { value } of changes)
         watchedValues.push(String(decodeUtf8(value ?? new Uint8Array(0))));
     })();
-    await stage.perform({ kind: 'runFor', ms: 100 });
-    await written;
+    await executor.perform({ kind: 'runFor', ms: 100 });
+    await pendingWrite;
     void client.set('w/a', '2');
-    await stage.perform({ kind: 'runFor', ms: 100 });
+    await executor.perform({ kind: 'runFor', ms: 100 });
     expect(watchedValues).toEqual(['1', '2']);
-    const before = (await decodeRun(await first.time.share())).acts.length;
-    await stage.perform({ kind: 'runFor', ms: 5000 });
+    const actionCount = (await decodeRun(await first.time.share())).acts.length;
+    await executor.perform({ kind: 'runFor', ms: 5000 });
     const run = await decodeRun(await first.time.share());
-    expect(run.acts).toHaveLength(before);
+    expect(run.acts).toHaveLength(actionCount);
     expect((await replay(run)).cluster.hash).toBe(first.hash);
     await client.close();
     await reading;
@@ -176,7 +176,7 @@ describe('a run as text', () => {
 
   test('can end at a past moment that the user is viewing', async () => {
     const first = await VirtualCluster.start({ nodes: 3, seed: 5, mutantRegistry: mutantRegistry });
-    await perform(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
+    await runCommands(first, ['run until leader', 'crash n1', 'run 500ms', 'restart n1', 'run 500ms']);
     const { atMs } = first.view();
     while (first.view().atMs > atMs / 2) first.time.control('turnBack');
     const { cluster } = await replay(await decodeRun(await first.time.share()));
@@ -233,8 +233,10 @@ describe('a run as text', () => {
       'format 2, and this version of oxide-kv knows format 1',
     );
     const offset = 8;
-    const other = text[offset] === 'A' ? 'B' : 'A';
-    expect(await readRejection(text.slice(0, offset) + other + text.slice(offset + 1))).toContain('damaged');
+    const otherCharacter = text[offset] === 'A' ? 'B' : 'A';
+    expect(await readRejection(text.slice(0, offset) + otherCharacter + text.slice(offset + 1))).toContain(
+      'damaged',
+    );
     expect(await readRejection(forgeText('AAAA'))).toMatch(/unpacked|its contents are invalid/);
     expect(await readRejection('x'.repeat(9_000_000))).toContain('characters');
     expect(await readRejection(await encodeRun({ ...createRun(), version: 'latest; rm' }))).toContain(

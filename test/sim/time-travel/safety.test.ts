@@ -3,26 +3,34 @@ import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { play, withExecutor } from './traced-executor.ts';
+import { runCommands, withExecutor } from './traced-executor.ts';
 
-/** Parses servers such as `L2 1a 2b c1 a1`: the role and term, entries of a term and a command, commitIndex and lastApplied. */
+/**
+ * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F follower, X
+ * crashed), `1a` is an entry of term 1 with the command "a", `c1` is commitIndex, and `a1` is lastApplied. `s2` is a snapshot up
+ * to index 2.
+ */
 function parseFrame(text: string): Frame {
   const servers = text.split(' | ').map((server, i): ServerState => {
-    const [head = '', ...words] = server.split(' ');
+    const [roleAndTerm = '', ...tokens] = server.split(' ');
     const readNumber = (letter: string): number =>
-      Number(words.find((word) => word.startsWith(letter))?.slice(1) ?? 0);
-    const entries = words.filter((word) => /^\d/.test(word));
-    const base = readNumber('s');
+      Number(tokens.find((token) => token.startsWith(letter))?.slice(1) ?? 0);
+    const entries = tokens.filter((token) => /^\d/.test(token));
+    const snapshotIndex = readNumber('s');
     return {
       id: i + 1,
-      status: head.startsWith('X') ? 'crashed' : 'running',
-      role: head.startsWith('L') ? 'leader' : 'follower',
+      status: roleAndTerm.startsWith('X') ? 'crashed' : 'running',
+      role: roleAndTerm.startsWith('L') ? 'leader' : 'follower',
       membership: 'voter',
-      currentTerm: Number(head.slice(1)),
+      currentTerm: Number(roleAndTerm.slice(1)),
       votedFor: undefined,
       votes: [],
-      snapshot: base === 0 ? undefined : { lastIncludedIndex: base, lastIncludedTerm: 1 },
-      log: entries.map((word, k) => ({ index: base + k + 1, term: Number(word[0]), command: word.slice(1) })),
+      snapshot: snapshotIndex === 0 ? undefined : { lastIncludedIndex: snapshotIndex, lastIncludedTerm: 1 },
+      log: entries.map((token, k) => ({
+        index: snapshotIndex + k + 1,
+        term: Number(token[0]),
+        command: token.slice(1),
+      })),
       commitIndex: readNumber('c'),
       lastApplied: readNumber('a'),
       progress: [],
@@ -123,22 +131,24 @@ describe('a rule that is switched off', () => {
     ],
   ])(
     '%s violates %s, and the same run with the rule on does not',
-    async (broken, property, nodes, script, cause) => {
+    async (broken, property, nodes, script, causeMessageName) => {
       const setup = { nodes, eager: [1, 2], extensions: [] };
       await withExecutor({ ...setup, broken }, async (executor) => {
-        await play(executor, `${script}; run until violated ${property}`);
+        await runCommands(executor, `${script}; run until violated ${property}`);
         const violation = defined(executor.time.violation(), 'violation');
         const trace = executor.time.trace();
         const { received, events } = at(trace, violation.frameIndex);
         expect(violation.property).toBe(property);
-        if (cause === undefined)
+        if (causeMessageName === undefined)
           expect(violation.requests).toContain(events.find((each) => each.kind === 'response')?.id);
         else
-          expect(received).toContainEqual(expect.objectContaining({ name: cause, to: violation.servers[0] }));
-        expect(findViolation(trace)).toEqual(cause === undefined ? undefined : violation);
+          expect(received).toContainEqual(
+            expect.objectContaining({ name: causeMessageName, to: violation.servers[0] }),
+          );
+        expect(findViolation(trace)).toEqual(causeMessageName === undefined ? undefined : violation);
       });
       await withExecutor(setup, async (executor) => {
-        await play(executor, `${script}; run 2s`);
+        await runCommands(executor, `${script}; run 2s`);
         expect(executor.time.violation()).toBeUndefined();
       });
     },
@@ -147,14 +157,14 @@ describe('a rule that is switched off', () => {
 
 test('conditions can refer to logs and terms', () =>
   withExecutor({ eager: [1, 2], extensions: [] }, async (executor) => {
-    await play(executor, `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run 20ms`);
-    const before = [
+    await runCommands(executor, `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run 20ms`);
+    const conditionsBefore = [
       'leader n1 in term 1',
       'n1 has entry 2 of term 1',
       'n2 voted for n1',
       'n1 lacks entry 2 of term 2',
     ];
-    const after = [
+    const conditionsAfter = [
       'leader n2 in term 2',
       '2 copies of entry 2 of term 2',
       'overwritten',
@@ -162,12 +172,15 @@ test('conditions can refer to logs and terms', () =>
       'snapshot on n3',
       'follower n1',
     ];
-    const check = async (trueConditions: readonly string[], others: readonly string[]): Promise<void> => {
-      for (const text of trueConditions) await play(executor, `expect ${text}`);
-      for (const text of [...others, 'violated'])
-        await expect(play(executor, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);
+    const check = async (
+      trueConditions: readonly string[],
+      falseConditions: readonly string[],
+    ): Promise<void> => {
+      for (const text of trueConditions) await runCommands(executor, `expect ${text}`);
+      for (const text of [...falseConditions, 'violated'])
+        await expect(runCommands(executor, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);
     };
-    await check(before, after);
-    await play(executor, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');
-    await check(after, before);
+    await check(conditionsBefore, conditionsAfter);
+    await runCommands(executor, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');
+    await check(conditionsAfter, conditionsBefore);
   }));

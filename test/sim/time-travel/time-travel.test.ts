@@ -32,28 +32,28 @@ class User {
   }
 
   /** Starts a cluster and waits for its first leader. */
-  static async enter(options: Partial<VirtualClusterOptions> = {}): Promise<User> {
+  static async start(options: Partial<VirtualClusterOptions> = {}): Promise<User> {
     const user = new User(await VirtualCluster.start({ nodes: 3, seed: 5, ...options }));
-    await user.say('run until leader');
+    await user.run('run until leader');
     return user;
   }
 
-  say(command: string): Promise<ActionResult> {
+  run(command: string): Promise<ActionResult> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') throw new Error(parsed.message);
     return this.executor.perform(parsed.action);
   }
 
-  async sayAll(...commands: readonly string[]): Promise<void> {
-    for (const command of commands) await this.say(command);
+  async runAll(...commands: readonly string[]): Promise<void> {
+    for (const command of commands) await this.run(command);
   }
 }
 
 describe('TimeTravel', () => {
   test('a restarted run is the same as that of a new cluster with the same setup', async () => {
-    const user = await User.enter({ clientPorts: true });
-    const written = user.say('set color red').catch((error: unknown) => error);
-    await user.sayAll('run 2ms', 'crash n1');
+    const user = await User.start({ clientPorts: true });
+    const pendingWrite = user.run('set color red').catch((error: unknown) => error);
+    await user.runAll('run 2ms', 'crash n1');
     const setup = { nodes: 4, seed: 7, eager: [2] };
     await user.cluster.time.restart(setup);
     expect(user.cluster.view()).toMatchObject({
@@ -64,12 +64,12 @@ describe('TimeTravel', () => {
     expect(
       user.cluster.nodes.filter(({ state, client }) => state === 'running' && client !== ''),
     ).toHaveLength(4);
-    expect(await written).toMatchObject({ code: 'unknown' });
-    await user.say('run until leader n2');
-    const { cluster } = await User.enter({ ...setup });
+    expect(await pendingWrite).toMatchObject({ code: 'unknown' });
+    await user.run('run until leader n2');
+    const { cluster } = await User.start({ ...setup });
     expect(cluster.hash).toBe(user.cluster.hash);
     // The shared text is the same, too.
-    const { text } = await user.say('share');
+    const { text } = await user.run('share');
     expect(await decodeRun(text)).toMatchObject(setup);
     // Stepping back never shows the previous run.
     for (let i = 0; i < 9; i++) user.cluster.time.control('eventBack');
@@ -77,63 +77,66 @@ describe('TimeTravel', () => {
   });
 
   test('a pending write is recorded at once, so that sharing and rewinding include it', async () => {
-    const user = await User.enter();
-    const written = user.say('set color red via n1').catch((error: unknown) => error);
+    const user = await User.start();
+    const pendingWrite = user.run('set color red via n1').catch((error: unknown) => error);
     // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
-    const { text } = await user.say('share');
+    const { text } = await user.run('share');
     expect((await decodeRun(text)).acts.map(({ action }) => action.kind)).toContain('request');
-    await user.sayAll('crash n1', 'undo');
-    expect(await written).toMatchObject({ code: 'unknown' });
-    await user.say('run until color = red within 3s');
+    await user.runAll('crash n1', 'undo');
+    expect(await pendingWrite).toMatchObject({ code: 'unknown' });
+    await user.run('run until color = red within 3s');
   });
 
   test('undo goes back to just before the last action', async () => {
-    const user = await User.enter();
+    const user = await User.start();
     const { cluster } = user;
     const { atMs, leader } = cluster.view();
     const { hash } = cluster;
-    await user.sayAll(`crash n${leader}`, 'run 700ms');
+    await user.runAll(`crash n${leader}`, 'run 700ms');
     expect(cluster.view().leader).not.toBe(leader);
-    expect(await user.say('undo')).toMatchObject({ text: `Undone: crash n${leader}` });
+    expect(await user.run('undo')).toMatchObject({ text: `Undone: crash n${leader}` });
     expect(cluster.view()).toMatchObject({ atMs, leader, time: { isRunning: false, isPast: false } });
     expect(cluster.hash).toBe(hash);
     expect(user.events.at(-1)).toMatchObject({ kind: 'undo', atMs, text: `undoes: crash n${leader}` });
-    await expect(user.say('undo')).rejects.toThrow('there is no earlier command');
+    await expect(user.run('undo')).rejects.toThrow('there is no earlier command');
   });
 
   test('undo restores the last known status of nodes that are down or frozen', async () => {
-    const user = await User.enter();
+    const user = await User.start();
     const { cluster } = user;
-    const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== cluster.view().leader);
-    await user.sayAll('run 100ms', `freeze n${first}`, 'run 100ms', `crash n${second}`, 'run 10ms');
+    const [frozenId = 0, crashedId = 0] = [1, 2, 3].filter((id) => id !== cluster.view().leader);
+    await user.runAll('run 100ms', `freeze n${frozenId}`, 'run 100ms', `crash n${crashedId}`, 'run 10ms');
     const { nodes } = cluster.view();
     expect(nodes.every(({ status }) => status !== undefined && status.raft.last.index > 0)).toBe(true);
-    await user.sayAll('heal', 'run 1s', 'undo');
+    await user.runAll('heal', 'run 1s', 'undo');
     expect(cluster.view().nodes).toEqual(nodes);
-    const restarting = expect(user.say(`restart n${second}`)).rejects.toThrow('branches off');
+    const restarting = expect(user.run(`restart n${crashedId}`)).rejects.toThrow('branches off');
     const startingViews = cluster.view().nodes;
-    await user.sayAll('heal', 'undo');
+    await user.runAll('heal', 'undo');
     await restarting;
     expect(cluster.view().nodes).toEqual(startingViews);
   });
 
   test('an action in the past continues the run from there, and discards what came later', async () => {
-    const user = await User.enter();
+    const user = await User.start();
     const { cluster } = user;
-    const first = cluster.view().leader;
-    await user.sayAll('run 100ms', `crash n${first}`, 'next');
+    const firstLeader = cluster.view().leader;
+    await user.runAll('run 100ms', `crash n${firstLeader}`, 'next');
     const { atMs } = cluster.view();
-    await user.sayAll('run until leader', 'run 300ms');
-    const second = cluster.view().leader;
+    await user.runAll('run until leader', 'run 300ms');
+    const secondLeader = cluster.view().leader;
     cluster.time.control('eventBack');
     for (let steps = 0; steps < 100 && cluster.view().atMs > atMs; steps++) cluster.time.control('turnBack');
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: true } });
-    const other = 6 - first - second;
-    await user.say(`isolate n${other}`);
+    const thirdNode = 6 - firstLeader - secondLeader;
+    await user.run(`isolate n${thirdNode}`);
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: false } });
-    expect(cluster.time.commands().map(({ text }) => text)).toEqual([`crash n${first}`, `isolate n${other}`]);
-    await user.say('run 1s');
+    expect(cluster.time.commands().map(({ text }) => text)).toEqual([
+      `crash n${firstLeader}`,
+      `isolate n${thirdNode}`,
+    ]);
+    await user.run('run 1s');
     do {
       expect(cluster.view().leader).toBe(0);
       cluster.time.control('turnBack');
@@ -142,9 +145,9 @@ describe('TimeTravel', () => {
   });
 
   test('stepping back stops exactly at each event, and an action there continues from the state shown', async () => {
-    const user = await User.enter();
+    const user = await User.start();
     const { cluster } = user;
-    await user.sayAll(`crash n${cluster.view().leader}`, 'run 1s');
+    await user.runAll(`crash n${cluster.view().leader}`, 'run 1s');
     const visitedTimes: number[] = [];
     const electionEvent = user.events.filter(({ text }) => text.includes('⇒ leader')).at(-1);
     for (let steps = 0; steps < 20 && cluster.view().atMs !== electionEvent?.atMs; steps++) {
@@ -154,17 +157,17 @@ describe('TimeTravel', () => {
     expect(visitedTimes.at(-1)).toBe(electionEvent?.atMs);
     const { nodes, leader } = cluster.view();
     expect(leader).toBe(electionEvent?.node);
-    await user.say('lossy n1>n2 50%');
+    await user.run('lossy n1>n2 50%');
     expect(cluster.view().nodes).toEqual(nodes);
   });
 
-  test('a step command resolves only when the step is complete, even if it takes many slices on a slow machine', async () => {
-    const user = await User.enter();
+  test('a step command resolves only when the step is complete, even if a slow machine splits it into many time slices', async () => {
+    const user = await User.start();
     let nowMs = performance.now();
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 100));
     try {
       const { atMs } = user.cluster.view();
-      await user.say('next');
+      await user.run('next');
       expect(user.cluster.view().time?.isRunning).toBe(false);
       expect(user.cluster.view().atMs).toBeGreaterThan(atMs);
     } finally {
@@ -173,14 +176,14 @@ describe('TimeTravel', () => {
   });
 
   test('waiting clients get an error with the reason for the rewind, and their ports stay open', async () => {
-    const user = await User.enter({ clientPorts: true });
+    const user = await User.start({ clientPorts: true });
     const { cluster } = user;
     const address = cluster.node(1).client;
     const socket = connect(Number(address.split(':')[1]), '127.0.0.1');
     await once(socket, 'connect');
-    const writing = user.say('set color red');
+    const writing = user.run('set color red');
     const rejection = expect(writing).rejects.toThrow(/^The run branches off at \d\.\d{3} s$/);
-    await user.say('undo');
+    await user.run('undo');
     await rejection;
     expect(cluster.node(1).client).toBe(address);
     socket.write('{"Set":{"key":"color","value":"blue"}}\n');
@@ -190,25 +193,25 @@ describe('TimeTravel', () => {
     const [response]: unknown[] = await dataEvent;
     expect(String(response)).toContain('"ok"');
     socket.destroy();
-    expect(await user.say('get color')).toEqual({ text: 'blue' });
+    expect(await user.run('get color')).toEqual({ text: 'blue' });
   });
 
   test('a rewind restores the load, added nodes and the client history', async () => {
-    const user = await User.enter();
+    const user = await User.start();
     const { cluster, executor } = user;
-    await user.sayAll('load on', 'run 500ms');
-    const addRejection = expect(user.say('add')).rejects.toThrow('branches off');
-    await user.sayAll('run 20ms', 'load off', 'undo');
+    await user.runAll('load on', 'run 500ms');
+    const addRejection = expect(user.run('add')).rejects.toThrow('branches off');
+    await user.runAll('run 20ms', 'load off', 'undo');
     await addRejection;
     expect(executor.workload.rate).toBeGreaterThan(0);
     expect(cluster.nodes).toHaveLength(4);
-    await user.say('undo');
+    await user.run('undo');
     expect(cluster.nodes).toHaveLength(3);
-    await user.say('undo');
+    await user.run('undo');
     expect(executor.workload.rate).toBe(0);
     expect(cluster.time.commands()).toEqual([]);
-    const secondAdd = user.say('add');
-    await user.say('run 2s');
+    const secondAdd = user.run('add');
+    await user.run('run 2s');
     await secondAdd;
     expect(cluster.nodes).toHaveLength(4);
     expect(executor.history.status.violation).toBeUndefined();

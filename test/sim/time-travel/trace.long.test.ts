@@ -1,19 +1,19 @@
-/** The memory of a trace is bounded. */
+/** Tests that the memory of a trace is bounded. */
 import { expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
-import { play, withExecutor } from './traced-executor.ts';
+import { runCommands, withExecutor } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps those of a violation', () =>
   withExecutor({ nodes: 5, eager: [1, 3], extensions: [], broken: 'commits-one-short' }, async (executor) => {
     const { time } = executor;
-    await play(
+    await runCommands(
       executor,
       `run until leader n1; run 5s; partition n1 n2 | n3 n4 n5; set x 1 via n1; run until violated`,
     );
     const violation = defined(time.violation(), 'violation');
     const frame = at(time.trace(), violation.frameIndex);
-    await play(executor, 'run 90s');
+    await runCommands(executor, 'run 90s');
     expect(time.trace().length).toBeLessThan(1.1 * FRAMES_MAX);
     expect(at(time.trace(), 0).atMs).toBeGreaterThan(0);
     expect(time.violation()?.text).toBe(violation.text);

@@ -6,7 +6,7 @@ import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { makeLongWhere } from '../../support/long.ts';
-import { play, playRandomly, withExecutor } from './traced-executor.ts';
+import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
 
 const PAPER_SETUP = { eager: [1, 2], extensions: [] };
 const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
@@ -25,63 +25,63 @@ describe('a trace', () => {
       power cut; restart all; run 1s`;
     const runs = [false, true].map((isTraced) =>
       withExecutor({ ...PAPER_SETUP, isTraced }, async (executor, cluster) => {
-        await play(executor, script);
+        await runCommands(executor, script);
         return { hash: cluster.hash, hasFrames: executor.time.trace().length > 0 };
       }),
     );
-    const [plain, traced] = await Promise.all(runs);
-    expect(plain?.hasFrames).toBe(false);
-    expect(traced).toEqual({ hash: plain?.hash, hasFrames: true });
+    const [untracedRun, tracedRun] = await Promise.all(runs);
+    expect(untracedRun?.hasFrames).toBe(false);
+    expect(tracedRun).toEqual({ hash: untracedRun?.hash, hasFrames: true });
   });
 
   test('has complete logs without session entries, and reuses unchanged objects between frames', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
-      await play(executor, ELECTION_SCRIPT);
+      await runCommands(executor, ELECTION_SCRIPT);
       const writes = Array.from({ length: 20 }, (_, i) => `x=${i}`);
-      for (const write of writes) await play(executor, `set ${write.replace('=', ' ')}; run 20ms`);
-      const before = readLastFrame(executor);
-      expect(new Set(listLogs(before))).toEqual(new Set([['no-op', ...writes].join(' ')]));
-      await play(executor, 'run 200ms');
+      for (const write of writes) await runCommands(executor, `set ${write.replace('=', ' ')}; run 20ms`);
+      const earlierFrame = readLastFrame(executor);
+      expect(new Set(listLogs(earlierFrame))).toEqual(new Set([['no-op', ...writes].join(' ')]));
+      await runCommands(executor, 'run 200ms');
       for (const [i, { log }] of readLastFrame(executor).servers.entries())
-        expect(log).toBe(at(before.servers, i).log);
+        expect(log).toBe(at(earlierFrame.servers, i).log);
       expect(executor.time.trace()).toBe(executor.time.trace());
     }));
 
   test('names the entries of a membership change as the paper does', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
-      await play(executor, `${ELECTION_SCRIPT}; add; run until joint consensus; run until 4 voters`);
+      await runCommands(executor, `${ELECTION_SCRIPT}; add; run until joint consensus; run until 4 voters`);
       expect(at(listLogs(readLastFrame(executor)), 0)).toBe('no-op add n4 C-old,new C-new');
     }));
 
   test.each([
     [{}, 'no-op x=1'],
     [{ broken: 'log-without-sync' }, ''],
-  ])('shows what the disk of a crashed server really has, with %j', (rule, log) =>
-    withExecutor({ ...PAPER_SETUP, ...rule }, async (executor) => {
-      await play(executor, `${ELECTION_SCRIPT}; set x 1; run 30ms; power cut; wipe n3`);
+  ])('shows what the disk of a crashed server really has, with %j', (mutantSetup, log) =>
+    withExecutor({ ...PAPER_SETUP, ...mutantSetup }, async (executor) => {
+      await runCommands(executor, `${ELECTION_SCRIPT}; set x 1; run 30ms; power cut; wipe n3`);
       expect(listLogs(readLastFrame(executor))).toEqual([log, log, '']);
     }),
   );
 
   test('follows a single message that is held, duplicated and dropped by its selector', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
-      await play(executor, `${ELECTION_SCRIPT}; slow n1>n2 200ms; run 150ms`);
-      const listOnLink = () => readLastFrame(executor).pending.filter(({ message }) => message.to === 2);
-      const { message, selector } = at(listOnLink(), 1);
-      const find = () => listOnLink().find((each) => each.message.id === message.id);
+      await runCommands(executor, `${ELECTION_SCRIPT}; slow n1>n2 200ms; run 150ms`);
+      const listPendingToN2 = () => readLastFrame(executor).pending.filter(({ message }) => message.to === 2);
+      const { message, selector } = at(listPendingToN2(), 1);
+      const findMessage = () => listPendingToN2().find((each) => each.message.id === message.id);
       expect(selector).toBe('2nd heartbeat n1>n2');
-      await play(executor, `hold ${selector}`);
-      expect(listOnLink().filter(({ status }) => status === 'held')).toEqual([find()]);
-      expect(find()?.message).toEqual({ ...message, dueMs: undefined });
-      await play(executor, `duplicate ${find()?.selector}; run 1ms`);
-      const copy = executor.time
+      await runCommands(executor, `hold ${selector}`);
+      expect(listPendingToN2().filter(({ status }) => status === 'held')).toEqual([findMessage()]);
+      expect(findMessage()?.message).toEqual({ ...message, dueMs: undefined });
+      await runCommands(executor, `duplicate ${findMessage()?.selector}; run 1ms`);
+      const duplicate = executor.time
         .trace()
         .flatMap(({ received }) => received)
         .findLast(({ to }) => to === 2);
-      expect(copy).toMatchObject({ sentMs: message.sentMs, fields: message.fields });
-      expect(copy?.id).not.toBe(message.id);
-      await play(executor, `drop ${find()?.selector}`);
-      expect(find()).toMatchObject({ status: 'lost', selector: undefined });
+      expect(duplicate).toMatchObject({ sentMs: message.sentMs, fields: message.fields });
+      expect(duplicate?.id).not.toBe(message.id);
+      await runCommands(executor, `drop ${findMessage()?.selector}`);
+      expect(findMessage()).toMatchObject({ status: 'lost', selector: undefined });
     }));
 
   test.each([1, 2])(
@@ -89,7 +89,7 @@ describe('a trace', () => {
     makeLongWhere(/seed 2/),
     (seed) =>
       withExecutor({ nodes: 5, seed, extensions: [] }, async (executor) => {
-        await playRandomly(executor, seed, 25, () => {
+        await runRandomCommands(executor, seed, 25, () => {
           const { servers } = readLastFrame(executor);
           for (const { id, state, status } of executor.cluster.view().nodes) {
             if (state !== 'running' || status === undefined) continue;
@@ -119,27 +119,27 @@ describe('a trace', () => {
   test('follows undo, an action in the past, a shared run and a restart', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       const { time } = executor;
-      await play(executor, `${ELECTION_SCRIPT}; set x 1; run 170ms`);
-      const before = time.trace();
-      await play(executor, 'crash n1; run 1s; undo');
-      expect(time.trace()).toEqual(before);
+      await runCommands(executor, `${ELECTION_SCRIPT}; set x 1; run 170ms`);
+      const earlierTrace = time.trace();
+      await runCommands(executor, 'crash n1; run 1s; undo');
+      expect(time.trace()).toEqual(earlierTrace);
 
       for (let i = 0; i < 3; i++) time.control('turnBack');
       const { atMs } = executor.cluster.view();
-      expect(atMs).toBeLessThan(at(before, before.length - 1).atMs);
+      expect(atMs).toBeLessThan(at(earlierTrace, earlierTrace.length - 1).atMs);
       await executor.perform({ kind: 'crash', node: 3 });
-      expect(time.trace().slice(0, -2)).toEqual(before.filter((frame) => frame.atMs <= atMs));
+      expect(time.trace().slice(0, -2)).toEqual(earlierTrace.filter((frame) => frame.atMs <= atMs));
       expect(readLastFrame(executor).atMs).toBe(atMs);
 
-      await play(executor, 'run 100ms');
+      await runCommands(executor, 'run 100ms');
       const run = await decodeRun(await time.share());
-      const copy = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
+      const replayCluster = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
       try {
-        await copy.playSharedRun(run);
+        await replayCluster.playSharedRun(run);
       } finally {
-        await copy.stop();
+        await replayCluster.stop();
       }
-      expect(copy.time.trace()).toEqual(time.trace());
+      expect(replayCluster.time.trace()).toEqual(time.trace());
 
       await time.restart({ nodes: 5, seed: 2, eager: [], isTraced: true });
       expect(time.trace().map(({ servers }) => servers.length)).toEqual([5]);

@@ -30,7 +30,7 @@ export async function withExecutor<T>(
 }
 
 /** Executes commands that are separated by semicolons. */
-export async function play(executor: Executor, script: string): Promise<void> {
+export async function runCommands(executor: Executor, script: string): Promise<void> {
   for (const line of script.split(';')) {
     const parsed = parseCommand(line);
     if (parsed.kind === 'error') throw new Error(parsed.message);
@@ -38,28 +38,29 @@ export async function play(executor: Executor, script: string): Promise<void> {
   }
 }
 
-const ACTIONS =
+/** In these commands, A and B stand for two different nodes, and V for a value. */
+const COMMAND_TEMPLATES =
   `set x V; set y V via A; set x V; get x; get x via A; del x; crash A; crash leader; restart all; restart all; freeze A; thaw A;
   isolate A; isolate leader; heal; heal; slow A>B 60ms; lossy A>B 50%; power cut; snapshot A; snapshot leader; add; remove A; transfer A;
   hold append from A; hold votes from A; release; duplicate next; deliver last; drop next; disk A slow; disk A full; disk A healthy;
   clock A fast; clock A normal; wipe n2`.split(';');
 
-/** Plays random requests and faults on five servers. Actions that are impossible at that moment are skipped. */
-export async function playRandomly(
+/** Runs random requests and faults on five servers. Actions that are impossible at that moment are skipped. */
+export async function runRandomCommands(
   executor: Executor,
   seed: number,
   actionCount: number,
   afterAction?: () => void,
 ): Promise<void> {
   const random = new Random(`trace/${seed}`);
-  await play(executor, 'run until leader');
+  await runCommands(executor, 'run until leader');
   for (let i = 0; i < actionCount; i++) {
     const [a = '', b = ''] = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
-    const line = random.pick(ACTIONS).replace('A', a).replace('B', b).replace('V', String(i));
-    await play(executor, line).catch((error: unknown) => {
+    const line = random.pick(COMMAND_TEMPLATES).replace('A', a).replace('B', b).replace('V', String(i));
+    await runCommands(executor, line).catch((error: unknown) => {
       if (!(error instanceof OxideError)) throw error;
     });
-    await play(executor, `run ${random.pick([3, 8, 60, 400])}ms`);
+    await runCommands(executor, `run ${random.pick([3, 8, 60, 400])}ms`);
     afterAction?.();
   }
 }

@@ -11,7 +11,7 @@ const NODES = [1, 2, 3, 4, 5];
 const students: Student[] = [];
 
 afterEach(async () => {
-  for (const student of students.splice(0)) await student.leave();
+  for (const student of students.splice(0)) await student.stop();
 });
 
 /** A user who types commands, and waits for each step to end before the next one. */
@@ -27,7 +27,7 @@ class Student {
     this.#executor = new Executor(cluster);
   }
 
-  static async sitDown(seed = 7): Promise<Student> {
+  static async start(seed = 7): Promise<Student> {
     const cluster = await VirtualCluster.start({ nodes: NODES.length, seed });
     const student = new Student(cluster);
     students.push(student);
@@ -36,7 +36,7 @@ class Student {
   }
 
   /** Begins each command. A command that needs time completes later, while time runs. */
-  async type(...commands: readonly string[]): Promise<void> {
+  async enter(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
       const { result } = await this.#executor.begin(parseAction(command));
       this.#completedCommands.delete(command);
@@ -67,7 +67,7 @@ class Student {
     return this.#completedCommands.has(command);
   }
 
-  async leave(): Promise<void> {
+  async stop(): Promise<void> {
     await this.#executor.close();
     await this.cluster.stop();
   }
@@ -77,58 +77,58 @@ function waitForImmediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Plays an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
-async function playLesson(student: Student): Promise<void> {
+/** Runs an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
+async function runLesson(student: Student): Promise<void> {
   const { cluster } = student;
   await student.stepUntil(() => cluster.view().leader !== 0);
-  const first = cluster.view().leader;
-  await student.type('set color red');
+  const firstLeader = cluster.view().leader;
+  await student.enter('set color red');
   await student.stepUntil(() => student.isDone('set color red'));
-  await student.type(`crash n${first}`);
-  await student.type('set color blue');
+  await student.enter(`crash n${firstLeader}`);
+  await student.enter('set color blue');
   await student.stepUntil(() => student.isDone('set color blue'));
-  expect(cluster.view().leader).not.toBe(first);
-  await student.type(`restart n${first}`);
-  await student.type(`isolate n${first}`);
+  expect(cluster.view().leader).not.toBe(firstLeader);
+  await student.enter(`restart n${firstLeader}`);
+  await student.enter(`isolate n${firstLeader}`);
   await student.step('turn');
-  await student.type('heal');
+  await student.enter('heal');
   await student.stepUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'blue'),
   );
-  await student.type('add');
+  await student.enter('add');
   await student.stepUntil(() => student.isDone('add'));
 }
 
 /** Adds, removes and replaces members, while the leader crashes and restarts. */
-async function playMemberChanges(student: Student): Promise<void> {
+async function runMemberChanges(student: Student): Promise<void> {
   const { cluster } = student;
-  const memberRoles = (): string =>
+  const formatMemberRoles = (): string =>
     cluster
       .view()
       .nodes.map(({ id, memberRole }) => `${id} ${memberRole}`)
       .join(', ');
   await student.stepUntil(() => cluster.view().leader !== 0);
-  await student.type('add');
+  await student.enter('add');
   expect(cluster.node(6).state).toBe('starting');
   await student.stepUntil(() => student.isDone('add'));
-  expect(memberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
+  expect(formatMemberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
   expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
-  await student.type('add learner');
+  await student.enter('add learner');
   await student.stepUntil(() => student.isDone('add learner'));
-  expect(memberRoles()).toContain('6 voter, 7 learner');
-  const first = cluster.view().leader;
-  await student.type(`crash n${first}`);
-  await student.type(`restart n${first}`);
-  expect(cluster.node(first).state).toBe('starting');
-  await student.type('promote n7');
+  expect(formatMemberRoles()).toContain('6 voter, 7 learner');
+  const firstLeader = cluster.view().leader;
+  await student.enter(`crash n${firstLeader}`);
+  await student.enter(`restart n${firstLeader}`);
+  expect(cluster.node(firstLeader).state).toBe('starting');
+  await student.enter('promote n7');
   await student.stepUntil(() => student.isDone('promote n7'));
-  await student.type('remove leader');
+  await student.enter('remove leader');
   await student.stepUntil(() => student.isDone('remove leader'));
   expect(cluster.nodes).toHaveLength(6);
-  await student.type('replace leader');
+  await student.enter('replace leader');
   await student.stepUntil(() => student.isDone('replace leader'));
-  expect(memberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
-  await student.type('set color green');
+  expect(formatMemberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
+  await student.enter('set color green');
   await student.stepUntil(() => student.isDone('set color green'));
   await student.stepUntil(() =>
     cluster.view().nodes.every(({ status }) => status?.local.recentKeys[0]?.value === 'green'),
@@ -137,14 +137,14 @@ async function playMemberChanges(student: Student): Promise<void> {
 
 describe('VirtualCluster', () => {
   test('changes its members', async () => {
-    await playMemberChanges(await Student.sitDown());
+    await runMemberChanges(await Student.start());
   });
 
   test('rejects a wiped node that tries to rejoin under its old identity', async () => {
-    const student = await Student.sitDown();
+    const student = await Student.start();
     const { cluster, events } = student;
     await student.stepUntil(() => cluster.view().leader !== 0);
-    await student.type('set color red');
+    await student.enter('set color red');
     await student.stepUntil(() => student.isDone('set color red'));
     const wipedId = cluster.view().leader === 1 ? 2 : 1;
     await cluster.node(wipedId).wipe();
@@ -155,12 +155,12 @@ describe('VirtualCluster', () => {
   });
 
   test('produces the same run for the same seed and commands', async () => {
-    const first = await Student.sitDown();
-    const second = await Student.sitDown();
-    const other = await Student.sitDown(8);
-    await playLesson(first);
-    await playLesson(second);
-    await playLesson(other);
+    const first = await Student.start();
+    const second = await Student.start();
+    const other = await Student.start(8);
+    await runLesson(first);
+    await runLesson(second);
+    await runLesson(other);
     expect(first.cluster.view().atMs).toBe(second.cluster.view().atMs);
     expect(first.events).toEqual(second.events);
     expect(first.cluster.hash).toBe(second.cluster.hash);
@@ -168,26 +168,26 @@ describe('VirtualCluster', () => {
   });
 
   test('elects another leader while the leader is frozen or isolated, and both old leaders rejoin', async () => {
-    const student = await Student.sitDown();
+    const student = await Student.start();
     const { cluster } = student;
-    const leader = (): number => cluster.view().leader;
+    const getLeader = (): number => cluster.view().leader;
     const getState = (id: number): string | undefined => cluster.view().nodes[id - 1]?.state;
-    await student.stepUntil(() => leader() !== 0);
-    const first = leader();
-    await student.type(`freeze n${first}`);
-    expect(getState(first)).toBe('frozen');
-    await student.stepUntil(() => leader() !== first);
-    const second = leader();
-    await student.type(`thaw n${first}`);
-    expect(getState(first)).toBe('running');
-    await student.type(`isolate n${second}`);
-    await student.stepUntil(() => leader() !== second && leader() !== 0);
-    await student.type('heal');
+    await student.stepUntil(() => getLeader() !== 0);
+    const firstLeader = getLeader();
+    await student.enter(`freeze n${firstLeader}`);
+    expect(getState(firstLeader)).toBe('frozen');
+    await student.stepUntil(() => getLeader() !== firstLeader);
+    const secondLeader = getLeader();
+    await student.enter(`thaw n${firstLeader}`);
+    expect(getState(firstLeader)).toBe('running');
+    await student.enter(`isolate n${secondLeader}`);
+    await student.stepUntil(() => getLeader() !== secondLeader && getLeader() !== 0);
+    await student.enter('heal');
     await student.stepUntil(() => {
       const { nodes, term } = cluster.view();
-      return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === leader());
+      return nodes.every(({ status }) => status?.raft.term === term && status.raft.leader === getLeader());
     });
-    await student.type('set color red');
+    await student.enter('set color red');
     await student.stepUntil(() => student.isDone('set color red'));
   });
 
@@ -204,11 +204,11 @@ describe('VirtualCluster', () => {
   });
 
   test('advances time only between the controls `run` and `stop`', async () => {
-    const { cluster } = await Student.sitDown();
+    const { cluster } = await Student.start();
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0, time: { isRunning: false } });
     cluster.time.control('run');
-    await until('somebody leads', () => cluster.view().leader !== 0);
+    await until('a leader is elected', () => cluster.view().leader !== 0);
     cluster.time.control('stop');
     const { atMs } = cluster.view();
     await new Promise((resolve) => setTimeout(resolve, 50));
@@ -216,8 +216,8 @@ describe('VirtualCluster', () => {
   });
 });
 
-test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and healed', async (word) => {
-  const student = await Student.sitDown();
+test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and healed', async (fault) => {
+  const student = await Student.start();
   const { cluster } = student;
   await student.stepUntil(() => cluster.view().leader !== 0);
   const { leader } = cluster.view();
@@ -225,19 +225,19 @@ test.each(['cut', 'lossy', 'slow'])('a link can be %s in one direction, and heal
   const getRole = (id: number): string | undefined =>
     cluster.view().nodes.find((node) => node.id === id)?.status?.raft.role;
   await student.stepUntil(() => getRole(followerId) === 'follower');
-  const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[word] ?? '';
-  await student.type(`${word} n${leader}>n${followerId}${amount}`);
-  expect(cluster.view().links).toMatchObject([{ from: leader, to: followerId, blocked: word === 'cut' }]);
-  // The node hears nothing from its leader, but can reach all other nodes.
+  const amount = { cut: '', lossy: ' 100%', slow: ' 5000ms' }[fault] ?? '';
+  await student.enter(`${fault} n${leader}>n${followerId}${amount}`);
+  expect(cluster.view().links).toMatchObject([{ from: leader, to: followerId, blocked: fault === 'cut' }]);
+  // The node receives nothing from its leader, but can reach all other nodes.
   await student.stepUntil(() => getRole(followerId) === 'preCandidate');
   expect(cluster.view().leader).toBe(leader);
-  await student.type(`heal n${leader}>n${followerId}`);
+  await student.enter(`heal n${leader}>n${followerId}`);
   expect(cluster.view().links).toEqual([]);
   await student.stepUntil(() => getRole(followerId) === 'follower');
 });
 
 async function startWithLeader(): Promise<{ student: Student; leader: number }> {
-  const student = await Student.sitDown();
+  const student = await Student.start();
   await student.stepUntil(() => student.cluster.view().leader !== 0);
   return { student, leader: student.cluster.view().leader };
 }
@@ -245,9 +245,9 @@ async function startWithLeader(): Promise<{ student: Student; leader: number }> 
 describe('hardware fault commands', () => {
   test('a leader with a slow clock is replaced', async () => {
     const { student, leader } = await startWithLeader();
-    await student.type(`clock n${leader} slow`);
+    await student.enter(`clock n${leader} slow`);
     await student.stepUntil(() => student.cluster.view().leader !== leader);
-    await student.type(`clock n${leader} normal`);
+    await student.enter(`clock n${leader} normal`);
     expect(student.cluster.view().nodes[leader - 1]?.hardware).toEqual({ disk: 'healthy', clock: 'normal' });
   });
 
@@ -257,7 +257,7 @@ describe('hardware fault commands', () => {
     await student.stepUntil(
       () => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.leader === leader,
     );
-    await student.type(`clock n${fastClockId} fast`);
+    await student.enter(`clock n${fastClockId} fast`);
     await student.stepUntil(
       () => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.role === 'preCandidate',
     );
@@ -266,9 +266,9 @@ describe('hardware fault commands', () => {
 
   test('a failing disk fails the next write only, and the node stops', async () => {
     const { student, leader } = await startWithLeader();
-    await student.type(`disk n${leader} failing`, `set color red via n${leader}`);
+    await student.enter(`disk n${leader} failing`, `set color red via n${leader}`);
     await student.stepUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'failed');
-    await student.type(`crash n${leader}`, `restart n${leader}`);
+    await student.enter(`crash n${leader}`, `restart n${leader}`);
     await student.stepUntil(() => student.cluster.view().nodes[leader - 1]?.status?.storage === 'ok');
     expect(student.cluster.view().nodes[leader - 1]?.hardware.disk).toBe('healthy');
   });
@@ -276,23 +276,23 @@ describe('hardware fault commands', () => {
   test('a node with a full disk waits, and continues when there is free space again', async () => {
     const { student, leader } = await startWithLeader();
     const fullDiskId = (leader % NODES.length) + 1;
-    const status = () => student.cluster.view().nodes[fullDiskId - 1]?.status;
-    await student.type(`disk n${fullDiskId} full`);
-    await student.type('set color red');
-    await student.stepUntil(() => student.isDone('set color red') && status()?.storage === 'full');
-    expect(status()?.raft.durable).toBeLessThan(
+    const getStatus = () => student.cluster.view().nodes[fullDiskId - 1]?.status;
+    await student.enter(`disk n${fullDiskId} full`);
+    await student.enter('set color red');
+    await student.stepUntil(() => student.isDone('set color red') && getStatus()?.storage === 'full');
+    expect(getStatus()?.raft.durable).toBeLessThan(
       student.cluster.view().nodes[leader - 1]?.status?.raft.last.index ?? 0,
     );
-    await student.type(`disk n${fullDiskId} healthy`);
-    await student.stepUntil(() => status()?.local.recentKeys[0]?.value === 'red');
+    await student.enter(`disk n${fullDiskId} healthy`);
+    await student.stepUntil(() => getStatus()?.local.recentKeys[0]?.value === 'red');
   });
 
   test('a slow disk delays a write', async () => {
     const { student, leader } = await startWithLeader();
     const { cluster } = student;
-    await student.type(`disk n${leader} slow`);
+    await student.enter(`disk n${leader} slow`);
     const startedMs = cluster.time.nowMs();
-    await student.type('set color red');
+    await student.enter('set color red');
     await student.stepUntil(() => student.isDone('set color red'));
     expect(cluster.time.nowMs() - startedMs).toBeGreaterThan(100);
   });

@@ -53,15 +53,15 @@ function write(run: VirtualRun, id: number): void {
 }
 
 /**
- * Plays a crash, a partition and writes at fixed virtual times. It also sets client alarms, which a replay does not have.
+ * Performs a crash, a partition and writes at fixed virtual times. It also sets client alarms, which a replay does not have.
  *
- * @param from the step to begin with, so that a replayed run can continue as the original did
+ * @param firstStep the step to begin with, so that a replayed run can continue as the original did
  * @returns the position before each step, and the final position
  */
-function play(run: VirtualRun, from = 0): readonly Position[] {
+function runScenario(run: VirtualRun, firstStep = 0): readonly Position[] {
   const { scheduler } = run;
   const positions: Position[] = [run.position];
-  for (let i = from; i < 20; i++) {
+  for (let i = firstStep; i < 20; i++) {
     scheduler.setAlarm(33.3, () => write(run, i + 1));
     scheduler.run((i + 1) * 60 + 0.123);
     if (i === 8) run.perform({ kind: 'crash', node: scheduler.leader });
@@ -75,12 +75,12 @@ function play(run: VirtualRun, from = 0): readonly Position[] {
 describe('VirtualRun', () => {
   test('replay() reproduces the run', async () => {
     const run = startRun();
-    const positions = play(run);
-    const last = run.position;
-    await run.replay(createHost(), last);
-    expect(run.position).toEqual(last);
-    await run.replay(createHost(), last);
-    expect(run.position).toEqual(last);
+    const positions = runScenario(run);
+    const finalPosition = run.position;
+    await run.replay(createHost(), finalPosition);
+    expect(run.position).toEqual(finalPosition);
+    await run.replay(createHost(), finalPosition);
+    expect(run.position).toEqual(finalPosition);
     const partitionedPosition = at(positions, 12);
     await run.replay(createHost(), partitionedPosition);
     expect(run.position).toEqual(partitionedPosition);
@@ -89,11 +89,11 @@ describe('VirtualRun', () => {
 
   test('replay() ends in the same state after going back and forward a hundred times', LONG, async () => {
     const run = startRun();
-    const positions = play(run);
+    const positions = runScenario(run);
     for (let i = 0; i < 100; i++) {
-      const from = (i * 7) % 20;
-      await run.replay(createHost(), at(positions, from));
-      expect(play(run, from)).toEqual(positions.slice(from));
+      const firstStep = (i * 7) % 20;
+      await run.replay(createHost(), at(positions, firstStep));
+      expect(runScenario(run, firstStep)).toEqual(positions.slice(firstStep));
     }
   });
 
@@ -106,19 +106,19 @@ describe('VirtualRun', () => {
     let nowMs = 0;
     // Each reading of the clock takes a millisecond.
     vi.spyOn(performance, 'now').mockImplementation(() => nowMs++);
-    const immediate = vi.spyOn(timers, 'setImmediate');
+    const setImmediateSpy = vi.spyOn(timers, 'setImmediate');
     syncBuiltinESMExports();
     onTestFinished(() => {
       vi.restoreAllMocks();
       syncBuiltinESMExports();
     });
     await run.replay(createHost(), run.position);
-    expect(immediate.mock.calls.length).toBeGreaterThan(run.scheduler.stepCount / 20);
+    expect(setImmediateSpy.mock.calls.length).toBeGreaterThan(run.scheduler.stepCount / 20);
   });
 
   test('replay() rejects a position beyond the recording, and reports where a run has diverged', async () => {
     const run = startRun();
-    play(run);
+    runScenario(run);
     const position = run.position;
     const host = createHost();
     await expect(run.replay(host, { ...position, actCount: 1000 })).rejects.toThrow('the recording is full');

@@ -35,9 +35,11 @@ describe('the servers of a VirtualCluster', () => {
   test('reject an oversized request, and the run can still be shared', async () => {
     const cluster = await startCluster();
     cluster.time.control('run');
-    const large = 'x'.repeat(LIMITS.requestBytesMax);
+    const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
     const server = at(cluster.nodes, 0).client;
-    expect(await sendLine(server, { Cas: { key: 'k', expected: large, value: large } })).toMatchObject({
+    expect(
+      await sendLine(server, { Cas: { key: 'k', expected: largeValue, value: largeValue } }),
+    ).toMatchObject({
       status: 'error',
       code: 'too_large',
     });
@@ -57,7 +59,7 @@ describe('the servers of a VirtualCluster', () => {
   test('fail at once with `paused` while time is stopped, and clients do not retry', async () => {
     const cluster = await startCluster();
     cluster.time.control('run');
-    await until('somebody leads', () => cluster.view().leader !== 0);
+    await until('a leader is elected', () => cluster.view().leader !== 0);
     const client = await connect(cluster.nodes.map((node) => node.client));
     onTestFinished(() => client.close());
     await client.set('color', 'red');

@@ -11,11 +11,15 @@ import { RequestTracker } from '../../../../src/sim/fuzz/core/requests.ts';
 
 const initialConfig = bootstrapConfig([1, 2, 3]);
 
-function entry(index: number, term: number, text = 'abcd') {
+function createEntry(index: number, term: number, text = 'abcd') {
   return makeEntry({ index, term, kind: 'command', payload: new TextEncoder().encode(text) });
 }
 
-function write(seq: number, after: number, ...entries: readonly ReturnType<typeof entry>[]): Write {
+function createWrite(
+  seq: number,
+  after: number,
+  ...entries: readonly ReturnType<typeof createEntry>[]
+): Write {
   const term = entries.at(-1)?.term ?? 1;
   const index = after + entries.length;
   return {
@@ -27,50 +31,56 @@ function write(seq: number, after: number, ...entries: readonly ReturnType<typeo
 }
 
 /** Creates the event with which a core reports a configuration. */
-const members = (index: number, phase: 'appended' | 'rolledBack' | 'committed', ...voters: number[]) =>
-  ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
+const createConfigEvent = (
+  index: number,
+  phase: 'appended' | 'rolledBack' | 'committed',
+  ...voters: number[]
+) => ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
 
-/** Returns a predicate that is true for exactly these nodes. */
-const agree =
+const isOneOf =
   (...ids: readonly number[]) =>
   (id: number): boolean =>
     ids.includes(id);
 
-const at = (committed: Readonly<Record<number, number>>) => (index: number) => committed[index];
+/** Returns a function that gives the id of the request that is committed at a log index. */
+const lookUpIn = (idByIndex: Readonly<Record<number, number>>) => (index: number) => idByIndex[index];
 
-const committed = (id: number | undefined, index: number) =>
+const createCommitted = (id: number | undefined, index: number) =>
   ({ id: id ?? 0, ok: true, kind: 'committed', index }) as const;
 
 describe('ModelLog', () => {
   it('gives equal logs the same hash, and logs that differ in any earlier entry different hashes', () => {
-    const one = new ModelLog(initialConfig);
-    const two = new ModelLog(initialConfig);
-    const other = new ModelLog(initialConfig);
-    for (const log of [one, two, other]) log.push(entry(1, 1, log === other ? 'efgh' : 'abcd'));
-    for (const log of [one, two, other]) log.push(entry(2, 2));
-    expect(one.lastHash).toBe(two.lastHash);
-    expect(one.lastHash).not.toBe(other.lastHash);
-    expect(one.hashAt(3)).toBeUndefined();
+    const firstLog = new ModelLog(initialConfig);
+    const equalLog = new ModelLog(initialConfig);
+    const differentLog = new ModelLog(initialConfig);
+    for (const log of [firstLog, equalLog, differentLog])
+      log.push(createEntry(1, 1, log === differentLog ? 'efgh' : 'abcd'));
+    for (const log of [firstLog, equalLog, differentLog]) log.push(createEntry(2, 2));
+    expect(firstLog.lastHash).toBe(equalLog.lastHash);
+    expect(firstLog.lastHash).not.toBe(differentLog.lastHash);
+    expect(firstLog.hashAt(3)).toBeUndefined();
   });
 
   it('keeps its hashes through truncation, compaction and copying', () => {
     const log = new ModelLog(initialConfig);
-    expect(log.write(write(1, 0, entry(1, 1), entry(2, 1), entry(3, 1)), undefined)).toBe(0);
-    expect(log.write(write(2, 1, entry(2, 2)), undefined)).toBe(1);
+    expect(
+      log.write(createWrite(1, 0, createEntry(1, 1), createEntry(2, 1), createEntry(3, 1)), undefined),
+    ).toBe(0);
+    expect(log.write(createWrite(2, 1, createEntry(2, 2)), undefined)).toBe(1);
     const { lastHash } = log;
     log.compact(1);
     expect([log.baseIndex, log.lastIndex, log.lastTerm, log.termAt(1)]).toEqual([1, 2, 2, 1]);
     expect(log.copy().lastHash).toBe(lastHash);
-    expect(() => log.push(entry(9, 2))).toThrow('A gap in the log');
+    expect(() => log.push(createEntry(9, 2))).toThrow('A gap in the log');
   });
 
   it('tracks the configuration in effect, also when its entry is truncated', () => {
     const log = new ModelLog(initialConfig);
     const config = bootstrapConfig([1, 2]);
-    const change = makeEntry({ index: 2, term: 1, kind: 'config', payload: encodeConfig(config) });
-    log.write(write(1, 0, entry(1, 1), change, entry(3, 1)), undefined);
+    const configEntry = makeEntry({ index: 2, term: 1, kind: 'config', payload: encodeConfig(config) });
+    log.write(createWrite(1, 0, createEntry(1, 1), configEntry, createEntry(3, 1)), undefined);
     expect([log.config.voters, log.configIndex]).toEqual([[1, 2], 2]);
-    log.write(write(2, 1, entry(2, 2)), undefined);
+    log.write(createWrite(2, 1, createEntry(2, 2)), undefined);
     expect([log.config.voters, log.configIndex]).toEqual([[1, 2, 3], 0]);
   });
 });
@@ -78,8 +88,8 @@ describe('ModelLog', () => {
 describe('ModelDisk', () => {
   it('keeps synced writes, and loses the others in a power cut', () => {
     const disk = new ModelDisk(initialConfig);
-    disk.submit(write(1, 0, entry(1, 1)), undefined);
-    disk.submit(write(2, 1, entry(2, 3)), undefined);
+    disk.submit(createWrite(1, 0, createEntry(1, 1)), undefined);
+    disk.submit(createWrite(2, 1, createEntry(2, 3)), undefined);
     expect(disk.log.lastIndex).toBe(0);
     expect(disk.syncOldest()).toBe(0);
     expect([disk.log.lastIndex, disk.hardState.term, disk.pendingCount]).toEqual([1, 1, 1]);
@@ -90,14 +100,14 @@ describe('ModelDisk', () => {
 
 describe('isQuorum()', () => {
   it('requires a majority of the voters, and also of the outgoing voters', () => {
-    expect(isQuorum(initialConfig, agree(1, 2))).toBe(true);
-    expect(isQuorum(initialConfig, agree(1))).toBe(false);
-    expect(isQuorum(bootstrapConfig([1, 2]), agree(1))).toBe(false);
+    expect(isQuorum(initialConfig, isOneOf(1, 2))).toBe(true);
+    expect(isQuorum(initialConfig, isOneOf(1))).toBe(false);
+    expect(isQuorum(bootstrapConfig([1, 2]), isOneOf(1))).toBe(false);
     const joint = { ...bootstrapConfig([3, 4, 5]), outgoing: [1, 2, 3] };
-    expect(isQuorum(joint, agree(3, 4, 5))).toBe(false);
-    expect(isQuorum(joint, agree(1, 2, 3))).toBe(false);
-    expect(isQuorum(joint, agree(1, 3, 4))).toBe(true);
-    expect(isQuorum(bootstrapConfig([]), agree())).toBe(false);
+    expect(isQuorum(joint, isOneOf(3, 4, 5))).toBe(false);
+    expect(isQuorum(joint, isOneOf(1, 2, 3))).toBe(false);
+    expect(isQuorum(joint, isOneOf(1, 3, 4))).toBe(true);
+    expect(isQuorum(bootstrapConfig([]), isOneOf())).toBe(false);
   });
 });
 
@@ -106,7 +116,7 @@ describe('applyPromotions()', () => {
     const config = { ...initialConfig, learners: [4, 5], promoting: [4] };
     expect(applyPromotions(config).voters).toEqual([1, 2, 3, 4]);
     // Two nodes are a majority of three, but not of four.
-    expect(isQuorum(applyPromotions(config), agree(1, 2))).toBe(false);
+    expect(isQuorum(applyPromotions(config), isOneOf(1, 2))).toBe(false);
     expect(applyPromotions({ ...config, voters: [1, 2, 3, 4] }).voters).toEqual([1, 2, 3, 4]);
   });
 });
@@ -114,16 +124,16 @@ describe('applyPromotions()', () => {
 describe('Replica', () => {
   it('uses the last reported configuration, and ignores those before a snapshot in the same output', () => {
     const node = new Replica(1, initialConfig);
-    node.handleConfigEvent(members(7, 'appended', 1, 2), undefined);
+    node.handleConfigEvent(createConfigEvent(7, 'appended', 1, 2), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
-    node.handleConfigEvent(members(9, 'committed', 1), undefined);
+    node.handleConfigEvent(createConfigEvent(9, 'committed', 1), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
-    node.handleConfigEvent(members(9, 'rolledBack', 3), 9);
+    node.handleConfigEvent(createConfigEvent(9, 'rolledBack', 3), 9);
     expect(node.effectiveConfig.voters).toEqual([1, 2]);
-    node.handleConfigEvent(members(10, 'appended', 4), 9);
+    node.handleConfigEvent(createConfigEvent(10, 'appended', 4), 9);
     expect(node.effectiveConfig.voters).toEqual([4]);
     // The node rolls back to the initial configuration, which precedes every entry.
-    node.handleConfigEvent(members(0, 'rolledBack', 1, 2, 3), undefined);
+    node.handleConfigEvent(createConfigEvent(0, 'rolledBack', 1, 2, 3), undefined);
     expect(node.effectiveConfig.voters).toEqual([1, 2, 3]);
   });
 });
@@ -132,22 +142,32 @@ describe('RequestTracker', () => {
   it('detects a read that misses entries committed before it began', () => {
     const requests = new RequestTracker();
     const { id } = requests.begin('read', 1, 7);
-    expect(() => requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, at({}))).toThrow(
-      'sees the log up to 6, but 7 was committed before it began',
-    );
+    expect(() =>
+      requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, lookUpIn({})),
+    ).toThrow('sees the log up to 6, but 7 was committed before it began');
   });
 
-  it('detects a response that is duplicated, from another node, of the wrong kind, or false', () => {
+  it('detects a response that is duplicated, from another node, of the wrong kind, or contradicted by the log', () => {
     const requests = new RequestTracker();
-    const [one, two, three, four] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
-    requests.recordOutcome(1, committed(one, 5), at({ 5: 1 }));
-    expect(() => requests.recordOutcome(1, committed(one, 5), at({ 5: 1 }))).toThrow('answered twice');
-    expect(() => requests.recordOutcome(2, committed(two, 6), at({ 6: 2 }))).toThrow('which went to n1');
-    expect(() => requests.recordOutcome(1, committed(two, 6), at({ 6: 9 }))).toThrow('where 9 is');
+    const [id1, id2, id3, id4] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
+    requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }));
+    expect(() => requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }))).toThrow(
+      'answered twice',
+    );
+    expect(() => requests.recordOutcome(2, createCommitted(id2, 6), lookUpIn({ 6: 2 }))).toThrow(
+      'which went to n1',
+    );
+    expect(() => requests.recordOutcome(1, createCommitted(id2, 6), lookUpIn({ 6: 9 }))).toThrow(
+      'where 9 is',
+    );
     expect(() =>
-      requests.recordOutcome(1, { id: three ?? 0, ok: true, kind: 'readable', index: 1 }, at({})),
+      requests.recordOutcome(1, { id: id3 ?? 0, ok: true, kind: 'readable', index: 1 }, lookUpIn({})),
     ).toThrow('was answered readable');
-    requests.recordOutcome(1, { id: four ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } }, at({}));
-    expect(() => requests.recordCommit(four ?? 0, 8)).toThrow('was refused and is committed');
+    requests.recordOutcome(
+      1,
+      { id: id4 ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } },
+      lookUpIn({}),
+    );
+    expect(() => requests.recordCommit(id4 ?? 0, 8)).toThrow('was refused and is committed');
   });
 });

@@ -16,34 +16,34 @@ import { scaleIterations } from '../../../support/iterations.ts';
 
 /** The node is the only voter, so everything on its disk may be committed. */
 const initialConfig = bootstrapConfig([1]);
-const WRITES = 60;
+const WRITE_COUNT = 60;
 
-/** A node that writes what random leaders send, whose disk has both a model and the real log. */
+/** A node that writes the entries of randomly generated leaders, both to the model disk and to the real log. */
 class Follower {
   readonly node: Replica = new Replica(1, initialConfig);
-  readonly real: RealLog;
+  readonly realLog: RealLog;
   readonly checker: CoreChecker = new CoreChecker([this.node]);
   readonly #random: Random;
   #term = 1;
-  #commands = 0;
+  #commandCount = 0;
 
   constructor(seed: string, safetyHooks = SAFETY_HOOKS) {
     this.#random = new Random(seed);
     const segmentBytesMax = this.#random.pick([60, 300, 5000]);
-    this.real = new RealLog({ segmentBytesMax, safetyHooks, random: this.#random.fork('disk') });
-    this.node.disk.realLog = this.real;
+    this.realLog = new RealLog({ segmentBytesMax, safetyHooks, random: this.#random.fork('disk') });
+    this.node.disk.realLog = this.realLog;
   }
 
   /** Gives the disk a write with new entries. The entries of a new leader often replace existing ones. */
   write(): void {
     const { disk, memoryLog } = this.node;
     const random = this.#random;
-    const isNew = random.chance(0.3);
-    if (isNew) this.#term += 1;
+    const isNewLeader = random.chance(0.3);
+    if (isNewLeader) this.#term += 1;
     const hardState = { term: this.#term, vote: 0, commit: 0 };
-    const dropped = isNew ? random.int(0, 4) : 0;
-    const after = Math.max(memoryLog.baseIndex, memoryLog.lastIndex - dropped);
-    const entries = Array.from({ length: random.int(0, 4) }, (_, i) => this.#entry(after + 1 + i));
+    const truncatedCount = isNewLeader ? random.int(0, 4) : 0;
+    const after = Math.max(memoryLog.baseIndex, memoryLog.lastIndex - truncatedCount);
+    const entries = Array.from({ length: random.int(0, 4) }, (_, i) => this.#createEntry(after + 1 + i));
     const seq = disk.submittedSeq + 1;
     const mark = { acceptedTerm: this.#term, index: after + entries.length };
     const write: Write = { seq, mark, hardState, append: { after, entries } };
@@ -54,7 +54,7 @@ class Follower {
 
   sync(): void {
     const { disk } = this.node;
-    expect(this.real.write(disk.listPendingUpTo(disk.submittedSeq))).toBe(true);
+    expect(this.realLog.write(disk.listPendingUpTo(disk.submittedSeq))).toBe(true);
     while (disk.pendingCount > 0) disk.syncOldest();
   }
 
@@ -69,41 +69,41 @@ class Follower {
     this.checker.checkCommit(this.node, index, () => undefined);
     disk.saveSnapshot({ position, hash, config: initialConfig }, index);
     memoryLog.compact(index);
-    this.real.compact(position, index);
+    this.realLog.compact(position, index);
   }
 
   /** Cuts the power while writes are pending, and restarts the node. */
   restart(): void {
     const { node } = this;
-    this.real.cutPower(node.disk.listPendingUpTo(Infinity));
-    adoptLog(node, this.real, this.checker);
+    this.realLog.cutPower(node.disk.listPendingUpTo(Infinity));
+    adoptLog(node, this.realLog, this.checker);
     node.disk.dropPending();
     node.memoryLog = node.disk.log.copy();
     this.#term = Math.max(this.#term, node.disk.hardState.term) + 1;
   }
 
-  #entry(index: number): Entry {
-    this.#commands += 1;
-    const payload = encodeCommand(this.#commands, new Uint8Array(this.#random.int(0, 30)));
+  #createEntry(index: number): Entry {
+    this.#commandCount += 1;
+    const payload = encodeCommand(this.#commandCount, new Uint8Array(this.#random.int(0, 30)));
     return makeEntry({ index, term: this.#term, kind: 'command', payload });
   }
 }
 
-function play(seed: string, hooksUnderTest = SAFETY_HOOKS): void {
+function runRandomWrites(seed: string, hooksUnderTest = SAFETY_HOOKS): void {
   const follower = new Follower(seed, hooksUnderTest);
   const random = new Random(`${seed}/steps`);
-  for (let i = 0; i < WRITES; i++) {
+  for (let i = 0; i < WRITE_COUNT; i++) {
     follower.write();
     if (random.chance(0.7)) follower.sync();
     if (random.chance(0.2)) follower.compact();
     if (random.chance(0.1)) follower.restart();
-    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.real.tryRestart());
+    if (follower.node.disk.pendingCount === 0) compareLogs(follower.node, follower.realLog.tryRestart());
   }
 }
 
 describe('the model of the log', () => {
   it('matches the real log after every write and every power cut', () => {
-    for (let seed = 1; seed <= scaleIterations(100); seed++) play(`real log ${seed}`);
+    for (let seed = 1; seed <= scaleIterations(100); seed++) runRandomWrites(`real log ${seed}`);
   });
 
   it.each(['cuts-only-in-memory', 'never-syncs'])(
@@ -111,57 +111,57 @@ describe('the model of the log', () => {
     (name) => {
       const { safetyHooks } = mutantRegistry(name);
       expect(() => {
-        for (let seed = 1; seed <= 20; seed++) play(`real log ${seed}`, safetyHooks);
+        for (let seed = 1; seed <= 20; seed++) runRandomWrites(`real log ${seed}`, safetyHooks);
       }).toThrow();
     },
   );
 
-  it('detects a missing entry, a different entry, and an older vote', () => {
+  it('detects a missing entry, a different entry, and a different vote', () => {
     const follower = new Follower('bad');
     while (follower.node.memoryLog.lastIndex < 2) follower.write();
     follower.sync();
-    const { hardState, entries } = follower.real.tryRestart();
-    const other = makeEntry({
+    const { hardState, entries } = follower.realLog.tryRestart();
+    const differentEntry = makeEntry({
       index: 1,
       term: 1,
       kind: 'command',
       payload: encodeCommand(99, new Uint8Array()),
     });
-    for (const found of [
+    for (const recoveredLog of [
       { hardState, entries: entries.slice(1) },
-      { hardState, entries: [other, ...entries.slice(1)] },
+      { hardState, entries: [differentEntry, ...entries.slice(1)] },
       { hardState: { ...hardState, vote: 3 }, entries },
     ])
-      expect(() => compareLogs(follower.node, found)).toThrow('a restart finds');
+      expect(() => compareLogs(follower.node, recoveredLog)).toThrow('a restart finds');
     expect(() => compareLogs(follower.node, { hardState, entries })).not.toThrow();
   });
 });
 
-function entry(index: number, term: number): Entry {
+function createEntry(index: number, term: number): Entry {
   return makeEntry({ index, term, kind: 'command', payload: encodeCommand(index, new Uint8Array()) });
 }
 
 /** The `log` profile exists to find these bugs, which the core and the log once had. */
 describe('the comparison detects a log', () => {
   it('that keeps old entries before a snapshot that conflicts with them', () => {
-    const { node, real } = new Follower('tail');
+    const { node, realLog } = new Follower('tail');
     const { disk } = node;
     const mark = { acceptedTerm: 2, index: 6 };
-    const old = { after: 0, entries: [1, 2, 3, 4, 5].map((index) => entry(index, 1)) };
-    disk.submit({ seq: 1, mark, hardState: { term: 1, vote: 0, commit: 0 }, append: old }, undefined);
+    const oldAppend = { after: 0, entries: [1, 2, 3, 4, 5].map((index) => createEntry(index, 1)) };
+    disk.submit({ seq: 1, mark, hardState: { term: 1, vote: 0, commit: 0 }, append: oldAppend }, undefined);
     const position = { index: 4, term: 2 };
     const snapshot = { position, config: initialConfig, keepLog: true };
-    const append = { after: 4, entries: [entry(5, 2), entry(6, 2)] };
+    const append = { after: 4, entries: [createEntry(5, 2), createEntry(6, 2)] };
     const write = { seq: 2, mark, hardState: { term: 2, vote: 0, commit: 4 }, snapshot, append };
     disk.submit(write, { position, hash: 1, config: initialConfig });
-    expect(real.write(disk.listPendingUpTo(2))).toBe(true);
+    expect(realLog.write(disk.listPendingUpTo(2))).toBe(true);
     while (disk.pendingCount > 0) disk.syncOldest();
-    expect(() => compareLogs(node, real.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
+    expect(() => compareLogs(node, realLog.tryRestart())).toThrow('log 5@2 6@2, and a restart finds');
   });
 
   it('that stores a commit index before its entries', () => {
-    const { node, real, checker } = new Follower('commit');
-    const append = { after: 0, entries: [entry(1, 1)] };
+    const { node, realLog, checker } = new Follower('commit');
+    const append = { after: 0, entries: [createEntry(1, 1)] };
     const write = {
       seq: 1,
       mark: { acceptedTerm: 1, index: 1 },
@@ -171,11 +171,11 @@ describe('the comparison detects a log', () => {
     node.disk.submit(write, undefined);
     node.memoryLog.write(write, undefined);
     checker.checkWrite(node, write);
-    expect(real.write([write])).toBe(true);
+    expect(realLog.write([write])).toBe(true);
     node.disk.syncOldest();
-    real.cutPower([]);
-    real.recoveredState = { ...real.recoveredState, hardState: { term: 1, vote: 0, commit: 1 } };
-    expect(() => adoptLog(node, real, checker)).toThrow(
+    realLog.cutPower([]);
+    realLog.recoveredState = { ...realLog.recoveredState, hardState: { term: 1, vote: 0, commit: 1 } };
+    expect(() => adoptLog(node, realLog, checker)).toThrow(
       'its commit index is 1, but that entry is not committed',
     );
   });
@@ -198,8 +198,8 @@ describe('runLog()', () => {
     ['cuts-only-in-memory', 12],
     ['never-syncs', 1],
     ['forgets-the-directory', 1],
-  ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, first) => {
-    const seeds = Array.from({ length: 60 }, (_, i) => first + i);
+  ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, firstSeed) => {
+    const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
     expect(seeds.some((seed) => runLog({ seed, broken }, mutantRegistry).failure !== undefined)).toBe(true);
   });
 });

@@ -7,7 +7,7 @@ import { type CorePlan, generateCorePlan } from '../../../../src/sim/fuzz/core/p
 import { runCore, runPlan } from '../../../../src/sim/fuzz/core/run.ts';
 import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
 
-const FIXED_SEEDS = 5;
+const SEED_COUNT = 5;
 /** One in this many seeds runs twice. */
 const REPEATED_EVERY = 5;
 /** The runs must cover this many distinct paths, because a simulator that never reaches the rare ones proves nothing. */
@@ -15,33 +15,33 @@ const PATHS_MIN = 100;
 /** A test takes a few seconds on one core, but longer on a busy machine. */
 const TIMEOUT_MS = 180_000;
 
-function run(seed: number, omit: readonly number[] = []): RunResult {
+function runSeed(seed: number, omit: readonly number[] = []): RunResult {
   return runCore({ seed, omit: new Set(omit) }, mutantRegistry);
 }
 
 describe('runCore()', () => {
   it(
-    `is deterministic, and finds no violation in the correct core: seeds 1 to ${FIXED_SEEDS}`,
+    `is deterministic, and finds no violation in the correct core: seeds 1 to ${SEED_COUNT}`,
     () => {
       const hashes = new Set<string>();
       const paths = new Set<string>();
-      for (let seed = 1; seed <= FIXED_SEEDS; seed++) {
-        const { report, failure } = run(seed);
+      for (let seed = 1; seed <= SEED_COUNT; seed++) {
+        const { report, failure } = runSeed(seed);
         expect(failure, `seed ${seed}`).toBeUndefined();
         expect(report.isVacuous, `seed ${seed}`).toBe(false);
         expect(report.simulatedMs, `seed ${seed}`).toBeGreaterThan(generateCorePlan(seed).faultPhaseMs);
-        if (seed % REPEATED_EVERY === 0) expect(run(seed).report, `seed ${seed}`).toEqual(report);
+        if (seed % REPEATED_EVERY === 0) expect(runSeed(seed).report, `seed ${seed}`).toEqual(report);
         hashes.add(report.hash);
         for (const path of report.paths) paths.add(path);
       }
-      expect(hashes.size).toBe(FIXED_SEEDS);
+      expect(hashes.size).toBe(SEED_COUNT);
       expect(paths.size).toBeGreaterThan(PATHS_MIN);
     },
     TIMEOUT_MS,
   );
 
   it('omits exactly the faults that it is told to omit', () => {
-    const whole = runCore({ seed: 1, broken: 'forgets-its-vote' }, mutantRegistry);
+    const runWithAllFaults = runCore({ seed: 1, broken: 'forgets-its-vote' }, mutantRegistry);
     const { faults } = generateCorePlan(1);
     const numbers = faults.map(({ number }) => number);
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
@@ -52,10 +52,10 @@ describe('runCore()', () => {
       mutantRegistry,
     );
     expect(failure?.script.map(({ number }) => number)).not.toContain(first);
-    expect(whole.report.hash).not.toBe(run(1, [third ?? 0]).report.hash);
-    const nothing = run(1, numbers);
-    expect(nothing.report.faults).toEqual({});
-    expect(nothing.failure).toBeUndefined();
+    expect(runWithAllFaults.report.hash).not.toBe(runSeed(1, [third ?? 0]).report.hash);
+    const faultlessRun = runSeed(1, numbers);
+    expect(faultlessRun.report.faults).toEqual({});
+    expect(faultlessRun.failure).toBeUndefined();
   });
 
   it('traces each event as a line', () => {
@@ -85,23 +85,23 @@ describe('broken rules are found', () => {
         expect(failure.invariant, `seed ${seed}: ${failure.message}`).toBe(invariant);
         return;
       }
-      expect.unreachable('no seed found it');
+      expect.unreachable('no seed catches the mutant');
     },
     TIMEOUT_MS,
   );
 });
 
 /** Creates a plan in which all nodes use leases, clocks run up to 40 % fast or slow, nodes pause, and links break. */
-function withLeases(seed: number, leaseDrift: number): CorePlan {
+function createLeasePlan(seed: number, leaseDrift: number): CorePlan {
   const plan = generateCorePlan(seed);
-  const sudden = plan.faults.filter(({ atMs }) => atMs > 0).slice(0, 60);
+  const timedFaults = plan.faults.filter(({ atMs }) => atMs > 0).slice(0, 60);
   return {
     ...plan,
     clockSpread: 0.4,
     raft: { ...plan.raft, leaseReads: true, quiesceAfterMs: 0, leaseDrift },
     faults: [
       { number: 1, atMs: 0, kind: 'uneven clocks' },
-      ...sudden.map(({ atMs }, i) => ({
+      ...timedFaults.map(({ atMs }, i) => ({
         number: i + 2,
         atMs,
         kind: i % 3 === 0 ? ('pause' as const) : ('partition' as const),
@@ -111,7 +111,7 @@ function withLeases(seed: number, leaseDrift: number): CorePlan {
 }
 
 function findFailure(seed: number, drift: number): string | undefined {
-  return runPlan(withLeases(seed, drift), { seed }, mutantRegistry).failure?.invariant;
+  return runPlan(createLeasePlan(seed, drift), { seed }, mutantRegistry).failure?.invariant;
 }
 
 describe('lease reads', () => {
@@ -119,11 +119,13 @@ describe('lease reads', () => {
     'are stale when clocks drift further than allowed, and never within the bound',
     () => {
       const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
-      const unsafe = seeds.find((seed) => findFailure(seed, 0) === 'linearizable read');
-      expect(unsafe).toBeDefined();
+      const failingSeed = seeds.find((seed) => findFailure(seed, 0) === 'linearizable read');
+      expect(failingSeed).toBeDefined();
       // The fastest clock is 1.4 / 0.6 times as fast as the slowest, so a lease must be shorter by that factor.
-      const safe = [...seeds.slice(0, 5), unsafe ?? 0];
-      expect(safe.map((seed) => findFailure(seed, 1 - 0.6 / 1.4))).toEqual(safe.map(() => undefined));
+      const retestedSeeds = [...seeds.slice(0, 5), failingSeed ?? 0];
+      expect(retestedSeeds.map((seed) => findFailure(seed, 1 - 0.6 / 1.4))).toEqual(
+        retestedSeeds.map(() => undefined),
+      );
     },
     TIMEOUT_MS,
   );
