@@ -10,7 +10,7 @@ import {
 } from '../../src/storage/bolt-file.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
 
-const PAGE = 4096;
+const PAGE_BYTES = 4096;
 
 /** Copies the parts, because the generator reuses their memory. */
 function copyParts(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
@@ -21,9 +21,10 @@ function copyParts(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
 
 function encodeFile(buckets: readonly BoltBucket[]): Buffer {
   const parts = copyParts(encodeBoltFile(buckets));
-  let rest = parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
-  for (const { bytes, remainingBytes } of parts) expect(remainingBytes).toBe((rest -= bytes.length));
-  expect(rest).toBe(0);
+  let expectedRemaining = parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  for (const { bytes, remainingBytes } of parts)
+    expect(remainingBytes).toBe((expectedRemaining -= bytes.length));
+  expect(expectedRemaining).toBe(0);
   return Buffer.from(concatBytes(parts.map(({ bytes }) => bytes)));
 }
 
@@ -32,8 +33,8 @@ function createReader(file: Uint8Array): BoltReader {
   return new BoltReader({ size: () => file.length, read }, 'x.db');
 }
 
-function formatKeyValues(writtenKeyValues: Iterable<BoltKeyValue>): readonly string[] {
-  return Array.from(writtenKeyValues, ({ key, value }) => `${toLatin1(key)}=${toLatin1(value)}`);
+function formatKeyValues(keyValues: Iterable<BoltKeyValue>): readonly string[] {
+  return Array.from(keyValues, ({ key, value }) => `${toLatin1(key)}=${toLatin1(value)}`);
 }
 
 function generateKeyValues(
@@ -54,9 +55,12 @@ function generateKeyValues(
     .map((key) => ({ key: fromLatin1(key), value: new Uint8Array(random.int(0, valueBytesMax)).fill(120) }));
 }
 
-/** Checks a page and its descendants as bbolt does, and adds their numbers to `seen`. Returns the page's first key. */
-function check(file: Buffer, page: number, seen: Set<number>): string | undefined {
-  const start = page * PAGE;
+/**
+ * Checks a page and its descendants as bbolt does, and adds their numbers to `visitedPages`. Returns the page's first key. The
+ * flags of a page are 1 for a branch and 2 for a leaf. A leaf element whose flags are 1 holds a nested bucket.
+ */
+function checkPage(file: Buffer, page: number, visitedPages: Set<number>): string | undefined {
+  const start = page * PAGE_BYTES;
   expect(file.readBigUInt64LE(start)).toBe(BigInt(page));
   const [flags, count, overflow] = [
     file.readUInt16LE(start + 8),
@@ -64,17 +68,22 @@ function check(file: Buffer, page: number, seen: Set<number>): string | undefine
     file.readUInt32LE(start + 12),
   ];
   for (let i = page; i <= page + overflow; i++) {
-    expect(seen.has(i)).toBe(false);
-    seen.add(i);
+    expect(visitedPages.has(i)).toBe(false);
+    visitedPages.add(i);
   }
   const keys = Array.from({ length: count }, (_, i) => {
-    const element = start + 16 * (i + 1);
-    const [offset, length] = flags === 1 ? [0, 4] : [4, 8];
-    const keyAt = element + file.readUInt32LE(element + offset);
-    const key = file.toString('latin1', keyAt, keyAt + file.readUInt32LE(element + length));
-    if (flags === 1) expect(check(file, Number(file.readBigUInt64LE(element + 8)), seen)).toBe(key);
-    else if (file.readUInt32LE(element) === 1)
-      check(file, Number(file.readBigUInt64LE(keyAt + key.length)), seen);
+    const elementOffset = start + 16 * (i + 1);
+    const [keyOffsetField, keyLengthField] = flags === 1 ? [0, 4] : [4, 8];
+    const keyOffset = elementOffset + file.readUInt32LE(elementOffset + keyOffsetField);
+    const key = file.toString(
+      'latin1',
+      keyOffset,
+      keyOffset + file.readUInt32LE(elementOffset + keyLengthField),
+    );
+    if (flags === 1)
+      expect(checkPage(file, Number(file.readBigUInt64LE(elementOffset + 8)), visitedPages)).toBe(key);
+    else if (file.readUInt32LE(elementOffset) === 1)
+      checkPage(file, Number(file.readBigUInt64LE(keyOffset + key.length)), visitedPages);
     return key;
   });
   expect(keys).toEqual(keys.toSorted());
@@ -86,9 +95,9 @@ function check(file: Buffer, page: number, seen: Set<number>): string | undefine
 
 describe('encodeBoltFile()', () => {
   test.each([
-    ['no rows', 0, 8, 0],
-    ['one row', 1, 8, 10],
-    ['many rows', 4000, 20, 50],
+    ['no key-values', 0, 8, 0],
+    ['one key-value', 1, 8, 10],
+    ['many key-values', 4000, 20, 50],
     ['long keys, and so a deep tree', 600, 1900, 10],
     ['keys longer than a page', 40, 9000, 10],
     ['values of many pages', 200, 30, 50_000],
@@ -105,9 +114,9 @@ describe('encodeBoltFile()', () => {
     for (const { name, keyValues: expected } of buckets)
       expect(formatKeyValues(reader.readBucket(name))).toEqual(formatKeyValues(expected()));
     expect(formatKeyValues(reader.readBucket('another'))).toEqual([]);
-    const seen = new Set([0, 1, 2]);
-    check(file, Number(file.readBigUInt64LE(16 + 16)), seen);
-    expect(seen.size).toBe(file.length / PAGE);
+    const visitedPages = new Set([0, 1, 2]);
+    checkPage(file, Number(file.readBigUInt64LE(16 + 16)), visitedPages);
+    expect(visitedPages.size).toBe(file.length / PAGE_BYTES);
   });
 });
 
@@ -115,19 +124,20 @@ test('BoltReader never reads past the end of a damaged file', () => {
   const random = new Random('damage');
   const writtenKeyValues = generateKeyValues(random, 400, 300, 20);
   const file = encodeFile([{ name: 'key', keyValues: () => writtenKeyValues }]);
-  let refusals = 0;
+  let rejectionCount = 0;
   for (let i = 0; i < 100; i++) {
-    const damaged = Buffer.from(file);
-    const page = random.int(2, file.length / PAGE - 1);
-    for (let byte = 0; byte < 3; byte++) damaged[page * PAGE + random.int(8, 48)] = random.int(0, 255);
+    const damagedFile = Buffer.from(file);
+    const page = random.int(2, file.length / PAGE_BYTES - 1);
+    for (let byte = 0; byte < 3; byte++)
+      damagedFile[page * PAGE_BYTES + random.int(8, 48)] = random.int(0, 255);
     try {
-      expect(formatKeyValues(createReader(damaged).readBucket('key')).length).toBeLessThan(10_000);
+      expect(formatKeyValues(createReader(damagedFile).readBucket('key')).length).toBeLessThan(10_000);
     } catch (error) {
       expect(String(error)).toMatch(/Cannot read "x\.db" at \d+: /);
-      refusals += 1;
+      rejectionCount += 1;
     }
   }
-  expect(refusals).toBeGreaterThan(15);
+  expect(rejectionCount).toBeGreaterThan(15);
   expect(() => createReader(file.subarray(0, file.length - 1))).toThrow('the rest is missing');
   expect(() => createReader(Buffer.alloc(100_000, 'x'))).toThrow('it is not an etcd database');
 });

@@ -11,7 +11,7 @@ import { randomOptions } from './lsm/lsm-support.ts';
 
 useMoreIterations();
 
-describeVersionEngine('LsmEngine with compactions elsewhere', (random) => createSubject(random, true), {
+describeVersionEngine('LsmEngine with a background compactor', (random) => createSubject(random, true), {
   sequences: 60,
   steps: 300,
 });

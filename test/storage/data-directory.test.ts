@@ -17,14 +17,14 @@ import { nthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';
 
-function open(fs: FileSystem, changes: Partial<DataDirectoryOptions> = {}): DataDirectory {
+function open(fs: FileSystem, overrides: Partial<DataDirectoryOptions> = {}): DataDirectory {
   return openDataDirectory({
     fs,
     path: PATH,
     cluster: 'demo',
     nodeId: 1,
     createIncarnation: () => 'first',
-    ...changes,
+    ...overrides,
   });
 }
 
@@ -44,9 +44,9 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     const directory = open(fs);
     expect(directory).toMatchObject({ path: PATH, cluster: 'demo', incarnation: 'first', isNew: true });
-    const after = crashWorstCase(fs);
-    expect(after.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
-    expect(Buffer.from(after.peekFile(`${PATH}/node.json`)).toString()).toBe(
+    const crashedFs = crashWorstCase(fs);
+    expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
+    expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
       '{"format":3,"cluster":"demo","nodeId":1,"incarnation":"first","crc32":"58db6765"}\n',
     );
   });
@@ -99,7 +99,7 @@ describe('DataDirectory', () => {
   test('open() rejects the directory of another node or cluster and changes nothing', () => {
     const fs = new CrashFileSystem();
     open(fs);
-    const before = fs.list(PATH);
+    const filesBefore = fs.list(PATH);
     expect(() => open(fs, { nodeId: 2 })).toThrow(
       new StorageError(
         `Cannot open data directory "${PATH}": "${PATH}/node.json" belongs to node 1, not node 2`,
@@ -108,7 +108,7 @@ describe('DataDirectory', () => {
     expect(() => open(fs, { cluster: 'prod' })).toThrow(
       /belongs to cluster "demo", not "prod"; start the node with the same addresses/,
     );
-    expect(fs.list(PATH)).toEqual(before);
+    expect(fs.list(PATH)).toEqual(filesBefore);
   });
 
   test('open() rejects a node.json that is newer, damaged or incomplete, and never overwrites it', () => {
@@ -141,12 +141,12 @@ describe('DataDirectory', () => {
       ['{"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
       ['\xff', CorruptionError, /it is not UTF-8 text$/],
     ];
-    for (const [text, kind, message] of cases) {
+    for (const [text, errorClass, message] of cases) {
       const fs = new CrashFileSystem();
       fs.makeDirectory(PATH);
       const bytes = Buffer.from(text, 'latin1');
       fs.overwriteFile(`${PATH}/node.json`, bytes);
-      expect(() => open(fs), text).toThrow(kind);
+      expect(() => open(fs), text).toThrow(errorClass);
       expect(() => open(fs), text).toThrow(message);
       expect(() => open(fs), text).toThrow(`"${PATH}/node.json"`);
       expect(fs.list(PATH)).toEqual(['node.json']);
@@ -205,41 +205,41 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     expect(readIdentity(fs, PATH)).toBeUndefined();
     open(fs);
-    const calls = fs.list(PATH);
+    const filesBefore = fs.list(PATH);
     expect(readIdentity(fs, PATH)).toEqual({
       cluster: 'demo',
       nodeId: 1,
       incarnation: 'first',
       engine: 'memory',
     });
-    expect(fs.list(PATH)).toEqual(calls);
+    expect(fs.list(PATH)).toEqual(filesBefore);
   });
 
   test('a directory opens after a power cut at any call of its creation, and keeps an incarnation that was returned', () => {
-    let cuts = 0;
+    let powerCutCount = 0;
     for (let n = 1; ; n++) {
       let isDone = false;
       for (let seed = 0; seed < 12; seed++) {
         const fs = new CrashFileSystem();
         fs.intercept = nthCall(n, { kind: 'powerCut' });
-        let told: string | undefined;
+        let returnedIncarnation: string | undefined;
         try {
-          told = open(fs).incarnation;
+          returnedIncarnation = open(fs).incarnation;
           isDone = true;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
-          cuts += 1;
+          powerCutCount += 1;
         }
-        const after = fs.crash(new Random(`${n}/${seed}`));
-        const second = open(after, { createIncarnation: () => 'second' });
-        if (told !== undefined) expect(second.incarnation).toBe(told);
-        expect(open(crashWorstCase(after), { createIncarnation: () => 'third' }).incarnation).toBe(
-          second.incarnation,
+        const crashedFs = fs.crash(new Random(`${n}/${seed}`));
+        const reopened = open(crashedFs, { createIncarnation: () => 'second' });
+        if (returnedIncarnation !== undefined) expect(reopened.incarnation).toBe(returnedIncarnation);
+        expect(open(crashWorstCase(crashedFs), { createIncarnation: () => 'third' }).incarnation).toBe(
+          reopened.incarnation,
         );
       }
       if (isDone) break;
     }
-    expect(cuts).toBeGreaterThan(12 * 15);
+    expect(powerCutCount).toBeGreaterThan(12 * 15);
   });
 
   test('creation throws when any call fails, and succeeds on the next attempt', () => {
@@ -255,8 +255,8 @@ describe('DataDirectory', () => {
       }
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
-      const second = open(fs, { createIncarnation: () => 'second' });
-      expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(second.incarnation);
+      const reopened = open(fs, { createIncarnation: () => 'second' });
+      expect(readIdentity(crashWorstCase(fs), PATH)?.incarnation).toBe(reopened.incarnation);
       if (isDone) break;
       expect(n).toBeLessThan(60);
     }

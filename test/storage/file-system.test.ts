@@ -116,7 +116,7 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
   return { fs, file };
 }
 
-/** Makes many writes, cuts the power, and returns what is left. */
+/** Makes many unsynced writes to a file, cuts the power, and returns the contents of the file afterwards. */
 function captureImageAfterCut(seed: string): string {
   const { fs, file } = createDiskWithFile();
   for (let i = 0; i < 20; i++) file.write(new Uint8Array(700).fill(i + 65), i * 700);
@@ -130,10 +130,10 @@ describe('CrashFileSystem', () => {
       file.write(encodeUtf8('newer'), 0);
       fs.open('g', 'create').close();
       expect(fs.hasPendingChanges).toBe(true);
-      const after = fs.crash(new Random(0), mode);
-      expect(after.peekFile('f')).toEqual(encodeUtf8(mode === 'worst' ? 'old' : 'newer'));
-      expect(after.list('.')).toEqual(mode === 'worst' ? ['f'] : ['f', 'g']);
-      expect(after.hasPendingChanges).toBe(false);
+      const recovered = fs.crash(new Random(0), mode);
+      expect(recovered.peekFile('f')).toEqual(encodeUtf8(mode === 'worst' ? 'old' : 'newer'));
+      expect(recovered.list('.')).toEqual(mode === 'worst' ? ['f'] : ['f', 'g']);
+      expect(recovered.hasPendingChanges).toBe(false);
     }
   });
 
@@ -146,40 +146,40 @@ describe('CrashFileSystem', () => {
   });
 
   test('a renamed file has either the old name or the new one after a power cut', () => {
-    const seen = new Set<string>();
+    const listings = new Set<string>();
     for (let seed = 0; seed < 50; seed++) {
       const { fs } = createDiskWithFile();
       fs.rename('f', 'g');
-      seen.add(fs.crash(new Random(seed)).list('.').join());
+      listings.add(fs.crash(new Random(seed)).list('.').join());
     }
-    expect([...seen].toSorted()).toEqual(['f', 'g']);
+    expect([...listings].toSorted()).toEqual(['f', 'g']);
   });
 
   test('unsynced writes are kept, lost and torn in every combination, also out of order', () => {
-    const seen = new Set<string>();
+    const images = new Set<string>();
     for (let seed = 0; seed < 400; seed++) {
       const fs = new CrashFileSystem({ sectorBytes: 2 });
       const file = fs.open('f', 'create');
       fs.syncDirectory('.');
       file.write(encodeUtf8('AB'), 0);
       file.write(encodeUtf8('CD'), 2);
-      seen.add(
+      images.add(
         Buffer.from(fs.crash(new Random(seed)).peekFile('f'))
           .toString()
           .replaceAll('\0', '.'),
       );
     }
     for (const image of ['', 'A', 'AB', 'ABC', 'ABCD', '..', '..C', '..CD', 'A.CD', 'AB..'])
-      expect(seen).toContain(image);
-    for (const image of seen) expect(image).toMatch(/^(A|\.)?(B|\.)?(C|\.)?(D|\.)?$/);
+      expect(images).toContain(image);
+    for (const image of images) expect(image).toMatch(/^(A|\.)?(B|\.)?(C|\.)?(D|\.)?$/);
   });
 
   test('synced data survives every power cut', () => {
     for (let seed = 0; seed < 50; seed++) {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('++'), 3);
-      const after = fs.crash(new Random(seed)).peekFile('f');
-      expect(Buffer.from(after.subarray(0, 3)).toString()).toBe('old');
+      const recovered = fs.crash(new Random(seed)).peekFile('f');
+      expect(Buffer.from(recovered.subarray(0, 3)).toString()).toBe('old');
     }
   });
 
@@ -188,7 +188,7 @@ describe('CrashFileSystem', () => {
     expect(captureImageAfterCut('same')).not.toBe(captureImageAfterCut('other'));
   });
 
-  test('a power cut at a call leaves its change pending and kills the disk', () => {
+  test('a power cut during a write leaves the write pending, and makes all later calls throw', () => {
     const { fs, file } = createDiskWithFile();
     fs.intercept = nthCall(2, { kind: 'powerCut' }, 'write');
     expect(() => file.write(encodeUtf8('NEW'), 0)).toThrow(PowerCut);
@@ -236,7 +236,7 @@ describe('CrashFileSystem', () => {
   });
 
   test('after a power cut, a file that was extended in advance has its old or its new size, and any of the writes', () => {
-    const seen = new Set<string>();
+    const images = new Set<string>();
     for (let seed = 0; seed < 400; seed++) {
       const fs = new CrashFileSystem({ sectorBytes: 2 });
       const file = fs.open('f', 'create');
@@ -244,11 +244,11 @@ describe('CrashFileSystem', () => {
       file.truncate(6);
       file.write(encodeUtf8('AB'), 0);
       file.write(encodeUtf8('CD'), 2);
-      const after = fs.crash(new Random(seed));
-      seen.add(Buffer.from(after.peekFile('f')).toString().replaceAll('\0', '.'));
+      const recovered = fs.crash(new Random(seed));
+      images.add(Buffer.from(recovered.peekFile('f')).toString().replaceAll('\0', '.'));
     }
     for (const image of ['', '......', 'AB....', '..CD..', 'ABCD..', 'A.CD..', 'AB', '..CD', 'ABCD'])
-      expect(seen).toContain(image);
+      expect(images).toContain(image);
   });
 
   test('a truncation that a failed sync has dropped is not redone by truncating to the same size again', () => {
@@ -280,33 +280,33 @@ describe('CrashFileSystem', () => {
 
 describe('files', () => {
   test('replaceFile() leaves the old file or the new one after a power cut at any call', () => {
-    let cuts = 0;
+    let powerCuts = 0;
     for (let n = 1; ; n++) {
       let fs = new CrashFileSystem();
       fs.makeDirectory('d');
       fs.syncDirectory('.');
       replaceFile(fs, 'd', 'f', [encodeUtf8('old')]);
-      const start = fs.callCount;
-      fs.intercept = nthCall(start + n, { kind: 'powerCut' });
-      let done = false;
+      const initialCalls = fs.callCount;
+      fs.intercept = nthCall(initialCalls + n, { kind: 'powerCut' });
+      let isDone = false;
       try {
         replaceFile(fs, 'd', 'f', [encodeUtf8('brand '), encodeUtf8('new')]);
-        done = true;
+        isDone = true;
       } catch (error) {
         expect(error).toBeInstanceOf(PowerCut);
-        cuts += 1;
+        powerCuts += 1;
       }
       fs = fs.crash(new Random(n));
-      expect(done ? ['brand new'] : ['old', 'brand new']).toContain(readTextFile(fs, 'd/f'));
+      expect(isDone ? ['brand new'] : ['old', 'brand new']).toContain(readTextFile(fs, 'd/f'));
       // A leftover temporary file does not block the next replacement.
       replaceFile(fs, 'd', 'f', [encodeUtf8('third')]);
       expect(readTextFile(crashWorstCase(fs), 'd/f')).toBe('third');
-      if (done) break;
+      if (isDone) break;
     }
-    expect(cuts).toBe(7);
+    expect(powerCuts).toBe(7);
   });
 
-  test('replaceFile() on a full disk keeps the old file and gives the space back', () => {
+  test('replaceFile() on a full disk keeps the old file and removes the temporary one', () => {
     const fs = new CrashFileSystem();
     replaceFile(fs, '.', 'f', [encodeUtf8('old')]);
     fs.capacityBytes = 6;
@@ -328,7 +328,7 @@ describe('files', () => {
   });
 });
 
-// Node's own recursive mkdir never returns here.
+// Node's own recursive mkdir never returns for a path below /proc.
 test(
   '`NodeFileSystem.makeDirectory()` fails instead of hanging on a file system that cannot create directories',
   { ...requireLinux(), timeout: 2000 },

@@ -25,7 +25,7 @@ function createSnapshotBytes(length: number): Uint8Array {
   return buildSnapshotBytes(POSITION, lines);
 }
 
-function open(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
+function openIncoming(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
   return new IncomingSnapshot(fs, DIRECTORY, computeIdentity(POSITION, bytes));
 }
 
@@ -40,18 +40,22 @@ describe('IncomingSnapshot', () => {
   test('writes only the bytes that continue those already received', () => {
     const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
     const fs = newDisk();
-    const incoming = open(fs, bytes);
-    const take = (start: number, end: number): number => {
+    const incoming = openIncoming(fs, bytes);
+    const writeRange = (start: number, end: number): number => {
       incoming.write(start, bytes.subarray(start, end));
       return incoming.receivedBytes;
     };
-    expect([take(0, 100), take(101, 200), take(0, 100), take(50, 150), take(150, 300)]).toEqual([
-      100, 100, 100, 150, 300,
-    ]);
+    expect([
+      writeRange(0, 100),
+      writeRange(101, 200),
+      writeRange(0, 100),
+      writeRange(50, 150),
+      writeRange(150, 300),
+    ]).toEqual([100, 100, 100, 150, 300]);
     incoming.write(300, new Uint8Array(bytes.length - 299));
     expect(incoming.receivedBytes).toBe(300);
     expect(() => incoming.verify()).toThrow('Only a complete snapshot');
-    take(300, bytes.length);
+    writeRange(300, bytes.length);
     expect(verifyAll(incoming)).toBe('valid');
     expect(equalBytes(fs.peekFile(incoming.path), bytes)).toBe(true);
   });
@@ -61,9 +65,9 @@ describe('IncomingSnapshot', () => {
     (kind) => {
       const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
       const fs = newDisk();
-      open(fs, bytes).close();
+      openIncoming(fs, bytes).close();
       fs.intercept = nthCall(1, { kind: 'error', errno: 'EIO' }, kind);
-      expect(() => open(fs, bytes)).toThrow(StorageError);
+      expect(() => openIncoming(fs, bytes)).toThrow(StorageError);
       expect(fs.openFileCount).toBe(0);
     },
   );
@@ -73,23 +77,23 @@ describe('IncomingSnapshot', () => {
     const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
     const slices = splitIntoSlices(bytes);
     const random = new Random('arrival');
-    let resumed = 0;
+    let resumedRuns = 0;
     for (let run = 0; run < 4; run++) {
       let fs = newDisk();
-      let incoming = open(fs, bytes);
+      let incoming = openIncoming(fs, bytes);
       fs.syncDirectory(DIRECTORY);
-      const untilPart = random.int(Math.ceil(0.9 * slices.length), slices.length - 1);
-      for (const slice of slices.slice(0, untilPart)) incoming.write(...slice);
+      const sentSliceCount = random.int(Math.ceil(0.9 * slices.length), slices.length - 1);
+      for (const slice of slices.slice(0, sentSliceCount)) incoming.write(...slice);
       if (run === 0) incoming.close();
       else fs = fs.crash(random);
-      incoming = open(fs, bytes);
-      if (incoming.receivedBytes > 0) resumed += 1;
-      const held = fs.peekFile(incoming.path).subarray(0, incoming.receivedBytes);
-      if (!equalBytes(held, bytes.subarray(0, incoming.receivedBytes))) expect.fail(`run ${run}`);
+      incoming = openIncoming(fs, bytes);
+      if (incoming.receivedBytes > 0) resumedRuns += 1;
+      const keptBytes = fs.peekFile(incoming.path).subarray(0, incoming.receivedBytes);
+      if (!equalBytes(keptBytes, bytes.subarray(0, incoming.receivedBytes))) expect.fail(`run ${run}`);
       for (const slice of slices) incoming.write(...slice);
       expect(verifyAll(incoming)).toBe('valid');
     }
-    expect(resumed).toBeGreaterThan(1);
+    expect(resumedRuns).toBeGreaterThan(1);
   });
 
   test('detects any damaged byte of a small snapshot, and a snapshot with another index or term', () => {
@@ -97,7 +101,7 @@ describe('IncomingSnapshot', () => {
     for (let i = 0; i < bytes.length; i++) {
       const damaged = bytes.slice();
       damaged[i] = (damaged[i] ?? 0) ^ 0x10;
-      const incoming = open(newDisk(), bytes);
+      const incoming = openIncoming(newDisk(), bytes);
       incoming.write(0, damaged);
       expect(verifyAll(incoming), `byte ${i}`).toBe('damaged');
     }
@@ -121,7 +125,7 @@ describe('IncomingSnapshot', () => {
 
   test('reports a newer format as `newer`, not as damage', () => {
     const bytes = buildSnapshotBytes({ ...POSITION, format: 3 }, []);
-    const incoming = open(newDisk(), bytes);
+    const incoming = openIncoming(newDisk(), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
       kind: 'newerFormat',
@@ -132,9 +136,9 @@ describe('IncomingSnapshot', () => {
   test('keeps its file on close(), and removes it once on discard()', () => {
     const fs = newDisk();
     const bytes = createSnapshotBytes(100);
-    open(fs, bytes).close();
+    openIncoming(fs, bytes).close();
     expect(fs.list(DIRECTORY)).toHaveLength(1);
-    const incoming = open(fs, bytes);
+    const incoming = openIncoming(fs, bytes);
     incoming.discard();
     incoming.discard();
     incoming.close();

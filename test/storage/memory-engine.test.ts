@@ -19,7 +19,7 @@ import {
   finishWork,
 } from '../support/version-model.ts';
 
-function newEngine(): EngineSubject {
+function createSubject(): EngineSubject {
   const engine = new MemoryEngine();
   return { engine, doBackgroundWork: () => {}, close: () => engine.clear() };
 }
@@ -28,9 +28,9 @@ function newEngine(): EngineSubject {
 function createReloadingSubject(random: Random): EngineSubject {
   const engine = new MemoryEngine();
   let horizon = 0;
-  let openCount = 0;
-  const opened = (iterator: IterableIterator<Version>): IterableIterator<Version> => {
-    openCount += 1;
+  let iteratorCount = 0;
+  const countIterator = (iterator: IterableIterator<Version>): IterableIterator<Version> => {
+    iteratorCount += 1;
     return iterator;
   };
   return {
@@ -38,8 +38,8 @@ function createReloadingSubject(random: Random): EngineSubject {
       pressurePercent: 0,
       get: (key, revision) => engine.get(key, revision),
       put: (version) => engine.put(version),
-      scan: (...args) => opened(engine.scan(...args)),
-      changes: (...args) => opened(engine.changes(...args)),
+      scan: (...args) => countIterator(engine.scan(...args)),
+      changes: (...args) => countIterator(engine.changes(...args)),
       collectHistory: (revision) => engine.collectHistory(revision),
       compact: (revision) => {
         horizon = Math.max(horizon, revision);
@@ -51,7 +51,7 @@ function createReloadingSubject(random: Random): EngineSubject {
       },
     },
     doBackgroundWork: () => {
-      if (openCount > 0 || random.chance(0.5)) return;
+      if (iteratorCount > 0 || random.chance(0.5)) return;
       engine.replace([...engine.freeze()].flat());
       engine.compact(horizon);
     },
@@ -59,9 +59,9 @@ function createReloadingSubject(random: Random): EngineSubject {
   };
 }
 
-describeVersionEngine('MemoryEngine', newEngine, { sequences: 200, steps: 400 });
+describeVersionEngine('MemoryEngine', createSubject, { sequences: 200, steps: 400 });
 describeEngineEquivalence('MemoryEngine and one that is reloaded', {
-  a: newEngine,
+  a: createSubject,
   b: createReloadingSubject,
 });
 
@@ -80,7 +80,7 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
   return { engine, model };
 }
 
-/** Returns the versions that a compaction to `horizon` must keep, in the order of a run. */
+/** Returns the versions that a compaction to `horizon` must keep, sorted by key and then from newest to oldest. */
 function listRetained(model: ModelEngine, horizon: number): readonly string[] {
   return listRetainedWithTombstones(model, horizon)
     .filter(({ revision, version }) => revision > horizon || version > 0)
@@ -89,16 +89,16 @@ function listRetained(model: ModelEngine, horizon: number): readonly string[] {
 
 /** Works like `listRetained`, but includes the tombstones that stay until their successor is below the horizon too. */
 function listRetainedWithTombstones(model: ModelEngine, horizon: number): readonly Version[] {
-  const kept: Version[] = [];
-  let newer: Version | undefined;
+  const retained: Version[] = [];
+  let successor: Version | undefined;
   for (const version of model.changes(ALL_KEYS, 0, NOW)) {
-    if (newer?.key !== version.key) newer = undefined;
-    const isCovered = newer !== undefined && newer.revision <= horizon;
-    if (!isCovered && (newer !== undefined || version.revision > horizon || version.version > 0))
-      kept.push(version);
-    newer = version;
+    if (successor?.key !== version.key) successor = undefined;
+    const isSuperseded = successor !== undefined && successor.revision <= horizon;
+    if (!isSuperseded && (successor !== undefined || version.revision > horizon || version.version > 0))
+      retained.push(version);
+    successor = version;
   }
-  return kept;
+  return retained;
 }
 
 describe('MemoryEngine', () => {
@@ -106,13 +106,13 @@ describe('MemoryEngine', () => {
     const { engine } = createFilledEngine('order', 10);
     const version = { key: 'x', revision: 20, sub: 3, created: 20, version: 1, lease: 0n, value: '' };
     engine.put(version);
-    for (const wrong of [
+    for (const overrides of [
       { key: 'y' },
       { key: 'y', sub: 2 },
       { key: 'y', revision: 19, sub: 9 },
       { key: 'y', revision: 2 ** 53 },
     ])
-      expect(() => engine.put({ ...version, ...wrong })).toThrow(/Revision|revisions/);
+      expect(() => engine.put({ ...version, ...overrides })).toThrow(/Revision|revision order/);
     expect(() => engine.put({ ...version, sub: 4 })).toThrow('changes a key at most once');
     expect(engine.get('y', NOW)).toBeUndefined();
   });
@@ -123,15 +123,15 @@ describe('MemoryEngine', () => {
       engine.compact(horizon);
       engine.compact(0);
       finishWork(engine);
-      const kept = listRetainedWithTombstones(model, horizon);
+      const retained = listRetainedWithTombstones(model, horizon);
       expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
-        kept.map(describeVersion),
+        retained.map(describeVersion),
       );
       const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
       );
-      expect(engine.stats).toEqual({ kind: 'memory', versions: kept.length, bytes });
+      expect(engine.stats).toEqual({ kind: 'memory', versions: retained.length, bytes });
     }
   });
 
@@ -144,9 +144,9 @@ describe('MemoryEngine', () => {
     }
     engine.compact(NOW);
     expect(engine.stats).toMatchObject({ versions: 20_000 });
-    const before = engine.versionCount;
+    const versionsBefore = engine.versionCount;
     expect(engine.doBackgroundWork()).toBe(true);
-    expect(before - engine.versionCount).toBeLessThan(2000);
+    expect(versionsBefore - engine.versionCount).toBeLessThan(2000);
     expect(finishWork(engine)).toBeGreaterThan(15);
     expect(engine.versionCount).toBeLessThan(1100);
     expect(engine.doBackgroundWork()).toBe(false);
@@ -188,15 +188,15 @@ describe('MemoryEngine', () => {
       const expected = listRetained(model, horizon);
       engine.compact(horizon);
       const writer = new VersionWriter([engine], 10_000);
-      const found: string[] = [];
+      const actual: string[] = [];
       for (const versions of engine.freeze()) {
-        found.push(...versions.map(describeVersion));
+        actual.push(...versions.map(describeVersion));
         writer.next();
         writer.put(String(writer.revision % 150), encodeUtf8('later'));
         engine.compact(writer.revision);
         engine.doBackgroundWork();
       }
-      expect(found).toEqual(expected);
+      expect(actual).toEqual(expected);
     }
   });
 
@@ -211,7 +211,7 @@ describe('MemoryEngine', () => {
     expect([...frozen].flat().map(describeVersion)).toEqual([describeVersion(engine.get('b', 1))]);
   });
 
-  test('freeze() yields empty pieces while it skips many versions', () => {
+  test('freeze() yields empty batches while it skips many versions', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     const frozen = engine.freeze();
@@ -222,32 +222,32 @@ describe('MemoryEngine', () => {
     expect([...frozen]).toEqual([[], [], [], [], []]);
   });
 
-  test('replace() continues from the state of the other engine', () => {
+  test('replace() loads the versions of another engine, and ends open iterators', () => {
     const { engine, model } = createFilledEngine('replace', 1000);
     const copy = new MemoryEngine();
     copy.put({ key: 'old', revision: 5000, sub: 0, created: 5000, version: 1, lease: 0n, value: '' });
-    const open = copy.scan(ALL_KEYS, NOW);
+    const openScan = copy.scan(ALL_KEYS, NOW);
     copy.replace(engine.changes(ALL_KEYS, 0, NOW));
-    expect(open.next().done).toBe(true);
+    expect(openScan.next().done).toBe(true);
     expect(collectResults(copy)).toEqual(collectResults(model));
     expect(copy.stats).toEqual(engine.stats);
-    expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('order of their revisions');
+    expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('in revision order');
     copy.compact(600);
     finishWork(copy);
     expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
       listRetainedWithTombstones(model, 600).map(describeVersion),
     );
     expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow(
-      'newest comes first',
+      'newest version first',
     );
   });
 
   test('frees the memory of dropped versions', () => {
     setFlagsFromString('--expose-gc');
-    const collect: unknown = runInNewContext('gc');
-    if (typeof collect !== 'function') throw new Error('There is no collector');
-    const usedMb = (): number => {
-      collect();
+    const collectGarbage: unknown = runInNewContext('gc');
+    if (typeof collectGarbage !== 'function') throw new Error('There is no collector');
+    const measureUsedMb = (): number => {
+      collectGarbage();
       const { heapUsed, external } = process.memoryUsage();
       return (heapUsed + external) / 1e6;
     };
@@ -258,10 +258,10 @@ describe('MemoryEngine', () => {
       engine.put({ key: 'k', revision, sub: 0, created: 1, version: revision, lease: 0n, value });
     }
     // Only the decrease is measured, because the garbage of other tests may be collected at any time.
-    const fullMb = usedMb();
+    const fullMb = measureUsedMb();
     engine.compact(100);
     finishWork(engine);
-    expect(fullMb - usedMb()).toBeGreaterThan(90);
+    expect(fullMb - measureUsedMb()).toBeGreaterThan(90);
     expect(engine.versionCount).toBe(1);
   });
 

@@ -11,7 +11,7 @@ import { buildSnapshotBytes } from '../support/snapshots.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, finishWork } from '../support/version-model.ts';
 
-function open(fs: CrashFileSystem): MemoryStore {
+function openStore(fs: CrashFileSystem): MemoryStore {
   return new MemoryStore({ fs, directory: DIRECTORY });
 }
 
@@ -36,7 +36,7 @@ function formatLine(key: string, revision: number): string {
 describe('MemoryStore', () => {
   test('writes a human-readable file', () => {
     const fs = newDisk();
-    const store = open(fs);
+    const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);
     writer.next();
     writer.put('color', encodeUtf8('blue'), -17n);
@@ -61,12 +61,12 @@ describe('MemoryStore', () => {
   });
 
   test('writes the same bytes for the same history, however far compaction has progressed', () => {
-    const files = [false, true].map((isWorkedOut) => {
+    const files = [false, true].map((shouldFinishCompaction) => {
       const fs = newDisk();
-      const store = open(fs);
+      const store = openStore(fs);
       writeRandomVersions(new VersionWriter([store.engine]), new Random('same'), 300);
       store.engine.compact(200);
-      if (isWorkedOut) finishWork(store.engine);
+      if (shouldFinishCompaction) finishWork(store.engine);
       save(store, { index: 3, term: 1 });
       return Buffer.from(fs.peekFile(getSnapshotPath(3))).toString();
     });
@@ -79,31 +79,33 @@ describe('MemoryStore', () => {
       [formatLine('a', 1), formatLine('a', 2)],
       [formatLine('a', 2), formatLine('a', 2)],
     ])
-      expect(() => open(createDisk(4, lines))).toThrow(
+      expect(() => openStore(createDisk(4, lines))).toThrow(
         /^Cannot restore checkpoint: line 2: it is out of order$/,
       );
     for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }])
-      expect(() => open(createDisk(4, [formatLine('a', 1)], header))).toThrow(/how many lines are state$/);
+      expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(
+        /how many lines are state$/,
+      );
   });
 
   test('completes a checkpoint even if many steps find no version to write', () => {
     const fs = newDisk();
-    const store = open(fs);
+    const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);
-    const steps = store.beginCheckpoint({ index: 1, term: 1 }, []);
+    const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
     for (let i = 0; i < 20_000; i++) {
       writer.next();
       writer.put(String(i), encodeUtf8(''));
     }
-    let count = 1;
-    while (!steps.advance()) count += 1;
-    expect(count).toBeGreaterThan(15);
-    expect(readContents(open(fs)).answers).toEqual([]);
+    let stepCount = 1;
+    while (!checkpoint.advance()) stepCount += 1;
+    expect(stepCount).toBeGreaterThan(15);
+    expect(readContents(openStore(fs)).answers).toEqual([]);
   });
 
   test('a checkpoint that cannot begin on a full disk does not block compaction', () => {
     const fs = newDisk();
-    const store = open(fs);
+    const store = openStore(fs);
     writeRandomVersions(new VersionWriter([store.engine]), new Random('full'), 100);
     fs.intercept = () => ({ kind: 'error', errno: 'ENOSPC' });
     expect(() => store.beginCheckpoint({ index: 1, term: 1 }, [])).toThrow('ENOSPC');
@@ -116,55 +118,55 @@ describe('MemoryStore', () => {
 
   test('a checkpoint no longer blocks compaction once it is done, aborted or failed', () => {
     const fs = newDisk();
-    const store = open(fs);
+    const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);
-    const ends = [
-      (steps: CheckpointWriter) => steps.abort(),
-      (steps: CheckpointWriter) => {
+    const waysToEnd = [
+      (checkpoint: CheckpointWriter) => checkpoint.abort(),
+      (checkpoint: CheckpointWriter) => {
         fs.intercept = () => ({ kind: 'error', errno: 'ENOSPC' });
-        expect(() => steps.advance()).toThrow(StorageError);
+        expect(() => checkpoint.advance()).toThrow(StorageError);
         fs.intercept = undefined;
       },
-      (steps: CheckpointWriter) => {
-        while (!steps.advance());
+      (checkpoint: CheckpointWriter) => {
+        while (!checkpoint.advance());
       },
     ];
-    for (const end of ends) {
+    for (const endCheckpoint of waysToEnd) {
       writeRandomVersions(writer, new Random('held'), 100);
-      const steps = store.beginCheckpoint({ index: 1, term: 1 }, []);
+      const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
       store.engine.compact(writer.revision);
       finishWork(store.engine);
-      const held = store.engine.versionCount;
-      end(steps);
+      const versionsBefore = store.engine.versionCount;
+      endCheckpoint(checkpoint);
       finishWork(store.engine);
-      expect(store.engine.versionCount).toBeLessThan(held);
+      expect(store.engine.versionCount).toBeLessThan(versionsBefore);
       expect(fs.openFileCount).toBe(0);
     }
   });
 
   test('begin() rejects an older index, a concurrent checkpoint, and reserved header fields', () => {
-    const store = open(newDisk());
+    const store = openStore(newDisk());
     save(store, { index: 5, term: 1 });
-    expect(() => store.beginCheckpoint({ index: 5, term: 2 }, [])).toThrow('only go forward');
+    expect(() => store.beginCheckpoint({ index: 5, term: 2 }, [])).toThrow('index must increase');
     expect(() => store.beginCheckpoint({ index: 6, term: 2, stateLines: 1 }, [])).toThrow(
       'The store adds these fields itself',
     );
-    const steps = store.beginCheckpoint({ index: 6, term: 2 }, []);
+    const checkpoint = store.beginCheckpoint({ index: 6, term: 2 }, []);
     expect(() => store.beginCheckpoint({ index: 7, term: 2 }, [])).toThrow('One checkpoint');
-    steps.abort();
-    expect(() => steps.advance()).toThrow('is not continued');
+    checkpoint.abort();
+    expect(() => checkpoint.advance()).toThrow('Cannot continue');
     store.close();
   });
 
   test('close() aborts the checkpoint in progress, and leaves no file open', () => {
     const fs = newDisk();
-    const store = open(fs);
-    const steps = store.beginCheckpoint({ index: 6, term: 2 }, ['x']);
+    const store = openStore(fs);
+    const checkpoint = store.beginCheckpoint({ index: 6, term: 2 }, ['x']);
     const scan = store.engine.scan(ALL_KEYS, NOW);
-    steps.advance();
+    checkpoint.advance();
     store.close();
     expect(fs.openFileCount).toBe(0);
     expect(scan.next().done).toBe(true);
-    expect(open(fs).newestCheckpoint).toBeUndefined();
+    expect(openStore(fs).newestCheckpoint).toBeUndefined();
   });
 });

@@ -15,12 +15,12 @@ import { Wal } from '../../src/storage/wal/wal.ts';
 
 /** Opens a cluster whose cluster.json has this format. */
 function openCluster(format: number): void {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-format-'));
+  const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-format-'));
   try {
-    writeFileSync(join(folder, 'cluster.json'), JSON.stringify({ format }));
-    ClusterIdentity.open(new NodeFileSystem(), folder, undefined);
+    writeFileSync(join(directory, 'cluster.json'), JSON.stringify({ format }));
+    ClusterIdentity.open(new NodeFileSystem(), directory, undefined);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 

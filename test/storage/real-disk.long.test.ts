@@ -10,11 +10,11 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { put, decodeTexts } from './wal/support.ts';
+import { appendText, decodeTexts } from './wal/support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 /** This script calls EXT4_IOC_SHUTDOWN without flushing the journal. */
-const SHUT_DOWN = `import fcntl, os, struct, sys
+const SHUTDOWN_SCRIPT = `import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))`;
 
 // The image is kept in memory if possible, because the tests take a minute on a busy disk.
@@ -36,14 +36,14 @@ function probeLoopDevice(): void {
   execFileSync('umount', [root], { stdio: 'pipe' });
 }
 
-function open(name: string): ReturnType<typeof Wal.open> {
+function openWal(name: string): ReturnType<typeof Wal.open> {
   fs.makeDirectory(`${root}/${name}`);
   fs.syncDirectory(root);
   return Wal.open({ fs, directory: `${root}/${name}`, segmentBytesMax: 300_000 });
 }
 
 /** Fills the disk to the last kilobyte. */
-function fill(): void {
+function fillDisk(): void {
   for (let size = 2 ** 22; size >= 1024; size /= 2)
     for (let i = 0; ; i++)
       try {
@@ -64,54 +64,54 @@ describe('Wal on a real disk', needsDisk, () => {
   test('has all synced records after each power cut, in order', () => {
     const random = new Random('real disk');
     let expected: readonly string[] = [];
-    let durable = 0;
-    let lost = 0;
+    let durableCount = 0;
+    let lostCount = 0;
     for (let cut = 0; cut < 5; cut++) {
-      const { wal, records } = open('cut');
-      const found = decodeTexts(records);
-      expect(found.length).toBeGreaterThanOrEqual(durable);
-      expect(found).toEqual(expected.slice(0, found.length));
-      lost += expected.length - found.length;
-      const written = [...found];
-      for (let left = random.int(1, 300); left > 0; left--) {
+      const { wal, records } = openWal('cut');
+      const recovered = decodeTexts(records);
+      expect(recovered.length).toBeGreaterThanOrEqual(durableCount);
+      expect(recovered).toEqual(expected.slice(0, recovered.length));
+      lostCount += expected.length - recovered.length;
+      const written = [...recovered];
+      for (let remaining = random.int(1, 300); remaining > 0; remaining--) {
         const text = `${written.length}:`.padEnd(random.chance(0.1) ? 9000 : random.int(5, 500), '.');
         written.push(text);
-        put(wal, text);
+        appendText(wal, text);
         if (wal.shouldRoll()) wal.roll();
         else if (random.chance(0.3)) wal.sync();
-        if (!wal.isDirty) durable = written.length;
+        if (!wal.isDirty) durableCount = written.length;
       }
       expected = written;
-      execFileSync('python3', ['-c', SHUT_DOWN, root]);
+      execFileSync('python3', ['-c', SHUTDOWN_SCRIPT, root]);
       expect(() => wal.close()).toThrow(/EIO/);
       execFileSync('umount', [root]);
       mount();
     }
     // If no record was ever lost, the simulated power cuts did not work.
-    expect(lost).toBeGreaterThan(0);
+    expect(lostCount).toBeGreaterThan(0);
   });
 
   test('continues when a full disk has space again', () => {
-    const { wal } = open('full');
-    put(wal, 'before');
+    const { wal } = openWal('full');
+    appendText(wal, 'before');
     wal.sync();
-    fill();
+    fillDisk();
     const written = ['before'];
-    const write = (): void => {
+    const writeRecords = (): void => {
       for (let i = 0; i < 50; i++) {
         const text = `${i}`.padEnd(5000, '.');
-        put(wal, text);
+        appendText(wal, text);
         written.push(text);
       }
     };
-    expect(write).toThrow(/ENOSPC/);
+    expect(writeRecords).toThrow(/ENOSPC/);
     expect(wal.hasFailed).toBe(false);
     wal.sync();
     for (const name of fs.list(root)) if (name.startsWith('ballast')) fs.remove(`${root}/${name}`);
-    write();
+    writeRecords();
     wal.close();
-    const { wal: again, records } = open('full');
-    again.close();
+    const { wal: reopenedWal, records } = openWal('full');
+    reopenedWal.close();
     expect(decodeTexts(records)).toEqual(written);
   });
 });

@@ -71,12 +71,12 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const lines = ['{"key":"é\u2028\\n"}', '', '  ', '{"end":true,"lines":0,"crc32":"00000000"}'];
     save(openStore(fs), { index: 12, term: 3, sessions: [1, { id: 2 }] }, lines);
-    const after = crashWorstCase(fs);
-    expect(readNewest(openStore(after))).toEqual({
+    const crashedFs = crashWorstCase(fs);
+    expect(readNewest(openStore(crashedFs))).toEqual({
       meta: { index: 12, term: 3, sessions: [1, { id: 2 }] },
       lines,
     });
-    const text = Buffer.from(after.peekFile(getSnapshotPath(12))).toString();
+    const text = Buffer.from(crashedFs.peekFile(getSnapshotPath(12))).toString();
     expect(text).toMatch(
       /^\{"format":2,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
     );
@@ -135,7 +135,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() leaves the old snapshot or the new one after a power cut at any call', () => {
-    let cuts = 0;
+    let powerCuts = 0;
     for (let n = 1; ; n++) {
       let isDone = false;
       for (let seed = 0; seed < 12; seed++) {
@@ -144,24 +144,24 @@ describe('SnapshotStore', () => {
         save(store, { index: 1, term: 1 }, ['first']);
         save(store, { index: 5, term: 1 }, ['old']);
         fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
-        let saved = false;
+        let isSaved = false;
         try {
           save(store, { index: 9, term: 2 }, ['n'.repeat(100_000), 'e', 'w']);
-          saved = isDone = true;
+          isSaved = isDone = true;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
-          cuts += 1;
+          powerCuts += 1;
         }
-        const after = fs.crash(new Random(`${n}/${seed}`));
-        const index = readNewest(openStore(after))?.meta.index;
-        expect(saved ? [9] : [5, 9]).toContain(index);
-        expect(after.list(DIRECTORY).filter((name) => name.endsWith('.tmp'))).toEqual([]);
+        const crashedFs = fs.crash(new Random(`${n}/${seed}`));
+        const index = readNewest(openStore(crashedFs))?.meta.index;
+        expect(isSaved ? [9] : [5, 9]).toContain(index);
+        expect(crashedFs.list(DIRECTORY).filter((name) => name.endsWith('.tmp'))).toEqual([]);
         // The recovered snapshot is durable, and another can be saved.
-        expect(readNewest(openStore(crashWorstCase(after)))?.meta.index).toBe(index);
+        expect(readNewest(openStore(crashWorstCase(crashedFs)))?.meta.index).toBe(index);
       }
       if (isDone) break;
     }
-    expect(cuts).toBeGreaterThan(12 * 7);
+    expect(powerCuts).toBeGreaterThan(12 * 7);
   });
 
   test('save() throws when any call fails, and leaves the old snapshot or the new one', () => {
@@ -170,28 +170,28 @@ describe('SnapshotStore', () => {
       const store = openStore(fs);
       save(store, { index: 5, term: 1 }, ['old']);
       fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'ENOSPC' });
-      let saved = false;
+      let isSaved = false;
       try {
         save(store, { index: 9, term: 2 }, ['new']);
-        saved = true;
+        isSaved = true;
       } catch (error) {
         expect(error).toBeInstanceOf(StorageError);
       }
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
-      const shown = readNewest(openStore(fs));
-      expect(saved ? [9] : [5, 9]).toContain(shown?.meta.index);
+      const snapshot = readNewest(openStore(fs));
+      expect(isSaved ? [9] : [5, 9]).toContain(snapshot?.meta.index);
       // The snapshot that a store returns is durable, even if the save that wrote it failed at its last call.
-      const after = crashWorstCase(fs);
-      expect(readNewest(openStore(after))).toEqual(shown);
-      save(openStore(after), { index: 10, term: 2 }, ['later']);
-      expect(readNewest(openStore(crashWorstCase(after)))?.lines).toEqual(['later']);
-      if (saved) break;
+      const crashedFs = crashWorstCase(fs);
+      expect(readNewest(openStore(crashedFs))).toEqual(snapshot);
+      save(openStore(crashedFs), { index: 10, term: 2 }, ['later']);
+      expect(readNewest(openStore(crashWorstCase(crashedFs)))?.lines).toEqual(['later']);
+      if (isSaved) break;
       expect(n).toBeLessThan(20);
     }
   });
 
-  test('every single-bit flip and every truncation of the newest snapshot is corruption', () => {
+  test('reports every single-bit flip and every truncation of the newest snapshot as corruption', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
@@ -213,7 +213,7 @@ describe('SnapshotStore', () => {
     expect(() => readNewest(store)).toThrow(CorruptionError);
   });
 
-  test('rejects a snapshot under the name of another, and a foreign file', () => {
+  test('rejects a snapshot whose file name has the wrong index, and an unknown file', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
@@ -239,8 +239,8 @@ describe('SnapshotStore', () => {
     const file = store.install(deliverSnapshot(store, { index: 9, term: 2 }, bytes));
     expect([...file.lines()]).toEqual(['a', 'b']);
     file.close();
-    const after = readNewest(openStore(crashWorstCase(fs)));
-    expect(after).toEqual({ meta: { index: 9, term: 2, config: [1, 2, 3] }, lines: ['a', 'b'] });
+    const snapshot = readNewest(openStore(crashWorstCase(fs)));
+    expect(snapshot).toEqual({ meta: { index: 9, term: 2, config: [1, 2, 3] }, lines: ['a', 'b'] });
     expect(fs.openFileCount).toBe(0);
   });
 
@@ -249,7 +249,7 @@ describe('SnapshotStore', () => {
     bytes[20] = (bytes[20] ?? 0) ^ 1;
     const store = openStore(newDisk());
     const incoming = deliverSnapshot(store, { index: 9, term: 2 }, bytes);
-    expect(() => store.install(incoming)).toThrow('Only a whole snapshot is installed');
+    expect(() => store.install(incoming)).toThrow('Only a verified snapshot can be installed');
     expect(readNewest(store)).toBeUndefined();
   });
 
@@ -270,8 +270,8 @@ describe('SnapshotStore', () => {
           failures += 1;
         }
         fs.intercept = undefined;
-        const after = readNewest(openStore(fault.kind === 'error' ? fs : fs.crash(new Random(n))));
-        expect(isDone ? [9] : [5, 9]).toContain(after?.meta.index);
+        const snapshot = readNewest(openStore(fault.kind === 'error' ? fs : fs.crash(new Random(n))));
+        expect(isDone ? [9] : [5, 9]).toContain(snapshot?.meta.index);
       }
       expect(failures).toBeGreaterThan(7);
     }
@@ -306,7 +306,7 @@ describe('SnapshotStore', () => {
     expect(store.listIndexes()).toEqual([10]);
   });
 
-  test('rejects a snapshot with a newer format with a clear error', () => {
+  test('explains why it rejects a snapshot with a newer format', () => {
     const fs = newDisk();
     const store = openStore(fs);
     fs.overwriteFile(

@@ -21,20 +21,20 @@ const TOMBSTONE: Version = { ...VERSION, created: 0, version: 0, value: '' };
 describe('formatVersion() and parseVersion()', () => {
   test('round-trip every version', () => {
     const random = new Random('lines');
-    const text = (max: number): string =>
+    const generateText = (max: number): string =>
       String.fromCharCode(...Array.from({ length: random.int(0, max) }, () => random.int(0, 255)));
     for (let i = 0; i < 3000; i++) {
       const created = random.int(1, 2 ** 50);
-      const written: Version = {
-        key: random.chance(0.5) ? text(4) : `key ${i}`,
+      const original: Version = {
+        key: random.chance(0.5) ? generateText(4) : `key ${i}`,
         revision: created + random.int(0, 2 ** 52),
         sub: random.int(0, 9),
         created,
         version: random.int(1, 2 ** 40),
         lease: random.chance(0.5) ? 0n : BigInt.asIntN(64, BigInt(random.uint32()) << 31n),
-        value: random.chance(0.5) ? text(6) : textToLatin1(text(6)),
+        value: random.chance(0.5) ? generateText(6) : textToLatin1(generateText(6)),
       };
-      for (const version of [written, { ...written, ...TOMBSTONE, key: written.key }]) {
+      for (const version of [original, { ...original, ...TOMBSTONE, key: original.key }]) {
         const line = formatVersion(version);
         const isSame = describeVersion(parseVersion(line, 1)) === describeVersion(version);
         if (!isSame || line.includes('\n')) expect.fail(line);
@@ -54,7 +54,7 @@ describe('formatVersion() and parseVersion()', () => {
     expect(formatVersion({ ...VERSION, lease: 7n })).toBe(line);
     const tombstoneLine = '{"key":"a","deleted":true,"revision":5,"sub":2}';
     expect(formatVersion(TOMBSTONE)).toBe(tombstoneLine);
-    const wrong = [
+    const invalidLines = [
       '',
       'null',
       '[]',
@@ -91,10 +91,10 @@ describe('formatVersion() and parseVersion()', () => {
       tombstoneLine.replace('}', ',"lease":"7"}'),
       tombstoneLine.replace('}', ',"created":0}'),
     ];
-    const withoutLease = wrong
+    const withoutLease = invalidLines
       .map((text) => text.replace(',"lease":"7"', ''))
       .filter((text) => text !== tombstoneLine);
-    for (const text of [...wrong, ...withoutLease])
+    for (const text of [...invalidLines, ...withoutLease])
       expect(() => parseVersion(text, 8), text).toThrow(CorruptionError);
     expect(() => parseVersion('{}', 8)).toThrow(/^Cannot restore checkpoint: line 8: it is not a version$/);
   });

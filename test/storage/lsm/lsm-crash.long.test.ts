@@ -27,9 +27,9 @@ import { ModelEngine, VersionWriter, collectResults, finishWork } from '../../su
 import {
   DIRECTORY,
   ManualCompactor,
-  TINY,
+  TINY_OPTIONS,
   expectFilesMatchManifest,
-  captureImage,
+  captureFiles,
   newDisk,
   openStore,
   randomOptions,
@@ -40,22 +40,22 @@ import { nthCall } from '../../support/disk-faults.ts';
 useMoreIterations();
 
 const OPTIONS: LsmOptions = {
-  ...TINY,
+  ...TINY_OPTIONS,
   tableBytesMax: 900,
   blockBytes: 512,
   cacheBytesMax: 2 ** 20,
   openTablesMax: 50,
 };
-const REVISIONS = 40;
+const REVISIONS_PER_ROUND = 40;
 /**
  * The average distance between the calls that are made to fail. Errors at neighbouring calls have similar effects, so only some
  * calls are tested.
  */
-const STRIDE = 8;
+const FAULT_STRIDE = 8;
 
-function writeRound(engine: ConstructorParameters<typeof VersionWriter>[0], round: number): void {
-  const writer = new VersionWriter(engine, round * REVISIONS);
-  writeRandomVersions(writer, new Random(`round ${round}`), { count: REVISIONS, keys: 25 });
+function writeRound(engines: ConstructorParameters<typeof VersionWriter>[0], round: number): void {
+  const writer = new VersionWriter(engines, round * REVISIONS_PER_ROUND);
+  writeRandomVersions(writer, new Random(`round ${round}`), { count: REVISIONS_PER_ROUND, keys: 25 });
 }
 
 /**
@@ -70,7 +70,7 @@ const BASE_FILES: ReadonlyMap<string, string> = (() => {
     if (round === 1) finishWork(store.engine);
   }
   store.close();
-  return captureImage(fs);
+  return captureFiles(fs);
 })();
 
 /** Creates a disk with the files of {@link BASE_FILES}. */
@@ -88,7 +88,7 @@ function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   copy.makeDirectory(DIRECTORY);
   copy.syncDirectory('data');
-  for (const [name, text] of captureImage(fs))
+  for (const [name, text] of captureFiles(fs))
     copy.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return copy;
 }
@@ -139,11 +139,11 @@ const RECOVERY_CACHE: Map<string, Contents> = new Map();
  * files as the previous call.
  */
 function recoverCached(fs: CrashFileSystem): Contents {
-  const files = createHash('sha256')
-    .update(JSON.stringify([...captureImage(fs)]))
+  const filesHash = createHash('sha256')
+    .update(JSON.stringify([...captureFiles(fs)]))
     .digest('hex');
-  const contents = RECOVERY_CACHE.get(files) ?? recover(fs);
-  RECOVERY_CACHE.set(files, contents);
+  const contents = RECOVERY_CACHE.get(filesHash) ?? recover(fs);
+  RECOVERY_CACHE.set(filesHash, contents);
   return contents;
 }
 
@@ -153,11 +153,11 @@ function recover(fs: CrashFileSystem): Contents {
   const contents = readContents(store);
   store.close();
   expectFilesMatchManifest(fs);
-  const image = captureImage(fs);
+  const image = captureFiles(fs);
   const reopenedStore = openStore(fs, OPTIONS);
   expect(JSON.stringify(readContents(reopenedStore))).toBe(JSON.stringify(contents));
   reopenedStore.close();
-  expect(captureImage(fs)).toEqual(image);
+  expect(captureFiles(fs)).toEqual(image);
   expect(fs.openFileCount).toBe(0);
   return contents;
 }
@@ -168,7 +168,7 @@ function isSame(a: Contents, b: Contents): boolean {
 
 describe.each(SCENARIOS)('$name', ({ run }) => {
   const oldContents = recoverCached(createBaseDisk());
-  const after = (() => {
+  const faultFreeRun = (() => {
     const fs = createBaseDisk();
     const store = openStore(fs, OPTIONS);
     run(store);
@@ -185,8 +185,8 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   })();
 
   test('a power cut at any call leaves the old state or the new one, with no missing or leftover files', () => {
-    const seen = { old: 0, new: 0 };
-    for (let n = 1; n <= after.calls; n++) {
+    const outcomeCounts = { old: 0, new: 0 };
+    for (let n = 1; n <= faultFreeRun.calls; n++) {
       const fs = createBaseDisk();
       fs.intercept = nthCall(n, { kind: 'powerCut' });
       let isDone = false;
@@ -198,15 +198,15 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       }
       const mode = n % 3 === 0 ? 'worst' : n % 3 === 1 ? 'best' : 'any';
       const contents = recoverCached(fs.crash(new Random(n), mode));
-      const isNew = isSame(contents, after.contents);
+      const isNew = isSame(contents, faultFreeRun.contents);
       if (!isNew && (isDone || !isSame(contents, oldContents)))
         expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
-      seen[isNew ? 'new' : 'old'] += 1;
+      outcomeCounts[isNew ? 'new' : 'old'] += 1;
     }
-    expect(Math.min(seen.old, seen.new)).toBeGreaterThan(5);
+    expect(Math.min(outcomeCounts.old, outcomeCounts.new)).toBeGreaterThan(5);
   });
 
-  const errors: readonly (readonly [string, (n: number) => CallInterceptor])[] = (
+  const faults: readonly (readonly [string, (n: number) => CallInterceptor])[] = (
     ['EIO', 'ENOSPC', 'EMFILE'] as const
   ).flatMap((errno: Errno) => [
     [`${errno} once`, (n: number) => nthCall(n, { kind: 'error', errno })] as const,
@@ -217,45 +217,52 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     ] as const,
   ]);
 
-  test.each(errors)('%s: reads stay correct, both immediately and after a restart', (name, interceptFrom) => {
-    let failures = 0;
-    const random = new Random(name);
-    for (let n = random.int(1, STRIDE); n <= after.calls; n += random.int(1, 2 * STRIDE)) {
-      const fs = createBaseDisk();
-      fs.intercept = interceptFrom(n);
-      let store: LsmStore | undefined;
-      let isDone = false;
-      try {
-        store = openStore(fs, OPTIONS);
-        run(store);
-        isDone = true;
-      } catch (error) {
-        if (!(error instanceof StorageError)) throw error;
-        failures += 1;
-      }
-      fs.intercept = undefined;
-      if (store !== undefined) {
-        // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
-        const results = collectResults(store.engine).join();
-        const isLegalState = [oldContents, unflushedContents, after.contents].some(
-          (state) => state.answers.join() === results,
+  test.each(faults)(
+    '%s: reads stay correct, both immediately and after a restart',
+    (name, createIntercept) => {
+      let failures = 0;
+      const random = new Random(name);
+      for (
+        let n = random.int(1, FAULT_STRIDE);
+        n <= faultFreeRun.calls;
+        n += random.int(1, 2 * FAULT_STRIDE)
+      ) {
+        const fs = createBaseDisk();
+        fs.intercept = createIntercept(n);
+        let store: LsmStore | undefined;
+        let isDone = false;
+        try {
+          store = openStore(fs, OPTIONS);
+          run(store);
+          isDone = true;
+        } catch (error) {
+          if (!(error instanceof StorageError)) throw error;
+          failures += 1;
+        }
+        fs.intercept = undefined;
+        if (store !== undefined) {
+          // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
+          const results = collectResults(store.engine).join();
+          const isLegalState = [oldContents, unflushedContents, faultFreeRun.contents].some(
+            (state) => state.answers.join() === results,
+          );
+          if (!isLegalState || (isDone && results !== faultFreeRun.contents.answers.join()))
+            expect.fail(`call ${n}: wrong read results`);
+        }
+        if (random.chance(0.5)) {
+          store?.close();
+          expect(fs.openFileCount, `call ${n}`).toBe(0);
+        }
+        const contents = recoverCached(
+          random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
         );
-        if (!isLegalState || (isDone && results !== after.contents.answers.join()))
-          expect.fail(`call ${n}: wrong answers`);
+        const isNew = isSame(contents, faultFreeRun.contents);
+        if (!isNew && !isSame(contents, oldContents))
+          expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
       }
-      if (random.chance(0.5)) {
-        store?.close();
-        expect(fs.openFileCount, `call ${n}`).toBe(0);
-      }
-      const contents = recoverCached(
-        random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
-      );
-      const isNew = isSame(contents, after.contents);
-      if (!isNew && !isSame(contents, oldContents))
-        expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
-    }
-    expect(failures).toBeGreaterThan(2);
-  });
+      expect(failures).toBeGreaterThan(2);
+    },
+  );
 });
 
 /** Runs random flushes, compactions, restarts, power cuts and installations on a tree, and compares it with a model. */
@@ -273,26 +280,26 @@ function runRandomOperations(seed: string): {
   let model = new ModelEngine();
   let writer = new VersionWriter([store.engine, model]);
   let durable = { versions: 0, index: 0, revision: 0 };
-  const count = { restarts: 0, installs: 0, checks: 0 };
+  const counters = { restarts: 0, installs: 0, checks: 0 };
 
-  const check = (): void => {
+  const compareWithModel = (): void => {
     const actualResults = collectResults(store.engine).join('\n');
     if (actualResults !== collectResults(model).join('\n'))
       expect(actualResults, seed).toBe(collectResults(model).join('\n'));
-    count.checks += 1;
+    counters.checks += 1;
   };
   const reopen = (disk: CrashFileSystem): void => {
     fs = disk;
     compactor = new ManualCompactor(fs);
     store = openStore(fs, options, isBackground ? compactor : undefined);
-    const kept = model.all.slice(0, durable.versions);
+    const durableVersions = model.all.slice(0, durable.versions);
     model = new ModelEngine();
-    model.all.push(...kept);
+    model.all.push(...durableVersions);
     expect(store.newestCheckpoint?.meta.index ?? 0, seed).toBe(durable.index);
     // The writer tracks which keys exist, so it is recreated for the restored model.
     writer = new VersionWriter([store.engine, model], durable.revision);
-    count.restarts += 1;
-    check();
+    counters.restarts += 1;
+    compareWithModel();
   };
 
   for (let step = 0; step < 60; step++) {
@@ -304,7 +311,7 @@ function runRandomOperations(seed: string): {
       save(store, { index: durable.index + 1, term: 1 }, [seed]);
       durable = { versions, index: durable.index + 1, revision: writer.revision };
     } else if (choice === 6) for (let i = random.int(1, 40); i > 0; i--) store.engine.doBackgroundWork();
-    else if (choice === 7) compactor.finish();
+    else if (choice === 7) compactor.runPendingJobs();
     else if (choice === 8 && random.chance(0.5)) {
       if (random.chance(0.5)) {
         store.close();
@@ -313,28 +320,28 @@ function runRandomOperations(seed: string): {
       } else reopen(fs.crash(random, random.chance(0.2) ? 'worst' : 'any'));
     } else if (choice === 9 && durable.index > 0 && random.chance(0.3)) {
       const disk = newDisk();
-      const other = openStore(disk, randomOptions(random));
+      const receiver = openStore(disk, randomOptions(random));
       const source = openSource(store);
-      const incoming = other.receive(getSourceIdentity(store, source));
+      const incoming = receiver.receive(getSourceIdentity(store, source));
       deliver(incoming, readParts(source), random);
       source.close();
       expect(verifyIncoming(incoming)).toBe('valid');
-      other.install(incoming);
-      other.close();
-      count.installs += 1;
+      receiver.install(incoming);
+      receiver.close();
+      counters.installs += 1;
       reopen(disk.crash(random));
     }
-    if (random.chance(0.2)) check();
+    if (random.chance(0.2)) compareWithModel();
   }
-  check();
-  return count;
+  compareWithModel();
+  return counters;
 }
 
 test('a tree that is closed before it commits a background compaction leaves no files behind', () => {
   runRandomOperations('fresh/481922');
 });
 
-test('a tree answers reads like the model throughout random operations', () => {
+test('a tree returns the same read results as the model throughout random operations', () => {
   const seedBase = Date.now() % 1_000_000;
   const total = { restarts: 0, installs: 0, checks: 0 };
   const runCount = scaleIterations(80);

@@ -20,11 +20,11 @@ import {
 import {
   DIRECTORY,
   ManualCompactor,
-  TINY,
+  TINY_OPTIONS,
   expectFilesMatchManifest,
   createFilledStore,
-  captureImage,
-  install,
+  captureFiles,
+  transferCheckpoint,
   newDisk,
   openStore,
   openWithOrphans,
@@ -35,13 +35,13 @@ import {
 
 describe('LsmStore', () => {
   test('data moves down the levels, and each level is within its size limit once compaction is done', () => {
-    const { store, model } = createFilledStore(TINY, { rounds: 20, keys: 1000 });
-    const levels = countTablesPerLevel(store);
-    expect(levels.filter((count) => count > 0).length).toBeGreaterThan(2);
-    expect(levels[0]).toBeLessThan(TINY.level0Tables);
-    const { levels: sizes, compactionsDone, flushesDone, compacting } = getLsmStats(store);
-    expect(sizes[1]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes);
-    expect(sizes[2]?.bytes).toBeLessThanOrEqual(TINY.level1Bytes * TINY.levelFactor);
+    const { store, model } = createFilledStore(TINY_OPTIONS, { rounds: 20, keys: 1000 });
+    const tableCounts = countTablesPerLevel(store);
+    expect(tableCounts.filter((count) => count > 0).length).toBeGreaterThan(2);
+    expect(tableCounts[0]).toBeLessThan(TINY_OPTIONS.level0Tables);
+    const { levels: levelStats, compactionsDone, flushesDone, compacting } = getLsmStats(store);
+    expect(levelStats[1]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes);
+    expect(levelStats[2]?.bytes).toBeLessThanOrEqual(TINY_OPTIONS.level1Bytes * TINY_OPTIONS.levelFactor);
     expect(compactionsDone).toBeGreaterThan(10);
     expect([flushesDone, compacting]).toEqual([20, undefined]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
@@ -56,15 +56,15 @@ describe('LsmStore', () => {
 
   test('the directory matches the manifest, and reopening changes nothing', () => {
     const { fs, store } = createFilledStore();
-    const before = readContents(store);
+    const contents = readContents(store);
     store.close();
     expectFilesMatchManifest(fs);
-    const image = captureImage(fs);
+    const image = captureFiles(fs);
     for (let i = 0; i < 3; i++) {
       const reopenedStore = openStore(fs);
-      expect(readContents(reopenedStore)).toEqual(before);
+      expect(readContents(reopenedStore)).toEqual(contents);
       reopenedStore.close();
-      expect(captureImage(fs)).toEqual(image);
+      expect(captureFiles(fs)).toEqual(image);
     }
     expect(fs.openFileCount).toBe(0);
   });
@@ -72,7 +72,7 @@ describe('LsmStore', () => {
   test('opening removes orphans and temporary files, and rejects foreign files', () => {
     const { fs, store } = createFilledStore();
     store.close();
-    const image = captureImage(fs);
+    const image = captureFiles(fs);
     for (const name of [
       '000900.sst',
       '000901.state',
@@ -83,7 +83,7 @@ describe('LsmStore', () => {
     ])
       fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
     openStore(fs).close();
-    expect(captureImage(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
+    expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
     fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));
     expect(() => openStore(fs)).toThrow(
       new StorageError('Cannot open tree "data/lsm": "notes.txt" does not belong there; move it away'),
@@ -91,7 +91,7 @@ describe('LsmStore', () => {
   });
 
   test.each([
-    ['somebody says that it may go', (fs: CrashFileSystem) => openStore(fs).close()],
+    ['their removal is requested', (fs: CrashFileSystem) => openStore(fs).close()],
     [
       'something is written',
       (fs: CrashFileSystem) => {
@@ -102,7 +102,7 @@ describe('LsmStore', () => {
     ],
   ])('files that the manifest no longer names are kept until %s', (_, action) => {
     const fs = newDisk();
-    const store = openStore(fs, { ...TINY, level0Tables: 100, level0TablesMax: 200 });
+    const store = openStore(fs, { ...TINY_OPTIONS, level0Tables: 100, level0TablesMax: 200 });
     const writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 3; index++) {
       writeRandomVersions(writer, new Random(index), { count: 20 });
@@ -122,13 +122,13 @@ describe('LsmStore', () => {
     expect(fs.list(DIRECTORY)).not.toContain(files[0]);
   });
 
-  test('reports a missing table or state file as corruption', () => {
+  test('reports a missing file of the tree', () => {
     const { fs, store } = createFilledStore();
     store.close();
     for (const name of fs.list(DIRECTORY).filter((file) => /sst|state/.test(file))) {
-      const after = fs.crash(new Random(0), 'best');
-      after.remove(`${DIRECTORY}/${name}`);
-      expect(() => openStore(after)).toThrow(`Cannot open "${DIRECTORY}/${name}": it is missing`);
+      const crashedFs = fs.crash(new Random(0), 'best');
+      crashedFs.remove(`${DIRECTORY}/${name}`);
+      expect(() => openStore(crashedFs)).toThrow(`Cannot open "${DIRECTORY}/${name}": it is missing`);
       break;
     }
   });
@@ -136,13 +136,13 @@ describe('LsmStore', () => {
   test('opening reads no table', () => {
     const { fs, store } = createFilledStore();
     store.close();
-    const opened: string[] = [];
+    const openedPaths: string[] = [];
     fs.intercept = ({ kind, path }) => {
-      if (kind === 'open') opened.push(path.replace(/\d+/, 'n'));
+      if (kind === 'open') openedPaths.push(path.replace(/\d+/, 'n'));
       return undefined;
     };
     openStore(fs);
-    expect(opened).toEqual([
+    expect(openedPaths).toEqual([
       'data/lsm/CURRENT',
       'data/lsm/MANIFEST-n',
       'data/lsm/MANIFEST-n',
@@ -175,46 +175,50 @@ describe('LsmStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 7, term: 2 }, ['first']);
-    const state = (): string => fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
-    const first = fs.peekFile(`${DIRECTORY}/${state()}`);
+    const findStateFile = (): string =>
+      fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
+    const firstStateBytes = fs.peekFile(`${DIRECTORY}/${findStateFile()}`);
     store.close();
-    const other = newDisk();
-    const second = openStore(other);
-    save(second, { index: 7, term: 2 }, ['other']);
-    second.close();
-    other.overwriteFile(`${DIRECTORY}/${state()}`, first);
-    expect(() => openStore(other)).toThrow('its size or checksum is not the expected one');
+    const otherFs = newDisk();
+    const otherStore = openStore(otherFs);
+    save(otherStore, { index: 7, term: 2 }, ['other']);
+    otherStore.close();
+    otherFs.overwriteFile(`${DIRECTORY}/${findStateFile()}`, firstStateBytes);
+    expect(() => openStore(otherFs)).toThrow('its size or checksum is not the expected one');
   });
 });
 
-/** Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. */
-function createCompactedStore(shouldSave: boolean) {
-  const { store, writer, model, fs, index } = createFilledStore(TINY, { keys: 30 });
+/**
+ * Creates a store whose puts and deletes are all flushed, and compacts it to its last revision. With `shouldSaveHorizon`, a
+ * checkpoint makes the new compaction horizon durable.
+ */
+function createCompactedStore(shouldSaveHorizon: boolean) {
+  const { store, writer, model, fs, index } = createFilledStore(TINY_OPTIONS, { keys: 30 });
   for (let key = 0; key < 30; key += 2) {
     writer.next();
     writer.delete(`key${String(key).padStart(5, '0')}`);
   }
-  const versions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
+  const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
   save(store, { index: index + 1, term: 1 });
   store.engine.compact(writer.revision);
-  if (shouldSave) save(store, { index: index + 2, term: 1 });
-  const before = versions();
+  if (shouldSaveHorizon) save(store, { index: index + 2, term: 1 });
+  const countBeforeWork = countVersions();
   finishWork(store.engine);
-  return { fs, store, writer, model, before, versions };
+  return { fs, store, writer, model, before: countBeforeWork, versions: countVersions };
 }
 
 describe('history', () => {
   test('is dropped in the background once it is below the horizon, along with deleted keys', () => {
     const { store, writer, model, versions, fs } = createCompactedStore(true);
     // History in level 0 is dropped by the next compaction of that level.
-    for (let i = 0; i < TINY.level0Tables; i++) {
+    for (let i = 0; i < TINY_OPTIONS.level0Tables; i++) {
       writer.next();
       writer.put(`zz${i}`, encodeUtf8('x'));
       save(store, { index: 100 + i, term: 1 });
     }
     finishWork(store.engine);
-    const alive = [...model.scan(ALL_KEYS, NOW)];
-    expect(versions()).toBe(alive.length);
+    const liveVersions = [...model.scan(ALL_KEYS, NOW)];
+    expect(versions()).toBe(liveVersions.length);
     expect(collectResults(store.engine, writer.revision)).toEqual(collectResults(model, writer.revision));
     store.close();
     expectFilesMatchManifest(fs);
@@ -230,7 +234,7 @@ describe('history', () => {
 
   test('is dropped from a memtable during its flush if it is below the horizon', () => {
     const fs = newDisk();
-    const store = openStore(fs, { ...TINY, memtableBytesMax: 1_000_000 });
+    const store = openStore(fs, { ...TINY_OPTIONS, memtableBytesMax: 1_000_000 });
     const writer = new VersionWriter([store.engine]);
     for (let i = 0; i < 500; i++) {
       writer.next();
@@ -247,34 +251,34 @@ describe('back-pressure', () => {
   test('a full memtable makes a checkpoint due, and writes slow down and then stall as the memtable or level 0 grows', () => {
     const store = openStore(newDisk());
     const writer = new VersionWriter([store.engine]);
-    const fill = (bytes: number): void => {
+    const fillMemtable = (bytes: number): void => {
       while (getLsmStats(store).memtableBytes < bytes) {
         writer.next();
         writer.put(`k${writer.revision}`, encodeUtf8('v'));
       }
     };
-    fill(TINY.memtableBytesMax - 400);
+    fillMemtable(TINY_OPTIONS.memtableBytesMax - 400);
     expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([false, 0]);
-    fill(TINY.memtableBytesMax);
+    fillMemtable(TINY_OPTIONS.memtableBytesMax);
     expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([true, 0]);
-    fill(1.7 * TINY.memtableBytesMax);
+    fillMemtable(1.7 * TINY_OPTIONS.memtableBytesMax);
     expect(store.engine.pressurePercent).toBeGreaterThanOrEqual(16);
     expect(store.engine.pressurePercent).toBeLessThan(40);
-    fill(2 * TINY.memtableBytesMax);
+    fillMemtable(2 * TINY_OPTIONS.memtableBytesMax);
     expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([true, 100]);
-    const seen: number[] = [];
-    for (let index = 1; index <= TINY.level0TablesMax; index++) {
-      seen.push(store.engine.pressurePercent);
+    const pressures: number[] = [];
+    for (let index = 1; index <= TINY_OPTIONS.level0TablesMax; index++) {
+      pressures.push(store.engine.pressurePercent);
       const checkpoint = store.beginCheckpoint({ index, term: 1 }, []);
       while (!checkpoint.advance());
       expect(store.isCheckpointDue).toBe(false);
       writer.next();
       writer.put('more', encodeUtf8('x'));
     }
-    expect(countTablesPerLevel(store)[0]).toBe(TINY.level0TablesMax);
-    const [full, ...slower] = seen;
-    expect([full, store.engine.pressurePercent]).toEqual([100, 100]);
-    expect(slower, 'with one table of level 0, with two, …').toEqual([0, 0, 0, 0, 25]);
+    expect(countTablesPerLevel(store)[0]).toBe(TINY_OPTIONS.level0TablesMax);
+    const [fullMemtablePressure, ...level0Pressures] = pressures;
+    expect([fullMemtablePressure, store.engine.pressurePercent]).toEqual([100, 100]);
+    expect(level0Pressures, 'pressure with 1 to 5 tables in level 0').toEqual([0, 0, 0, 0, 25]);
     finishWork(store.engine);
     expect(store.engine.pressurePercent).toBe(0);
   });
@@ -290,7 +294,7 @@ describe('back-pressure', () => {
     expect(getLsmStats(store).flushingBytes).toBeGreaterThan(0);
     expect(store.newestCheckpoint).toBeUndefined();
     while (getLsmStats(store).flushingBytes > 0) writeRandomVersions(writer, new Random('b'), { count: 1 });
-    expect(getLsmStats(store).memtableBytes).toBeGreaterThanOrEqual(2 * TINY.memtableBytesMax);
+    expect(getLsmStats(store).memtableBytes).toBeGreaterThanOrEqual(2 * TINY_OPTIONS.memtableBytesMax);
     expect(store.newestCheckpoint?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
@@ -318,14 +322,14 @@ describe('back-pressure', () => {
 
   test('puts must come in revision order, even across flushes and restarts', () => {
     const { fs, store, writer } = createFilledStore();
-    const late = { key: 'x', sub: 0, created: 1, version: 1, lease: 0n, value: '' };
-    expect(() => store.engine.put({ ...late, revision: writer.revision - 1 })).toThrow(
-      'order of their revisions',
+    const staleVersion = { key: 'x', sub: 0, created: 1, version: 1, lease: 0n, value: '' };
+    expect(() => store.engine.put({ ...staleVersion, revision: writer.revision - 1 })).toThrow(
+      'in revision order',
     );
     store.close();
     const reopenedStore = openStore(fs);
-    expect(() => reopenedStore.engine.put({ ...late, revision: writer.revision - 1 })).toThrow(
-      'order of their revisions',
+    expect(() => reopenedStore.engine.put({ ...staleVersion, revision: writer.revision - 1 })).toThrow(
+      'in revision order',
     );
   });
 });
@@ -333,26 +337,26 @@ describe('back-pressure', () => {
 describe('compaction', () => {
   test('is aborted on a full disk and retried later, without losing data or leaving files', () => {
     const { fs, store, model, writer, index } = createFilledStore(
-      { ...TINY, level0Tables: 5 },
+      { ...TINY_OPTIONS, level0Tables: 5 },
       { rounds: 4 },
     );
     writeRandomVersions(writer, new Random('more'), { count: 60 });
     save(store, { index: index + 1, term: 1 });
-    const before = fs.list(DIRECTORY);
+    const filesBefore = fs.list(DIRECTORY);
     fs.capacityBytes = fs.usedBytes + 500;
     let calls = 0;
     while (getLsmStats(store).compacting !== 'waiting for space on the disk') {
       store.engine.doBackgroundWork();
       expect((calls += 1)).toBeLessThan(1000);
     }
-    expect(fs.list(DIRECTORY)).toEqual(before);
+    expect(fs.list(DIRECTORY)).toEqual(filesBefore);
     for (let i = 0; i < 63; i++) expect(store.engine.doBackgroundWork()).toBe(false);
     // Reading the history sorts it on disk, which needs free space.
     fs.capacityBytes = Infinity;
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    const done = getLsmStats(store).compactionsDone;
+    const compactionsBefore = getLsmStats(store).compactionsDone;
     for (let i = 0; i < 200; i++) store.engine.doBackgroundWork();
-    expect(getLsmStats(store).compactionsDone).toBeGreaterThan(done);
+    expect(getLsmStats(store).compactionsDone).toBeGreaterThan(compactionsBefore);
     expect(countTablesPerLevel(store)[0]).toBe(0);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     store.close();
@@ -361,59 +365,59 @@ describe('compaction', () => {
 
   test('names a damaged table in its error, and keeps the file', () => {
     const { fs, store, index, writer } = createFilledStore(
-      { ...TINY, level0Tables: 3, cacheBytesMax: 0 },
+      { ...TINY_OPTIONS, level0Tables: 3, cacheBytesMax: 0 },
       { rounds: 2 },
     );
-    const victim = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
-    const bytes = fs.peekFile(`${DIRECTORY}/${victim}`);
+    const damagedName = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
+    const bytes = fs.peekFile(`${DIRECTORY}/${damagedName}`);
     bytes[40] = (bytes[40] ?? 0) ^ 4;
     writeRandomVersions(writer, new Random('more'), { count: 60 });
     save(store, { index: index + 1, term: 1 });
     store.close();
-    fs.overwriteFile(`${DIRECTORY}/${victim}`, bytes);
-    const reopenedStore = openStore(fs, { ...TINY, level0Tables: 3 });
-    const before = fs.list(DIRECTORY);
-    const broken = new RegExp(
-      `Cannot compact table ${Number(victim.slice(0, 6))}: .*"${DIRECTORY}/${victim}" at offset 0`,
+    fs.overwriteFile(`${DIRECTORY}/${damagedName}`, bytes);
+    const reopenedStore = openStore(fs, { ...TINY_OPTIONS, level0Tables: 3 });
+    const filesBefore = fs.list(DIRECTORY);
+    const expectedMessage = new RegExp(
+      `Cannot compact table ${Number(damagedName.slice(0, 6))}: .*"${DIRECTORY}/${damagedName}" at offset 0`,
     );
     for (let i = 0; i < 2; i++) {
       expect(() => finishWork(reopenedStore.engine)).toThrow(CorruptionError);
-      expect(() => finishWork(reopenedStore.engine)).toThrow(broken);
+      expect(() => finishWork(reopenedStore.engine)).toThrow(expectedMessage);
     }
-    expect(fs.list(DIRECTORY)).toEqual(before);
+    expect(fs.list(DIRECTORY)).toEqual(filesBefore);
   });
 
   test('an iterator keeps the tables that it reads until it ends', () => {
     const { fs, store, writer, model, random, index } = createFilledStore();
     const revision = writer.revision;
     const expected = Array.from(model.scan(ALL_KEYS, revision), describeVersion);
-    const open = store.engine.scan(ALL_KEYS, revision);
-    const first = open.next();
+    const iterator = store.engine.scan(ALL_KEYS, revision);
+    const first = iterator.next();
     for (let i = 1; i < 10; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
       finishWork(store.engine);
     }
-    const held = fs.list(DIRECTORY).length;
-    expect([describeVersion(first.value), ...Array.from(open, describeVersion)]).toEqual(expected);
-    expect(fs.list(DIRECTORY).length).toBeLessThan(held);
+    const fileCountWhileOpen = fs.list(DIRECTORY).length;
+    expect([describeVersion(first.value), ...Array.from(iterator, describeVersion)]).toEqual(expected);
+    expect(fs.list(DIRECTORY).length).toBeLessThan(fileCountWhileOpen);
     store.close();
     expectFilesMatchManifest(fs);
   });
 
   test('deletes files that are created and replaced while a checkpoint is being sent', () => {
     const { fs, store, writer, random, index } = createFilledStore();
-    const atFirst = fs.list(DIRECTORY);
+    const initialFiles = fs.list(DIRECTORY);
     const source = store.openSource();
     for (let i = 1; i <= 20; i++) {
       writeRandomVersions(writer, random, { count: 60 });
       save(store, { index: index + i, term: 1 });
       finishWork(store.engine);
     }
-    const tables = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
-    const added = fs.list(DIRECTORY).filter((name) => !atFirst.includes(name));
+    const tableCount = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
+    const addedFiles = fs.list(DIRECTORY).filter((name) => !initialFiles.includes(name));
     // The only new files are the current tables, the current state file, and a rewritten manifest.
-    expect(added.length).toBeLessThanOrEqual(tables + 2);
+    expect(addedFiles.length).toBeLessThanOrEqual(tableCount + 2);
     for (let offset = 0; offset < source.totalBytes;) offset += source.read(offset).length;
     source.close();
     store.close();
@@ -423,17 +427,17 @@ describe('compaction', () => {
   test('in the background: work() returns false while the job runs, and then commits its result', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
-    const store = openStore(fs, TINY, compactor);
+    const store = openStore(fs, TINY_OPTIONS, compactor);
     const model = new ModelEngine();
     const writer = new VersionWriter([store.engine, model]);
     for (let index = 1; index <= 4; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
     }
-    expect([store.engine.doBackgroundWork(), compactor.count]).toEqual([false, 1]);
+    expect([store.engine.doBackgroundWork(), compactor.pendingJobCount]).toEqual([false, 1]);
     expect(getLsmStats(store).compacting).toBe('L0 2 → L1');
     expect([store.engine.doBackgroundWork(), countTablesPerLevel(store)[0]]).toEqual([false, 4]);
-    compactor.finish();
+    compactor.runPendingJobs();
     expect([store.engine.doBackgroundWork(), countTablesPerLevel(store)[0]]).toEqual([true, 2]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     store.close();
@@ -444,20 +448,20 @@ describe('compaction', () => {
     for (const kind of ['install', 'close'] as const) {
       const fs = newDisk();
       const compactor = new ManualCompactor(fs);
-      const store = openStore(fs, TINY, compactor);
+      const store = openStore(fs, TINY_OPTIONS, compactor);
       const writer = new VersionWriter([store.engine]);
       for (let index = 1; index <= 2; index++) {
         writeRandomVersions(writer, new Random(index), { count: 60 });
         save(store, { index, term: 1 });
       }
       store.engine.doBackgroundWork();
-      const other = createFilledStore(TINY, { rounds: 5 }).store;
-      if (kind === 'install') install(other, store);
+      const sender = createFilledStore(TINY_OPTIONS, { rounds: 5 }).store;
+      if (kind === 'install') transferCheckpoint(sender, store);
       else store.close();
-      compactor.finish();
+      compactor.runPendingJobs();
       if (kind === 'install') {
         finishWork(store.engine);
-        expect(readContents(store)).toEqual(readContents(other));
+        expect(readContents(store)).toEqual(readContents(sender));
         store.close();
       }
       expectFilesMatchManifest(fs);
@@ -467,7 +471,7 @@ describe('compaction', () => {
   test('in the background: the file numbers of a job are not reused after a restart', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
-    let store = openStore(fs, TINY, compactor);
+    let store = openStore(fs, TINY_OPTIONS, compactor);
     let writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 2; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
@@ -477,19 +481,19 @@ describe('compaction', () => {
     // The job is still running when the store is reopened, and finishes while the new store is in use.
     const revision = writer.revision;
     store = openStore(fs);
-    const before = fs.list(DIRECTORY).length;
-    compactor.finish();
-    expect(fs.list(DIRECTORY).length).toBeGreaterThan(before);
+    const fileCountBefore = fs.list(DIRECTORY).length;
+    compactor.runPendingJobs();
+    expect(fs.list(DIRECTORY).length).toBeGreaterThan(fileCountBefore);
     writer = new VersionWriter([store.engine], revision);
     for (let index = 3; index < 8; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
       save(store, { index, term: 1 });
       finishWork(store.engine);
     }
-    const last = readContents(store);
+    const contents = readContents(store);
     store.close();
     const reopenedStore = openStore(fs);
-    expect(readContents(reopenedStore)).toEqual(last);
+    expect(readContents(reopenedStore)).toEqual(contents);
     reopenedStore.close();
     expectFilesMatchManifest(fs);
   });

@@ -1,4 +1,4 @@
-/** Adapts the tree to the engine conformance tests. */
+/** Adapts the LSM tree to the engine conformance tests. */
 import type { Random } from '../../../src/lib/random.ts';
 import type { CheckpointWriter } from '../../../src/storage/checkpoint.ts';
 import type { EngineSubject } from '../../support/version-model.ts';
@@ -14,7 +14,7 @@ export function createSubject(random: Random, isBackground: boolean): EngineSubj
   return {
     engine: store.engine,
     doBackgroundWork: () => {
-      if (random.chance(0.5)) compactor?.finish();
+      if (random.chance(0.5)) compactor?.runPendingJobs();
       if (writer !== undefined && random.chance(0.1)) {
         writer.abort();
         writer = undefined;

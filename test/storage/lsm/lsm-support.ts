@@ -1,4 +1,4 @@
-/** Helpers for the tests of the tree, including unusual size options and checks of its directory. */
+/** Helpers for the tests of the LSM tree, including unusual size options and checks of its directory. */
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -28,7 +28,7 @@ import { ModelEngine, VersionWriter, finishWork } from '../../support/version-mo
 export const DIRECTORY = 'data/lsm';
 
 /** With these sizes, a little data fills many tables on many levels. */
-export const TINY: LsmOptions = {
+export const TINY_OPTIONS: LsmOptions = {
   ...DEFAULT_LSM_OPTIONS,
   memtableBytesMax: 4000,
   tableBytesMax: 600,
@@ -65,14 +65,21 @@ export function newDisk(): CrashFileSystem {
   return fs;
 }
 
-export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY, compactor?: Compactor): LsmStore {
+export function openStore(
+  fs: CrashFileSystem,
+  options: LsmOptions = TINY_OPTIONS,
+  compactor?: Compactor,
+): LsmStore {
   return tidyStore(openWithOrphans(fs, options, compactor));
 }
 
-/** Opens a store without removing its orphans, as a node does before it has checked the store against the log. */
+/**
+ * Opens a store without removing orphans (files that the manifest does not name). A node keeps these files until it has checked
+ * the store against the log.
+ */
 export function openWithOrphans(
   fs: CrashFileSystem,
-  options: LsmOptions = TINY,
+  options: LsmOptions = TINY_OPTIONS,
   compactor?: Compactor,
 ): LsmStore {
   return new LsmStore({
@@ -84,7 +91,8 @@ export function openWithOrphans(
   });
 }
 
-export function captureImage(fs: CrashFileSystem): ReadonlyMap<string, string> {
+/** Maps the name of each file in the store's directory to its contents, as a Latin-1 string. */
+export function captureFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
     fs
       .list(DIRECTORY)
@@ -97,28 +105,31 @@ export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
   manifest.close();
-  const numbers = Array.from(iterateTables(state.levels), ({ meta }) => `${pad(meta.number)}.sst`);
-  const files = ['CURRENT', name, ...numbers];
-  if (state.checkpoint !== undefined) files.push(`${pad(state.checkpoint.number)}.state`);
+  const tableFiles = Array.from(
+    iterateTables(state.levels),
+    ({ meta }) => `${formatFileNumber(meta.number)}.sst`,
+  );
+  const files = ['CURRENT', name, ...tableFiles];
+  if (state.checkpoint !== undefined) files.push(`${formatFileNumber(state.checkpoint.number)}.state`);
   return files.toSorted();
 }
 
 /** Asserts that no file is missing or left over after the store was opened and closed. */
 export function expectFilesMatchManifest(fs: CrashFileSystem): void {
-  const present = fs.list(DIRECTORY).filter((name) => !name.startsWith('incoming-'));
+  const actual = fs.list(DIRECTORY).filter((name) => !name.startsWith('incoming-'));
   const expected = listExpectedFiles(fs);
-  const arrivals = fs.list(DIRECTORY).length - present.length;
-  if (arrivals === 0) expect(present).toEqual(expected);
-  else for (const name of expected) expect(present).toContain(name);
+  const incomingCount = fs.list(DIRECTORY).length - actual.length;
+  if (incomingCount === 0) expect(actual).toEqual(expected);
+  else for (const name of expected) expect(actual).toContain(name);
 }
 
 /** Writes random puts and deletes to some keys, with ascending revisions. */
 export function writeRandomVersions(
   writer: VersionWriter,
   random: Random,
-  how: { readonly count: number; readonly keys?: number; readonly valueBytes?: number },
+  options: { readonly count: number; readonly keys?: number; readonly valueBytes?: number },
 ): void {
-  const { count, keys = 100, valueBytes = 20 } = how;
+  const { count, keys = 100, valueBytes = 20 } = options;
   for (let i = 0; i < count; i++) {
     writer.next();
     const key = `key${String(random.int(0, keys - 1)).padStart(5, '0')}`;
@@ -130,29 +141,29 @@ export function writeRandomVersions(
 /** Simulates a compaction thread, whose jobs run only when the test says so. */
 export class ManualCompactor implements Compactor {
   readonly #fs: CrashFileSystem;
-  #waiting: (() => void)[] = [];
+  #pendingJobs: (() => void)[] = [];
 
   constructor(fs: CrashFileSystem) {
     this.#fs = fs;
   }
 
-  get count(): number {
-    return this.#waiting.length;
+  get pendingJobCount(): number {
+    return this.#pendingJobs.length;
   }
 
-  run(...[job, done]: Parameters<Compactor['run']>): void {
-    this.#waiting.push(() => done(runCompactionToEnd(this.#fs, job)));
+  run(...[job, onDone]: Parameters<Compactor['run']>): void {
+    this.#pendingJobs.push(() => onDone(runCompactionToEnd(this.#fs, job)));
   }
 
-  finish(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const run of waiting) run();
+  runPendingJobs(): void {
+    const jobs = this.#pendingJobs;
+    this.#pendingJobs = [];
+    for (const run of jobs) run();
   }
 }
 
 /** Creates the description of a table, for tests that need no files. */
-export function createTableMeta(number: number, more: Partial<TableMeta> = {}): TableMeta {
+export function createTableMeta(number: number, overrides: Partial<TableMeta> = {}): TableMeta {
   return {
     number,
     bytes: 100,
@@ -163,11 +174,11 @@ export function createTableMeta(number: number, more: Partial<TableMeta> = {}): 
     revisionMax: number,
     versions: 10,
     obsolete: 0,
-    ...more,
+    ...overrides,
   };
 }
 
-function pad(number: number): string {
+function formatFileNumber(number: number): string {
   return String(number).padStart(6, '0');
 }
 
@@ -184,10 +195,10 @@ export function countTablesPerLevel(store: LsmStore): readonly number[] {
 
 /** Creates a store with tables on several levels, and a model with the same versions. */
 export function createFilledStore(
-  options: LsmOptions = TINY,
-  how: { readonly fs?: CrashFileSystem; readonly rounds?: number; readonly keys?: number } = {},
+  options: LsmOptions = TINY_OPTIONS,
+  fixtureOptions: { readonly fs?: CrashFileSystem; readonly rounds?: number; readonly keys?: number } = {},
 ) {
-  const { fs = newDisk(), rounds = 10, keys = 100 } = how;
+  const { fs = newDisk(), rounds = 10, keys = 100 } = fixtureOptions;
   const store = openStore(fs, options);
   const model = new ModelEngine();
   const writer = new VersionWriter([store.engine, model]);
@@ -200,12 +211,12 @@ export function createFilledStore(
   return { fs, store, model, writer, random, index: rounds };
 }
 
-/** Sends a checkpoint and installs it. */
-export function install(from: LsmStore, to: LsmStore): void {
-  const source = openSource(from);
-  const incoming = to.receive(getSourceIdentity(from, source));
+/** Sends the newest checkpoint of `sender` to `receiver`, and installs it there. */
+export function transferCheckpoint(sender: LsmStore, receiver: LsmStore): void {
+  const source = openSource(sender);
+  const incoming = receiver.receive(getSourceIdentity(sender, source));
   deliver(incoming, readParts(source), new Random('way'));
   source.close();
   expect(verifyIncoming(incoming)).toBe('valid');
-  to.install(incoming);
+  receiver.install(incoming);
 }

@@ -1,4 +1,4 @@
-/** Tests sending checkpoints of the tree from one disk to another. */
+/** Tests sending checkpoints of the LSM tree from one disk to another. */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -15,7 +15,7 @@ import { LONG } from '../../support/long.ts';
 import { VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
-  TINY,
+  TINY_OPTIONS,
   expectFilesMatchManifest,
   createFilledStore,
   newDisk,
@@ -27,76 +27,76 @@ import { nthCall } from '../../support/disk-faults.ts';
 
 describe('sending and receiving', () => {
   test('files are received under their final names, so installing copies nothing and renames only CURRENT', () => {
-    const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
-    const { fs, store } = createFilledStore(TINY, { rounds: 5 });
-    const source = openSource(from);
-    const incoming = store.receive(getSourceIdentity(from, source));
+    const sender = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 }).store;
+    const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
+    const source = openSource(sender);
+    const incoming = store.receive(getSourceIdentity(sender, source));
     deliver(incoming, readParts(source), new Random(1));
     source.close();
     expect(verifyIncoming(incoming)).toBe('valid');
-    const written: string[] = [];
+    const writeCalls: string[] = [];
     fs.intercept = ({ kind, path }) => {
-      if (kind === 'write' || kind === 'rename') written.push(`${kind} ${path.replace(/\d+/, 'n')}`);
+      if (kind === 'write' || kind === 'rename') writeCalls.push(`${kind} ${path.replace(/\d+/, 'n')}`);
       return undefined;
     };
     store.install(incoming);
     fs.intercept = undefined;
-    expect(written).toEqual([
+    expect(writeCalls).toEqual([
       'write data/lsm/MANIFEST-n',
       'write data/lsm/CURRENT.tmp',
       'rename data/lsm/CURRENT',
     ]);
-    expect(countTablesPerLevel(store)).toEqual(countTablesPerLevel(from));
-    expect(readContents(store)).toEqual(readContents(from));
+    expect(countTablesPerLevel(store)).toEqual(countTablesPerLevel(sender));
+    expect(readContents(store)).toEqual(readContents(sender));
     store.close();
     expectFilesMatchManifest(fs);
   });
 
   test('a source reads nothing up front, and detects damage before it sends the bytes', () => {
     const { fs, store } = createFilledStore();
-    const right = openSource(store);
-    const streamBytes = Buffer.concat(readParts(right).map(([, bytes]) => bytes));
-    right.close();
+    const intactSource = openSource(store);
+    const streamBytes = Buffer.concat(readParts(intactSource).map(([, bytes]) => bytes));
+    intactSource.close();
     const reads = { count: 0 };
     fs.intercept = ({ kind }) => {
       if (kind === 'read') reads.count += 1;
       return undefined;
     };
     const source = openSource(store);
-    expect([source.totalBytes, source.crc32]).toEqual([right.totalBytes, right.crc32]);
+    expect([source.totalBytes, source.crc32]).toEqual([intactSource.totalBytes, intactSource.crc32]);
     expect(reads.count).toBe(0);
-    const victim = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
-    const bytes = fs.peekFile(`${DIRECTORY}/${victim}`);
+    const damagedFile = fs.list(DIRECTORY).findLast((name) => name.endsWith('.sst')) ?? expect.fail();
+    const bytes = fs.peekFile(`${DIRECTORY}/${damagedFile}`);
     const damaged = bytes.slice();
     damaged[bytes.length - 1] = (damaged[bytes.length - 1] ?? 0) ^ 1;
-    fs.overwriteFile(`${DIRECTORY}/${victim}`, damaged);
+    fs.overwriteFile(`${DIRECTORY}/${damagedFile}`, damaged);
     let error: unknown;
-    let sent = 0;
+    let sentBytes = 0;
     try {
       for (const [offset, part] of readParts(source)) {
         expect(Buffer.compare(part, streamBytes.subarray(offset, offset + part.length))).toBe(0);
-        sent += part.length;
+        sentBytes += part.length;
       }
     } catch (caught) {
       error = caught;
     }
     expect(error).toBeInstanceOf(CorruptionError);
-    expect(String(error)).toContain(`Cannot send "${DIRECTORY}/${victim}"`);
-    expect(sent).toBeLessThan(streamBytes.length);
+    expect(String(error)).toContain(`Cannot send "${DIRECTORY}/${damagedFile}"`);
+    expect(sentBytes).toBeLessThan(streamBytes.length);
   });
 
   test('a source reads each file once when sending in order, and returns the same bytes again from any offset', () => {
-    const { fs, store } = createFilledStore(TINY, { rounds: 12, keys: 1000 });
+    const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 });
     const source = openSource(store);
-    const reads: string[] = [];
+    const readPaths: string[] = [];
     fs.intercept = ({ kind, path }) => {
-      if (kind === 'read') reads.push(path);
+      if (kind === 'read') readPaths.push(path);
       return undefined;
     };
     const streamBytes = Buffer.concat(readParts(source).map(([, bytes]) => bytes));
     fs.intercept = undefined;
-    expect(reads.length).toBeGreaterThan(5);
-    expect(new Set(reads).size).toBe(reads.length);
+    expect(readPaths.length).toBeGreaterThan(5);
+    expect(new Set(readPaths).size).toBe(readPaths.length);
     const random = new Random(2);
     for (let i = 0; i < 500; i++) {
       const offset = random.int(0, streamBytes.length - 1);
@@ -109,11 +109,11 @@ describe('sending and receiving', () => {
   });
 
   test('a source does not send bytes that have changed since they were verified', () => {
-    const { fs, store } = createFilledStore(TINY, { rounds: 12, keys: 1000 });
+    const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 });
     const source = openSource(store);
     readParts(source);
-    const victim = fs.list(DIRECTORY).find((name) => name.endsWith('.sst')) ?? expect.fail();
-    const path = `${DIRECTORY}/${victim}`;
+    const damagedFile = fs.list(DIRECTORY).find((name) => name.endsWith('.sst')) ?? expect.fail();
+    const path = `${DIRECTORY}/${damagedFile}`;
     const bytes = fs.peekFile(path).slice();
     bytes[100] = (bytes[100] ?? 0) ^ 1;
     fs.overwriteFile(path, bytes);
@@ -125,95 +125,97 @@ describe('sending and receiving', () => {
   });
 
   test('accepts a header that arrives in pieces', () => {
-    const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
-    const source = openSource(from);
+    const sender = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 }).store;
+    const source = openSource(sender);
     const fs = newDisk();
     const store = openStore(fs);
-    const incoming = store.receive(getSourceIdentity(from, source));
-    const [[, first] = expect.fail(), ...rest] = readParts(source);
-    expect(first.length).toBeGreaterThan(40);
-    for (let offset = 0; offset < first.length; offset += 15) {
+    const incoming = store.receive(getSourceIdentity(sender, source));
+    const [[, firstPart] = expect.fail(), ...rest] = readParts(source);
+    expect(firstPart.length).toBeGreaterThan(40);
+    for (let offset = 0; offset < firstPart.length; offset += 15) {
       expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toEqual([]);
-      incoming.write(offset, first.subarray(offset, offset + 15));
-      expect(incoming.receivedBytes).toBe(Math.min(offset + 15, first.length));
+      incoming.write(offset, firstPart.subarray(offset, offset + 15));
+      expect(incoming.receivedBytes).toBe(Math.min(offset + 15, firstPart.length));
     }
     expect(fs.list(DIRECTORY).filter((name) => name.endsWith('.header'))).toHaveLength(1);
     for (const part of rest) incoming.write(...part);
     expect(verifyIncoming(incoming)).toBe('valid');
     store.install(incoming);
-    expect(readContents(store)).toEqual(readContents(from));
+    expect(readContents(store)).toEqual(readContents(sender));
   });
 
   test.each([
-    ['nothing but zeros', (bytes: Uint8Array) => bytes.fill(0)],
+    ['a header that consists of zeros', (bytes: Uint8Array) => bytes.fill(0)],
     ['a header that claims to be huge', (bytes: Uint8Array) => bytes.fill(0xff, 12, 16)],
     ['a header that claims to be empty', (bytes: Uint8Array) => bytes.fill(0, 12, 16)],
-  ])('%s is rejected, and leaves no files', (_name, spoil) => {
-    const from = createFilledStore().store;
-    const source = openSource(from);
+  ])('%s is rejected, and leaves no files', (_name, corrupt) => {
+    const sender = createFilledStore().store;
+    const source = openSource(sender);
     const fs = newDisk();
     const store = openStore(fs);
-    const before = fs.list(DIRECTORY);
-    const incoming = store.receive(getSourceIdentity(from, source));
+    const filesBefore = fs.list(DIRECTORY);
+    const incoming = store.receive(getSourceIdentity(sender, source));
     const parts = readParts(source).map(
-      ([offset, bytes], i) => [offset, i === 0 ? spoil(bytes.slice()) : bytes] as const,
+      ([offset, bytes], i) => [offset, i === 0 ? corrupt(bytes.slice()) : bytes] as const,
     );
     for (const [offset, bytes] of parts) incoming.write(offset, bytes);
     expect(incoming.isComplete).toBe(true);
     expect(incoming.verify().kind).toBe('damaged');
     incoming.discard();
-    expect(fs.list(DIRECTORY)).toEqual(before);
+    expect(fs.list(DIRECTORY)).toEqual(filesBefore);
   });
 
   test('received files that are damaged on disk before verification are reported as damaged', () => {
-    const from = createFilledStore().store;
-    const { fs, store } = createFilledStore(TINY, { rounds: 2 });
-    const source = openSource(from);
-    const before = new Set(fs.list(DIRECTORY));
-    const incoming = store.receive(getSourceIdentity(from, source));
+    const sender = createFilledStore().store;
+    const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 2 });
+    const source = openSource(sender);
+    const filesBefore = new Set(fs.list(DIRECTORY));
+    const incoming = store.receive(getSourceIdentity(sender, source));
     deliver(incoming, readParts(source), new Random(1));
-    const arrived = fs.list(DIRECTORY).filter((name) => !before.has(name) && name.endsWith('.sst'));
-    expect(arrived.length).toBe(countTablesPerLevel(from).reduce((sum, count) => sum + count, 0));
-    const victim = `${DIRECTORY}/${arrived[1] ?? ''}`;
-    const bytes = fs.peekFile(victim);
+    const receivedTables = fs
+      .list(DIRECTORY)
+      .filter((name) => !filesBefore.has(name) && name.endsWith('.sst'));
+    expect(receivedTables.length).toBe(countTablesPerLevel(sender).reduce((sum, count) => sum + count, 0));
+    const damagedFile = `${DIRECTORY}/${receivedTables[1] ?? ''}`;
+    const bytes = fs.peekFile(damagedFile);
     bytes[5] = (bytes[5] ?? 0) ^ 1;
-    fs.overwriteFile(victim, bytes);
+    fs.overwriteFile(damagedFile, bytes);
     expect(verifyIncoming(incoming)).toBe('damaged');
     incoming.discard();
-    expect(new Set(fs.list(DIRECTORY))).toEqual(before);
+    expect(new Set(fs.list(DIRECTORY))).toEqual(filesBefore);
   });
 
   test('a complete transfer survives a restart, and only its last file is received again', () => {
-    const from = createFilledStore(TINY, { rounds: 12, keys: 1000 }).store;
-    const source = openSource(from);
-    const identity = getSourceIdentity(from, source);
+    const sender = createFilledStore(TINY_OPTIONS, { rounds: 12, keys: 1000 }).store;
+    const source = openSource(sender);
+    const identity = getSourceIdentity(sender, source);
     const fs = newDisk();
     let store = openStore(fs);
     const incoming = store.receive(identity);
     for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
     store.close();
-    const numbered = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
-    const arrived = numbered();
+    const countTableFiles = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
+    const receivedTableCount = countTableFiles();
     store = openStore(fs);
     // The file numbers of the incoming checkpoint must not be reused in the meantime.
     writeRandomVersions(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
     save(store, { index: 1, term: 1 });
-    expect(numbered()).toBe(arrived + 1);
-    const reopened = store.receive(identity);
-    expect(reopened.receivedBytes).toBeGreaterThan(0.8 * identity.totalBytes);
-    for (const [offset, bytes] of readParts(source)) reopened.write(offset, bytes);
-    expect(verifyIncoming(reopened)).toBe('valid');
-    store.install(reopened);
-    expect(readContents(store)).toEqual(readContents(from));
+    expect(countTableFiles()).toBe(receivedTableCount + 1);
+    const resumed = store.receive(identity);
+    expect(resumed.receivedBytes).toBeGreaterThan(0.8 * identity.totalBytes);
+    for (const [offset, bytes] of readParts(source)) resumed.write(offset, bytes);
+    expect(verifyIncoming(resumed)).toBe('valid');
+    store.install(resumed);
+    expect(readContents(store)).toEqual(readContents(sender));
     store.close();
     expectFilesMatchManifest(fs);
   });
 
   test('opening the store removes an incoming checkpoint that is not newer than its own', () => {
-    const { store: from, fs: fromDisk } = createFilledStore(TINY, { rounds: 5 });
-    const source = openSource(from);
-    const { fs, store } = createFilledStore(TINY, { rounds: 4 });
-    const incoming = store.receive(getSourceIdentity(from, source));
+    const { store: sender, fs: senderFs } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
+    const source = openSource(sender);
+    const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 4 });
+    const incoming = store.receive(getSourceIdentity(sender, source));
     for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
     incoming.close();
     save(store, { index: 5, term: 1 });
@@ -221,7 +223,7 @@ describe('sending and receiving', () => {
     openStore(fs).close();
     expect(fs.list(DIRECTORY).filter((name) => name.startsWith('incoming'))).toEqual([]);
     expectFilesMatchManifest(fs);
-    expect(fromDisk.list(DIRECTORY).length).toBeGreaterThan(0);
+    expect(senderFs.list(DIRECTORY).length).toBeGreaterThan(0);
   });
 
   test('a source keeps its files until it is closed', () => {
@@ -232,10 +234,10 @@ describe('sending and receiving', () => {
       save(store, { index: index + i, term: 1 });
       finishWork(store.engine);
     }
-    const held = fs.list(DIRECTORY).length;
+    const fileCountWhileOpen = fs.list(DIRECTORY).length;
     readParts(source);
     source.close();
-    expect(fs.list(DIRECTORY).length).toBeLessThan(held);
+    expect(fs.list(DIRECTORY).length).toBeLessThan(fileCountWhileOpen);
     store.close();
     expectFilesMatchManifest(fs);
   });
@@ -246,15 +248,15 @@ describe('sending and receiving', () => {
     writeRandomVersions(writer, random, { count: 60 });
     save(store, { index: index + 1, term: 1 });
     finishWork(store.engine);
-    const last = readContents(store);
+    const contents = readContents(store);
     store.close();
-    const held = fs.list(DIRECTORY);
+    const filesBefore = fs.list(DIRECTORY);
     source.close();
-    expect(fs.list(DIRECTORY)).toEqual(held);
+    expect(fs.list(DIRECTORY)).toEqual(filesBefore);
     const reopened = openStore(fs);
-    expect(readContents(reopened)).toEqual(last);
+    expect(readContents(reopened)).toEqual(contents);
     reopened.close();
-    expect(fs.list(DIRECTORY).length).toBeLessThan(held.length);
+    expect(fs.list(DIRECTORY).length).toBeLessThan(filesBefore.length);
     expectFilesMatchManifest(fs);
   });
 
@@ -262,13 +264,13 @@ describe('sending and receiving', () => {
     'after a failed installation the old tree is readable, and a restart finds the complete old or new tree',
     LONG,
     () => {
-      const from = createFilledStore(TINY, { rounds: 12 }).store;
+      const sender = createFilledStore(TINY_OPTIONS, { rounds: 12 }).store;
       for (let n = 1; n < 14; n++) {
-        const { fs, store, model, index } = createFilledStore(TINY, { rounds: 3 });
+        const { fs, store, model, index } = createFilledStore(TINY_OPTIONS, { rounds: 3 });
         // Versions that are not in a checkpoint would be lost in the restart.
         save(store, { index: index + 1, term: 1 });
-        const source = openSource(from);
-        const incoming = store.receive(getSourceIdentity(from, source));
+        const source = openSource(sender);
+        const incoming = store.receive(getSourceIdentity(sender, source));
         for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
         source.close();
         expect(verifyIncoming(incoming)).toBe('valid');
@@ -281,11 +283,11 @@ describe('sending and receiving', () => {
           isInstalled = false;
         }
         fs.intercept = undefined;
-        expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? from.engine : model));
+        expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? sender.engine : model));
         store.close();
-        const found = collectResults(openStore(fs.crash(new Random(n), 'worst')).engine);
-        if (isInstalled) expect(found).toEqual(collectResults(from.engine));
-        else expect([collectResults(model), collectResults(from.engine)]).toContainEqual(found);
+        const recovered = collectResults(openStore(fs.crash(new Random(n), 'worst')).engine);
+        if (isInstalled) expect(recovered).toEqual(collectResults(sender.engine));
+        else expect([collectResults(model), collectResults(sender.engine)]).toContainEqual(recovered);
       }
     },
   );

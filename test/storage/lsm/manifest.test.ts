@@ -22,23 +22,23 @@ import { makeLongWhere } from '../../support/long.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
-function newDirectory(): CrashFileSystem {
+function createEmptyDisk(): CrashFileSystem {
   const fs = newDisk();
   fs.makeDirectory(DIRECTORY);
   fs.syncDirectory('data');
   return fs;
 }
 
-function open(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
+function openManifest(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
   return new Manifest({ fs, directory: DIRECTORY, editBytesMax });
 }
 
 /** Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1. */
-function edit(n: number): TreeEdit {
+function createEdit(n: number): TreeEdit {
   const level0 = { level: 0, meta: createTableMeta(2 * n, { first: '\0', last: '\xff' }), horizon: 0 };
-  const deeper = { level: 1, meta: createTableMeta(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
+  const level1 = { level: 1, meta: createTableMeta(2 * n - 2, { first: '\0', last: '\xff' }), horizon: 3 };
   return {
-    added: n === 3 ? [level0, { ...deeper, meta: { ...deeper.meta, number: 5 } }] : [level0],
+    added: n === 3 ? [level0, { ...level1, meta: { ...level1.meta, number: 5 } }] : [level0],
     removed: n === 3 ? [2, 4] : [],
     checkpoint: { index: 10 * n, term: n, number: 2 * n + 1, bytes: 100, crc32: 7 },
     ...(n > 1 && { horizon: n }),
@@ -50,25 +50,25 @@ function edit(n: number): TreeEdit {
 function buildStates(count: number): readonly TreeState[] {
   const states = [EMPTY_STATE];
   for (let n = 1; n <= count; n++) {
-    const next = applyTreeEdit(states.at(-1) ?? EMPTY_STATE, edit(n));
+    const next = applyTreeEdit(states.at(-1) ?? EMPTY_STATE, createEdit(n));
     states.push(typeof next === 'string' ? expect.fail(next) : next);
   }
   return states;
 }
 
 const STATES = buildStates(6);
-const TEXTS = STATES.map((state) => JSON.stringify(state));
+const STATE_JSONS = STATES.map((state) => JSON.stringify(state));
 
-function writeManifest(count: number, editBytesMax?: number): CrashFileSystem {
-  const fs = newDirectory();
-  const manifest = open(fs, editBytesMax);
-  for (let n = 1; n <= count; n++) manifest.append(edit(n));
+function writeManifest(editCount: number, editBytesMax?: number): CrashFileSystem {
+  const fs = createEmptyDisk();
+  const manifest = openManifest(fs, editBytesMax);
+  for (let n = 1; n <= editCount; n++) manifest.append(createEdit(n));
   manifest.close();
   return fs;
 }
 
 function createDisk(files: ReadonlyMap<string, Uint8Array>): CrashFileSystem {
-  const fs = newDirectory();
+  const fs = createEmptyDisk();
   for (const [name, bytes] of files) fs.overwriteFile(`${DIRECTORY}/${name}`, bytes);
   return fs;
 }
@@ -78,7 +78,7 @@ function readFiles(fs: CrashFileSystem): ReadonlyMap<string, Uint8Array> {
 }
 
 function readState(fs: CrashFileSystem): TreeState {
-  const manifest = open(fs);
+  const manifest = openManifest(fs);
   const { state } = manifest;
   manifest.close();
   return state;
@@ -86,17 +86,17 @@ function readState(fs: CrashFileSystem): TreeState {
 
 /** Returns the number of edits that lead to the state on disk, or -1 if no prefix of the edits does. */
 function countEdits(fs: CrashFileSystem): number {
-  return TEXTS.indexOf(JSON.stringify(readState(fs)));
+  return STATE_JSONS.indexOf(JSON.stringify(readState(fs)));
 }
 
 describe('Manifest', () => {
   test('returns the appended edits, whether they span one file or many', () => {
     for (const editBytesMax of [1, 700, 1_000_000]) {
-      let fs = newDirectory();
+      let fs = createEmptyDisk();
       for (let n = 1; n <= 6; n++) {
-        const manifest = open(fs, editBytesMax);
+        const manifest = openManifest(fs, editBytesMax);
         expect(manifest.state).toEqual(STATES[n - 1]);
-        manifest.append(edit(n));
+        manifest.append(createEdit(n));
         expect(manifest.state).toEqual(STATES[n]);
         manifest.close();
         fs = fs.crash(new Random(n), 'worst');
@@ -116,21 +116,23 @@ describe('Manifest', () => {
     for (const mode of ['best', 'worst', 'any'] as const) {
       const fs = writeManifest(4).crash(new Random(mode), mode);
       readState(fs);
-      const before = readFiles(fs);
+      const filesBefore = readFiles(fs);
       readState(fs);
-      expect(readFiles(fs)).toEqual(before);
+      expect(readFiles(fs)).toEqual(filesBefore);
     }
   });
 
   test('an invalid edit fails an assertion, and is not written', () => {
-    const manifest = open(newDirectory());
-    manifest.append(edit(1));
+    const manifest = openManifest(createEmptyDisk());
+    manifest.append(createEdit(1));
     expect(() => manifest.append({ added: [], removed: [77], nextNumber: 9 })).toThrow('removes table 77');
     expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow(
       'moves the next number back',
     );
-    expect(() => manifest.append({ ...edit(2), nextNumber: 4 })).toThrow('the next free file number is 4');
-    manifest.append(edit(2));
+    expect(() => manifest.append({ ...createEdit(2), nextNumber: 4 })).toThrow(
+      'the next free file number is 4',
+    );
+    manifest.append(createEdit(2));
     expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow(
       'horizon back',
     );
@@ -155,15 +157,15 @@ describe('Manifest', () => {
   test('starts over after an interrupted first start, but reports a lost CURRENT as corruption', () => {
     const files = readFiles(writeManifest(0));
     const manifest = files.get('MANIFEST-000001') ?? expect.fail();
-    const torn = new Map([
+    const tornFiles = new Map([
       ['MANIFEST-000001', manifest.slice(0, 20)],
       ['CURRENT.tmp', new Uint8Array(3)],
     ]);
-    expect(readState(createDisk(torn))).toEqual(EMPTY_STATE);
+    expect(readState(createDisk(tornFiles))).toEqual(EMPTY_STATE);
     for (const other of ['MANIFEST-000002', '000001.sst', '000001.state']) {
-      const lost = new Map([...files, [other, manifest]]);
-      lost.delete(CURRENT_FILE_NAME);
-      expect(() => readState(createDisk(lost))).toThrow(
+      const withoutCurrent = new Map([...files, [other, manifest]]);
+      withoutCurrent.delete(CURRENT_FILE_NAME);
+      expect(() => readState(createDisk(withoutCurrent))).toThrow(
         'Cannot open manifest "data/lsm/CURRENT": it is missing',
       );
     }
@@ -186,34 +188,47 @@ describe('Manifest', () => {
 describe('parseEdit()', () => {
   test('reads what formatEdit() wrote', () => {
     for (const state of STATES) {
-      for (const each of [createFullEdit(state), edit(3)])
+      for (const each of [createFullEdit(state), createEdit(3)])
         expect(parseEdit(formatEdit(each))).toEqual({ kind: 'edit', edit: each });
     }
   });
 
   test('rejects an edit in which any field is missing or has the wrong type', () => {
-    const validEdit: unknown = JSON.parse(formatEdit(edit(3)));
-    const wrongs: readonly unknown[] = [undefined, null, -1, 0.5, 'x', '\u0100', {}, [], 2 ** 53, 2 ** 32, 7];
+    const validEdit: unknown = JSON.parse(formatEdit(createEdit(3)));
+    const invalidValues: readonly unknown[] = [
+      undefined,
+      null,
+      -1,
+      0.5,
+      'x',
+      '\u0100',
+      {},
+      [],
+      2 ** 53,
+      2 ** 32,
+      7,
+    ];
     let rejectedCount = 0;
-    const visit = (value: unknown, replace: (by: unknown) => unknown): void => {
+    // Tries each invalid value in each field below `value`. `rebuildEdit` returns the whole edit with `value` replaced.
+    const mutateFields = (value: unknown, rebuildEdit: (replacement: unknown) => unknown): void => {
       if (typeof value !== 'object' || value === null) return;
       for (const [key, inner] of Object.entries(value)) {
-        const put = (by: unknown): unknown => {
-          const copy: Record<string, unknown> = { ...value, [key]: by };
-          return replace(Array.isArray(value) ? Object.values(copy) : copy);
+        const replaceField = (fieldValue: unknown): unknown => {
+          const copy: Record<string, unknown> = { ...value, [key]: fieldValue };
+          return rebuildEdit(Array.isArray(value) ? Object.values(copy) : copy);
         };
-        for (const wrong of wrongs) {
-          const parsed = parseEdit(JSON.stringify(put(wrong)));
+        for (const invalidValue of invalidValues) {
+          const parsed = parseEdit(JSON.stringify(replaceField(invalidValue)));
           if (parsed.kind !== 'edit') rejectedCount += 1;
           else {
             // An edit that is accepted must survive a round trip unchanged.
             expect(parseEdit(formatEdit(parsed.edit))).toEqual(parsed);
           }
         }
-        visit(inner, put);
+        mutateFields(inner, replaceField);
       }
     };
-    visit(validEdit, (by) => by);
+    mutateFields(validEdit, (root) => root);
     expect(rejectedCount).toBeGreaterThan(200);
   });
 });
@@ -225,8 +240,8 @@ describe('Manifest, damaged', () => {
   });
 
   test('every flipped bit is either detected or harmless', () => {
-    let found = 0;
-    let harmless = 0;
+    let detectedCount = 0;
+    let harmlessCount = 0;
     for (const [name, bytes] of files) {
       for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
         const flipped = bytes.slice();
@@ -234,37 +249,38 @@ describe('Manifest, damaged', () => {
         const fs = createDisk(new Map([...files, [name, flipped]]));
         try {
           if (countEdits(fs) !== 2) expect.fail(`${name}, bit ${bit}`);
-          harmless += 1;
+          harmlessCount += 1;
         } catch (error) {
           if (!(error instanceof CorruptionError)) throw error;
           if (!error.message.includes(`${DIRECTORY}/`)) expect.fail(error.message);
-          found += 1;
+          detectedCount += 1;
         }
       }
     }
-    // The last mark proves that the edit before it was durable, but nothing proves that for the mark itself.
-    expect(harmless).toBeLessThanOrEqual(scaleIterations(15 * 8));
-    expect(found).toBeGreaterThan(scaleIterations(5000));
+    // The only harmless flips are in the last sync mark. That mark proves that the edit before it was durable, but no later
+    // record proves the same for the mark, so damage to it looks like a torn write.
+    expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(15 * 8));
+    expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });
 
   test('a manifest truncated at any length yields a complete earlier state, or is reported as damaged', () => {
     const name = 'MANIFEST-000001';
     const bytes = files.get(name) ?? expect.fail();
-    let found = 0;
-    let lowest = STATES.length;
+    let detectedCount = 0;
+    let minEditCount = STATES.length;
     for (let length = 0; length < bytes.length; length++) {
       const fs = createDisk(new Map([...files, [name, bytes.slice(0, length)]]));
       try {
-        const state = countEdits(fs);
-        expect(state).toBeGreaterThanOrEqual(0);
-        lowest = Math.min(lowest, state);
+        const editCount = countEdits(fs);
+        expect(editCount).toBeGreaterThanOrEqual(0);
+        minEditCount = Math.min(minEditCount, editCount);
       } catch (error) {
         if (!(error instanceof CorruptionError)) throw error;
-        found += 1;
+        detectedCount += 1;
       }
     }
-    expect(lowest).toBe(0);
-    expect(found).toBeGreaterThan(30);
+    expect(minEditCount).toBe(0);
+    expect(detectedCount).toBeGreaterThan(30);
   });
 
   test('detects a CURRENT that is truncated at any length', () => {
@@ -277,19 +293,19 @@ describe('Manifest, damaged', () => {
 });
 
 /** Appends edits until a fault stops it. Returns how many edits are certainly durable. */
-function appendUntilFault(fs: CrashFileSystem, editBytesMax: number, from = 1): number {
-  let done = from - 1;
+function appendUntilFault(fs: CrashFileSystem, editBytesMax: number, firstEdit = 1): number {
+  let durableCount = firstEdit - 1;
   try {
-    const manifest = open(fs, editBytesMax);
-    for (let n = from; n <= 6; n++) {
-      manifest.append(edit(n));
-      done = n;
+    const manifest = openManifest(fs, editBytesMax);
+    for (let n = firstEdit; n <= 6; n++) {
+      manifest.append(createEdit(n));
+      durableCount = n;
     }
     manifest.close();
   } catch (error) {
     if (!(error instanceof PowerCut || error instanceof StorageError)) throw error;
   }
-  return done;
+  return durableCount;
 }
 
 describe('Manifest, power cuts and failures', () => {
@@ -307,33 +323,33 @@ describe('Manifest, power cuts and failures', () => {
       for (const editBytesMax of [1, 700, 1_000_000]) {
         for (let n = 1, calls = Infinity; n <= calls; n++) {
           for (let seed = 0; seed < 4; seed++) {
-            const fs = newDirectory();
-            const start = fs.callCount;
-            const nth = nthCall(start + n, fault);
+            const fs = createEmptyDisk();
+            const initialCalls = fs.callCount;
+            const injectFault = nthCall(initialCalls + n, fault);
             fs.intercept = (call) => {
               if (fault.kind === 'shortWrite' && call.kind !== 'write') return undefined;
               if (fault.kind === 'dropPages' && call.kind !== 'sync') return undefined;
-              return nth(call);
+              return injectFault(call);
             };
-            const done = appendUntilFault(fs, editBytesMax);
-            if (done === 6) calls = Math.min(calls, fs.callCount - start);
+            const durableCount = appendUntilFault(fs, editBytesMax);
+            if (durableCount === 6) calls = Math.min(calls, fs.callCount - initialCalls);
             fs.intercept = undefined;
             const random = new Random(`${n}/${seed}`);
             const isRestart = seed === 2 && fault.kind !== 'powerCut';
             const mode = seed === 0 ? 'worst' : seed === 1 ? 'best' : 'any';
-            const after = isRestart ? fs : fs.crash(random, mode);
-            const editCount = countEdits(after);
-            if (editCount !== done && editCount !== done + 1)
-              expect.fail(`call ${n}, seed ${seed}: ${editCount} after ${done}`);
+            const recoveredFs = isRestart ? fs : fs.crash(random, mode);
+            const editCount = countEdits(recoveredFs);
+            if (editCount !== durableCount && editCount !== durableCount + 1)
+              expect.fail(`call ${n}, seed ${seed}: ${editCount} after ${durableCount}`);
             // The recovered state must be durable, and must accept further edits.
-            const secondCrashDisk = after.crash(random, 'worst');
-            const kept = [
+            const secondCrashDisk = recoveredFs.crash(random, 'worst');
+            const editCounts = [
               countEdits(secondCrashDisk),
               appendUntilFault(secondCrashDisk, editBytesMax, editCount + 1),
               countEdits(secondCrashDisk.crash(random, 'worst')),
             ];
-            if (kept.join(' ') !== `${editCount} 6 6`)
-              expect.fail(`call ${n}, seed ${seed}: ${kept.join(' ')} after ${editCount}`);
+            if (editCounts.join(' ') !== `${editCount} 6 6`)
+              expect.fail(`call ${n}, seed ${seed}: ${editCounts.join(' ')} after ${editCount}`);
           }
         }
       }
@@ -343,23 +359,23 @@ describe('Manifest, power cuts and failures', () => {
   test('after a failure the next edit goes into a new manifest, whether or not the failed edit reached the disk', () => {
     for (const fault of FAULTS.slice(1)) {
       for (let n = 1; n < 12; n++) {
-        const fs = newDirectory();
-        const manifest = open(fs);
-        manifest.append(edit(1));
+        const fs = createEmptyDisk();
+        const manifest = openManifest(fs);
+        manifest.append(createEdit(1));
         fs.intercept = nthCall(fs.callCount + n, fault);
-        let isFailed = false;
+        let hasFailed = false;
         try {
-          manifest.append(edit(2));
+          manifest.append(createEdit(2));
         } catch (error) {
           expect(error).toBeInstanceOf(StorageError);
-          isFailed = true;
+          hasFailed = true;
         }
         fs.intercept = undefined;
-        if (isFailed) {
+        if (hasFailed) {
           expect(manifest.state).toEqual(STATES[1]);
-          manifest.append(edit(2));
+          manifest.append(createEdit(2));
         }
-        manifest.append(edit(3));
+        manifest.append(createEdit(3));
         expect(fs.list(DIRECTORY)).toEqual([CURRENT_FILE_NAME, manifest.name]);
         manifest.close();
         expect(readState(fs.crash(new Random(n), 'worst'))).toEqual(STATES[3]);

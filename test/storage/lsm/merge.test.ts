@@ -35,31 +35,32 @@ class TrackedRun implements Run {
 /** Generates many versions of a few keys, and distributes them over a few runs. Some versions go into two runs. */
 function generateRuns(random: Random): {
   readonly all: readonly Version[];
-  readonly hands: readonly (readonly Version[])[];
+  readonly runs: readonly (readonly Version[])[];
 } {
   const all: Version[] = [];
-  const hands: Version[][] = Array.from({ length: randomBelow(random, 7) }, () => []);
-  const count = hands.length === 0 ? 0 : randomBelow(random, 60);
+  const runs: Version[][] = Array.from({ length: randomBelow(random, 7) }, () => []);
+  const count = runs.length === 0 ? 0 : randomBelow(random, 60);
   for (let revision = 1; revision <= count; revision++) {
     const key = `k${randomBelow(random, 12)}`;
     const version = random.chance(0.3) ? tombstone(key, revision) : put(key, revision);
     all.push(version);
-    at(hands, randomBelow(random, hands.length)).push(version);
+    at(runs, randomBelow(random, runs.length)).push(version);
     if (random.chance(0.1)) {
-      const other = at(hands, randomBelow(random, hands.length));
+      const other = at(runs, randomBelow(random, runs.length));
       if (!other.includes(version)) other.push(version);
     }
   }
-  return { all: all.toSorted(compareRunOrder), hands: hands.map((hand) => hand.toSorted(compareRunOrder)) };
+  return { all: all.toSorted(compareRunOrder), runs: runs.map((run) => run.toSorted(compareRunOrder)) };
 }
 
 function filterVisibleNaively(all: readonly Version[], revision: number): readonly Version[] {
   return all.filter(
-    (one) =>
-      !isTombstone(one) &&
-      one.revision <= revision &&
+    (version) =>
+      !isTombstone(version) &&
+      version.revision <= revision &&
       !all.some(
-        (other) => other.key === one.key && other.revision <= revision && other.revision > one.revision,
+        (other) =>
+          other.key === version.key && other.revision <= revision && other.revision > version.revision,
       ),
   );
 }
@@ -69,20 +70,20 @@ function dropCompactedNaively(
   horizon: number,
   isDeepest: boolean,
 ): readonly Version[] {
-  return all.filter((one) => {
-    if (one.revision > horizon) return true;
+  return all.filter((version) => {
+    if (version.revision > horizon) return true;
     const isShadowed = all.some(
-      (other) => other.key === one.key && other.revision <= horizon && other.revision > one.revision,
+      (other) => other.key === version.key && other.revision <= horizon && other.revision > version.revision,
     );
-    return !isShadowed && !(isDeepest && isTombstone(one));
+    return !isShadowed && !(isDeepest && isTombstone(version));
   });
 }
 
 describe('mergeRuns()', () => {
   test('yields the versions of all runs in order, each once', () => {
     for (let seed = 1; seed <= 600; seed++) {
-      const { all, hands } = generateRuns(new Random(seed));
-      expect([...mergeRuns(hands.map((hand) => hand.values()))], `seed ${seed}`).toEqual(all);
+      const { all, runs } = generateRuns(new Random(seed));
+      expect([...mergeRuns(runs.map((run) => run.values()))], `seed ${seed}`).toEqual(all);
     }
   });
 
@@ -115,15 +116,15 @@ describe('mergeRuns()', () => {
   });
 
   test('closes all runs when one of them throws', () => {
-    const good = new TrackedRun([put('b', 2)]);
-    const bad: Run = {
+    const healthyRun = new TrackedRun([put('b', 2)]);
+    const failingRun: Run = {
       next: () => {
         throw new Error('the disk is gone');
       },
-      [Symbol.iterator]: () => bad,
+      [Symbol.iterator]: () => failingRun,
     };
-    expect(() => mergeRuns([good, bad]).next()).toThrow('the disk is gone');
-    expect(good.isEnded).toBe(true);
+    expect(() => mergeRuns([healthyRun, failingRun]).next()).toThrow('the disk is gone');
+    expect(healthyRun.isEnded).toBe(true);
   });
 });
 

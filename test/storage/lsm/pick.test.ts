@@ -26,21 +26,21 @@ const OPTIONS: LsmOptions = {
 };
 
 /** The size of a full table, in bytes. */
-const TABLE = OPTIONS.tableBytesMax;
+const TABLE_BYTES = OPTIONS.tableBytesMax;
 
 /**
  * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 h3]". Each table has its number and key
  * range. Optional fields follow: its bytes (default 100), its revisions (default: its number), how many of its 10 versions are
  * obsolete (default 0), and the horizon at which it was written (default 0).
  */
-function parseLevels(picture: string): Levels {
+function parseLevels(text: string): Levels {
   const added: LevelTable[] = [];
-  for (const line of picture.split('\n')) {
+  for (const line of text.split('\n')) {
     const [name, rest = ''] = line.split(':');
     const level = Number(name?.trim().slice(1));
-    for (const [, number, first, last, more = ''] of rest.matchAll(/(\d+)\[(\w)-(\w)([^\]]*)\]/g)) {
-      const bytes = /(?:^| )(\d+)(?: |$)/.exec(more)?.[1];
-      const revisions = /(\d+)\.\.(\d+)/.exec(more);
+    for (const [, number, first, last, fields = ''] of rest.matchAll(/(\d+)\[(\w)-(\w)([^\]]*)\]/g)) {
+      const bytes = /(?:^| )(\d+)(?: |$)/.exec(fields)?.[1];
+      const revisions = /(\d+)\.\.(\d+)/.exec(fields);
       const meta = createTableMeta(Number(number), {
         first: first ?? '',
         last: last ?? '',
@@ -49,21 +49,21 @@ function parseLevels(picture: string): Levels {
           revisionMin: Number(revisions[1]),
           revisionMax: Number(revisions[2]),
         }),
-        obsolete: Number(/o(\d+)/.exec(more)?.[1] ?? 0),
+        obsolete: Number(/o(\d+)/.exec(fields)?.[1] ?? 0),
       });
-      added.push({ level, meta, horizon: Number(/h(\d+)/.exec(more)?.[1] ?? 0) });
+      added.push({ level, meta, horizon: Number(/h(\d+)/.exec(fields)?.[1] ?? 0) });
     }
   }
   const levels = applyLevelsEdit(EMPTY_LEVELS, { added, removed: [] });
   return typeof levels === 'string' ? expect.fail(levels) : levels;
 }
 
-function formatPlan(pick: CompactionPlan | undefined): string {
-  if (pick === undefined) return 'nothing';
-  const { reason, fromLevel, toLevel, inputs, isDeepest, isMove } = pick;
+function formatPlan(plan: CompactionPlan | undefined): string {
+  if (plan === undefined) return 'nothing';
+  const { reason, fromLevel, toLevel, inputs, isDeepest, isMove } = plan;
   const numbers = inputs.map(({ level, meta }) => `L${level}:${meta.number}`).join(' ');
-  const marks = `${isDeepest ? ' deepest' : ''}${isMove ? ' move' : ''}`;
-  return `${reason}: ${numbers} → L${toLevel}${marks}${fromLevel > toLevel ? ' upwards!' : ''}`;
+  const flags = `${isDeepest ? ' deepest' : ''}${isMove ? ' move' : ''}`;
+  return `${reason}: ${numbers} → L${toLevel}${flags}${fromLevel > toLevel ? ' upwards!' : ''}`;
 }
 
 interface Case {
@@ -75,157 +75,161 @@ interface Case {
 }
 
 const CASES: readonly Case[] = [
-  { name: 'nothing at all', levels: '', expected: 'nothing' },
-  { name: 'too few tables in level 0', levels: 'L0: 1[a-z]', expected: 'nothing' },
+  { name: 'picks nothing in an empty tree', levels: '', expected: 'nothing' },
+  { name: 'picks nothing while level 0 has too few tables', levels: 'L0: 1[a-z]', expected: 'nothing' },
   {
-    name: 'level 0, all of it, newest first, with what it overlaps',
+    name: 'picks all of level 0, newest first, and the level 1 tables that it overlaps',
     levels: 'L0: 7[a-c] 8[e-f]\nL1: 1[a-b] 2[d-d] 3[g-h]',
     expected: 'level 0: L0:8 L0:7 L1:1 L1:2 → L1 deepest',
   },
   {
-    name: 'above deeper levels tombstones stay',
+    name: 'keeps tombstones if a deeper level overlaps the inputs',
     levels: 'L0: 7[a-c] 8[e-f]\nL3: 2[f-x]',
     expected: 'level 0: L0:8 L0:7 → L1',
   },
   {
-    name: 'deeper levels with other keys do not matter',
+    name: 'drops tombstones if the deeper levels have only other keys',
     levels: 'L0: 7[a-c] 8[e-f]\nL3: 2[g-x]',
     expected: 'level 0: L0:8 L0:7 → L1 deepest',
   },
   {
-    name: 'what the lower tables add to the keys counts for tombstones',
+    name: 'keeps tombstones if a deeper level overlaps only the inputs from the target level',
     levels: 'L0: 7[a-c] 8[e-f]\nL1: 3[f-h]\nL2: 2[h-x]',
     expected: 'level 0: L0:8 L0:7 L1:3 → L1',
   },
-  { name: 'a level at its limit', levels: 'L1: 1[a-b 150] 2[c-d 150]', expected: 'nothing' },
   {
-    name: 'a level over its limit gives its first table, which moves',
+    name: 'picks nothing for a level that is exactly at its size limit',
+    levels: 'L1: 1[a-b 150] 2[c-d 150]',
+    expected: 'nothing',
+  },
+  {
+    name: 'moves down the first table of a level that exceeds its size limit',
     levels: 'L1: 1[a-b 150] 2[c-d 151]',
     expected: 'size: L1:1 → L2 deepest move',
   },
   {
-    name: 'the next table in turn, merged with what it overlaps',
+    name: 'merges the table after the cursor with the tables that it overlaps',
     levels: 'L1: 1[a-b 150] 2[c-f 151]\nL2: 3[a-d] 4[e-g] 5[h-i]',
     cursors: [undefined, 'b'],
     expected: 'size: L1:2 L2:3 L2:4 → L2 deepest',
   },
   {
-    name: 'after the last table comes the first',
+    name: 'wraps around to the first table when the cursor is at the last one',
     levels: 'L1: 1[a-b 150] 2[c-f 151]\nL2: 3[a-d]',
     cursors: [undefined, 'f'],
     expected: 'size: L1:1 L2:3 → L2 deepest',
   },
   {
-    name: 'as many neighbours as the level has too much of',
+    name: 'picks enough adjacent tables to bring the level within its size limit',
     levels: 'L1: 1[a-b 150] 2[c-d 150] 3[e-f 150] 6[g-h 150]\nL2: 4[a-d] 5[e-g]',
     expected: 'size: L1:1 L1:2 L2:4 → L2 deepest',
   },
   {
-    name: 'what two neighbours overlap is merged once',
+    name: 'includes a table only once if two adjacent inputs overlap it',
     levels: 'L1: 1[a-b 150] 2[c-d 150] 3[e-f 150] 6[g-h 150]\nL2: 4[a-d] 5[e-g]',
     cursors: [undefined, 'd'],
     expected: 'size: L1:3 L1:6 L2:5 → L2 deepest',
   },
   {
-    name: 'a neighbour that overlaps nothing is left to go down by itself',
+    name: 'leaves out an adjacent table that overlaps nothing, because it can be moved later',
     levels: 'L1: 1[a-b 150] 2[c-d 150] 3[e-f 151]\nL2: 4[a-b] 5[e-g]',
     expected: 'size: L1:1 L2:4 → L2 deepest',
   },
   {
-    name: 'one that overlaps nothing goes down alone',
+    name: 'moves a table that overlaps nothing without its neighbours',
     levels: 'L1: 1[a-b 150] 2[c-d 150] 3[e-f 151]\nL2: 5[e-g]',
     expected: 'size: L1:1 → L2 deepest move',
   },
   {
-    name: 'a merge stays small enough for level 0 to wait for it',
-    levels: `L1: 1[a-b ${5 * TABLE}] 2[c-d ${2 * TABLE}] 3[e-f ${TABLE}]\nL2: 4[a-b ${5 * TABLE}] 5[c-g ${5 * TABLE}]`,
+    name: 'limits the size of a merge, so that it does not delay level 0 for long',
+    levels: `L1: 1[a-b ${5 * TABLE_BYTES}] 2[c-d ${2 * TABLE_BYTES}] 3[e-f ${TABLE_BYTES}]\nL2: 4[a-b ${5 * TABLE_BYTES}] 5[c-g ${5 * TABLE_BYTES}]`,
     expected: 'size: L1:1 L2:4 → L2 deepest',
   },
   {
-    name: 'a table comes down however much it overlaps',
-    levels: `L1: 1[a-b ${50 * TABLE}]\nL2: 4[a-a ${9 * TABLE}] 5[b-b ${9 * TABLE}]`,
+    name: 'picks at least one table, however much data it overlaps',
+    levels: `L1: 1[a-b ${50 * TABLE_BYTES}]\nL2: 4[a-a ${9 * TABLE_BYTES}] 5[b-b ${9 * TABLE_BYTES}]`,
     expected: 'size: L1:1 L2:4 L2:5 → L2 deepest',
   },
   {
-    name: 'a level over its limit by more comes before level 0',
+    name: 'prefers a deeper level to level 0 if the deeper level is further over its limit',
     levels: 'L0: 7[a-c] 8[e-f]\nL1: 1[a-b 900] 2[c-f 100]',
     expected: 'size: L1:1 → L2 deepest move',
   },
   {
-    name: 'level 0 comes before a level over its limit by less',
+    name: 'prefers level 0 if it is further over its limit than the deeper level',
     levels: 'L0: 7[a-c] 8[e-f] 9[e-f]\nL1: 1[a-b 400]',
     expected: 'level 0: L0:9 L0:8 L0:7 L1:1 → L1 deepest',
   },
   {
-    name: 'level 0 comes first when writes would soon wait for it',
+    name: 'prefers level 0 if writes are about to stall on it',
     levels: 'L0: 6[a-c] 7[a-c] 8[e-f] 9[e-f]\nL1: 1[a-b 9000]',
     expected: 'level 0: L0:9 L0:8 L0:7 L0:6 L1:1 → L1 deepest',
   },
   {
-    name: 'each further level holds ten times as much',
+    name: 'allows each level ten times the size of the previous one',
     levels: 'L2: 1[a-b 2999]',
     expected: 'nothing',
   },
   {
-    name: 'the deepest level holds everything',
+    name: 'puts no size limit on the deepest level',
     levels: `L${LEVELS_MAX - 1}: 1[a-b 999999999999]`,
     expected: 'nothing',
   },
   {
-    name: 'history that is not below the horizon',
+    name: 'ignores obsolete versions above the horizon',
     levels: 'L2: 1[a-b 1..100 o9]',
     expected: 'nothing',
   },
   {
-    name: 'a table all of whose history may go, however little it is',
+    name: 'picks a table that is entirely below the horizon, even if few of its versions are obsolete',
     levels: 'L2: 1[a-b 1..100 o1] 2[c-d 1..100]',
     horizon: 100,
     expected: 'history: L2:1 → L2 deepest',
   },
   {
-    name: 'a table whose history has gone already',
+    name: 'ignores a table that was already compacted at this horizon',
     levels: 'L2: 1[a-b 1..100 o3 h100]',
     horizon: 100,
     expected: 'nothing',
   },
   {
-    name: 'history goes down where something is below it',
+    name: 'merges a table with obsolete versions into the next level if it overlaps tables there',
     levels: 'L1: 1[a-d 1..100 o1]\nL2: 2[b-c] 3[x-y]\nL3: 4[c-e]',
     horizon: 100,
     expected: 'history: L1:1 L2:2 → L2',
   },
   {
-    name: 'where the next level has nothing it moves',
+    name: 'moves a table with obsolete versions down if it overlaps only tables below the next level',
     levels: 'L1: 1[a-d 1..100 o1]\nL3: 4[c-e]',
     horizon: 100,
     expected: 'history: L1:1 → L2 move',
   },
   {
-    name: 'a part of the history that is too little',
+    name: 'ignores a table with too few obsolete versions below the horizon',
     levels: 'L2: 1[a-b 1..100 o4]',
     horizon: 50,
     expected: 'nothing',
   },
   {
-    name: 'a part of the history that is enough',
+    name: 'picks a table with enough obsolete versions below the horizon',
     levels: 'L2: 1[a-b 1..100 o6]',
     horizon: 50,
     expected: 'history: L2:1 → L2 deepest',
   },
   {
-    name: 'only what has come below the horizon since the table was written counts',
+    name: 'counts only the versions that the horizon has passed since the table was written',
     levels: 'L2: 1[a-b 1..100 o9 h40]',
     horizon: 50,
     expected: 'nothing',
   },
   {
-    name: 'the history of level 0, whose tables go down together',
+    name: 'compacts level 0 into level 1 to drop its obsolete versions',
     levels: 'L0: 7[a-c 10..12 o2]\nL1: 1[a-b 1..9]',
     horizon: 12,
     expected: 'history: L0:7 L1:1 → L1 deepest',
   },
   {
-    name: 'the table with the most to lose',
+    name: 'prefers the table with the most obsolete versions',
     levels: 'L1: 1[a-b 1..9 o3]\nL2: 2[c-d 1..9 o8] 3[e-f 1..9 o5]',
     horizon: 9,
     expected: 'history: L2:2 → L2 deepest',
@@ -245,19 +249,20 @@ describe('pickCompaction()', () => {
       let levels = randomLevels(random);
       const horizon = random.int(0, 1000);
       const cursors: (string | undefined)[] = [];
-      let next = 10_000;
+      let lastFileNumber = 10_000;
       let steps = 0;
       for (; steps < 2000; steps++) {
-        const pick = pickCompaction({ levels, options: OPTIONS, horizon, cursors });
-        if (pick === undefined) break;
-        const taken = pick.inputs.filter((table) => table.level === pick.fromLevel);
-        if (pick.fromLevel > 0) cursors[pick.fromLevel] = computeKeyRange(taken).last;
-        const after = applyLevelsEdit(levels, {
-          added: simulateCompaction(pick, random, horizon, () => (next += 1)),
-          removed: pick.inputs.map(({ meta }) => meta.number),
+        const plan = pickCompaction({ levels, options: OPTIONS, horizon, cursors });
+        if (plan === undefined) break;
+        const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
+        if (plan.fromLevel > 0) cursors[plan.fromLevel] = computeKeyRange(sourceTables).last;
+        const editedLevels = applyLevelsEdit(levels, {
+          added: simulateCompaction(plan, random, horizon, () => (lastFileNumber += 1)),
+          removed: plan.inputs.map(({ meta }) => meta.number),
         });
-        if (typeof after === 'string') expect.fail(`seed ${seed}: ${formatPlan(pick)}: ${after}`);
-        levels = after;
+        if (typeof editedLevels === 'string')
+          expect.fail(`seed ${seed}: ${formatPlan(plan)}: ${editedLevels}`);
+        levels = editedLevels;
       }
       expect(steps, `seed ${seed}`).toBeLessThan(2000);
     }
@@ -266,28 +271,28 @@ describe('pickCompaction()', () => {
 
 /** Simulates the output of a compaction. It never adds versions, and at the deepest level it drops all that it may. */
 function simulateCompaction(
-  pick: CompactionPlan,
+  plan: CompactionPlan,
   random: Random,
   horizon: number,
-  next: () => number,
+  allocateFileNumber: () => number,
 ): readonly LevelTable[] {
-  if (pick.isMove) return pick.inputs.map((table) => ({ ...table, level: pick.toLevel }));
+  if (plan.isMove) return plan.inputs.map((table) => ({ ...table, level: plan.toLevel }));
   if (random.chance(0.1)) return [];
-  const keys = computeKeyRange(pick.inputs);
-  const metas = pick.inputs.map(({ meta }) => meta);
+  const keys = computeKeyRange(plan.inputs);
+  const metas = plan.inputs.map(({ meta }) => meta);
   const versions = metas.reduce((sum, meta) => sum + meta.versions, 0);
   const revisionMax = Math.max(...metas.map((meta) => meta.revisionMax));
   // Versions above the horizon may still become obsolete later.
-  const isGone = pick.isDeepest && revisionMax <= horizon;
-  const meta = createTableMeta(next(), {
+  const dropsAllObsolete = plan.isDeepest && revisionMax <= horizon;
+  const meta = createTableMeta(allocateFileNumber(), {
     ...keys,
     bytes: Math.max(1, Math.floor(metas.reduce((sum, { bytes }) => sum + bytes, 0) * random.ratio())),
     revisionMin: Math.min(...metas.map(({ revisionMin }) => revisionMin)),
     revisionMax,
     versions,
-    obsolete: isGone ? 0 : random.int(0, versions),
+    obsolete: dropsAllObsolete ? 0 : random.int(0, versions),
   });
-  return [{ level: pick.toLevel, meta, horizon: pick.isDeepest ? horizon : 0 }];
+  return [{ level: plan.toLevel, meta, horizon: plan.isDeepest ? horizon : 0 }];
 }
 
 function randomLevels(random: Random): Levels {
@@ -330,16 +335,16 @@ describe('editLevels()', () => {
   test.each([
     ['a key in two tables of a sorted level', 'L1: 1[a-c]', { level: 1, first: 'c', last: 'd' }, 'overlap'],
     [
-      'revisions that mix in level 0',
+      'overlapping revision ranges in level 0',
       'L0: 1[a-c 5..9]',
       { level: 0, revisionMin: 8, revisionMax: 12 },
       'overlap',
     ],
-    ['a number twice', 'L1: 9[a-c]', { level: 2, first: 'x' }, 'twice'],
-    ['a level that there is not', '', { level: LEVELS_MAX }, 'into level'],
-  ])('rejects %s', (_name, picture, { level, ...more }, why) => {
-    const added = [{ level, meta: createTableMeta(9, more), horizon: 0 }];
-    expect(applyLevelsEdit(parseLevels(picture), { added, removed: [] })).toContain(why);
+    ['a duplicate table number', 'L1: 9[a-c]', { level: 2, first: 'x' }, 'twice'],
+    ['a level that does not exist', '', { level: LEVELS_MAX }, 'into level'],
+  ])('rejects %s', (_name, text, { level, ...overrides }, expectedError) => {
+    const added = [{ level, meta: createTableMeta(9, overrides), horizon: 0 }];
+    expect(applyLevelsEdit(parseLevels(text), { added, removed: [] })).toContain(expectedError);
   });
 
   test('rejects removing a table that does not exist, or removing one twice', () => {
@@ -351,9 +356,11 @@ describe('editLevels()', () => {
   test('a table with a new number may replace the tables that it was merged from', () => {
     const levels = parseLevels('L1: 1[a-c] 2[d-f]\nL2: 3[a-z]');
     const added = [{ level: 2, meta: createTableMeta(4), horizon: 0 }];
-    const after = applyLevelsEdit(levels, { added, removed: [1, 2, 3] });
+    const editedLevels = applyLevelsEdit(levels, { added, removed: [1, 2, 3] });
     expect(
-      typeof after === 'string' ? after : Array.from(iterateTables(after), ({ meta }) => meta.number),
+      typeof editedLevels === 'string'
+        ? editedLevels
+        : Array.from(iterateTables(editedLevels), ({ meta }) => meta.number),
     ).toEqual([4]);
   });
 });
@@ -361,26 +368,26 @@ describe('editLevels()', () => {
 describe('finding tables', () => {
   test('findTable(), findOverlapping() and findTablesInRange() agree with a linear search', () => {
     const letters = 'abcdefghijklmnopqrstuvwxyz'.split('');
-    const wrong: string[] = [];
+    const mismatches: string[] = [];
     for (let seed = 0; seed < 50; seed++) {
       for (const [level, tables] of randomLevels(new Random(`find/${seed}`)).entries()) {
         for (const key of letters) {
           const tablesWithKey = tables.filter(({ meta }) => meta.first <= key && key <= meta.last);
           if (level > 0 && findTable(tables, key) !== tablesWithKey[0])
-            wrong.push(`${seed}: tableWith ${key}`);
-          const found = findOverlapping(tables, { first: key, last: key });
-          if (!isSame(found, tablesWithKey)) wrong.push(`${seed}: overlapping ${key}`);
+            mismatches.push(`${seed}: findTable ${key}`);
+          const overlappingTables = findOverlapping(tables, { first: key, last: key });
+          if (!isSame(overlappingTables, tablesWithKey)) mismatches.push(`${seed}: findOverlapping ${key}`);
           for (const end of [...letters.filter((letter) => letter > key), undefined]) {
             const tablesInRange = tables.filter(
               ({ meta }) => meta.last >= key && (end === undefined || meta.first < end),
             );
             if (!isSame(findTablesInRange(level, tables, { start: key, end }), tablesInRange))
-              wrong.push(`${seed}: withinBounds ${key} to ${end}`);
+              mismatches.push(`${seed}: findTablesInRange ${key} to ${end}`);
           }
         }
       }
     }
-    expect(wrong).toEqual([]);
+    expect(mismatches).toEqual([]);
   });
 });
 

@@ -11,11 +11,11 @@ describe('Retention', () => {
   test('keeps a file for readers that began while it was part of the tree', () => {
     const retention = new FileRetention();
     const removedFiles: string[] = [];
-    const held = retention.hold();
+    const readerEpoch = retention.hold();
     retention.retire([createFile('old', 0, removedFiles)]);
     retention.sweep();
     expect(removedFiles).toEqual([]);
-    retention.release(held);
+    retention.release(readerEpoch);
     retention.sweep();
     expect(removedFiles).toEqual(['old']);
   });
@@ -23,13 +23,13 @@ describe('Retention', () => {
   test('does not keep a file for a reader that began before the file was added', () => {
     const retention = new FileRetention();
     const removedFiles: string[] = [];
-    const held = retention.hold();
+    const readerEpoch = retention.hold();
     retention.retire([createFile('old', 0, removedFiles)]);
     const since = retention.epoch;
     retention.retire([createFile('between', since, removedFiles)]);
     retention.sweep();
     expect(removedFiles).toEqual(['between']);
-    retention.release(held);
+    retention.release(readerEpoch);
     retention.sweep();
     expect(removedFiles).toEqual(['between', 'old']);
   });
@@ -37,27 +37,32 @@ describe('Retention', () => {
   test('keeps exactly the files that some reader may use, in any order of holds and releases', () => {
     const random = new Random('retention');
     const retention = new FileRetention();
-    const present = new Set<string>();
+    const filesOnDisk = new Set<string>();
     let tree = new Map([['0', 0]]);
-    present.add('0');
+    filesOnDisk.add('0');
     const readers: { readonly epoch: number; readonly files: readonly string[] }[] = [];
     for (let step = 1; step <= 2000; step++) {
       if (random.chance(0.3)) readers.push({ epoch: retention.hold(), files: [...tree.keys()] });
       else if (readers.length > 0 && random.chance(0.4)) {
-        const [ended] = readers.splice(random.int(0, readers.length - 1), 1);
-        if (ended !== undefined) retention.release(ended.epoch);
+        const [endedReader] = readers.splice(random.int(0, readers.length - 1), 1);
+        if (endedReader !== undefined) retention.release(endedReader.epoch);
       } else {
         const retiredFiles = [...tree].filter(() => random.chance(0.4));
         retention.retire(
-          retiredFiles.map(([name, addedEpoch]) => ({ addedEpoch, remove: () => void present.delete(name) })),
+          retiredFiles.map(([name, addedEpoch]) => ({
+            addedEpoch,
+            remove: () => void filesOnDisk.delete(name),
+          })),
         );
-        tree = new Map([...tree].filter(([name]) => !retiredFiles.some(([left]) => left === name)));
+        tree = new Map(
+          [...tree].filter(([name]) => !retiredFiles.some(([retiredName]) => retiredName === name)),
+        );
         tree.set(String(step), retention.epoch);
-        present.add(String(step));
+        filesOnDisk.add(String(step));
       }
       retention.sweep();
-      const needed = new Set([...tree.keys(), ...readers.flatMap(({ files }) => files)]);
-      expect([...present].toSorted()).toEqual([...needed].toSorted());
+      const neededFiles = new Set([...tree.keys(), ...readers.flatMap(({ files }) => files)]);
+      expect([...filesOnDisk].toSorted()).toEqual([...neededFiles].toSorted());
     }
   });
 });

@@ -10,7 +10,14 @@ import type { Table } from '../../../src/storage/lsm/table.ts';
 import type { File } from '../../../src/storage/fs.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { randomBelow, newDirectory, openTable, plain, put, writeVersions } from './table-support.ts';
+import {
+  randomBelow,
+  createTableDisk,
+  openTable,
+  normalizeVersions,
+  put,
+  writeVersions,
+} from './table-support.ts';
 
 function addTables(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {
   return metas.map((meta) => {
@@ -31,7 +38,7 @@ function writeTestTables(count: number): {
   readonly fs: CrashFileSystem;
   readonly metas: readonly TableMeta[];
 } {
-  const fs = newDirectory();
+  const fs = createTableDisk();
   const metas = Array.from({ length: count }, (_, i) =>
     writeVersions(fs, createVersions(50, String(i)), { number: i + 1 }),
   );
@@ -46,29 +53,29 @@ function createCache(fs: CrashFileSystem, openTablesMax: number, blockCache = ne
 
 describe('a Bloom filter', () => {
   test('contains every added key, and has about 1% false positives at ten bits per key', () => {
-    for (const [name, keyOf] of [
+    for (const [name, createKey] of [
       ['counted', (i: number) => `key-${i}`],
       ['padded', (i: number) => `/registry/pods/${String(i).padStart(10, '0')}`],
       ['binary', (i: number) => String.fromCharCode(i & 255, (i >> 8) & 255, (i >> 16) & 255)],
     ] as const) {
       const builder = new BloomBuilder(10);
-      for (let i = 0; i < 20_000; i++) builder.add(keyOf(i));
+      for (let i = 0; i < 20_000; i++) builder.add(createKey(i));
       const filter = builder.finish();
       expect(filter.length, name).toBeLessThan(25_100);
-      let passed = 0;
-      let lost = 0;
-      for (let i = 0; i < 20_000; i++) if (!mayContain(filter, keyOf(i))) lost++;
-      expect(lost, name).toBe(0);
-      for (let i = 20_000; i < 60_000; i++) if (mayContain(filter, keyOf(i))) passed++;
-      expect(passed / 40_000, name).toBeLessThan(0.0135);
+      let falsePositives = 0;
+      let falseNegatives = 0;
+      for (let i = 0; i < 20_000; i++) if (!mayContain(filter, createKey(i))) falseNegatives++;
+      expect(falseNegatives, name).toBe(0);
+      for (let i = 20_000; i < 60_000; i++) if (mayContain(filter, createKey(i))) falsePositives++;
+      expect(falsePositives / 40_000, name).toBeLessThan(0.0135);
     }
   });
 
   test('matches every key at zero bits per key, and otherwise matches no key when it is empty', () => {
-    const none = new BloomBuilder(0);
-    none.add('a');
-    expect(none.finish()).toHaveLength(0);
-    expect(mayContain(none.finish(), 'b')).toBe(true);
+    const zeroBitsBuilder = new BloomBuilder(0);
+    zeroBitsBuilder.add('a');
+    expect(zeroBitsBuilder.finish()).toHaveLength(0);
+    expect(mayContain(zeroBitsBuilder.finish(), 'b')).toBe(true);
     expect(mayContain(new BloomBuilder(10).finish(), 'b')).toBe(false);
   });
 
@@ -83,14 +90,16 @@ describe('the block cache', () => {
   test('keeps within its budget, whatever is read', () => {
     const { fs, metas } = writeTestTables(4);
     const cache = new BlockCache(6000);
-    const open = metas.map((meta) => openTable(fs, meta, cache));
+    const tables = metas.map((meta) => openTable(fs, meta, cache));
     const random = new Random(1);
     const { callCount } = fs;
     for (let i = 0; i < 500; i++) {
-      const which = randomBelow(random, 4);
-      const expectedVersion = at(createVersions(50, String(which)), randomBelow(random, 50));
-      const found = at(open, which).get(expectedVersion.key, 99);
-      expect(found === undefined ? [] : plain([found])).toEqual(plain([expectedVersion]));
+      const tableIndex = randomBelow(random, 4);
+      const expectedVersion = at(createVersions(50, String(tableIndex)), randomBelow(random, 50));
+      const found = at(tables, tableIndex).get(expectedVersion.key, 99);
+      expect(found === undefined ? [] : normalizeVersions([found])).toEqual(
+        normalizeVersions([expectedVersion]),
+      );
       expect(cache.usedBytes).toBeLessThanOrEqual(6000);
     }
     expect(fs.callCount - callCount).toBeGreaterThan(100);
@@ -108,7 +117,7 @@ describe('the block cache', () => {
   });
 
   test('keeps blocks that are in use rather than those of a long scan', () => {
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const table = openTable(fs, writeVersions(fs, createVersions(2000)), new BlockCache(10_000));
     table.get('k00500', 9999);
     table.get('k00500', 9999);
@@ -121,33 +130,34 @@ describe('the block cache', () => {
   test('frees the blocks of a closed table', () => {
     const { fs, metas } = writeTestTables(2);
     const cache = new BlockCache(2 ** 20);
-    const open = metas.map((meta) => openTable(fs, meta, cache));
-    open.forEach((table, i) => table.get(`${i}00007`, 99));
+    const tables = metas.map((meta) => openTable(fs, meta, cache));
+    tables.forEach((table, i) => table.get(`${i}00007`, 99));
     const { usedBytes } = cache;
-    at(open, 0).close();
+    at(tables, 0).close();
     expect(cache.usedBytes).toBeLessThan(usedBytes);
-    at(open, 1).close();
+    at(tables, 1).close();
     expect(cache.usedBytes).toBe(0);
   });
 
   test('does not change returned versions when it reuses a buffer', () => {
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const versions = createVersions(600);
     const table = openTable(fs, writeVersions(fs, versions), new BlockCache(3000));
     const random = new Random(3);
-    const kept: Version[] = [];
-    const forward = table.scan({ start: 'k00100', end: undefined });
-    const seen: Version[] = [];
+    const lookupResults: Version[] = [];
+    const scan = table.scan({ start: 'k00100', end: undefined });
+    const scanResults: Version[] = [];
     for (let i = 0; i < 300; i++) {
       const expectedVersion = at(versions, randomBelow(random, 600));
       const found = table.get(expectedVersion.key, 9999);
-      if (found !== undefined) kept.push(found);
-      const next = forward.next();
-      if (next.done !== true) seen.push(next.value);
+      if (found !== undefined) lookupResults.push(found);
+      const next = scan.next();
+      if (next.done !== true) scanResults.push(next.value);
     }
-    expect(kept).toHaveLength(300);
-    for (const version of kept) expect(plain([version])).toEqual(plain([at(versions, version.revision - 1)]));
-    expect(plain(seen)).toEqual(plain(versions.slice(100, 400)));
+    expect(lookupResults).toHaveLength(300);
+    for (const version of lookupResults)
+      expect(normalizeVersions([version])).toEqual(normalizeVersions([at(versions, version.revision - 1)]));
+    expect(normalizeVersions(scanResults)).toEqual(normalizeVersions(versions.slice(100, 400)));
   });
 });
 
@@ -155,14 +165,14 @@ describe('the table cache', () => {
   test('reads all tables without exceeding its limit for open files', () => {
     const { fs, metas } = writeTestTables(6);
     const cache = createCache(fs, 2);
-    const held = addTables(cache, metas);
-    const runs = held.map((table) => table.scan());
+    const tables = addTables(cache, metas);
+    const runs = tables.map((table) => table.scan());
     for (let i = 0; i < 50; i++) {
-      runs.forEach((run, which) => {
-        expect(plain([run.next().value ?? put('', 1)])).toEqual(
-          plain([at(createVersions(50, String(which)), i)]),
+      runs.forEach((run, tableIndex) => {
+        expect(normalizeVersions([run.next().value ?? put('', 1)])).toEqual(
+          normalizeVersions([at(createVersions(50, String(tableIndex)), i)]),
         );
-        expect(fs.openFileCount, 'and the reserve').toBeLessThanOrEqual(3);
+        expect(fs.openFileCount, 'two tables and the reserved descriptor').toBeLessThanOrEqual(3);
       });
     }
     cache.close();
@@ -171,11 +181,11 @@ describe('the table cache', () => {
   test('closes one of its own files to read a table when no file descriptor is free', () => {
     const { fs, metas } = writeTestTables(3);
     const cache = createCache(fs, 9);
-    const held = addTables(cache, metas);
+    const tables = addTables(cache, metas);
     const filesMax = fs.openFileCount;
     fs.intercept = ({ kind }) =>
       kind === 'open' && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
-    for (const [i, table] of [...held, ...held].entries()) {
+    for (const [i, table] of [...tables, ...tables].entries()) {
       const key = `${i % 3}00007`;
       expect(table.get(key, 99)?.key).toBe(key);
       expect(fs.openFileCount).toBe(filesMax);

@@ -10,12 +10,12 @@ import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
 import { Table } from '../../../src/storage/lsm/table.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import { getStride } from '../../support/iterations.ts';
-import { randomBelow, newDirectory, put, randomVersions, writeVersions } from './table-support.ts';
+import { randomBelow, createTableDisk, put, randomVersions, writeVersions } from './table-support.ts';
 
 const PATH = 'tables/000001.sst';
 
 function throwUnsupported(): never {
-  throw new Error('a reader does not do that');
+  throw new Error('A table reader must not make this call');
 }
 
 /** Creates a disk with one file, whose bytes the test can change while the file is open. */
@@ -40,15 +40,15 @@ function createDisk(bytes: Uint8Array): FileSystem {
   };
 }
 
-interface Example {
+interface TableFixture {
   readonly versions: readonly Version[];
   readonly bytes: Uint8Array;
   readonly meta: TableMeta;
 }
 
 /** Creates a table of about 4 KiB with several blocks. */
-function createExample(seed: number): Example {
-  const fs = newDirectory();
+function createFixture(seed: number): TableFixture {
+  const fs = createTableDisk();
   const random = new Random(seed);
   const versions = randomVersions(random, 60).map((version) =>
     version.version === 0 ? version : { ...version, value: 'v'.repeat(randomBelow(random, 90)) },
@@ -84,12 +84,16 @@ function isSame(a: Version | undefined, b: Version | undefined): boolean {
   );
 }
 
-/** Whether reads of a damaged table throw {@link CorruptionError} or give what was written. */
-function isReadCorrectOrRejected({ versions, meta }: Example, bytes: Uint8Array, probe: number): boolean {
+/** Returns whether every read of a damaged table either throws {@link CorruptionError} or returns what was written. */
+function isReadCorrectOrRejected(
+  { versions, meta }: TableFixture,
+  bytes: Uint8Array,
+  versionIndex: number,
+): boolean {
   const table = createTable(bytes, meta);
-  const sought = versions[probe % versions.length];
+  const target = versions[versionIndex % versions.length];
   const reads = [
-    () => sought !== undefined && isSame(table.get(sought.key, sought.revision), sought),
+    () => target !== undefined && isSame(table.get(target.key, target.revision), target),
     () => [...table.scan()].every((version, i) => isSame(version, versions[i])),
     () => [...table.scanUncached()].every((version, i) => isSame(version, versions[i])),
   ];
@@ -113,34 +117,35 @@ describe('a damaged table', () => {
   });
 
   test('verify() detects any flipped bit, and reads never return a wrong result', () => {
-    const intactExample = createExample(7);
-    expect(intactExample.bytes.length).toBeGreaterThan(3000);
-    createTable(intactExample.bytes, intactExample.meta).verify();
-    const bytes = intactExample.bytes.slice();
-    const missed: number[] = [];
-    const lies: number[] = [];
+    const intact = createFixture(7);
+    expect(intact.bytes.length).toBeGreaterThan(3000);
+    createTable(intact.bytes, intact.meta).verify();
+    const bytes = intact.bytes.slice();
+    const undetectedBits: number[] = [];
+    const misreadBits: number[] = [];
     for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
       const byte = bytes[bit >> 3] ?? 0;
       bytes[bit >> 3] = byte ^ (1 << (bit & 7));
-      if (!(catchError(() => createTable(bytes, intactExample.meta).verify()) instanceof CorruptionError))
-        missed.push(bit);
-      if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(intactExample, bytes, bit)) lies.push(bit);
+      if (!(catchError(() => createTable(bytes, intact.meta).verify()) instanceof CorruptionError))
+        undetectedBits.push(bit);
+      if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(intact, bytes, bit)) misreadBits.push(bit);
       bytes[bit >> 3] = byte;
     }
-    expect(missed).toEqual([]);
-    expect(lies).toEqual([]);
+    expect(undetectedBits).toEqual([]);
+    expect(misreadBits).toEqual([]);
   }, 120_000);
 
   test('is detected when the file has any other length', () => {
-    const { bytes, meta } = createExample(8);
-    const missed: number[] = [];
+    const { bytes, meta } = createFixture(8);
+    const undetectedLengths: number[] = [];
     for (let length = 0; length < bytes.length; length++) {
-      const part = bytes.subarray(0, length);
-      const thrown = catchError(() => createTable(part, meta).scan().next());
-      const verified = catchError(() => createTable(part, meta).verify());
-      if (!(thrown instanceof CorruptionError && verified instanceof CorruptionError)) missed.push(length);
+      const truncated = bytes.subarray(0, length);
+      const scanError = catchError(() => createTable(truncated, meta).scan().next());
+      const verifyError = catchError(() => createTable(truncated, meta).verify());
+      if (!(scanError instanceof CorruptionError && verifyError instanceof CorruptionError))
+        undetectedLengths.push(length);
     }
-    expect(missed).toEqual([]);
+    expect(undetectedLengths).toEqual([]);
     const longer = new Uint8Array(bytes.length + 1);
     longer.set(bytes);
     expect(catchError(() => createTable(longer, meta).scan().next())).toBeInstanceOf(CorruptionError);
@@ -148,24 +153,22 @@ describe('a damaged table', () => {
 
   test('is detected when blocks are swapped or bytes are overwritten', () => {
     const random = new Random(9);
-    const intactExample = createExample(9);
+    const intact = createFixture(9);
     for (let i = 0; i < 300; i++) {
-      const bytes = intactExample.bytes.slice();
+      const bytes = intact.bytes.slice();
       const length = 1 + randomBelow(random, 600);
       const [from, to] = [randomBelow(random, bytes.length), randomBelow(random, bytes.length)];
       bytes.set(bytes.slice(from, Math.min(from + length, bytes.length - Math.max(0, to - from))), to);
-      if (Buffer.compare(bytes, intactExample.bytes) === 0) continue;
-      const thrown = catchError(() => createTable(bytes, intactExample.meta).verify());
-      expect(thrown, `${length} bytes from ${from} to ${to}`).toBeInstanceOf(CorruptionError);
-      expect(isReadCorrectOrRejected(intactExample, bytes, i), `${length} bytes from ${from} to ${to}`).toBe(
-        true,
-      );
+      if (Buffer.compare(bytes, intact.bytes) === 0) continue;
+      const error = catchError(() => createTable(bytes, intact.meta).verify());
+      expect(error, `${length} bytes from ${from} to ${to}`).toBeInstanceOf(CorruptionError);
+      expect(isReadCorrectOrRejected(intact, bytes, i), `${length} bytes from ${from} to ${to}`).toBe(true);
     }
   });
 
   test('is detected when a block is replaced by another of equal size', () => {
     const versions = Array.from({ length: 4 }, (_, i) => put('same', 9 - i, `${i}`.repeat(300)));
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const meta = writeVersions(fs, versions, { blockBytes: 300 });
     const bytes = fs.peekFile(PATH).slice();
     const blockBytes = bytes.indexOf('1'.charCodeAt(0)) - bytes.indexOf('0'.charCodeAt(0));
@@ -176,16 +179,16 @@ describe('a damaged table', () => {
   });
 
   test('is detected when the whole file is replaced by another table of equal size', () => {
-    const [fs, other] = [newDirectory(), newDirectory()];
+    const [fs, otherFs] = [createTableDisk(), createTableDisk()];
     const meta = writeVersions(fs, [put('a', 1, 'mine')]);
-    writeVersions(other, [put('a', 2, 'your')]);
-    const bytes = other.peekFile(PATH);
+    writeVersions(otherFs, [put('a', 2, 'your')]);
+    const bytes = otherFs.peekFile(PATH);
     expect(bytes.length).toBe(meta.bytes);
     expect(() => createTable(bytes, meta).get('a', 9)).toThrow(/revisionMin is 2, expected 1$/);
   });
 
   test('is detected by verify() even if the damage happened after the table was loaded', () => {
-    const { bytes, meta, versions } = createExample(10);
+    const { bytes, meta, versions } = createFixture(10);
     const table = createTable(bytes, meta);
     expect([...table.scan()]).toHaveLength(versions.length);
     bytes[20] = (bytes[20] ?? 0) ^ 1;
@@ -193,14 +196,14 @@ describe('a damaged table', () => {
   });
 
   test('a table with a newer format is rejected as such, and is not reported as damaged', () => {
-    const { bytes, meta } = createExample(11);
+    const { bytes, meta } = createFixture(11);
     const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
     const view = new DataView(footer.buffer, footer.byteOffset);
     view.setUint32(32, 2, true);
     view.setUint32(36, crc32(footer.subarray(0, 36), bytes.length - FOOTER_BYTES), true);
-    const thrown = catchError(() => createTable(bytes, meta).get('a', 1));
-    expect(thrown).toBeInstanceOf(StorageError);
-    expect(thrown).toHaveProperty(
+    const error = catchError(() => createTable(bytes, meta).get('a', 1));
+    expect(error).toBeInstanceOf(StorageError);
+    expect(error).toHaveProperty(
       'message',
       'Cannot open table "tables/000001.sst": its format is 2, this program reads up to 1; start a later version of it',
     );

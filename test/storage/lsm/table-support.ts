@@ -12,7 +12,7 @@ export function put(
   key: string,
   revision: number,
   value: string = `${key}@${revision}`,
-  more: Partial<Version> = {},
+  overrides: Partial<Version> = {},
 ): Version {
   return {
     key,
@@ -22,7 +22,7 @@ export function put(
     version: 1,
     lease: 0n,
     value,
-    ...more,
+    ...overrides,
   };
 }
 
@@ -36,8 +36,8 @@ export function compareRunOrder(a: Version, b: Version): number {
   return b.revision - a.revision;
 }
 
-/** Converts values to numbers, so that versions from different buffers compare equal. */
-export function plain(
+/** Copies versions into an array of plain objects that `toEqual()` can compare. */
+export function normalizeVersions(
   versions: Iterable<Version>,
 ): readonly (Omit<Version, 'value'> & { readonly value: string })[] {
   return [...versions].map((version) => ({
@@ -54,8 +54,8 @@ export function randomBelow(random: Random, limit: number): number {
 /** Generates keys that often share a prefix or are prefixes of each other, with bytes from 0x00 to 0xff. */
 export function randomKey(random: Random): string {
   const letters = ['\u0000', 'a', 'b', '\u007f', '\u0080', '\u00ff'];
-  const common = random.chance(0.5) ? 'a-long-beginning-of-many-keys/' : '';
-  let key = common;
+  const prefix = random.chance(0.5) ? 'a-long-beginning-of-many-keys/' : '';
+  let key = prefix;
   const length = randomBelow(random, 6);
   for (let i = 0; i < length; i++) key += letters[randomBelow(random, letters.length)] ?? '';
   return key;
@@ -95,7 +95,7 @@ export function randomVersions(random: Random, count: number): readonly Version[
   return versions.toSorted(compareRunOrder);
 }
 
-export function newDirectory(): CrashFileSystem {
+export function createTableDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory('tables');
   return fs;

@@ -6,16 +6,23 @@ import type { Call } from '../../../src/sim/engine/disk.ts';
 import { TableFileWriter } from '../../../src/storage/lsm/table-writer.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { newDirectory, openTable, plain, put, tombstone, writeVersions } from './table-support.ts';
+import {
+  createTableDisk,
+  openTable,
+  normalizeVersions,
+  put,
+  tombstone,
+  writeVersions,
+} from './table-support.ts';
 
-function writer(fs: CrashFileSystem): TableFileWriter {
+function createWriter(fs: CrashFileSystem): TableFileWriter {
   return new TableFileWriter({ fs, directory: 'tables', number: 1, blockBytes: 512, bloomBitsPerKey: 10 });
 }
 
-/** Returns a function that adds the versions to a new table and then aborts it. */
+/** Returns a function that adds the versions to a new table, for use with `toThrow()`. */
 function prepareAdd(...versions: readonly Version[]): () => void {
   return () => {
-    const table = writer(newDirectory());
+    const table = createWriter(createTableDisk());
     for (const version of versions) table.add(version);
   };
 }
@@ -29,7 +36,7 @@ function createLargeVersions(count: number): readonly Version[] {
 
 describe('a table writer', () => {
   test('writes in large pieces and syncs periodically, so that the last sync is short', () => {
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const calls: Call['kind'][] = [];
     fs.intercept = (call) => {
       calls.push(call.kind);
@@ -44,21 +51,21 @@ describe('a table writer', () => {
   });
 
   test('has made the file durable when it has finished', () => {
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const versions = createLargeVersions(40);
     const meta = writeVersions(fs, versions);
     fs.syncDirectory('.');
     fs.syncDirectory('tables');
-    const after = fs.crash(new Random(1), 'worst');
-    expect(plain(openTable(after, meta).scan())).toEqual(plain(versions));
+    const crashedFs = fs.crash(new Random(1), 'worst');
+    expect(normalizeVersions(openTable(crashedFs, meta).scan())).toEqual(normalizeVersions(versions));
   });
 
-  test('reports the cause of a disk error, and can then be aborted', () => {
+  test('throws a StorageError when a write or a sync fails, and can then be aborted', () => {
     for (const kind of ['write', 'sync'] as const) {
-      const fs = newDirectory();
+      const fs = createTableDisk();
       fs.intercept = (call) =>
         call.kind === kind && call.numberOfKind === 2 ? { kind: 'error', errno: 'ENOSPC' } : undefined;
-      const table = writer(fs);
+      const table = createWriter(fs);
       const write = (): void => {
         for (const version of createLargeVersions(400)) table.add(version);
         table.finish();
@@ -70,8 +77,8 @@ describe('a table writer', () => {
   });
 
   test('removes the file when it is aborted', () => {
-    const fs = newDirectory();
-    const table = writer(fs);
+    const fs = createTableDisk();
+    const table = createWriter(fs);
     table.add(put('a', 1));
     table.abort();
     table.abort();
@@ -79,15 +86,15 @@ describe('a table writer', () => {
   });
 
   test('does not overwrite an existing table', () => {
-    const fs = newDirectory();
+    const fs = createTableDisk();
     writeVersions(fs, [put('a', 1)]);
-    const before = fs.peekFile('tables/000001.sst');
+    const originalBytes = fs.peekFile('tables/000001.sst');
     expect(() => writeVersions(fs, [put('b', 2)])).toThrow(StorageError);
-    expect(fs.peekFile('tables/000001.sst')).toEqual(before);
+    expect(fs.peekFile('tables/000001.sst')).toEqual(originalBytes);
   });
 
   test('estimates the size of the table', () => {
-    const table = writer(newDirectory());
+    const table = createWriter(createTableDisk());
     for (let i = 0; i < 2000; i++) table.add(put(`key${String(i).padStart(6, '0')}`, 1 + i));
     const estimate = table.bytes;
     const { bytes } = table.finish();
@@ -95,18 +102,18 @@ describe('a table writer', () => {
   });
 
   test('compresses shared key prefixes, and encodes the put that creates a key in few bytes', () => {
-    const fs = newDirectory();
-    const long = 'a-long-common-beginning/'.repeat(10);
+    const fs = createTableDisk();
+    const prefix = 'a-long-common-beginning/'.repeat(10);
     const versions = Array.from({ length: 1000 }, (_, i) =>
-      put(`${long}${String(i).padStart(4, '0')}`, 5, ''),
+      put(`${prefix}${String(i).padStart(4, '0')}`, 5, ''),
     );
     expect(writeVersions(fs, versions, { blockBytes: 8192 }).bytes / 1000).toBeLessThan(35);
   });
 
   test('rejects versions that are out of order', () => {
-    expect(prepareAdd(put('b', 1), put('a', 2))).toThrow('Versions come in the order of a run');
-    expect(prepareAdd(put('a', 1), put('a', 2))).toThrow('Versions come in the order of a run');
-    expect(prepareAdd(put('a', 2), put('a', 2))).toThrow('Versions come in the order of a run');
+    expect(prepareAdd(put('b', 1), put('a', 2))).toThrow('Versions must be added in sorted order');
+    expect(prepareAdd(put('a', 1), put('a', 2))).toThrow('Versions must be added in sorted order');
+    expect(prepareAdd(put('a', 2), put('a', 2))).toThrow('Versions must be added in sorted order');
   });
 
   test('rejects invalid versions', () => {
@@ -119,8 +126,8 @@ describe('a table writer', () => {
   });
 
   test('rejects finishing an empty table, and finishing twice', () => {
-    expect(() => writer(newDirectory()).finish()).toThrow('A table has at least one version');
-    const table = writer(newDirectory());
+    expect(() => createWriter(createTableDisk()).finish()).toThrow('A table has at least one version');
+    const table = createWriter(createTableDisk());
     table.add(put('a', 1));
     table.finish();
     expect(() => table.add(put('b', 1))).toThrow('The table is finished');
@@ -128,10 +135,10 @@ describe('a table writer', () => {
   });
 
   test('preserves versions with extreme field values', () => {
-    const fs = newDirectory();
-    const most = Number.MAX_SAFE_INTEGER;
+    const fs = createTableDisk();
+    const max = Number.MAX_SAFE_INTEGER;
     const versions = [
-      put('', most, '', { created: most - 1, version: most, sub: most, lease: -(2n ** 63n) }),
+      put('', max, '', { created: max - 1, version: max, sub: max, lease: -(2n ** 63n) }),
       put('', 2 ** 31, 'x', { lease: 2n ** 63n - 1n }),
       tombstone('', 1, 3),
       put('\u00ff'.repeat(65_536), 2 ** 32, 'v'.repeat(3 * 2 ** 20)),
@@ -139,10 +146,10 @@ describe('a table writer', () => {
     ];
     const table = openTable(fs, writeVersions(fs, versions));
     table.verify();
-    expect(plain(table.scan())).toEqual(plain(versions));
+    expect(normalizeVersions(table.scan())).toEqual(normalizeVersions(versions));
     for (const version of versions) {
       const found = table.get(version.key, version.revision);
-      expect(found === undefined ? [] : plain([found])).toEqual(plain([version]));
+      expect(found === undefined ? [] : normalizeVersions([found])).toEqual(normalizeVersions([version]));
     }
   });
 });

@@ -6,9 +6,9 @@ import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
 import {
   randomBelow,
   naiveGet,
-  newDirectory,
+  createTableDisk,
   openTable,
-  plain,
+  normalizeVersions,
   put,
   randomKey,
   randomVersions,
@@ -24,12 +24,12 @@ describe('a table', () => {
       const bytes = at([100, 3000, 10_000, 100_000], random.chance(0.02) ? 3 : randomBelow(random, 3));
       return put(`key-${String(i).padStart(5, '0')}`, i + 1, String.fromCharCode(i % 256).repeat(bytes));
     });
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const meta = writeVersions(fs, versions, { blockBytes: 4096 });
     const table = openTable(fs, meta, new BlockCache(0));
     expect(meta.bytes).toBeGreaterThan(1_000_000);
     table.verify();
-    expect(plain(table.scanUncached())).toEqual(plain(versions));
+    expect(normalizeVersions(table.scanUncached())).toEqual(normalizeVersions(versions));
     table.close();
   });
 
@@ -37,28 +37,28 @@ describe('a table', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const random = new Random(seed);
       const versions = randomVersions(random, 1 + randomBelow(random, 400));
-      const fs = newDirectory();
+      const fs = createTableDisk();
       const blockBytes = at([64, 200, 1000, 8192], randomBelow(random, 4));
       const meta = writeVersions(fs, versions, { blockBytes });
       const table = openTable(fs, meta, new BlockCache(random.chance(0.3) ? 0 : 3000));
-      const where = `seed ${seed}`;
+      const label = `seed ${seed}`;
       table.verify();
-      expect(plain(table.scan()), where).toEqual(plain(versions));
-      expect(plain(table.scanUncached()), where).toEqual(plain(versions));
+      expect(normalizeVersions(table.scan()), label).toEqual(normalizeVersions(versions));
+      expect(normalizeVersions(table.scanUncached()), label).toEqual(normalizeVersions(versions));
       for (let i = 0; i < 120; i++) {
-        const known = at(versions, randomBelow(random, versions.length));
-        const key = random.chance(0.7) ? known.key : randomKey(random);
+        const existing = at(versions, randomBelow(random, versions.length));
+        const key = random.chance(0.7) ? existing.key : randomKey(random);
         const revision = random.chance(0.7)
-          ? known.revision - randomBelow(random, 2)
+          ? existing.revision - randomBelow(random, 2)
           : randomBelow(random, 2 ** 42);
         const found = table.get(key, revision);
         const expected = naiveGet(versions, key, revision);
-        expect(found === undefined ? [] : plain([found]), where).toEqual(
-          expected === undefined ? [] : plain([expected]),
+        expect(found === undefined ? [] : normalizeVersions([found]), label).toEqual(
+          expected === undefined ? [] : normalizeVersions([expected]),
         );
         if (i % 10 > 0) continue;
-        expect(plain(table.scan({ start: key, end: undefined })), where).toEqual(
-          plain(versions.filter((one) => one.key >= key)),
+        expect(normalizeVersions(table.scan({ start: key, end: undefined })), label).toEqual(
+          normalizeVersions(versions.filter((version) => version.key >= key)),
         );
       }
       table.close();
@@ -66,7 +66,7 @@ describe('a table', () => {
   });
 
   test('has the properties that its writer reported', () => {
-    const fs = newDirectory();
+    const fs = createTableDisk();
     const versions = [put('a', 9), put('a', 4), tombstone('b', 7), put('c', 3), tombstone('c', 2)];
     const meta = writeVersions(fs, versions, { number: 42 });
     expect(meta).toMatchObject({

@@ -7,14 +7,17 @@ import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, CallInterceptor } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { newDisk, openWal, put, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
+import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
-/** Runs `scenario` with the power cut at every call in turn, several times each, and hands each disk to `check`. */
+/**
+ * Runs `scenario` with a power cut at each file system call in turn, several times for each call. `check` receives the disk after
+ * the power cut, and the last step that the scenario reported with `markStep`. Returns the number of calls that were tested.
+ */
 function cutPowerAtEveryCall(
   setUp: () => CrashFileSystem,
-  scenario: (fs: CrashFileSystem, reached: (step: string) => void) => void,
-  check: (after: CrashFileSystem, step: string) => void,
+  scenario: (fs: CrashFileSystem, markStep: (step: string) => void) => void,
+  check: (crashedFs: CrashFileSystem, step: string) => void,
 ): number {
   for (let n = 1; ; n++) {
     let isDone = false;
@@ -23,7 +26,7 @@ function cutPowerAtEveryCall(
       let step = 'start';
       fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
-        scenario(fs, (reached) => (step = reached));
+        scenario(fs, (name) => (step = name));
         isDone = true;
       } catch (error) {
         if (!(error instanceof PowerCut)) throw error;
@@ -38,9 +41,9 @@ function cutPowerAtEveryCall(
 function createTwoBatches(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
-  put(wal, 'a');
+  appendText(wal, 'a');
   wal.sync();
-  put(wal, 'b');
+  appendText(wal, 'b');
   wal.sync();
   return fs.crash(new Random(0), 'best');
 }
@@ -50,91 +53,91 @@ function createFiveSegments(): CrashFileSystem {
   const fs = newDisk();
   const { wal } = openWal(fs);
   for (const text of ['1', '2', '3', '4']) {
-    put(wal, text);
+    appendText(wal, text);
     wal.roll();
   }
-  put(wal, '5');
+  appendText(wal, '5');
   wal.sync();
   return fs.crash(new Random(0), 'best');
 }
 
 describe('Wal, power cut at every call', () => {
   test('creating a log', () => {
-    const cuts = cutPowerAtEveryCall(
+    const powerCuts = cutPowerAtEveryCall(
       newDisk,
       (fs) => {
         const { wal } = openWal(fs);
-        put(wal, 'a');
+        appendText(wal, 'a');
         wal.sync();
       },
-      (after, step) => {
+      (crashedFs, step) => {
         expect(step).toBe('start');
-        expect([[], ['a']]).toContainEqual(recoverTexts(after));
-        expect(crashWorstCase(after).list('wal')).toEqual(['000001.wal']);
+        expect([[], ['a']]).toContainEqual(recoverTexts(crashedFs));
+        expect(crashWorstCase(crashedFs).list('wal')).toEqual(['000001.wal']);
       },
     );
-    expect(cuts).toBeGreaterThan(6);
+    expect(powerCuts).toBeGreaterThan(6);
   });
 
   test('roll(), rewriting the state and removeBefore() never lose synced data', () => {
     const allTexts = ['a', 'b', 'c', 'restated a+b+c'];
-    const cuts = cutPowerAtEveryCall(
+    const powerCuts = cutPowerAtEveryCall(
       createTwoBatches,
-      (fs, reached) => {
+      (fs, markStep) => {
         const { wal } = openWal(fs);
-        put(wal, 'c');
+        appendText(wal, 'c');
         wal.roll();
-        reached('rolled');
-        put(wal, 'restated a+b+c');
+        markStep('rolled');
+        appendText(wal, 'restated a+b+c');
         wal.sync();
-        reached('restated');
+        markStep('restated');
         wal.removeBefore(2);
-        reached('removed');
+        markStep('removed');
       },
-      (after, step) => {
-        const found = recoverTexts(after);
-        const leastCount = step === 'start' ? 2 : step === 'rolled' ? 3 : 4;
+      (crashedFs, step) => {
+        const found = recoverTexts(crashedFs);
+        const minCount = step === 'start' ? 2 : step === 'rolled' ? 3 : 4;
         if (step === 'removed') expect(found).toEqual(['restated a+b+c']);
         else if (found.length === 1) expect([found, step]).toEqual([['restated a+b+c'], 'restated']);
         else {
           expect(found).toEqual(allTexts.slice(0, found.length));
-          expect(found.length).toBeGreaterThanOrEqual(leastCount);
+          expect(found.length).toBeGreaterThanOrEqual(minCount);
         }
-        expect(recoverTexts(crashWorstCase(after))).toEqual(found);
+        expect(recoverTexts(crashWorstCase(crashedFs))).toEqual(found);
       },
     );
-    expect(cuts).toBeGreaterThan(12);
+    expect(powerCuts).toBeGreaterThan(12);
   });
 
   test.each([1, 40, 110])(
     'a record that a full disk tore after %i bytes does not reappear before a new segment',
     (bytes) => {
-      for (const before of [[], ['c']]) {
+      for (const earlierTexts of [[], ['c']]) {
         cutPowerAtEveryCall(
           createTwoBatches,
-          (fs, reached) => {
+          (fs, markStep) => {
             const { wal } = openWal(fs);
-            for (const text of before) put(wal, text);
+            for (const text of earlierTexts) appendText(wal, text);
             wal.sync();
             const { intercept } = fs;
-            const full = { kind: 'shortWrite', errno: 'ENOSPC', bytes } as const;
-            fs.intercept = (call) => intercept?.(call) ?? (call.kind === 'write' ? full : undefined);
+            const diskFull = { kind: 'shortWrite', errno: 'ENOSPC', bytes } as const;
+            fs.intercept = (call) => intercept?.(call) ?? (call.kind === 'write' ? diskFull : undefined);
             try {
-              put(wal, 'x'.repeat(100));
+              appendText(wal, 'x'.repeat(100));
             } catch (error) {
               if (!(error instanceof StorageError)) throw error;
             }
             fs.intercept = intercept;
-            reached('torn');
+            markStep('torn');
             wal.roll();
-            put(wal, 'd');
+            appendText(wal, 'd');
             wal.sync();
-            reached('synced');
+            markStep('synced');
           },
-          (after, step) => {
+          (crashedFs, step) => {
             // A power cut during the append itself may leave all of its record.
-            const allTexts = ['a', 'b', ...before, step === 'start' ? 'x'.repeat(100) : 'd'];
-            const found = recoverTexts(after);
+            const allTexts = ['a', 'b', ...earlierTexts, step === 'start' ? 'x'.repeat(100) : 'd'];
+            const found = recoverTexts(crashedFs);
             expect(found).toEqual(
               allTexts.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)),
             );
@@ -148,8 +151,8 @@ describe('Wal, power cut at every call', () => {
     cutPowerAtEveryCall(
       createFiveSegments,
       (fs) => openWal(fs).wal.removeBefore(5),
-      (after) => {
-        const found = recoverTexts(after);
+      (crashedFs) => {
+        const found = recoverTexts(crashedFs);
         expect(['1', '2', '3', '4', '5'].slice(-found.length)).toEqual(found);
         expect(found.at(-1)).toBe('5');
       },
@@ -158,20 +161,20 @@ describe('Wal, power cut at every call', () => {
 
   test('a segment that was torn at creation and removed does not reappear after new records', () => {
     for (let seed = 0; seed < 100; seed++) {
-      const before = createFiveSegments();
-      before.overwriteFile('wal/000006.wal', new Uint8Array(3));
-      const { wal } = openWal(before);
-      put(wal, '6'.repeat(1000));
-      const after = before.crash(new Random(`torn creation/${seed}`));
+      const fs = createFiveSegments();
+      fs.overwriteFile('wal/000006.wal', new Uint8Array(3));
+      const { wal } = openWal(fs);
+      appendText(wal, '6'.repeat(1000));
+      const crashedFs = fs.crash(new Random(`torn creation/${seed}`));
       expect([
         ['1', '2', '3', '4', '5'],
         ['1', '2', '3', '4', '5', '6'.repeat(1000)],
-      ]).toContainEqual(recoverTexts(after));
+      ]).toContainEqual(recoverTexts(crashedFs));
     }
   });
 
   test('a new segment whose first sync failed can be reopened, even after further power cuts', () => {
-    const cuts = cutPowerAtEveryCall(
+    const powerCuts = cutPowerAtEveryCall(
       () => {
         const fs = createTwoBatches();
         const { wal } = openWal(fs);
@@ -181,46 +184,46 @@ describe('Wal, power cut at every call', () => {
         return fs;
       },
       (fs) => recoverTexts(fs),
-      (after) => expect(recoverTexts(after)).toEqual(['a', 'b']),
+      (crashedFs) => expect(recoverTexts(crashedFs)).toEqual(['a', 'b']),
     );
-    expect(cuts).toBeGreaterThan(6);
+    expect(powerCuts).toBeGreaterThan(6);
   });
 
   test('an interrupted recovery finds the same records the next time', () => {
     for (let seed = 0; seed < scaleIterations(50); seed++) {
-      const torn = (): CrashFileSystem => {
+      const createTornLog = (): CrashFileSystem => {
         const fs = createTwoBatches();
         const { wal } = openWal(fs);
-        put(wal, 'c'.repeat(2000));
-        put(wal, 'd'.repeat(2000));
+        appendText(wal, 'c'.repeat(2000));
+        appendText(wal, 'd'.repeat(2000));
         return fs.crash(new Random(`torn/${seed}`));
       };
-      const expected = recoverTexts(torn());
+      const expected = recoverTexts(createTornLog());
       cutPowerAtEveryCall(
-        torn,
+        createTornLog,
         (fs) => recoverTexts(fs),
-        (after) => expect(recoverTexts(after)).toEqual(expected),
+        (crashedFs) => expect(recoverTexts(crashedFs)).toEqual(expected),
       );
     }
   });
 });
 
 /** Drives one log through power cuts and failed syncs, and tracks which records it must contain. */
-class Torture {
+class WalStressTest {
   readonly #random: Random;
   #fs = newDisk();
   #wal: Wal;
   /** The records that may be in the log, oldest first. */
-  #expected: string[] = [];
+  #expectedTexts: string[] = [];
   /** The number of expected records that are durable. */
-  #durable = 0;
+  #durableCount = 0;
   /** The number of oldest records that may be missing, because their segments may have been removed. */
-  #removable = 0;
-  /** For each segment on disk, how many records of `#expected` came before it. */
-  #starts = new Map<number, number>([[1, 0]]);
+  #removableCount = 0;
+  /** For each segment on disk, how many records of `#expectedTexts` came before it. */
+  #segmentStarts = new Map<number, number>([[1, 0]]);
   #serial = 0;
-  cuts = 0;
-  torn = 0;
+  powerCuts = 0;
+  tornTails = 0;
 
   constructor(seed: string) {
     this.#random = new Random(seed);
@@ -229,42 +232,42 @@ class Torture {
 
   run(rounds: number): void {
     for (let round = 0; round < rounds; round++) {
-      this.#fs.intercept = this.#nextFault();
+      this.#fs.intercept = this.#generateFault();
       try {
-        for (let i = 0; i < 60; i++) this.#act();
+        for (let i = 0; i < 60; i++) this.#runRandomOperation();
       } catch (error) {
-        if (!(error instanceof PowerCut)) this.#afterFailure();
+        if (!(error instanceof PowerCut)) this.#closeAfterFailure();
       }
       this.#restart();
     }
   }
 
-  #act(): void {
+  #runRandomOperation(): void {
     const random = this.#random;
     if (random.chance(0.65)) {
       const text = `${this.#serial++}:`.padEnd(
         random.chance(0.1) ? random.int(500, 3000) : random.int(4, 60),
         '.',
       );
-      this.#expected.push(text);
-      put(this.#wal, text);
+      this.#expectedTexts.push(text);
+      appendText(this.#wal, text);
     } else if (this.#wal.shouldRoll() || random.chance(0.05)) {
       this.#wal.roll();
-      this.#durable = this.#expected.length;
-      this.#starts.set(this.#wal.segment, this.#durable);
+      this.#durableCount = this.#expectedTexts.length;
+      this.#segmentStarts.set(this.#wal.segment, this.#durableCount);
     } else if (random.chance(0.1)) {
       this.#wal.sync();
-      this.#durable = this.#expected.length;
-      const to = random.int(this.#wal.firstSegment, this.#wal.segment);
-      this.#removable = Math.max(this.#removable, this.#starts.get(to) ?? 0);
-      this.#wal.removeBefore(to);
+      this.#durableCount = this.#expectedTexts.length;
+      const firstKeptSegment = random.int(this.#wal.firstSegment, this.#wal.segment);
+      this.#removableCount = Math.max(this.#removableCount, this.#segmentStarts.get(firstKeptSegment) ?? 0);
+      this.#wal.removeBefore(firstKeptSegment);
     } else {
       this.#wal.sync();
-      this.#durable = this.#expected.length;
+      this.#durableCount = this.#expectedTexts.length;
     }
   }
 
-  #nextFault(): CallInterceptor {
+  #generateFault(): CallInterceptor {
     const faultCall = this.#fs.callCount + this.#random.int(1, 80);
     if (this.#random.chance(0.7)) return nthCall(faultCall, { kind: 'powerCut' });
     if (this.#random.chance(0.4)) {
@@ -283,7 +286,7 @@ class Torture {
   }
 
   /** The power or a sync may also fail while the log is being opened. */
-  #nextFaultOfOpening(): CallInterceptor | undefined {
+  #generateOpenFault(): CallInterceptor | undefined {
     if (this.#random.chance(0.7)) return undefined;
     if (this.#random.chance(0.7))
       return nthCall(this.#fs.callCount + this.#random.int(1, 12), { kind: 'powerCut' });
@@ -291,7 +294,7 @@ class Torture {
   }
 
   /** Simulates a restart after a disk error without a power cut, so that the new process still sees the page cache. */
-  #afterFailure(): void {
+  #closeAfterFailure(): void {
     this.#fs.intercept = undefined;
     try {
       this.#wal.close();
@@ -301,42 +304,44 @@ class Torture {
   }
 
   #restart(): void {
-    let isStanding = this.#random.chance(0.2);
+    let isPowerOn = this.#random.chance(0.2);
     for (;;) {
-      if (!isStanding || this.#random.chance(0.3)) {
+      if (!isPowerOn || this.#random.chance(0.3)) {
         this.#fs = this.#fs.crash(this.#random);
-        this.cuts += 1;
+        this.powerCuts += 1;
       }
-      this.#fs.intercept = this.#nextFaultOfOpening();
+      this.#fs.intercept = this.#generateOpenFault();
       try {
         this.#wal = this.#open();
         return;
       } catch (error) {
-        isStanding = !(error instanceof PowerCut);
-        if (isStanding && !(error instanceof StorageError && getErrorCode(error.cause) === 'EIO'))
-          throw error;
+        isPowerOn = !(error instanceof PowerCut);
+        if (isPowerOn && !(error instanceof StorageError && getErrorCode(error.cause) === 'EIO')) throw error;
       }
     }
   }
 
   #open(): Wal {
     const { wal, records, truncation } = Wal.open({ fs: this.#fs, directory: 'wal', segmentBytesMax: 400 });
-    if (truncation !== undefined) this.torn += 1;
-    const found = decodeTexts(records);
-    const missing = found[0] === undefined ? this.#expected.length : this.#expected.indexOf(found[0]);
-    expect(missing).toBeGreaterThanOrEqual(0);
-    if (found.length > 0) expect(missing).toBeLessThanOrEqual(this.#removable);
-    expect(found).toEqual(this.#expected.slice(missing, missing + found.length));
+    if (truncation !== undefined) this.tornTails += 1;
+    const recovered = decodeTexts(records);
+    const skippedCount =
+      recovered[0] === undefined ? this.#expectedTexts.length : this.#expectedTexts.indexOf(recovered[0]);
+    expect(skippedCount).toBeGreaterThanOrEqual(0);
+    if (recovered.length > 0) expect(skippedCount).toBeLessThanOrEqual(this.#removableCount);
+    expect(recovered).toEqual(this.#expectedTexts.slice(skippedCount, skippedCount + recovered.length));
     expect(
-      found.length === 0 ? this.#durable <= this.#removable : missing + found.length >= this.#durable,
+      recovered.length === 0
+        ? this.#durableCount <= this.#removableCount
+        : skippedCount + recovered.length >= this.#durableCount,
     ).toBe(true);
     // All recovered records are now durable, and the others must never reappear.
-    this.#expected = [...found];
-    this.#durable = found.length;
-    this.#removable = 0;
-    this.#starts = new Map();
+    this.#expectedTexts = [...recovered];
+    this.#durableCount = recovered.length;
+    this.#removableCount = 0;
+    this.#segmentStarts = new Map();
     for (let n = wal.firstSegment; n <= wal.segment; n++) {
-      this.#starts.set(n, records.filter((record) => record.segment < n).length);
+      this.#segmentStarts.set(n, records.filter((record) => record.segment < n).length);
     }
     return wal;
   }
@@ -344,17 +349,17 @@ class Torture {
 
 describe('Wal, random power cuts and failed syncs', () => {
   test('every recovery finds all synced records in order, and truncated records never reappear', () => {
-    let cuts = 0;
-    let torn = 0;
+    let powerCuts = 0;
+    let tornTails = 0;
     const runCount = scaleIterations(300);
     for (let seed = 0; seed < runCount; seed++) {
-      const torture = new Torture(`torture/${seed}`);
-      torture.run(12);
-      cuts += torture.cuts;
-      torn += torture.torn;
+      const stressTest = new WalStressTest(`torture/${seed}`);
+      stressTest.run(12);
+      powerCuts += stressTest.powerCuts;
+      tornTails += stressTest.tornTails;
     }
     // The test is meaningless unless power cuts happen and leave torn tails.
-    expect(cuts).toBeGreaterThan(10 * runCount);
-    expect(torn).toBeGreaterThan(runCount / 2);
+    expect(powerCuts).toBeGreaterThan(10 * runCount);
+    expect(tornTails).toBeGreaterThan(runCount / 2);
   });
 });

@@ -7,7 +7,7 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
-import { newDisk, openWal, put, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
+import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
 /** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each record. */
@@ -26,7 +26,7 @@ function createThreeSegments(): {
     }
     for (const letter of 'abc') {
       offsets.set(`${letter}${number}`, wal.bytes - earlierSegmentBytes);
-      put(wal, `${letter}${number}`);
+      appendText(wal, `${letter}${number}`);
       wal.sync();
     }
   }
@@ -81,7 +81,7 @@ describe('findDamage()', () => {
     expect(summarizeDamage(fs)).toEqual([{ segment: 1, offset }, ['a1'], ['b3', 'c3']]);
   });
 
-  test('continues after a damaged header, and counts the records of that segment as lost', () => {
+  test('continues after a damaged header, and returns the records of that segment as the ones after the damage', () => {
     const { fs } = createThreeSegments();
     flipBit(fs, 'wal/000002.wal', 3);
     expect(summarizeDamage(fs)).toEqual([
@@ -127,9 +127,9 @@ describe('findDamage()', () => {
     expect(recoverTexts(fs)).toHaveLength(8);
   });
 
-  test('for any flipped bit before the last record, the log opens after truncation at that point, or no damage is returned', () => {
+  test('after any flipped bit before the last record, the log opens once it is truncated, unless a header is beyond repair', () => {
     const { fs: intactDisk, offsets } = createThreeSegments();
-    const all = recoverTexts(intactDisk);
+    const allTexts = recoverTexts(intactDisk);
     for (const name of ['000001.wal', '000002.wal', '000003.wal']) {
       const size = intactDisk.peekFile(`wal/${name}`).length;
       const end = name === '000003.wal' ? (offsets.get('c3') ?? 0) : size;
@@ -143,10 +143,10 @@ describe('findDamage()', () => {
           continue;
         }
         expect(decodeTexts(damage.recordsAfter).at(-1)).toBe('c3');
-        const before = decodeTexts(damage.recordsBefore);
+        const textsBefore = decodeTexts(damage.recordsBefore);
         quarantineDamage(fs, createQuarantineOptions(damage.truncationPoint));
-        expect(recoverTexts(fs), `${name} at ${offset}`).toEqual(before);
-        expect(all.slice(0, before.length)).toEqual(before);
+        expect(recoverTexts(fs), `${name} at ${offset}`).toEqual(textsBefore);
+        expect(allTexts.slice(0, textsBefore.length)).toEqual(textsBefore);
       }
     }
   });
@@ -174,21 +174,21 @@ describe('quarantineDamage()', () => {
   });
 
   test('can be completed by a second call after a power cut at any point', () => {
-    const place = { segment: 2, offset: 41 };
+    const truncationPoint = { segment: 2, offset: 41 };
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {
         const { fs } = createThreeSegments();
         fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
         try {
-          quarantineDamage(fs, createQuarantineOptions({ ...place, offset }));
+          quarantineDamage(fs, createQuarantineOptions({ ...truncationPoint, offset }));
           expect(n).toBeGreaterThan(5);
           break;
         } catch (error) {
           expect(error).toBeInstanceOf(PowerCut);
         }
-        const after = fs.crash(new Random(n));
-        quarantineDamage(after, createQuarantineOptions({ ...place, offset }));
-        const { wal, records } = openWal(after);
+        const crashedFs = fs.crash(new Random(n));
+        quarantineDamage(crashedFs, createQuarantineOptions({ ...truncationPoint, offset }));
+        const { wal, records } = openWal(crashedFs);
         expect(decodeTexts(records)).toEqual(offset === 0 ? ['a1', 'b1', 'c1'] : ['a1', 'b1', 'c1', 'a2']);
         wal.close();
       }

@@ -10,7 +10,7 @@ import {
   createDiskWithSegments,
   newDisk,
   openWal,
-  put,
+  appendText,
   recoverTexts,
   buildSegment,
   decodeTexts,
@@ -18,16 +18,16 @@ import {
   crashWorstCase,
 } from './support.ts';
 
-const FIRST = 'wal/000001.wal';
+const FIRST_SEGMENT = 'wal/000001.wal';
 
 describe('a log that is extended in advance', () => {
-  test('the file is longer than its records, and is truncated after the last one when the log rolls or closes', () => {
+  test('the file is longer than its records, and is truncated after the last one when the log rolls', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     const sizes = new Set<number>();
     for (let i = 0; i < 100; i++) {
       wal.append(1, 0, [new Uint8Array(50_000).fill(7)]);
-      const { length } = fs.peekFile(FIRST);
+      const { length } = fs.peekFile(FIRST_SEGMENT);
       expect(length).toBeGreaterThanOrEqual(wal.bytes);
       expect(length - wal.bytes).toBeLessThanOrEqual(2 ** 20);
       sizes.add(length);
@@ -36,21 +36,21 @@ describe('a log that is extended in advance', () => {
     expect(fs.usedBytes).toBe(wal.bytes);
     const { bytes } = wal;
     wal.roll();
-    expect(crashWorstCase(fs).peekFile(FIRST)).toHaveLength(bytes);
+    expect(crashWorstCase(fs).peekFile(FIRST_SEGMENT)).toHaveLength(bytes);
   });
 
-  test('detects that the file was replaced by an older copy of any size, even before the first write', () => {
+  test('detects that the file was replaced by an older copy padded with zeros, even before the first write', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'a');
-    const copy = new Uint8Array(fs.peekFile(FIRST));
-    put(wal, 'b');
+    appendText(wal, 'a');
+    const copy = new Uint8Array(fs.peekFile(FIRST_SEGMENT));
+    appendText(wal, 'b');
     wal.close();
     const reopenedWal = openWal(fs).wal;
     expect(reopenedWal.isInPlace).toBe(true);
-    fs.rename(FIRST, 'wal/aside');
+    fs.rename(FIRST_SEGMENT, 'wal/aside');
     expect(() => reopenedWal.isInPlace).toThrow(/ENOENT/);
-    fs.overwriteFile(FIRST, concatBytes([copy, new Uint8Array(1000)]));
+    fs.overwriteFile(FIRST_SEGMENT, concatBytes([copy, new Uint8Array(1000)]));
     expect(reopenedWal.isInPlace).toBe(false);
   });
 
@@ -59,9 +59,9 @@ describe('a log that is extended in advance', () => {
     const { wal } = openWal(fs);
     fs.intercept = ({ kind }) => (kind === 'truncate' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     for (const text of ['a', 'b', 'c']) {
-      put(wal, text);
+      appendText(wal, text);
       wal.sync();
-      expect(fs.peekFile(FIRST)).toHaveLength(wal.bytes);
+      expect(fs.peekFile(FIRST_SEGMENT)).toHaveLength(wal.bytes);
     }
     wal.close();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b', 'c']);
@@ -71,14 +71,17 @@ describe('a log that is extended in advance', () => {
     const intactBytes = buildSegment([['a'], ['b']]);
     const garbage = Uint8Array.from({ length: 5000 }, (_, i) => (i * 167) & 0xff);
     for (const tail of [new Uint8Array(1), new Uint8Array(4096), garbage]) {
-      for (const rest of [new Uint8Array(0), new Uint8Array(5000)]) {
-        const fs = createDiskWithSegments({ '000001.wal': concatBytes([intactBytes, tail, rest]) });
+      for (const padding of [new Uint8Array(0), new Uint8Array(5000)]) {
+        const fs = createDiskWithSegments({ '000001.wal': concatBytes([intactBytes, tail, padding]) });
         const { wal, records, truncation } = openWal(fs);
         expect(decodeTexts(records)).toEqual(['a', 'b']);
         expect(truncation).toEqual(
           tail === garbage ? { segment: 1, offset: intactBytes.length, bytes: tail.length } : undefined,
         );
-        expect([wal.bytes, crashWorstCase(fs).peekFile(FIRST)]).toEqual([intactBytes.length, intactBytes]);
+        expect([wal.bytes, crashWorstCase(fs).peekFile(FIRST_SEGMENT)]).toEqual([
+          intactBytes.length,
+          intactBytes,
+        ]);
       }
     }
   });
@@ -86,8 +89,8 @@ describe('a log that is extended in advance', () => {
   test('in a finished segment, zeros in place of the last records are corruption, but zeros after them are unused space', () => {
     const fs = createThreeSegments();
     const intactBytes = fs.peekFile('wal/000002.wal');
-    const secondRecord = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a2'.length;
-    for (const start of [SEGMENT_HEADER_BYTES, secondRecord]) {
+    const secondRecordOffset = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a2'.length;
+    for (const start of [SEGMENT_HEADER_BYTES, secondRecordOffset]) {
       fs.overwriteFile('wal/000002.wal', intactBytes.slice().fill(0, start));
       expect(() => openWal(fs)).toThrow(
         `"wal/000002.wal": damaged at offset ${start}: its size is ${start} bytes, expected ${intactBytes.length}`,
@@ -101,9 +104,9 @@ describe('a log that is extended in advance', () => {
     const fs = createThreeSegments();
     for (const name of ['000002.wal', '000003.wal'])
       fs.overwriteFile(`wal/${name}`, concatBytes([fs.peekFile(`wal/${name}`), new Uint8Array(100)]));
-    const damaged = fs.peekFile(FIRST);
+    const damaged = fs.peekFile(FIRST_SEGMENT);
     damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
-    fs.overwriteFile(FIRST, damaged);
+    fs.overwriteFile(FIRST_SEGMENT, damaged);
     const { truncationPoint, recordsBefore, recordsAfter } = defined(findDamage(fs, 'wal'), 'damage');
     expect([truncationPoint.segment, decodeTexts(recordsBefore), decodeTexts(recordsAfter)]).toEqual([
       1,

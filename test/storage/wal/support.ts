@@ -19,7 +19,7 @@ export function openWal(fs: FileSystem, segmentBytesMax?: number): OpenWalResult
 }
 
 /** Appends `text` as a record of type 1, shard 0. */
-export function put(wal: Wal, text: string): void {
+export function appendText(wal: Wal, text: string): void {
   wal.append(1, 0, [encodeUtf8(text)]);
 }
 
@@ -51,7 +51,7 @@ export function buildSegment(groups: readonly (readonly string[])[]): Uint8Array
   const fs = newDisk();
   const { wal } = openWal(fs);
   for (const group of groups) {
-    for (const text of group) put(wal, text);
+    for (const text of group) appendText(wal, text);
     wal.sync();
   }
   wal.close();
@@ -64,9 +64,9 @@ export function createThreeSegments(): CrashFileSystem {
   const { wal } = openWal(fs);
   for (const number of [1, 2, 3]) {
     if (number > 1) wal.roll();
-    put(wal, `a${number}`);
+    appendText(wal, `a${number}`);
     wal.sync();
-    put(wal, `b${number}`);
+    appendText(wal, `b${number}`);
     wal.sync();
   }
   wal.close();

@@ -11,7 +11,7 @@ import {
   createDiskWithSegments,
   newDisk,
   openWal,
-  put,
+  appendText,
   recoverTexts,
   buildSegment,
   decodeTexts,
@@ -20,7 +20,7 @@ import {
 } from './support.ts';
 import { nthCall } from '../../support/disk-faults.ts';
 
-const FIRST = 'wal/000001.wal';
+const FIRST_SEGMENT = 'wal/000001.wal';
 
 function flipBit(bytes: Uint8Array, bit: number): Uint8Array {
   const copy = bytes.slice();
@@ -30,7 +30,12 @@ function flipBit(bytes: Uint8Array, bit: number): Uint8Array {
 
 /** Asserts that every method throws an error that names the first failure. */
 function expectFailedLog(wal: Wal): void {
-  for (const call of [() => put(wal, 'x'), () => wal.sync(), () => wal.roll(), () => wal.removeBefore(1)]) {
+  for (const call of [
+    () => appendText(wal, 'x'),
+    () => wal.sync(),
+    () => wal.roll(),
+    () => wal.removeBefore(1),
+  ]) {
     expect(call).toThrow(StorageError);
     expect(call).toThrow(/failed before and is not trusted: Cannot .* "wal\/000001.wal": E/);
   }
@@ -72,7 +77,7 @@ describe('Wal', () => {
     expect(decodeTexts(records.slice(0, 2))).toEqual(['onetwo', '']);
     expect(records[2]?.payload.length).toBe(3_000_000);
     expect(records[2]?.payload.every((byte) => byte === 9)).toBe(true);
-    expect(wal.bytes).toBe(fs.peekFile(FIRST).length);
+    expect(wal.bytes).toBe(fs.peekFile(FIRST_SEGMENT).length);
   });
 
   test('sync() makes records durable with one sync call, or none when there is nothing new', () => {
@@ -83,13 +88,13 @@ describe('Wal', () => {
       if (call.kind === 'sync') syncs += 1;
       return undefined;
     };
-    put(wal, 'a');
-    put(wal, 'b');
+    appendText(wal, 'a');
+    appendText(wal, 'b');
     expect(wal.isDirty).toBe(true);
     wal.sync();
     wal.sync();
     expect([syncs, wal.isDirty]).toEqual([1, false]);
-    put(wal, 'lost');
+    appendText(wal, 'lost');
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b']);
   });
 
@@ -97,25 +102,25 @@ describe('Wal', () => {
     const fs = newDisk();
     for (const text of ['a', 'b', 'c']) {
       const { wal } = openWal(fs);
-      put(wal, text);
+      appendText(wal, text);
       wal.close();
     }
     expect(recoverTexts(fs)).toEqual(['a', 'b', 'c']);
     expect(fs.openFileCount).toBe(0);
   });
 
-  test('shouldRoll, roll() and removeBefore() move the log forward', () => {
+  test('shouldRoll() returns true when the segment is full, and roll() starts the next segment', () => {
     const fs = newDisk();
     const { wal } = openWal(fs, 100);
-    put(wal, 'x'.repeat(50));
+    appendText(wal, 'x'.repeat(50));
     expect(wal.shouldRoll()).toBe(false);
-    put(wal, 'y');
+    appendText(wal, 'y');
     expect(wal.shouldRoll()).toBe(true);
     wal.roll();
     expect([wal.segment, wal.firstSegment, wal.shouldRoll()]).toEqual([2, 1, false]);
-    put(wal, 'z');
+    appendText(wal, 'z');
     wal.roll();
-    put(wal, 'restated');
+    appendText(wal, 'restated');
     wal.sync();
     expect(decodeTexts(openWal(crashWorstCase(fs)).records)).toEqual(['x'.repeat(50), 'y', 'z', 'restated']);
   });
@@ -123,30 +128,30 @@ describe('Wal', () => {
   test('removeBefore() deletes the oldest first, durably, and counts bytes', () => {
     const fs = createThreeSegments();
     const { wal } = openWal(fs);
-    const before = wal.bytes;
+    const bytesBefore = wal.bytes;
     wal.removeBefore(1);
-    expect(wal.bytes).toBe(before);
+    expect(wal.bytes).toBe(bytesBefore);
     wal.removeBefore(3);
     expect([wal.firstSegment, wal.bytes]).toEqual([3, fs.peekFile('wal/000003.wal').length]);
     wal.close();
-    const after = crashWorstCase(fs);
-    expect(after.list('wal')).toEqual(['000003.wal']);
-    expect(recoverTexts(after)).toEqual(['a3', 'b3']);
-    expect(() => openWal(after).wal.removeBefore(4)).toThrow(/current segment/);
+    const crashedFs = crashWorstCase(fs);
+    expect(crashedFs.list('wal')).toEqual(['000003.wal']);
+    expect(recoverTexts(crashedFs)).toEqual(['a3', 'b3']);
+    expect(() => openWal(crashedFs).wal.removeBefore(4)).toThrow(/current segment/);
   });
 
   test('segments beyond 999999 keep their order', () => {
     const fs = newDisk();
     let { wal } = openWal(fs);
-    put(wal, 'old');
+    appendText(wal, 'old');
     wal.close();
     // This simulates a log that has run for years, and whose first million segments are gone.
-    fs.remove(FIRST);
+    fs.remove(FIRST_SEGMENT);
     fs.overwriteFile('wal/999999.wal', encodeSegmentHeader(999_999, 0));
     ({ wal } = openWal(fs));
-    put(wal, 'a');
+    appendText(wal, 'a');
     wal.roll();
-    put(wal, 'b');
+    appendText(wal, 'b');
     wal.close();
     expect(fs.list('wal')).toEqual(['1000000.wal', '999999.wal']);
     expect(recoverTexts(fs)).toEqual(['a', 'b']);
@@ -161,9 +166,9 @@ describe('Wal.open() and torn tails', () => {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
       const { wal, records, truncation } = openWal(fs);
       expect(decodeTexts(records)).toEqual(['first', 'second']);
-      const torn = intactBytes.subarray(start, length).findLastIndex((byte) => byte !== 0) + 1;
-      expect(truncation).toEqual({ segment: 1, offset: start, bytes: torn });
-      put(wal, 'next');
+      const tornBytes = intactBytes.subarray(start, length).findLastIndex((byte) => byte !== 0) + 1;
+      expect(truncation).toEqual({ segment: 1, offset: start, bytes: tornBytes });
+      appendText(wal, 'next');
       wal.sync();
       expect(recoverTexts(crashWorstCase(fs))).toEqual(['first', 'second', 'next']);
     }
@@ -171,15 +176,16 @@ describe('Wal.open() and torn tails', () => {
 
   test('Wal.open() keeps a prefix of the records when the last segment is truncated at any length', () => {
     const intactBytes = buildSegment([['a'], ['bb'], ['ccc']]);
-    const ends = [SEGMENT_HEADER_BYTES];
-    for (const text of ['a', 'bb', 'ccc']) ends.push((ends.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
+    const recordEnds = [SEGMENT_HEADER_BYTES];
+    for (const text of ['a', 'bb', 'ccc'])
+      recordEnds.push((recordEnds.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
     for (let length = 0; length <= intactBytes.length; length++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
       const { wal, records, truncation } = openWal(fs);
-      const kept = ends.filter((end) => end <= length).length - 1;
-      expect(decodeTexts(records)).toEqual(['a', 'bb', 'ccc'].slice(0, Math.max(0, kept)));
-      expect(truncation === undefined).toBe(ends.includes(length));
-      put(wal, 'next');
+      const keptCount = recordEnds.filter((end) => end <= length).length - 1;
+      expect(decodeTexts(records)).toEqual(['a', 'bb', 'ccc'].slice(0, Math.max(0, keptCount)));
+      expect(truncation === undefined).toBe(recordEnds.includes(length));
+      appendText(wal, 'next');
       wal.close();
       expect(recoverTexts(fs)).toEqual([...decodeTexts(records), 'next']);
     }
@@ -187,31 +193,35 @@ describe('Wal.open() and torn tails', () => {
 
   test('Wal.open() truncates at a hole in the unsynced tail although a later record survived (etcd 6378)', () => {
     const intactBytes = buildSegment([['synced'], ['lost one', 'survivor']]);
-    const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
-    const bytesWithHole = intactBytes.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
+    const holeOffset = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
+    const bytesWithHole = intactBytes
+      .slice()
+      .fill(0, holeOffset, holeOffset + RECORD_HEADER_BYTES + 'lost one'.length);
     const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
     const { wal, records, truncation } = openWal(fs);
     expect(decodeTexts(records)).toEqual(['synced']);
-    expect(truncation).toEqual({ segment: 1, offset: hole, bytes: intactBytes.length - hole });
+    expect(truncation).toEqual({ segment: 1, offset: holeOffset, bytes: intactBytes.length - holeOffset });
     // The surviving record must not reappear after a new record that has the length of the lost one.
-    put(wal, 'new one!');
+    appendText(wal, 'new one!');
     wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['synced', 'new one!']);
   });
 
   test('Wal.open() reports a hole as damage when a later record proves that it was durable', () => {
     const intactBytes = buildSegment([['synced'], ['lost one', 'survivor'], ['witness']]);
-    const hole = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
-    const bytesWithHole = intactBytes.slice().fill(0, hole, hole + RECORD_HEADER_BYTES + 'lost one'.length);
-    const witness = intactBytes.length - RECORD_HEADER_BYTES - 'witness'.length;
+    const holeOffset = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
+    const bytesWithHole = intactBytes
+      .slice()
+      .fill(0, holeOffset, holeOffset + RECORD_HEADER_BYTES + 'lost one'.length);
+    const witnessOffset = intactBytes.length - RECORD_HEADER_BYTES - 'witness'.length;
     const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
     expect(() => openWal(fs)).toThrow(CorruptionError);
     expect(() => openWal(fs)).toThrow(
       new RegExp(
-        `^Cannot open segment "wal/000001.wal": damaged at offset ${hole}: checksum is .*; the record at offset ${witness} shows that it was durable$`,
+        `^Cannot open segment "wal/000001.wal": damaged at offset ${holeOffset}: checksum is .*; the record at offset ${witnessOffset} shows that it was durable$`,
       ),
     );
-    expect(fs.peekFile(FIRST)).toEqual(bytesWithHole);
+    expect(fs.peekFile(FIRST_SEGMENT)).toEqual(bytesWithHole);
   });
 
   test('records inside a payload are not taken for log records, even when the outer record is torn', () => {
@@ -219,12 +229,12 @@ describe('Wal.open() and torn tails', () => {
     const inner = buildSegment([['x'], ['y'], ['z']]);
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'a');
+    appendText(wal, 'a');
     wal.sync();
     wal.append(1, 0, [inner.subarray(SEGMENT_HEADER_BYTES), inner]);
     wal.sync();
     wal.close();
-    const bytes = fs.peekFile(FIRST);
+    const bytes = fs.peekFile(FIRST_SEGMENT);
     const damaged = bytes.slice();
     damaged[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 1] = 0; // This damages the length of the outer record.
     expect(decodeTexts(openWal(createDiskWithSegments({ '000001.wal': damaged })).records)).toEqual(['a']);
@@ -243,9 +253,9 @@ describe('Wal.open() and torn tails', () => {
         const { wal, truncation } = openWal(disk);
         expect(wal.segment).toBe(3);
         expect(truncation).toEqual({ segment: 4, offset: 0, bytes: tail.length });
-        put(wal, 'c3');
+        appendText(wal, 'c3');
         wal.roll();
-        put(wal, 'a4');
+        appendText(wal, 'a4');
         wal.close();
         expect(recoverTexts(crashWorstCase(disk))).toEqual(['a1', 'b1', 'a2', 'b2', 'a3', 'b3', 'c3', 'a4']);
       }
@@ -255,20 +265,20 @@ describe('Wal.open() and torn tails', () => {
   test('opening twice changes nothing', () => {
     const fs = createDiskWithSegments({ '000001.wal': buildSegment([['a'], ['b']]).slice(0, -1) });
     expect(recoverTexts(fs)).toEqual(['a']);
-    const image = fs.peekFile(FIRST);
+    const image = fs.peekFile(FIRST_SEGMENT);
     expect(recoverTexts(fs)).toEqual(['a']);
-    expect(fs.peekFile(FIRST)).toEqual(image);
+    expect(fs.peekFile(FIRST_SEGMENT)).toEqual(image);
     expect(fs.hasPendingChanges).toBe(false);
   });
 });
 
 describe('Wal.open() and damage', () => {
   test('every single-bit flip before the last record is corruption, and one in the last record at worst drops that record', () => {
-    const all = ['one', 'two', 'three', 'four', 'last'];
+    const allTexts = ['one', 'two', 'three', 'four', 'last'];
     const intactBytes = buildSegment([['one', 'two'], ['three'], ['four'], ['last']]);
     const lastStart = intactBytes.length - RECORD_HEADER_BYTES - 'last'.length;
     let rejectedCount = 0;
-    let cuts = 0;
+    let truncatedCount = 0;
     for (let bit = 0; bit < intactBytes.length * 8; bit++) {
       const fs = createDiskWithSegments({ '000001.wal': flipBit(intactBytes, bit) });
       if (bit >> 3 < lastStart) {
@@ -276,15 +286,15 @@ describe('Wal.open() and damage', () => {
         rejectedCount += 1;
       } else {
         const { records, truncation } = openWal(fs);
-        expect(decodeTexts(records), `bit ${bit}`).toEqual(all.slice(0, -1));
+        expect(decodeTexts(records), `bit ${bit}`).toEqual(allTexts.slice(0, -1));
         expect(truncation?.offset).toBe(lastStart);
-        cuts += 1;
+        truncatedCount += 1;
       }
     }
-    expect([rejectedCount, cuts]).toEqual([lastStart * 8, (intactBytes.length - lastStart) * 8]);
+    expect([rejectedCount, truncatedCount]).toEqual([lastStart * 8, (intactBytes.length - lastStart) * 8]);
   });
 
-  test('every single-bit flip in a segment that is not the last is corruption', () => {
+  test('a segment other than the last is corrupt after any single-bit flip', () => {
     const fs = createThreeSegments();
     const names = ['000001.wal', '000002.wal'];
     for (const name of names) {
@@ -298,7 +308,7 @@ describe('Wal.open() and damage', () => {
     expect(recoverTexts(fs)).toHaveLength(6);
   });
 
-  test('a segment that is not the last, cut at any length or made longer, is corruption', () => {
+  test('a segment other than the last is corrupt if it is truncated at any length or has extra bytes', () => {
     const fs = createThreeSegments();
     const intactBytes = fs.peekFile('wal/000002.wal');
     for (let length = 0; length < intactBytes.length; length++) {
@@ -316,7 +326,7 @@ describe('Wal.open() and damage', () => {
     expect(() => openWal(fs)).toThrow(/segment "000002.wal" is missing/);
   });
 
-  test('a segment under the name of another is corruption', () => {
+  test('a segment whose file name has the wrong number is corrupt', () => {
     const fs = createThreeSegments();
     fs.overwriteFile('wal/000004.wal', fs.peekFile('wal/000003.wal'));
     expect(() => openWal(fs)).toThrow(/"wal\/000004.wal": damaged at offset 0: its header names segment 3/);
@@ -363,7 +373,7 @@ describe('Wal.open() and damage', () => {
       const bytes = Uint8Array.from({ length: 24 + seed }, (_, i) => Math.imul(i + seed, 0x9e3779b9) >>> 24);
       const fs = createDiskWithSegments({ '000001.wal': bytes });
       expect(() => openWal(fs)).toThrow(CorruptionError);
-      expect(fs.peekFile(FIRST)).toEqual(bytes);
+      expect(fs.peekFile(FIRST_SEGMENT)).toEqual(bytes);
     }
   });
 });
@@ -372,9 +382,9 @@ describe('Wal and a failing disk', () => {
   test('a failed sync is permanent, and is never retried', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'durable');
+    appendText(wal, 'durable');
     wal.sync();
-    put(wal, 'dropped');
+    appendText(wal, 'dropped');
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
     expect(() => wal.sync()).toThrow('Cannot sync "wal/000001.wal": EIO: i/o error');
     fs.intercept = undefined;
@@ -388,32 +398,34 @@ describe('Wal and a failing disk', () => {
   test('after a failed sync, reopening makes the recovered records durable although the system dropped the pages', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'durable');
+    appendText(wal, 'durable');
     wal.sync();
-    put(wal, 'dropped');
+    appendText(wal, 'dropped');
     fs.intercept = nthCall(3, { kind: 'dropPages', errno: 'EIO' }, 'sync');
     expect(() => wal.sync()).toThrow(/EIO/);
     wal.close();
-    const second = openWal(fs);
-    expect(decodeTexts(second.records)).toEqual(['durable', 'dropped']);
-    put(second.wal, 'later');
-    second.wal.sync();
+    const reopened = openWal(fs);
+    expect(decodeTexts(reopened.records)).toEqual(['durable', 'dropped']);
+    appendText(reopened.wal, 'later');
+    reopened.wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['durable', 'dropped', 'later']);
   });
 
   test('append() on a full disk removes its partial record, and the log continues when there is space', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'synced');
+    appendText(wal, 'synced');
     wal.sync();
-    put(wal, 'not synced');
+    appendText(wal, 'not synced');
     const { bytes } = wal;
     fs.capacityBytes = bytes + 10;
     for (let tries = 0; tries < 3; tries++) {
-      expect(() => put(wal, 'does not fit')).toThrow(/Cannot write "wal\/000001.wal": ENOSPC/);
-      expect([fs.peekFile(FIRST).length, wal.bytes, wal.hasFailed]).toEqual([bytes, bytes, false]);
+      expect(() => appendText(wal, 'does not fit')).toThrow(/Cannot write "wal\/000001.wal": ENOSPC/);
+      expect([fs.peekFile(FIRST_SEGMENT).length, wal.bytes, wal.hasFailed]).toEqual([bytes, bytes, false]);
     }
-    expect(() => put(wal, 'does not fit')).toThrow(expect.objectContaining({ isResourceExhausted: true }));
+    expect(() => appendText(wal, 'does not fit')).toThrow(
+      expect.objectContaining({ isResourceExhausted: true }),
+    );
     wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['synced', 'not synced']);
   });
@@ -421,39 +433,39 @@ describe('Wal and a failing disk', () => {
   test('an append that is retried after a full disk leaves exactly one record', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'fits');
+    appendText(wal, 'fits');
     fs.capacityBytes = wal.bytes + 20;
-    expect(() => put(wal, 'does not')).toThrow(/ENOSPC/);
+    expect(() => appendText(wal, 'does not')).toThrow(/ENOSPC/);
     fs.capacityBytes = Infinity;
-    put(wal, 'fits now');
+    appendText(wal, 'fits now');
     wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['fits', 'fits now']);
   });
 
   test.each(['append', 'roll', 'close'] as const)(
     'a partial record that cannot be truncated at once is truncated later: %s',
-    (next) => {
+    (nextCall) => {
       const fs = newDisk();
       const { wal } = openWal(fs);
-      put(wal, 'a');
+      appendText(wal, 'a');
       fs.intercept = ({ kind }) => {
         if (kind === 'write') return { kind: 'shortWrite', errno: 'ENOMEM', bytes: 10 };
         return kind === 'truncate' ? { kind: 'error', errno: 'ENOMEM' } : undefined;
       };
-      for (let tries = 0; tries < 2; tries++) expect(() => put(wal, 'b')).toThrow(/ENOMEM/);
+      for (let tries = 0; tries < 2; tries++) expect(() => appendText(wal, 'b')).toThrow(/ENOMEM/);
       expect(wal.hasFailed).toBe(false);
       fs.intercept = undefined;
-      if (next === 'roll') wal.roll();
-      if (next !== 'close') put(wal, 'c');
+      if (nextCall === 'roll') wal.roll();
+      if (nextCall !== 'close') appendText(wal, 'c');
       wal.close();
-      expect(recoverTexts(crashWorstCase(fs))).toEqual(next === 'close' ? ['a'] : ['a', 'c']);
+      expect(recoverTexts(crashWorstCase(fs))).toEqual(nextCall === 'close' ? ['a'] : ['a', 'c']);
     },
   );
 
   test('a full disk during a sync is a permanent failure', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'a');
+    appendText(wal, 'a');
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     expect(() => wal.sync()).toThrow(/ENOSPC/);
     fs.intercept = undefined;
@@ -465,14 +477,14 @@ describe('Wal and a failing disk', () => {
     for (const kind of ['create', 'write'] as const) {
       const fs = newDisk();
       const { wal } = openWal(fs);
-      put(wal, 'a');
+      appendText(wal, 'a');
       fs.intercept = (call) => (call.kind === kind ? { kind: 'error', errno: 'ENOSPC' } : undefined);
       expect(() => wal.roll(), kind).toThrow(/ENOSPC/);
       fs.intercept = undefined;
       expect([wal.segment, wal.hasFailed, fs.list('wal')]).toEqual([1, false, ['000001.wal']]);
-      put(wal, 'b');
+      appendText(wal, 'b');
       wal.roll();
-      put(wal, 'c');
+      appendText(wal, 'c');
       wal.close();
       expect(fs.openFileCount).toBe(0);
       expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b', 'c']);
@@ -484,15 +496,15 @@ describe('Wal and a failing disk', () => {
     (...kinds) => {
       const fs = newDisk();
       const { wal } = openWal(fs);
-      put(wal, 'a');
+      appendText(wal, 'a');
       fs.intercept = ({ kind }) =>
-        kinds.some((one) => one === kind) ? { kind: 'error', errno: 'EMFILE' } : undefined;
+        kinds.some((failingKind) => failingKind === kind) ? { kind: 'error', errno: 'EMFILE' } : undefined;
       expect(() => wal.roll()).toThrow(expect.objectContaining({ isResourceExhausted: true }));
       // The removal of the next segment cannot be made durable, so nothing may be appended to this one.
-      expect(() => put(wal, 'too early')).toThrow(/EMFILE/);
+      expect(() => appendText(wal, 'too early')).toThrow(/EMFILE/);
       expect(wal.hasFailed).toBe(false);
       fs.intercept = undefined;
-      put(wal, 'b');
+      appendText(wal, 'b');
       wal.sync();
       expect(recoverTexts(fs.crash(new Random(1), 'best'))).toEqual(['a', 'b']);
     },
@@ -502,7 +514,7 @@ describe('Wal and a failing disk', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     for (const text of ['a', 'b', 'c']) {
-      put(wal, text);
+      appendText(wal, text);
       wal.roll();
     }
     fs.intercept = (call) => (call.kind === 'syncDirectory' ? { kind: 'error', errno: 'EMFILE' } : undefined);
@@ -510,7 +522,7 @@ describe('Wal and a failing disk', () => {
     fs.intercept = undefined;
     wal.removeBefore(3);
     expect([wal.firstSegment, wal.hasFailed]).toEqual([3, false]);
-    put(wal, 'd');
+    appendText(wal, 'd');
     wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['c', 'd']);
   });
@@ -519,18 +531,18 @@ describe('Wal and a failing disk', () => {
     for (const kind of ['create', 'write', 'sync', 'syncDirectory'] as const) {
       const fs = newDisk();
       const { wal } = openWal(fs);
-      put(wal, 'a');
+      appendText(wal, 'a');
       wal.sync();
       const errno = kind === 'create' || kind === 'write' ? 'EIO' : 'ENOSPC';
       fs.intercept = (call) => (call.kind === kind ? { kind: 'error', errno } : undefined);
       expect(() => wal.roll(), kind).toThrow(errno);
       fs.intercept = undefined;
-      expect(() => put(wal, 'b')).toThrow(/not trusted/);
+      expect(() => appendText(wal, 'b')).toThrow(/not trusted/);
       wal.close();
       expect(fs.openFileCount).toBe(0);
-      const second = openWal(fs);
-      put(second.wal, 'b');
-      second.wal.close();
+      const reopened = openWal(fs);
+      appendText(reopened.wal, 'b');
+      reopened.wal.close();
       expect(recoverTexts(crashWorstCase(fs))).toEqual(['a', 'b']);
     }
   });
@@ -538,12 +550,12 @@ describe('Wal and a failing disk', () => {
   test('close() reports a failed sync, and still closes the file', () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
-    put(wal, 'a');
+    appendText(wal, 'a');
     fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'EIO' } : undefined);
     expect(() => wal.close()).toThrow(/EIO/);
     wal.close();
     expect(fs.openFileCount).toBe(0);
-    expect(() => put(wal, 'b')).toThrow(/closed/);
+    expect(() => appendText(wal, 'b')).toThrow(/closed/);
   });
 
   test('Wal.open() leaves no file open when any call fails, and succeeds later', () => {
@@ -551,17 +563,17 @@ describe('Wal and a failing disk', () => {
     for (let n = 1; ; n++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes });
       fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
-      let opened = false;
+      let isOpened = false;
       try {
         openWal(fs).wal.close();
-        opened = true;
+        isOpened = true;
       } catch (error) {
         expect(error).toBeInstanceOf(StorageError);
       }
       fs.intercept = undefined;
       expect(fs.openFileCount).toBe(0);
       expect(recoverTexts(fs)).toEqual(['a']);
-      if (opened) break;
+      if (isOpened) break;
       expect(n).toBeLessThan(20);
     }
   });
