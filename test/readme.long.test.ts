@@ -12,8 +12,8 @@ import {
   makeProject,
   readPage,
   raiseTimeLimit,
-  run,
-  serve,
+  runAndReadOutput,
+  startServerProgram,
 } from './support/readme.ts';
 
 const folder = makeProject();
@@ -42,7 +42,7 @@ test('Jest passes the Vitest examples, once the Vitest import is removed and the
   };
   writeFileSync(join(folder, 'jest.config.json'), JSON.stringify(config));
   const jest = join(installPackage('jest', '30'), 'bin', 'jest.js');
-  const report = await run([jest, '--json'], folder);
+  const report = await runAndReadOutput([jest, '--json'], folder);
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 }, 300_000);
 
@@ -62,7 +62,7 @@ test('Vitest passes the examples, some of which share one store', async () => {
     `--outputFile=${report}`,
     '--maxWorkers=1',
   ];
-  await run([vitest, ...args, '--no-isolate'], folder);
+  await runAndReadOutput([vitest, ...args, '--no-isolate'], folder);
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 });
 
@@ -95,7 +95,7 @@ test('Node.js 24 starts one store for all test files', async () => {
   `;
   writeFileSync(join(folder, 'shared.mjs'), code);
   const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
-  expect(await run(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
+  expect(await runAndReadOutput(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
 }, 300_000);
 
 test('node-cron runs a job on one of several servers, each time', async () => {
@@ -104,7 +104,7 @@ test('node-cron runs a job on one of several servers, each time', async () => {
   const code = findBlocks('cron')
     .join('')
     .replace("'0 3 * * *', () => console.log('Backup')", "'* * * * * *', ({ date }) => console.log(+date)");
-  const servers = cluster.nodes.map((node) => serve(code, folder, node.client));
+  const servers = cluster.nodes.map((node) => startServerProgram(code, folder, node.client));
   await until('the job has run several times', () => servers.flat().length > 3);
   expect(new Set(servers.flat()).size).toBe(servers.flat().length);
 }, 300_000);

@@ -1,4 +1,4 @@
-/** Runs the examples of the documentation. Code blocks marked `run`, `server`, `check` and so on must behave as documented. */
+/** Runs the examples of the documentation. Code blocks marked `runAndReadOutput`, `server`, `check` and so on must behave as documented. */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -14,7 +14,16 @@ import { SERVER_LIMITS } from '../src/server/connection.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { until } from './cluster/support.ts';
 import { findFreePorts } from './support/ports.ts';
-import { PAGES, ROOT, maskNumbers, findBlocks, makeProject, readPage, run, serve } from './support/readme.ts';
+import {
+  PAGES,
+  ROOT,
+  maskNumbers,
+  findBlocks,
+  makeProject,
+  readPage,
+  runAndReadOutput,
+  startServerProgram,
+} from './support/readme.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
 interface Step {
@@ -81,12 +90,14 @@ describe('the documentation', () => {
     });
     // The programs run one after the other in one process, so that the modules are loaded only once.
     const combinedProgram = programs.map(({ importStatement }) => importStatement).join("console.log('--');");
-    const output = await run(['--input-type=module', '--eval', combinedProgram], folder);
+    const output = await runAndReadOutput(['--input-type=module', '--eval', combinedProgram], folder);
     expect(output).toBe(programs.map(({ expectedOutput }) => expectedOutput).join('--\n'));
   });
 
   test('one server becomes leader, and another takes over when the lock is deleted', async () => {
-    const servers = [1, 2].map((id) => serve(findBlocks('lead').join(''), folder, getAddress(id)));
+    const servers = [1, 2].map((id) =>
+      startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)),
+    );
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
     // If the other server is still starting, the first one gets the lock again.
@@ -99,7 +110,7 @@ describe('the documentation', () => {
   test('a server reads its configuration, and sees later changes', async () => {
     const client = cluster.client();
     await client.set('config', '{"color":"green"}');
-    const lines = serve(findBlocks('config').join(''), folder, getAddress(1));
+    const lines = startServerProgram(findBlocks('config').join(''), folder, getAddress(1));
     await until('the server has read the configuration', () => lines.length === 1);
     await client.set('config', '{"color":"blue"}');
     await until('the server has seen the change', () => lines.length === 2);
@@ -109,7 +120,7 @@ describe('the documentation', () => {
 
   test('the test for node:test passes', async () => {
     writeFileSync(join(folder, 'counter.mjs'), findBlocks('node-test').join(''));
-    expect(await run(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
+    expect(await runAndReadOutput(['counter.mjs'], folder)).toMatch(/ pass 1\n/);
   });
 
   test('the script prints the documented output', async () => {

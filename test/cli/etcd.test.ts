@@ -13,7 +13,7 @@ import { run } from '../../src/cli/etcd/main.ts';
 import { run as runKv } from '../../src/cli/main.ts';
 import { expandAddress } from '../../src/cli/test-server.ts';
 import { listenOn } from '../../src/net/listen.ts';
-import { AUTHORITY, NODE, UNTRUSTED_CERT } from '../support/certificates.ts';
+import { CA_CERT, NODE_CERT, UNTRUSTED_CERT } from '../support/certificates.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { type FakeContext, createFakeContext } from './fake-context.ts';
 
@@ -164,18 +164,18 @@ describe('a server', () => {
   test('requires the client certificates of --trusted-ca-file on https URLs only', async () => {
     const port = await findFreePorts(2);
     const flags = Object.entries({
-      'cert-file': NODE.cert,
-      'key-file': NODE.key,
-      'trusted-ca-file': AUTHORITY,
+      'cert-file': NODE_CERT.cert,
+      'key-file': NODE_CERT.key,
+      'trusted-ca-file': CA_CERT,
     });
     for (const [name, pem] of flags) writeFileSync(join(folder, name), pem);
     const [httpsUrl, httpUrl] = [`https://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
     await start(
       `--listen-client-urls ${httpsUrl},${httpUrl} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
     );
-    expect(await send(`${httpsUrl}/health`, { ca: AUTHORITY, ...NODE })).toContain('"true"');
+    expect(await send(`${httpsUrl}/health`, { ca: CA_CERT, ...NODE_CERT })).toContain('"true"');
     for (const client of [{}, UNTRUSTED_CERT])
-      await expect(send(`${httpsUrl}/health`, { ca: AUTHORITY, ...client })).rejects.toThrow(
+      await expect(send(`${httpsUrl}/health`, { ca: CA_CERT, ...client })).rejects.toThrow(
         /alert|hang up|ECONNRESET/,
       );
     expect(await send(`${httpUrl}/health`)).toContain('"true"');

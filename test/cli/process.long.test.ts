@@ -182,7 +182,7 @@ test('a server stops cleanly when its terminal closes, and keeps running under n
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
     const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolvePath(`data-${i}`)}`;
-    pty.keys(
+    pty.sendKeys(
       `${commandLine} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`,
       'Enter',
     );

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { readArgs } from '../../src/cli/args.ts';
 import { command as nodeCommand, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
-import { AUTHORITY, OTHER_HOST_CERT, EXPIRED, NODE } from '../support/certificates.ts';
+import { CA_CERT, OTHER_HOST_CERT, EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 import { CliProcess, runCli } from './processes.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
@@ -24,12 +24,12 @@ let endpoint = '';
 
 beforeAll(async () => {
   const files = {
-    'ca.pem': AUTHORITY,
-    'node.pem': NODE.cert,
-    'node.key': NODE.key,
+    'ca.pem': CA_CERT,
+    'node.pem': NODE_CERT.cert,
+    'node.key': NODE_CERT.key,
     'client.pem': OTHER_HOST_CERT.cert,
     'client.key': OTHER_HOST_CERT.key,
-    'other.key': EXPIRED.key,
+    'other.key': EXPIRED_CERT.key,
   };
   for (const [name, text] of Object.entries(files)) writeFileSync(resolvePath(name), text, { mode: 0o600 });
   const tls = [
@@ -86,7 +86,7 @@ test('a command without certificates explains what is missing', async () => {
 });
 
 test('a server warns of an expired certificate, and keeps reporting it while it runs', async () => {
-  writeFileSync(resolvePath('old.pem'), EXPIRED.cert);
+  writeFileSync(resolvePath('old.pem'), EXPIRED_CERT.cert);
   const expiredArgs = ['--cert', resolvePath('old.pem'), '--key', resolvePath('other.key')];
   const server = new CliProcess([
     'serve',
@@ -143,7 +143,7 @@ test('--client-ca lets a node open its client port to other machines, but not it
     );
   expect(() => parseOptions('127.0.0.1:8001')).toThrow('Refused to listen on 10.0.0.1');
   const { tls: tlsOptions } = parseOptions('127.0.0.1:8001', '--client-ca', resolvePath('ca.pem'));
-  expect(tlsOptions).toEqual({ ...NODE, ca: AUTHORITY });
+  expect(tlsOptions).toEqual({ ...NODE_CERT, ca: CA_CERT });
   expect(() => parseOptions('10.0.0.1:8001', '--client-ca', resolvePath('ca.pem'))).toThrow(
     'Refused to listen',
   );

@@ -9,21 +9,21 @@ import { Random } from '../../src/lib/random.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import {
-  type Contents,
+  type StoreContents,
   DIRECTORY,
   type StoreFactory,
   readContents,
-  deliver,
+  deliverParts,
   getSourceIdentity,
   newDisk,
   openSource,
   readParts,
-  save,
+  saveCheckpoint,
   writeRandomVersions,
 } from '../support/checkpoints.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { VersionWriter, collectResults } from '../support/version-model.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const FAULTS: readonly Fault[] = [
   { kind: 'powerCut' },
@@ -49,12 +49,12 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
   const open = (fs: CrashFileSystem): CheckpointStore => createStore(fs, DIRECTORY, new Random('crash'));
 
   /** Creates a store with a checkpoint at index 5 on disk, and further writes that are only in memory. */
-  const prepareStore = (): { fs: CrashFileSystem; store: CheckpointStore; oldContents: Contents } => {
+  const prepareStore = (): { fs: CrashFileSystem; store: CheckpointStore; oldContents: StoreContents } => {
     const fs = newDisk();
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
     writeRandomVersions(writer, new Random('old'), 40);
-    save(store, { index: 5, term: 1 }, ['old']);
+    saveCheckpoint(store, { index: 5, term: 1 }, ['old']);
     const oldContents = readContents(store);
     writeRandomVersions(writer, new Random('new'), 40);
     return { fs, store, oldContents };
@@ -63,21 +63,21 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
   const sender = open(newDisk());
   const senderWriter = new VersionWriter([sender.engine]);
   writeRandomVersions(senderWriter, new Random('sent'), 60);
-  senderWriter.next();
+  senderWriter.nextRevision();
   senderWriter.put('large', new Uint8Array(80_000).fill(0xc3));
-  save(sender, { index: 9, term: 2 }, ['sent']);
+  saveCheckpoint(sender, { index: 9, term: 2 }, ['sent']);
 
   const source = openSource(sender);
   const identity = getSourceIdentity(sender, source);
   const parts = readParts(source);
 
   const scenarios: readonly Scenario[] = [
-    { name: 'a checkpoint', run: (store) => void save(store, { index: 9, term: 2 }, ['new']) },
+    { name: 'a checkpoint', run: (store) => void saveCheckpoint(store, { index: 9, term: 2 }, ['new']) },
     {
       name: 'receiving and installing',
       run: (store) => {
         const incoming = store.receive(identity);
-        deliver(incoming, parts, new Random('way'));
+        deliverParts(incoming, parts, new Random('way'));
         while (incoming.verify().kind === 'inProgress');
         store.install(incoming);
       },
@@ -127,7 +127,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
         for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
           const { fs, store, oldContents } = prepareStore();
           const incoming = store.receive(identity);
-          deliver(incoming, parts, new Random('way'));
+          deliverParts(incoming, parts, new Random('way'));
           while (incoming.verify().kind === 'inProgress');
           let callsLeft = n;
           fs.intercept = ({ kind }) => {
@@ -154,10 +154,10 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           expect(newStates.some((state) => isEqual(state, installed))).toBe(true);
           while (store.engine.doBackgroundWork());
           if (hasNextCheckpoint) {
-            save(store, { index: 20, term: 3 }, ['next']);
+            saveCheckpoint(store, { index: 20, term: 3 }, ['next']);
             const next = open(fs.crash(new Random(n), 'worst'));
             expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-            expect(collectResults(next.engine)).toEqual(installed.answers);
+            expect(collectResults(next.engine)).toEqual(installed.readResults);
           } else checkRecovery(fs, { oldContents: installed, isDone: true, seed: `room/${n}` });
         }
         expect(failures).toBeGreaterThan(0);
@@ -172,7 +172,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
         for (let i = random.int(0, 3); i > 0; i--) if (writer.advance()) break;
         store.receive({ index: 12, term: 2, totalBytes: 1000, crc32: 1 }).write(0, new Uint8Array(10));
         const crashedFs = fs.crash(random);
-        crashedFs.intercept = nthCall(n, { kind: 'powerCut' });
+        crashedFs.intercept = failNthCall(n, { kind: 'powerCut' });
         try {
           readContents(open(crashedFs));
           isPastLastCall = crashedFs.callCount < n;
@@ -201,23 +201,24 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
    */
   function checkRecovery(
     fs: CrashFileSystem,
-    options: { readonly oldContents: Contents; readonly isDone: boolean; readonly seed: string },
+    options: { readonly oldContents: StoreContents; readonly isDone: boolean; readonly seed: string },
   ): void {
     const crashedFs = fs.crash(new Random(options.seed));
     const contents = readContents(open(crashedFs));
     const isNew = newStates.some((state) => isEqual(state, contents));
     if (!isNew && (options.isDone || !isEqual(contents, options.oldContents)))
       expect.fail(
-        `${options.seed}: found ${String(contents.newest?.meta.index)}, ${contents.answers.length} results`,
+        `${options.seed}: found ${String(contents.newest?.meta.index)}, ${contents.readResults.length} results`,
       );
     const crashedAgainFs = crashedFs.crash(new Random(0), 'worst');
     const store = open(crashedAgainFs);
     if (!isEqual(readContents(store), contents))
       expect.fail(`${options.seed}: the recovered state was not durable`);
-    save(store, { index: 20, term: 3 }, ['next']);
+    saveCheckpoint(store, { index: 20, term: 3 }, ['next']);
     const next = open(crashedAgainFs.crash(new Random(0), 'worst'));
     expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-    if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(contents.answers);
+    if (next.engine.stats.kind === 'memory')
+      expect(collectResults(next.engine)).toEqual(contents.readResults);
   }
 }
 
@@ -232,13 +233,13 @@ function catchStorageError(run: () => unknown): StorageError | undefined {
   }
 }
 
-function isEqual(a: Contents, b: Contents): boolean {
+function isEqual(a: StoreContents, b: StoreContents): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
 }
 
 /** The state that a restart must recover. */
 interface DurableState {
-  readonly contents: Contents;
+  readonly contents: StoreContents;
   readonly horizon: number;
   readonly revision: number;
 }
@@ -261,7 +262,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     index += 1;
     const newest = { meta: { index, term: 1, horizon }, state: [`at ${writer.revision}`] };
     const nextState = {
-      contents: { newest, answers: collectResults(store.engine, horizon) },
+      contents: { newest, readResults: collectResults(store.engine, horizon) },
       horizon,
       revision: writer.revision,
     };
@@ -299,7 +300,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     writeRandomVersions(new VersionWriter([target.engine]), random, random.int(0, 20));
     const source = openSource(store);
     const incoming = target.receive(getSourceIdentity(store, source));
-    deliver(incoming, readParts(source), random);
+    deliverParts(incoming, readParts(source), random);
     source.close();
     while (incoming.verify().kind === 'inProgress');
     target.install(incoming);

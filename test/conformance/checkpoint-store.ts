@@ -16,13 +16,13 @@ import {
   type StoreFactory,
   readContents,
   copyDisk,
-  deliver,
+  deliverParts,
   listFiles,
   getSourceIdentity,
   newDisk,
   openSource,
   readParts,
-  save,
+  saveCheckpoint,
   writeRandomVersions,
   transfer,
   verifyIncoming,
@@ -30,7 +30,7 @@ import {
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, collectResults, finishWork } from '../support/version-model.ts';
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 
@@ -44,14 +44,14 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
     const store = open(fs);
     const writer = new VersionWriter([store.engine]);
     writeRandomVersions(writer, new Random(seed), 200);
-    save(store, { index: 5, term: 1 }, ['first']);
+    saveCheckpoint(store, { index: 5, term: 1 }, ['first']);
     return { fs, store, writer };
   };
 
   describe(`CheckpointStore conformance: ${name}`, () => {
     test('a new store is empty', () => {
       const store = open(newDisk());
-      expect(readContents(store)).toEqual({ newest: undefined, answers: [] });
+      expect(readContents(store)).toEqual({ newest: undefined, readResults: [] });
       store.close();
     });
 
@@ -61,11 +61,11 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       const { engine } = store;
       const writer = new VersionWriter([engine], 2 ** 40);
       writeRandomVersions(writer, new Random('whole'), 300);
-      writer.next();
+      writer.nextRevision();
       writer.put('\xff', new Uint8Array(0), -(2n ** 63n));
       writer.put('large', new Uint8Array(2 ** 20).fill(0xfe), 2n ** 63n - 1n);
       const meta = { index: 12, term: 3, config: { voters: [1, 2], note: 'é', none: null } };
-      save(store, meta, STATE);
+      saveCheckpoint(store, meta, STATE);
       const before = readContents(store);
       expect(before.newest).toEqual({ meta, state: STATE });
       expect(store.engine).toBe(engine);
@@ -74,10 +74,10 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
 
     test('a checkpoint of an empty store is recovered too', () => {
       const fs = newDisk();
-      save(open(fs), { index: 0, term: 0 });
+      saveCheckpoint(open(fs), { index: 0, term: 0 });
       expect(readContents(reopenAfterCrash(fs))).toEqual({
         newest: { meta: { index: 0, term: 0 }, state: [] },
-        answers: [],
+        readResults: [],
       });
     });
 
@@ -95,10 +95,10 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         expect(store.engine.get('later', NOW)?.value).toBe('x');
         if (lastIndex === 7) {
           expected = collectResults(store.engine);
-          save(store, { index: 7, term: 1 }, ['six']);
+          saveCheckpoint(store, { index: 7, term: 1 }, ['six']);
         }
         const newest = { meta: { index: lastIndex, term: 1 }, state: ['six'] };
-        expect(readContents(reopenAfterCrash(fs))).toEqual({ newest, answers: expected });
+        expect(readContents(reopenAfterCrash(fs))).toEqual({ newest, readResults: expected });
       }
     });
 
@@ -120,7 +120,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       const store = open(fs);
       const writer = new VersionWriter([store.engine]);
       for (let i = 0; i < 15_000; i++) {
-        writer.next();
+        writer.nextRevision();
         writer.put(`key ${String(i).padStart(8, '0')}`, new Uint8Array(100).fill(i));
       }
       const checkpoint = store.beginCheckpoint({ index: 9, term: 1 }, []);
@@ -148,17 +148,17 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       if (store.newestCheckpoint?.meta.index === 5)
         expect(store.newestCheckpoint).toEqual(firstContents.newest);
       const currentResults = collectResults(store.engine);
-      save(store, { index: 7, term: 1 }, ['seven']);
+      saveCheckpoint(store, { index: 7, term: 1 }, ['seven']);
       expect(collectResults(store.engine)).toEqual(currentResults);
-      expect(readContents(reopenAfterCrash(fs)).answers).toEqual(currentResults);
+      expect(readContents(reopenAfterCrash(fs)).readResults).toEqual(currentResults);
     });
 
     test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
       for (let nth = 1; nth <= 40; nth++) {
         const { fs, store } = createStoreWithCheckpoint();
-        fs.intercept = nthCall(fs.callCount + nth, { kind: 'error', errno: 'EMFILE' });
+        fs.intercept = failNthCall(fs.callCount + nth, { kind: 'error', errno: 'EMFILE' });
         try {
-          save(store, { index: 9, term: 1 }, ['second']);
+          saveCheckpoint(store, { index: 9, term: 1 }, ['second']);
         } catch (error) {
           expect(error).toBeInstanceOf(StorageError);
         }
@@ -179,7 +179,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         expect(readContents(reopenedStore)).toEqual(firstContents);
       // Replaying the log writes the same versions again.
       writeRandomVersions(new VersionWriter([reopenedStore.engine], 200), new Random('lost'), 50);
-      expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(firstContents.answers.length);
+      expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(firstContents.readResults.length);
     });
 
     test('a source returns the same bytes on every read, each time in a new buffer', () => {
@@ -214,7 +214,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         writeRandomVersions(writer, new Random(index), 100);
         store.engine.compact(writer.revision - 20);
         finishWork(store.engine);
-        save(store, { index, term: 2 });
+        saveCheckpoint(store, { index, term: 2 });
       }
       const target = open(newDisk());
       const incoming = target.receive({
@@ -223,7 +223,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         totalBytes: source.totalBytes,
         crc32: source.crc32,
       });
-      deliver(incoming, readParts(source), new Random('old'));
+      deliverParts(incoming, readParts(source), new Random('old'));
       expect(verifyIncoming(incoming)).toBe('valid');
       target.install(incoming);
       expect(readContents(target)).toEqual(firstContents);
@@ -239,7 +239,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         const { fs, store: target, writer } = createStoreWithCheckpoint('another');
         writeRandomVersions(writer, new Random('unsaved'), 20);
         const random = new Random(seed);
-        save(store, { index: 9, term: 2, config: ['x'] }, STATE);
+        saveCheckpoint(store, { index: 9, term: 2, config: ['x'] }, STATE);
         const { engine } = target;
         const iterator = engine.scan(ALL_KEYS, NOW);
         iterator.next();
@@ -258,12 +258,12 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
     test('an engine accepts writes after an installation, and its checkpoint can be sent to another store', () => {
       const { store } = createStoreWithCheckpoint();
       const { fs, store: target } = createStoreWithCheckpoint('another');
-      save(store, { index: 9, term: 2 });
+      saveCheckpoint(store, { index: 9, term: 2 });
       target.install(transfer(store, target, new Random(1)));
       for (const each of [store, target])
         writeRandomVersions(new VersionWriter([each.engine], 200), new Random('same'), 100);
       expect(collectResults(target.engine)).toEqual(collectResults(store.engine));
-      save(target, { index: 11, term: 2 }, ['on']);
+      saveCheckpoint(target, { index: 11, term: 2 }, ['on']);
       store.install(transfer(target, store, new Random(2)));
       expect(readContents(store)).toEqual(readContents(target));
       expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
@@ -272,10 +272,10 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
     test('receiving resumes after a restart and after a power cut, and a partial checkpoint is never used', () => {
       const { store, writer } = createStoreWithCheckpoint();
       for (let i = 0; i < 30; i++) {
-        writer.next();
+        writer.nextRevision();
         writer.put(`big ${i}`, new Uint8Array(400_000).fill(65));
       }
-      save(store, { index: 9, term: 2 }, ['big']);
+      saveCheckpoint(store, { index: 9, term: 2 }, ['big']);
       const source = openSource(store);
       const identity = getSourceIdentity(store, source);
       const parts = readParts(source);
@@ -286,7 +286,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       const random = new Random('receiving');
       for (const interruption of ['restart', 'cut'] as const) {
         const incoming = target.receive(identity);
-        deliver(incoming, parts, random, 0.97 * identity.totalBytes);
+        deliverParts(incoming, parts, random, 0.97 * identity.totalBytes);
         expect(incoming.isComplete).toBe(false);
         if (interruption === 'restart') incoming.close();
         target.close();
@@ -298,7 +298,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         resumed.close();
       }
       const incoming = target.receive(identity);
-      deliver(incoming, parts, random);
+      deliverParts(incoming, parts, random);
       expect(verifyIncoming(incoming)).toBe('valid');
       expect(target.install(incoming)).toEqual(store.newestCheckpoint);
       expect(collectResults(reopenAfterCrash(fs).engine)).toEqual(collectResults(store.engine));
@@ -307,7 +307,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
 
     test('corruption in transit is detected before anything is installed', () => {
       const { store } = createStoreWithCheckpoint();
-      save(store, { index: 9, term: 2 }, ['sent']);
+      saveCheckpoint(store, { index: 9, term: 2 }, ['sent']);
       const source = openSource(store);
       const identity = getSourceIdentity(store, source);
       const parts = readParts(source);
@@ -323,24 +323,24 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
             copy[damageOffset] = (copy[damageOffset] ?? 0) ^ (1 << random.int(0, 7));
           return [offset, copy] as const;
         });
-        deliver(incoming, damaged, random);
+        deliverParts(incoming, damaged, random);
         expect(verifyIncoming(incoming), `byte ${damagedByte}`).toBe('damaged');
         expect(() => target.install(incoming)).toThrow();
         incoming.discard();
       }
       for (const mismatch of [{ crc32: 1 }, { index: 10 }, { term: 3 }]) {
         const incoming = target.receive({ ...identity, ...mismatch });
-        deliver(incoming, parts, random);
+        deliverParts(incoming, parts, random);
         expect(verifyIncoming(incoming)).toBe('damaged');
         incoming.discard();
       }
-      expect(readContents(target)).toEqual({ newest: undefined, answers: [] });
+      expect(readContents(target)).toEqual({ newest: undefined, readResults: [] });
       source.close();
     });
 
     test('receive() abandons another transfer, and discard() frees the disk space', () => {
       const { store } = createStoreWithCheckpoint();
-      save(store, { index: 9, term: 2 });
+      saveCheckpoint(store, { index: 9, term: 2 });
       const source = openSource(store);
       const identity = getSourceIdentity(store, source);
       const parts = readParts(source);
@@ -348,13 +348,13 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       const target = open(fs);
       const emptyBytes = fs.usedBytes;
       const first = target.receive(identity);
-      deliver(first, parts, new Random('others'));
+      deliverParts(first, parts, new Random('others'));
       expect(verifyIncoming(first)).toBe('valid');
       first.close();
       expect(fs.usedBytes).toBeGreaterThan(emptyBytes);
       const second = target.receive({ ...identity, crc32: 7 });
       expect(fs.usedBytes).toBe(emptyBytes);
-      deliver(second, parts, new Random('others'));
+      deliverParts(second, parts, new Random('others'));
       expect(verifyIncoming(second)).toBe('damaged');
       second.discard();
       second.discard();
@@ -365,7 +365,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
     test('corruption on disk causes an error or has no effect on the contents', () => {
       const random = new Random('rot');
       const { fs, store } = createStoreWithCheckpoint();
-      save(store, { index: 6, term: 1 }, ['six']);
+      saveCheckpoint(store, { index: 6, term: 1 }, ['six']);
       const expected = readContents(store);
       store.close();
       let errorCount = 0;

@@ -82,11 +82,11 @@ export function describeVersionEngine(
       }
     };
     const put = (key: string, text = key): Version => {
-      writer.next();
+      writer.nextRevision();
       return writer.put(key, encodeUtf8(text));
     };
     const remove = (key: string): Version => {
-      writer.next();
+      writer.nextRevision();
       return writer.delete(key);
     };
 
@@ -101,14 +101,14 @@ export function describeVersionEngine(
     });
 
     test('get() returns the newest version at or below a revision with every field, even a tombstone', () => {
-      writer.next(4);
+      writer.nextRevision(4);
       writer.put('other', encodeUtf8('x'));
       const first = writer.put('a', encodeUtf8('1'), -(2n ** 63n));
-      writer.next(3);
+      writer.nextRevision(3);
       const second = writer.put('a', EMPTY_VALUE, 2n ** 63n - 1n);
-      writer.next(2);
+      writer.nextRevision(2);
       const tombstone = writer.delete('a');
-      writer.next(NOW - writer.revision);
+      writer.nextRevision(NOW - writer.revision);
       const last = writer.put('a', encodeUtf8('again'));
       expect([first.sub, second.created, second.version, last.created]).toEqual([1, 4, 2, NOW]);
       const expectedByRevision: readonly (readonly [number, Version | undefined])[] = [
@@ -201,7 +201,7 @@ export function describeVersionEngine(
       const random = new Random('large');
       const largeValue = Uint8Array.from({ length: 2 ** 20 }, () => random.int(0, 255));
       const longKey = '\xff'.repeat(65_536);
-      writer.next();
+      writer.nextRevision();
       writer.put('empty', EMPTY_VALUE);
       writer.put('large', largeValue);
       writer.put(longKey, largeValue.subarray(5, 100_000));
@@ -220,7 +220,7 @@ export function describeVersionEngine(
       const randomKey = (): string => String(random.int(0, 999)).padStart(4, '0');
       const writeVersions = (count: number): void => {
         for (let i = 0; i < count; i++) {
-          writer.next();
+          writer.nextRevision();
           if (random.chance(0.3)) writer.delete(randomKey());
           else writer.put(randomKey(), encodeUtf8(String(writer.revision)));
         }
@@ -260,13 +260,13 @@ export function describeVersionEngine(
       const random = new Random('history');
       const writeVersions = (count: number): void => {
         for (let i = 0; i < count; i++) {
-          if (random.chance(0.8)) writer.next();
+          if (random.chance(0.8)) writer.nextRevision();
           const key = `${writer.revision}/${random.int(0, 9)}/${i}`;
           writer.put(
             random.chance(0.5) ? key : `k${(i * 7919) % 499}-${writer.revision}`,
             encodeUtf8('x'.repeat(i % 90)),
           );
-          writer.next();
+          writer.nextRevision();
           writer.delete(`k${(i * 7919) % 499}-${writer.revision - 1}`);
           writer.put(`often ${i % 7}`, encodeUtf8(String(i)));
         }
@@ -340,7 +340,7 @@ export function describeVersionEngine(
       writer = new VersionWriter([engine, model]);
       const random = new Random('compact');
       for (let i = 0; i < 1000; i++) {
-        writer.next();
+        writer.nextRevision();
         const key = String(random.int(0, 100));
         if (random.chance(0.4)) writer.delete(key);
         else writer.put(key, encodeUtf8(String(i)));

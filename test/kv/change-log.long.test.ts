@@ -9,7 +9,7 @@ import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { VersionEngine } from '../../src/storage/version-engine.ts';
 import { generateOperation, generateRange } from '../support/kv-generators.ts';
-import { KvModel, type LedgerEvent } from '../support/kv-model.ts';
+import { KvModel, type ModelEvent } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
 
 const EMPTY_VALUE = new Uint8Array(0);
@@ -31,7 +31,7 @@ function readAllChanges(machine: StateMachine, afterRevision: number): readonly 
 }
 
 /** Converts an event to the change that a watch receives, which includes the previous key-value unless that is compacted. */
-function toChange({ key, revision, row, previous }: LedgerEvent, compactedRevision: number): Change {
+function toChange({ key, revision, keyValue, previous }: ModelEvent, compactedRevision: number): Change {
   const tombstone = {
     key,
     createRevision: 0,
@@ -41,7 +41,7 @@ function toChange({ key, revision, row, previous }: LedgerEvent, compactedRevisi
     value: EMPTY_VALUE,
   };
   const hasPrevious = previous !== undefined && revision >= compactedRevision;
-  return { ...(row ?? tombstone), ...(hasPrevious ? { previous } : {}) };
+  return { ...(keyValue ?? tombstone), ...(hasPrevious ? { previous } : {}) };
 }
 
 describe('ChangeLog', () => {
@@ -74,7 +74,7 @@ describe('ChangeLog', () => {
             rejectedCount += 1;
             continue;
           }
-          const expected = model.ledger
+          const expected = model.history
             .filter(({ revision, key }) => revision > after && contains(range, key))
             .map((event) => toChange(event, model.compactedRevision));
           expect(result, `seed ${seed}`).toEqual({

@@ -1,6 +1,6 @@
 /** Runs the scripts in ./scripts, each of which is a scenario for the state machine, on both engines. */
 import { describe, expect } from 'vitest';
-import { replay } from '../support/script-parsing.ts';
+import { runScript } from '../support/script-parsing.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { KvScript } from '../support/kv-script.ts';
@@ -10,7 +10,7 @@ describe('kv scripts', () => {
   testScripts(new URL('scripts', import.meta.url), (source) => {
     const [model, memory] = [new ModelEngine(), new MemoryEngine()].map((engine) => {
       const script = new KvScript(engine);
-      return replay(source, (command) => script.run(command));
+      return runScript(source, (command) => script.run(command));
     });
     expect(memory).toBe(model);
     return String(model);

@@ -74,8 +74,8 @@ describe('StateMachine', () => {
           }
         }
         let bytes = 0;
-        for (const { key, value } of model.rows.values()) bytes += key.length + value.length;
-        expect([machine.store.count, machine.store.bytes]).toEqual([model.rows.size, bytes]);
+        for (const { key, value } of model.keyValues.values()) bytes += key.length + value.length;
+        expect([machine.store.count, machine.store.bytes]).toEqual([model.keyValues.size, bytes]);
         expect(new Set(machine.leases.ids())).toEqual(new Set(model.leases.keys()));
       }
     },

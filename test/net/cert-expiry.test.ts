@@ -1,26 +1,26 @@
 /** Tests the warnings about expiring certificates. */
 import { expect, test } from 'vitest';
 import { describeCertExpiry } from '../../src/net/cert-expiry.ts';
-import { EXPIRED, NODE } from '../support/certificates.ts';
+import { EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 
 test.each([
-  ['valid for a century, three weeks before it expires', NODE, '2119-12-10', undefined],
+  ['valid for a century, three weeks before it expires', NODE_CERT, '2119-12-10', undefined],
   [
     'valid for a century, ten days before it expires',
-    NODE,
+    NODE_CERT,
     '2119-12-22',
     'expires at 2120-01-01T00:00:00.000Z',
   ],
-  ['valid for a day, six hours before it expires', EXPIRED, '2020-01-01T18:00Z', undefined],
+  ['valid for a day, six hours before it expires', EXPIRED_CERT, '2020-01-01T18:00Z', undefined],
   [
     'valid for a day, one hour before it expires',
-    EXPIRED,
+    EXPIRED_CERT,
     '2020-01-01T23:00Z',
     'expires at 2020-01-02T00:00:00.000Z',
   ],
   [
     'valid for a day, one hour after it expired',
-    EXPIRED,
+    EXPIRED_CERT,
     '2020-01-02T01:00Z',
     'has expired at 2020-01-02T00:00:00.000Z',
   ],

@@ -10,7 +10,7 @@ import { PREFIX_BYTES, writePrefix } from '../../src/net/grpc-frames.ts';
 import { PeerCall } from '../../src/net/peer-stream.ts';
 import { decodeBatch, encodeBatch } from '../../src/net/peer-messages.ts';
 import { generateValue } from '../support/any-value.ts';
-import { PREFACE, frame, settings } from '../support/http2-frames.ts';
+import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
 import { scaleIterations, useMoreIterations } from '../support/iterations.ts';
 
 useMoreIterations();
@@ -61,7 +61,7 @@ function feedCorruptedInput(
   const fields = Object.entries(headers).flatMap(([name, value]) =>
     role === 'client' && name === ':path' ? [] : [{ name, value }],
   );
-  const frames = [settings(), frame(FrameType.headers, Flag.endHeaders, 1, encodeFields(fields))];
+  const frames = [buildSettings(), buildFrame(FrameType.headers, Flag.endHeaders, 1, encodeFields(fields))];
   for (const batch of batches) {
     const message = Uint8Array.from(batch);
     if (random.chance(0.5)) {
@@ -69,7 +69,7 @@ function feedCorruptedInput(
       fixChecksum(message);
     }
     if (random.chance(0.1)) writePrefix(message, random.pick([0, 3, message.length, 2 ** 31]));
-    frames.push(frame(FrameType.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
+    frames.push(buildFrame(FrameType.data, random.chance(0.05) ? Flag.endStream : 0, 1, message));
   }
   const bytes = Buffer.concat(role === 'server' ? [PREFACE, ...frames] : frames);
   if (random.chance(0.3)) corruptBytes(random, bytes, 0);

@@ -17,7 +17,7 @@ import {
   createNumberedEnvelope,
 } from '../conformance/transport.ts';
 import { LinkProxy } from '../live/proxy.ts';
-import { PREFACE, frame, settings } from '../support/http2-frames.ts';
+import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { HOST, TestNode, UNKNOWN_NODE_ID, createLocalPeer, openRig } from './test-node.ts';
 
@@ -32,7 +32,7 @@ describeTransport('SocketTransport', () => openRig());
 /** Encodes the first frames of one end of a connection, with these header fields. */
 function encodeOpeningFrames(fields: Readonly<Record<string, string>>): Uint8Array {
   const encoded = encodeFields(Object.entries(fields).map(([name, value]) => ({ name, value })));
-  return concatBytes([settings(), frame(FrameType.headers, Flag.endHeaders, 1, encoded)]);
+  return concatBytes([buildSettings(), buildFrame(FrameType.headers, Flag.endHeaders, 1, encoded)]);
 }
 
 /** Encodes the beginning of a call whose handshake header is `text`. */
@@ -48,14 +48,14 @@ function encodeHandshake(id: number | string, run: number = 5, protocol: number 
 
 /** Encodes a message as it is sent over the wire. */
 function encodeMessage(...envelopes: readonly Envelope[]): Uint8Array {
-  return frame(FrameType.data, 0, 1, encodeBatch(envelopes));
+  return buildFrame(FrameType.data, 0, 1, encodeBatch(envelopes));
 }
 
 /** Encodes the prefix of a message that announces `length` bytes. */
 function encodeLengthPrefix(length: number): Uint8Array {
   const prefix = new Uint8Array(13);
   writePrefix(prefix, length);
-  return frame(FrameType.data, 0, 1, prefix);
+  return buildFrame(FrameType.data, 0, 1, prefix);
 }
 
 const HANDSHAKE = encodeHandshake(2);
@@ -120,7 +120,7 @@ describe('SocketTransport with untrusted connections', () => {
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
     ['a call to another method', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), VALID_MESSAGE], []],
-    ['data without a call', [PREFACE, settings(), VALID_MESSAGE], []],
+    ['data without a call', [PREFACE, buildSettings(), VALID_MESSAGE], []],
     [
       'a second call',
       [HANDSHAKE, VALID_MESSAGE, encodeHandshake(3).subarray(PREFACE.length), VALID_MESSAGE],
@@ -135,7 +135,11 @@ describe('SocketTransport with untrusted connections', () => {
     ['id 0', [encodeHandshake(0), VALID_MESSAGE], []],
     ['an oversized handshake', [encodeCall('9'.repeat(70_000)), VALID_MESSAGE], []],
     ['a flipped bit', [HANDSHAKE, VALID_MESSAGE, flippedBitMessage, VALID_MESSAGE], [7]],
-    ['a wrong checksum', [HANDSHAKE, frame(FrameType.data, 0, 1, badChecksumMessage), VALID_MESSAGE], []],
+    [
+      'a wrong checksum',
+      [HANDSHAKE, buildFrame(FrameType.data, 0, 1, badChecksumMessage), VALID_MESSAGE],
+      [],
+    ],
     ['a huge length', [HANDSHAKE, VALID_MESSAGE, encodeLengthPrefix(0xffff_ffff), VALID_MESSAGE], [7]],
     [
       'a length just over the limit',
@@ -152,7 +156,7 @@ describe('SocketTransport with untrusted connections', () => {
       [
         HANDSHAKE,
         VALID_MESSAGE,
-        frame(
+        buildFrame(
           FrameType.data,
           0,
           1,

@@ -173,7 +173,7 @@ function getErrorCodeOrKind(reply: Reply | undefined): string | undefined {
 test('writes succeed even if their responses together exceed what one session can keep', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 1 });
   const node = (network.runUntilElected().id % 3) + 1;
-  network.ask(node, createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
+  network.submitAndWait(node, createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
   const swap = createWriteRequest(createCas('k', 'w', 'x'));
   const swaps = Array.from({ length: 20 }, () => network.submit(node, swap, { forward: true, repeat: true }));
   network.runUntil(() => swaps.every(({ outcome }) => outcome !== undefined), 1000);
@@ -222,7 +222,7 @@ class Writer {
     const { outcome } = this.#pendingWrite;
     if (outcome === undefined) return;
     if (outcome === 'lost') throw new Error('The node of the writer is gone');
-    if (!` ${this.#network.host(this.#node).rows} `.includes(` ${this.pendingKeyValue} `))
+    if (!` ${this.#network.host(this.#node).keyValueText} `.includes(` ${this.pendingKeyValue} `))
       throw new Error(
         `n${this.#node} responds ${outcome.kind} to ${this.pendingKeyValue} before applying it`,
       );

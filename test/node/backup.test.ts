@@ -33,7 +33,7 @@ function startWithHistory(storage: StorageChoice): {
 } {
   const network = new NodeNetwork({ nodes: 1, seed: 3, storage, snapshotEntries: 100 });
   network.runUntilElected();
-  const write = (operation: Operation): void => void network.ask(1, createWriteRequest(operation));
+  const write = (operation: Operation): void => void network.submitAndWait(1, createWriteRequest(operation));
   const random = new Random('backup');
   write({ kind: 'leaseGrant', id: 7n, ttlSeconds: 600 });
   write({ kind: 'leaseGrant', id: -5n, ttlSeconds: 30 });
@@ -49,7 +49,7 @@ function queryHash(
   network: NodeNetwork,
   query: { readonly kind: 'hash'; readonly revision: number },
 ): QueryResult {
-  const reply = network.ask(1, { kind: 'query', query });
+  const reply = network.submitAndWait(1, { kind: 'query', query });
   return reply.kind === 'read' ? reply.result : expect.fail(reply.kind);
 }
 

@@ -18,7 +18,7 @@ test('an initial member that reaches no peer waits, and another one leads', () =
     network.link(other, 1, { isCut: true });
   }
   network.run(30);
-  expect(network.up.map(({ running }) => running.status().raft.role)).toEqual(Array(3).fill('follower'));
+  expect(network.upHosts.map(({ running }) => running.status().raft.role)).toEqual(Array(3).fill('follower'));
   expect(network.runUntilElected().id).not.toBe(1);
 });
 
@@ -44,7 +44,7 @@ function addTwoNodes(network: NodeNetwork): void {
   for (const id of [2, 3]) {
     network.join();
     const changes = [{ kind: 'add', node: id, address: '' }] as const;
-    expect(network.ask(1, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
+    expect(network.submitAndWait(1, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
     // Wait until the new node is a voter.
     network.run(network.nowMs + 1000);
   }
@@ -93,7 +93,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     network.start(1);
     expect(becomesLeader(network)).toBe(true);
     const write = createWriteRequest(createPut('k', 'v'));
-    expect(network.ask(1, write)).toMatchObject({ kind: 'done' });
+    expect(network.submitAndWait(1, write)).toMatchObject({ kind: 'done' });
     // Its term is now higher than that of the others, so they do not depose it.
     for (let i = 0; i < 5; i++) {
       network.crash(1);
@@ -102,7 +102,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     }
     network.start(2);
     network.run(network.nowMs + 100);
-    expect(network.ask(1, write)).toMatchObject({
+    expect(network.submitAndWait(1, write)).toMatchObject({
       code: 'unavailable',
       message: expect.stringMatching(/^This node is refused by n2: n1 is on a new data directory/),
     });
@@ -128,7 +128,9 @@ describe('the only initial member of a cluster that has grown since, after it lo
     const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
     expect(network.runUntil(() => network.host(1).running.observe().storage === 'failed', 10_000)).toBe(true);
     expect(network.host(1).running.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
-    expect(network.ask(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({ kind: 'done' });
+    expect(network.submitAndWait(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({
+      kind: 'done',
+    });
     network.crash(1);
     expect(() => network.start(1)).toThrow(/^Cannot open "data", whose data contradict those of other nodes/);
   });

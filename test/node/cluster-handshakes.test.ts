@@ -44,13 +44,13 @@ describe('handshakes in a cluster', () => {
     network.run(2000);
     network.heal();
     network.runUntilElected();
-    expect(network.ask(2, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
+    expect(network.submitAndWait(2, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
   });
 
   test('reject a wiped node under its old id, while the others continue', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 5 });
     network.runUntilElected();
-    expect(network.ask(1, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
+    expect(network.submitAndWait(1, createWriteRequest(createPut('a', '1'))).kind).toBe('done');
     const wipedNode = network.leader?.id === 3 ? 2 : 3;
     network.wipe(wipedNode);
     network.start(wipedNode);
@@ -69,6 +69,6 @@ describe('handshakes in a cluster', () => {
     for (const id of remainingNodes) network.start(id);
     network.run(network.nowMs + 5000);
     expect(network.host(wipedNode).running.status().raft.commit).toBe(0);
-    expect(extractValue(network.ask(remainingNodes[0] ?? 0, createGetRequest('a')))).toBe('1');
+    expect(extractValue(network.submitAndWait(remainingNodes[0] ?? 0, createGetRequest('a')))).toBe('1');
   });
 });

@@ -158,19 +158,22 @@ describe('Node without space for a snapshot', () => {
 describe('a cluster with a full disk', () => {
   test('a single node rejects writes with a definite error, serves reads, and continues once there is space', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 5 });
-    expect(network.ask(1, putRequest('before')).kind).toBe('done');
+    expect(network.submitAndWait(1, putRequest('before')).kind).toBe('done');
     const host = network.host(1);
     fillDisk(host.fs, 100);
     const pendingWrite = network.submit(1, putRequest('waits'));
     network.run(network.nowMs + 300);
-    expect(network.ask(1, putRequest('refused'))).toMatchObject({ kind: 'error', code: 'storage_full' });
-    expect(extractValue(network.ask(1, GET))).toBe('v'.repeat(300));
+    expect(network.submitAndWait(1, putRequest('refused'))).toMatchObject({
+      kind: 'error',
+      code: 'storage_full',
+    });
+    expect(extractValue(network.submitAndWait(1, GET))).toBe('v'.repeat(300));
     expect(host.running.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
     host.fs.capacityBytes = Infinity;
     network.run(network.nowMs + 300);
-    expect(extractValue(network.ask(1, createGetRequest('waits')))).toBe('v'.repeat(300));
-    expect(extractValue(network.ask(1, createGetRequest('refused')))).toBe('absent');
-    expect(network.ask(1, putRequest('after')).kind).toBe('done');
+    expect(extractValue(network.submitAndWait(1, createGetRequest('waits')))).toBe('v'.repeat(300));
+    expect(extractValue(network.submitAndWait(1, createGetRequest('refused')))).toBe('absent');
+    expect(network.submitAndWait(1, putRequest('after')).kind).toBe('done');
     expect(pendingWrite).toBeDefined();
   });
 
@@ -179,13 +182,14 @@ describe('a cluster with a full disk', () => {
     network.runUntilElected();
     const fullNode = network.leader?.id ?? 0;
     const otherNode = fullNode === 1 ? 2 : 1;
-    expect(network.ask(fullNode, putRequest('before')).kind).toBe('done');
+    expect(network.submitAndWait(fullNode, putRequest('before')).kind).toBe('done');
     const host = network.host(fullNode);
     fillDisk(host.fs, 100);
-    expect(network.ask(fullNode, putRequest('by the disks of others')).kind).toBe('done');
+    expect(network.submitAndWait(fullNode, putRequest('by the disks of others')).kind).toBe('done');
     const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== fullNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
-    for (let i = 0; i < 20; i++) expect(network.ask(otherNode, putRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 20; i++)
+      expect(network.submitAndWait(otherNode, putRequest(`k${i}`)).kind).toBe('done');
     const node = host.running;
     expect(node.status()).toMatchObject({ storage: 'full', raft: { role: 'follower' } });
     host.fs.capacityBytes = Infinity;
@@ -206,7 +210,7 @@ const isInstallCall = ({ kind, path }: Call): boolean =>
 
 function writeKeys(network: NodeNetwork, count: number): void {
   for (let i = 0; i < count; i++)
-    expect(network.ask(network.leader?.id ?? 1, putRequest(`k${network.nowMs}`)).kind).toBe('done');
+    expect(network.submitAndWait(network.leader?.id ?? 1, putRequest(`k${network.nowMs}`)).kind).toBe('done');
 }
 
 /**
@@ -346,7 +350,7 @@ describe('a restart on a full disk', () => {
     });
     network.runUntilElected();
     for (let i = 0; i < 100; i++)
-      expect(network.ask(network.leader?.id ?? 1, putRequest(`k${i}`)).kind).toBe('done');
+      expect(network.submitAndWait(network.leader?.id ?? 1, putRequest(`k${i}`)).kind).toBe('done');
     network.run(network.nowMs + 500);
     for (const id of [1, 2, 3]) {
       network.crash(id);
@@ -354,7 +358,7 @@ describe('a restart on a full disk', () => {
       fs.capacityBytes = fs.usedBytes;
       expect(network.start(id)).toBe(true);
       network.run(network.nowMs + 1000);
-      expect(network.ask(network.leader?.id ?? 1, putRequest(`more ${id}`)).kind).toBe('done');
+      expect(network.submitAndWait(network.leader?.id ?? 1, putRequest(`more ${id}`)).kind).toBe('done');
       network.run(network.nowMs + 500);
       const { running } = network.host(id);
       expect(running.status().storage).toBe('full');
@@ -370,7 +374,7 @@ describe('a restart on a full disk', () => {
 function overwrite(network: NodeNetwork, i: number, key: string): Reply {
   network.run(network.nowMs + 20);
   const value = String(i).padEnd(2000);
-  return network.ask(network.leader?.id ?? 1, createWriteRequest(createPut(key, value)));
+  return network.submitAndWait(network.leader?.id ?? 1, createWriteRequest(createPut(key, value)));
 }
 
 describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
@@ -412,7 +416,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     );
     for (let i = 0; i <= writeCount; i++)
       expect(
-        network.ask(network.leader?.id ?? 1, createWriteRequest(createDelete(`k${i}`))),
+        network.submitAndWait(network.leader?.id ?? 1, createWriteRequest(createDelete(`k${i}`))),
         `key ${i}`,
       ).toMatchObject({
         kind: 'done',

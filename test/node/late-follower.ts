@@ -72,7 +72,7 @@ export function startWithSnapshot(
     ...networkOptions,
   });
   const bytes = buildSnapshot(keyCount, valueBytes);
-  network.restored(SNAPSHOT_POSITION);
+  network.recordRestore(SNAPSHOT_POSITION);
   for (const id of [1, 2]) {
     network.crash(id);
     network.host(id).fs.overwriteFile(`data/snapshots/${SNAPSHOT_NAME}`, bytes);

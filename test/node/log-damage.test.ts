@@ -14,7 +14,7 @@ import { scanSegment } from '../../src/storage/wal/segment.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { SoloNode, createDisk, createPutEntries } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const putRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'));
 const FIRST_SEGMENT = 'data/wal/000001.wal';
@@ -202,7 +202,7 @@ describe('LogStore.open() of a damaged log', () => {
     for (let callNumber = 1; ; callNumber++) {
       const fs = createDiskWithFourEntries();
       damageRecord(fs, 1);
-      fs.intercept = nthCall(fs.callCount + callNumber, { kind: 'powerCut' });
+      fs.intercept = failNthCall(fs.callCount + callNumber, { kind: 'powerCut' });
       try {
         reopen(fs);
         expect(callNumber).toBeGreaterThan(20);
@@ -257,7 +257,7 @@ describe('Node with a damaged log', () => {
     network.runUntilElected();
     const leader = network.leader?.id ?? 0;
     const damagedNode = leader === 1 ? 2 : 1;
-    for (let i = 0; i < 20; i++) expect(network.ask(leader, putRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 20; i++) expect(network.submitAndWait(leader, putRequest(`k${i}`)).kind).toBe('done');
     network.run(network.nowMs + 500);
     network.crash(damagedNode);
     const { fs } = network.host(damagedNode);
@@ -270,6 +270,6 @@ describe('Node with a damaged log', () => {
     expect(repairedNode.stateHash).toBe(network.host(leader).running.stateHash);
     network.crash(leader);
     network.runUntilElected();
-    expect(network.ask(damagedNode, putRequest('after')).kind).toBe('done');
+    expect(network.submitAndWait(damagedNode, putRequest('after')).kind).toBe('done');
   });
 });

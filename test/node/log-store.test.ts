@@ -16,7 +16,7 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const CONFIG = bootstrapConfig([1, 2, 3]);
@@ -322,7 +322,7 @@ describe('LogStore', () => {
         const { store } = openReplica(fs, 100);
         append(store, 1, 1, 8, { term: 1, vote: 2, commit: 5 });
         // The next leader replaces the uncommitted entries. This write begins a new segment.
-        fs.intercept = nthCall(fs.callCount + call, fault);
+        fs.intercept = failNthCall(fs.callCount + call, fault);
         try {
           append(store, 2, 6, 8, { term: 2, vote: 3, commit: 8 });
         } catch (error) {
@@ -596,7 +596,7 @@ describe('LogStore when a file system call fails', () => {
   test('loses nothing that was synced when the power fails', () => {
     for (let call = 1; call <= callCount; call++) {
       const workload = new Workload(createDisk());
-      workload.fs.intercept = nthCall(workload.fs.callCount + call, { kind: 'powerCut' });
+      workload.fs.intercept = failNthCall(workload.fs.callCount + call, { kind: 'powerCut' });
       expect(() => workload.run(), `call ${call}`).toThrow(PowerCut);
       for (let seed = 1; seed <= 3; seed++) workload.check(recover(workload.fs.crash(new Random(seed))));
     }

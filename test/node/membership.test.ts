@@ -42,26 +42,26 @@ function readStatus(cluster: NodeNetwork, id: number): NodeStatus {
 /** Submits a membership change to a node, and retries while another change is in progress. */
 function changeMembers(cluster: NodeNetwork, node: number, ...changes: readonly MemberChange[]): Reply {
   for (;;) {
-    const reply = cluster.ask(node, { kind: 'changeMembers', changes });
+    const reply = cluster.submitAndWait(node, { kind: 'changeMembers', changes });
     if (reply.kind !== 'error' || reply.code !== 'change_pending') return reply;
     cluster.run(cluster.nowMs + 50);
   }
 }
 
 function set(cluster: NodeNetwork, node: number, key: string, value = `of ${key}`): void {
-  expect(cluster.ask(node, createWriteRequest(createPut(key, value)))).toMatchObject({
+  expect(cluster.submitAndWait(node, createWriteRequest(createPut(key, value)))).toMatchObject({
     kind: 'done',
   });
 }
 
 function get(cluster: NodeNetwork, node: number, key: string): Reply {
-  return cluster.ask(node, createGetRequest(key));
+  return cluster.submitAndWait(node, createGetRequest(key));
 }
 
 /** Runs until all live members agree on exactly these voters, and have caught up. */
 function runUntilVoters(cluster: NodeNetwork, voters: readonly number[]): void {
   const hasConverged = (): boolean =>
-    cluster.up
+    cluster.upHosts
       .filter((host) => voters.includes(host.id))
       .every(({ running }) => {
         const { config, configIndex, commit, applied } = running.status().raft;
@@ -114,7 +114,7 @@ describe('a membership change', () => {
     crashAndReelect(cluster, node);
     set(cluster, 4, 'with three');
     cluster.crash(pickOtherNode(node));
-    expect(cluster.ask(4, createGetRequest('x'))).toMatchObject({ code: 'unavailable' });
+    expect(cluster.submitAndWait(4, createGetRequest('x'))).toMatchObject({ code: 'unavailable' });
   });
 
   test('rejects each kind of invalid change with its own error code', () => {
@@ -143,7 +143,7 @@ describe('a membership change', () => {
   test('rejects an address that belongs to another node or is a client port, and suggests the right command', () => {
     const cluster = new NodeNetwork({ nodes: 3, seed: 19, snapshotEntries: 100_000 });
     for (let i = 0; i < 2; i++) cluster.join();
-    for (const { running, id } of cluster.up) running.setClientAddress(`host-${id}:9`);
+    for (const { running, id } of cluster.upHosts) running.setClientAddress(`host-${id}:9`);
     cluster.runUntilElected();
     expect(changeMembers(cluster, 1, add(4)).kind).toBe('ok');
     const invalidChanges: readonly (readonly [MemberChange, string])[] = [
@@ -272,7 +272,7 @@ describe('a leadership transfer', () => {
       // The target already leads, as in a retry after a lost response.
       [1, 3],
     ] as const) {
-      expect(cluster.ask(contactNode, { kind: 'transferLeader', to })).toEqual({
+      expect(cluster.submitAndWait(contactNode, { kind: 'transferLeader', to })).toEqual({
         kind: 'leader',
         leader: to,
       });
@@ -284,20 +284,22 @@ describe('a leadership transfer', () => {
   test('chooses another node if none is named', () => {
     const cluster = startCluster(19);
     const oldLeader = cluster.runUntilElected().id;
-    const reply = cluster.ask(oldLeader, { kind: 'transferLeader', to: 0 });
+    const reply = cluster.submitAndWait(oldLeader, { kind: 'transferLeader', to: 0 });
     expect(reply).toEqual({ kind: 'leader', leader: cluster.runUntilElected().id });
     expect(cluster.runUntilElected().id).not.toBe(oldLeader);
   });
 
   test('is rejected with a reason', () => {
     const cluster = startCluster(20, 1);
-    expect(cluster.ask(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
+    expect(cluster.submitAndWait(1, { kind: 'transferLeader', to: 9 })).toMatchObject({ code: 'not_member' });
     expect(changeMembers(cluster, 1, { kind: 'addLearner', node: 4, address: '' }).kind).toBe('ok');
-    expect(cluster.ask(1, { kind: 'transferLeader', to: 4 })).toMatchObject({ code: 'bad_request' });
+    expect(cluster.submitAndWait(1, { kind: 'transferLeader', to: 4 })).toMatchObject({
+      code: 'bad_request',
+    });
     const crashedNode = pickOtherNode(cluster.runUntilElected().id);
     cluster.crash(crashedNode);
     expect(
-      cluster.ask(cluster.runUntilElected().id, { kind: 'transferLeader', to: crashedNode }),
+      cluster.submitAndWait(cluster.runUntilElected().id, { kind: 'transferLeader', to: crashedNode }),
     ).toMatchObject({
       code: 'unknown',
     });
@@ -311,9 +313,9 @@ describe('compact', () => {
     for (let i = 0; i < 10; i++) set(cluster, 1, `k${i}`);
     cluster.run(cluster.nowMs + 200);
     const { commit } = readStatus(cluster, 1).raft;
-    expect(cluster.ask(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
+    expect(cluster.submitAndWait(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
     expect(readStatus(cluster, 1)).toMatchObject({ snapshotIndex: commit, raft: { first: commit + 1 } });
-    expect(cluster.ask(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
+    expect(cluster.submitAndWait(1, { kind: 'compact' })).toEqual({ kind: 'ok', index: commit });
     expect(readStatus(cluster, 2).snapshotIndex).toBe(0);
     cluster.crash(1);
     cluster.start(1);
@@ -389,7 +391,7 @@ describe('a node that was removed', () => {
     cluster.run(cluster.nowMs + 3000);
     const startMs = cluster.nowMs;
     for (const request of [createWriteRequest(createPut('a', 'b')), createGetRequest('a')])
-      expect(cluster.ask(removedNode, request)).toMatchObject({
+      expect(cluster.submitAndWait(removedNode, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),
       });

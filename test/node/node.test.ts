@@ -331,7 +331,7 @@ describe('a cluster on slow links', () => {
       for (const host of network.hosts) host.takeEvents();
       for (let i = 0; i < 500; i++) {
         const request: Request = createWriteRequest(createPut('k', `${i}`));
-        expect(network.ask((i % 3) + 1, request)).toMatchObject({ kind: 'done' });
+        expect(network.submitAndWait((i % 3) + 1, request)).toMatchObject({ kind: 'done' });
       }
       expect(roleChanges).toEqual([]);
     },
@@ -344,11 +344,14 @@ describe('a cluster whose leader has a disk failure', () => {
     network.runUntilElected();
     const failedNode = network.leader?.id ?? 0;
     const otherNode = failedNode === 1 ? 2 : 1;
-    expect(network.ask(failedNode, putRequest('before')).kind).toBe('done');
+    expect(network.submitAndWait(failedNode, putRequest('before')).kind).toBe('done');
     network.host(failedNode).fs.intercept = (call) =>
       call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined;
-    expect(network.ask(failedNode, putRequest('during'))).toMatchObject({ kind: 'error', code: 'unknown' });
-    expect(network.ask(failedNode, putRequest('after'))).toMatchObject({
+    expect(network.submitAndWait(failedNode, putRequest('during'))).toMatchObject({
+      kind: 'error',
+      code: 'unknown',
+    });
+    expect(network.submitAndWait(failedNode, putRequest('after'))).toMatchObject({
       kind: 'error',
       code: 'storage_failed',
     });
@@ -358,7 +361,7 @@ describe('a cluster whose leader has a disk failure', () => {
     });
     const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== failedNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
-    expect(network.ask(otherNode, putRequest('again')).kind).toBe('done');
+    expect(network.submitAndWait(otherNode, putRequest('again')).kind).toBe('done');
     network.host(failedNode).fs.intercept = undefined;
     network.run(network.nowMs + 3000);
     expect(network.host(failedNode).running.status().storage).toBe('failed');
@@ -368,7 +371,7 @@ describe('a cluster whose leader has a disk failure', () => {
       network.host(failedNode).running.status().raft.applied ===
       network.host(otherNode).running.status().raft.applied;
     expect(network.runUntil(hasCaughtUp, 5000)).toBe(true);
-    expect(extractValue(network.ask(failedNode, createGetRequest('k')))).toBe('again');
+    expect(extractValue(network.submitAndWait(failedNode, createGetRequest('k')))).toBe('again');
   });
 });
 

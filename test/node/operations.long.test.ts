@@ -10,7 +10,7 @@ test.each(['memory', 'lsm'] as const)(
     const network = new NodeNetwork({ nodes: 1, seed: 5, storage: { kind } });
     network.runUntilElected();
     const put = (key: string, value: string): unknown =>
-      network.ask(1, createWriteRequest(createPut(key, value)));
+      network.submitAndWait(1, createWriteRequest(createPut(key, value)));
     let peakMegabytes = 0;
     // These small writes ensure that half of the revisions are far less than half of the history's bytes.
     for (let i = 0; i < 2000; i++) put('small', `${i}`);

@@ -55,12 +55,12 @@ function getResult(reply: Reply): OperationResult {
 }
 
 function runOperation(network: NodeNetwork, node: number, operation: Operation): OperationResult {
-  return getResult(network.ask(node, createWriteRequest(operation)));
+  return getResult(network.submitAndWait(node, createWriteRequest(operation)));
 }
 
 function read(network: NodeNetwork, node: number, key: string, revision = 0): QueryResult {
   const query = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange(key), revision };
-  const reply = network.ask(node, { kind: 'query', query });
+  const reply = network.submitAndWait(node, { kind: 'query', query });
   if (reply.kind !== 'read') throw new Error(`Expected a result, but got ${reply.kind}`);
   return reply.result;
 }
@@ -73,7 +73,7 @@ function readRemainingMs(
   options: { readonly serializable?: true } = {},
 ): number {
   const query = { kind: 'leaseTimeToLive', id, keys: false } as const;
-  const reply = network.ask(node, { kind: 'query', query, ...options });
+  const reply = network.submitAndWait(node, { kind: 'query', query, ...options });
   const result = reply.kind === 'read' ? reply.result : undefined;
   return result?.kind === 'leaseTimeToLive' ? (result.lease?.remainingMs ?? 0) : Number.NaN;
 }
@@ -98,7 +98,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   test('are rejected with a definite error if they cannot be decoded', () => {
     const { network, leader, follower } = startCluster({ storage });
     for (const node of [leader, follower]) {
-      expect(network.ask(node, { kind: 'write', command: encodeUtf8('?') })).toMatchObject({
+      expect(network.submitAndWait(node, { kind: 'write', command: encodeUtf8('?') })).toMatchObject({
         code: 'bad_request',
       });
     }
@@ -115,12 +115,12 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
 
   test('are applied once and get the same response if session and sequence number are equal', () => {
     const { network, leader } = startCluster({ storage });
-    const sessionReply = network.ask(leader, OPEN_SESSION);
+    const sessionReply = network.submitAndWait(leader, OPEN_SESSION);
     if (sessionReply.kind !== 'session') throw new Error('A session was expected');
     const session = { id: sessionReply.id, seq: 1, ackedBelow: 0 };
     const request = createWriteRequest(put('a', '1'), session);
-    const firstReply = network.ask(leader, request);
-    expect(network.ask(leader, request)).toEqual(firstReply);
+    const firstReply = network.submitAndWait(leader, request);
+    expect(network.submitAndWait(leader, request)).toEqual(firstReply);
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 1 }] });
   });
 
@@ -153,7 +153,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const ids: number[] = [];
     for (let i = 0; i < 20; i++) {
       const command = encodeCommand({ kind: 'openSession', id: ids.at(-1) });
-      const reply = network.ask(i % 2 === 0 ? leader : follower, { kind: 'write', command });
+      const reply = network.submitAndWait(i % 2 === 0 ? leader : follower, { kind: 'write', command });
       if (reply.kind !== 'session') throw new Error('A session was expected');
       for (const id of ids) expect(Math.abs(reply.id - id)).toBeGreaterThan(2 ** 32);
       // Lua's JSON encoder rounds numbers with more than 14 digits.
@@ -167,7 +167,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const command = encodeCommand({ kind: 'openSession', id: undefined });
     const hasSpy = vi.spyOn(SessionTable.prototype, 'has').mockReturnValueOnce(true);
     onTestFinished(() => hasSpy.mockRestore());
-    const reply = network.ask(leader, { kind: 'write', command });
+    const reply = network.submitAndWait(leader, { kind: 'write', command });
     const [takenId, freeId] = hasSpy.mock.calls.flat();
     expect(freeId).not.toBe(takenId);
     expect(reply).toMatchObject({ kind: 'session', id: freeId });
@@ -176,12 +176,12 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
   test('are rejected if their session was opened by another store', () => {
     const [otherCluster, cluster] = [startCluster({ storage }), startCluster({ storage, seed: 6 })];
     const sessionReplies = [otherCluster, cluster].map(({ network, leader }) =>
-      network.ask(leader, OPEN_SESSION),
+      network.submitAndWait(leader, OPEN_SESSION),
     );
     const [id] = sessionReplies.map((reply) => (reply.kind === 'session' ? reply.id : 0));
     const session = { id: id ?? 0, seq: 1, ackedBelow: 0 };
     const request = createWriteRequest(put('a', '1'), session);
-    expect(cluster.network.ask(cluster.leader, request)).toMatchObject({ code: 'session_expired' });
+    expect(cluster.network.submitAndWait(cluster.leader, request)).toMatchObject({ code: 'session_expired' });
   });
 
   test('are recovered from checkpoint and log after all nodes crash', () => {
@@ -227,9 +227,11 @@ describe('a serializable read needs no leader, and may be stale', () => {
     for (const { id } of network.hosts) if (id !== follower) network.crash(id);
     network.run(network.nowMs + 3000);
     const startMs = network.nowMs;
-    expect(network.ask(follower, { kind: 'query', query, serializable: true })).toMatchObject({ result });
+    expect(network.submitAndWait(follower, { kind: 'query', query, serializable: true })).toMatchObject({
+      result,
+    });
     expect(network.nowMs - startMs).toBeLessThan(2);
-    expect(network.ask(follower, { kind: 'query', query })).toMatchObject({ code: 'unavailable' });
+    expect(network.submitAndWait(follower, { kind: 'query', query })).toMatchObject({ code: 'unavailable' });
   });
 });
 
@@ -260,7 +262,7 @@ describe('a leader, without any client request,', () => {
     const getLagMs = (node: number): number =>
       readRemainingMs(network, node, 7n, { serializable: true }) - (expiryMs - network.nowMs);
     const expectLagBelow = (maxMs: number): void => {
-      for (const { id } of network.up) {
+      for (const { id } of network.upHosts) {
         expect(getLagMs(id)).toBeGreaterThanOrEqual(0);
         expect(getLagMs(id)).toBeLessThan(maxMs);
       }
@@ -288,7 +290,7 @@ describe('a leader, without any client request,', () => {
     const { network } = startCluster();
     runOperation(network, network.leader?.id ?? 0, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 500);
-    for (const { id } of network.up) {
+    for (const { id } of network.upHosts) {
       const remainingMs = readRemainingMs(network, id, 7n);
       expect(remainingMs).toBeGreaterThan(59_000);
       expect(remainingMs).toBeLessThanOrEqual(59_500);
@@ -371,7 +373,7 @@ describe('a leader, without any client request,', () => {
     const { network, leader } = startCluster();
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 1 });
     runOperation(network, leader, put('a', 'attached', 7n));
-    expect(network.ask(leader, { kind: 'compact' })).toMatchObject({ kind: 'ok' });
+    expect(network.submitAndWait(leader, { kind: 'compact' })).toMatchObject({ kind: 'ok' });
     network.run(network.nowMs + 2000);
     expect(read(network, leader, 'a')).toMatchObject({ count: 0 });
   });

@@ -26,7 +26,7 @@ function startCluster(seed: number): {
  */
 function checkReadiness(cluster: NodeNetwork, id: number): string {
   const startMs = cluster.nowMs;
-  const reply: Reply = cluster.ask(id, READINESS_CHECK);
+  const reply: Reply = cluster.submitAndWait(id, READINESS_CHECK);
   expect(cluster.nowMs - startMs).toBeLessThan(600);
   if (reply.kind === 'ok') return '';
   expect(reply).toMatchObject({ kind: 'error', code: 'unavailable' });
@@ -36,8 +36,8 @@ function checkReadiness(cluster: NodeNetwork, id: number): string {
 test('a member of a healthy cluster is ready, and has applied everything that was committed before the check', () => {
   const { cluster, leader, follower } = startCluster(1);
   for (let i = 0; i < 20; i++) {
-    const write = cluster.ask(leader, createWriteRequest(createPut('k', String(i))));
-    const ready = cluster.ask(follower, READINESS_CHECK);
+    const write = cluster.submitAndWait(leader, createWriteRequest(createPut('k', String(i))));
+    const ready = cluster.submitAndWait(follower, READINESS_CHECK);
     if (write.kind !== 'done' || ready.kind !== 'ok') throw new Error(`${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
   }
@@ -74,12 +74,13 @@ test('a removed node is not ready, and neither is a node that waits to be added'
   expect(checkReadiness(cluster, joiningNode)).toBe('It waits to be added to a cluster');
   // The node also tells clients so at once.
   for (const request of [READ_NEWEST_REVISION, createWriteRequest(createPut('k', 'v'))])
-    expect(cluster.ask(joiningNode, request)).toMatchObject({
+    expect(cluster.submitAndWait(joiningNode, request)).toMatchObject({
       code: 'unavailable',
       message: 'This node waits to be added to a cluster',
     });
   expect(
-    cluster.ask(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: follower }] }).kind,
+    cluster.submitAndWait(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: follower }] })
+      .kind,
   ).toBe('ok');
   expect(checkReadiness(cluster, follower)).not.toBe('');
   cluster.run(cluster.nowMs + 1000);

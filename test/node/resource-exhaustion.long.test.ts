@@ -30,7 +30,8 @@ function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   const network = new NodeNetwork({ nodes: 3, seed: 3, snapshotEntries: 20, trailingEntries: 5, ...options });
   network.runUntilElected();
   const leader = network.leader?.id ?? 0;
-  for (let i = 0; i < 30; i++) expect(network.ask(leader, createPutRequest(`k${i}`)).kind).toBe('done');
+  for (let i = 0; i < 30; i++)
+    expect(network.submitAndWait(leader, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
   return { network, leader, term: network.host(leader).running.status().raft.term };
 }
@@ -50,7 +51,7 @@ function timeRequest(
   request: Request,
 ): { readonly reply: Reply; readonly elapsedMs: number } {
   const startMs = network.nowMs;
-  const reply = network.ask(id, request);
+  const reply = network.submitAndWait(id, request);
   return { reply, elapsedMs: network.nowMs - startMs };
 }
 
@@ -85,13 +86,13 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
       freeDisks(network);
       network.run(network.nowMs + 700);
       for (const { id } of network.hosts)
-        expect(network.ask(id, createPutRequest(`again ${id}`)).kind).toBe('done');
+        expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
       network.run(network.nowMs + 1000);
       expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
       expect(network.hosts.map(({ running }) => running)).toEqual(originalNodes);
       const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
       expect(hashes.size).toBe(1);
-      expect(extractValue(network.ask(leader, createGetRequest('refused by n1')))).toBe('absent');
+      expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
     },
   );
 
@@ -101,8 +102,8 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     network.run(network.nowMs + 500);
     for (const id of [1, 2, 3]) network.crash(id);
     for (const id of [1, 2, 3]) expect(network.start(id)).toBe(true);
-    expect(extractValue(network.ask(1, GET))).toBe('v'.repeat(300));
-    expect(network.ask(1, createPutRequest('refused'))).toMatchObject({ code: 'storage_full' });
+    expect(extractValue(network.submitAndWait(1, GET))).toBe('v'.repeat(300));
+    expect(network.submitAndWait(1, createPutRequest('refused'))).toMatchObject({ code: 'storage_full' });
     // Writes that free space are accepted, even if a session has to be opened for them.
     for (let i = 0; i < 20; i++) {
       const request = createWriteRequest(createDelete(`k${i}`));
@@ -123,8 +124,8 @@ describe('a cluster in which some disks are full', () => {
       const currentLeader = network.leader?.id;
       if (fullDiskCount === 2) expect(currentLeader).toBe(leader);
       else expect(others).toContain(currentLeader);
-      expect(network.ask(leader, GET)).toMatchObject({ kind: 'read' });
-      expect(network.ask(leader, createPutRequest('x'))).toMatchObject(
+      expect(network.submitAndWait(leader, GET)).toMatchObject({ kind: 'read' });
+      expect(network.submitAndWait(leader, createPutRequest('x'))).toMatchObject(
         fullDiskCount === 2 ? { code: 'storage_full' } : { kind: 'done' },
       );
     }
@@ -135,10 +136,10 @@ describe('a cluster in which some disks are full', () => {
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== leader);
     fillDisks(network, [first, second]);
     network.run(network.nowMs + 500);
-    expect(network.ask(second, createPutRequest('x'))).toMatchObject({ code: 'storage_full' });
+    expect(network.submitAndWait(second, createPutRequest('x'))).toMatchObject({ code: 'storage_full' });
     network.host(first).fs.capacityBytes = Infinity;
     network.run(network.nowMs + 700);
-    expect(network.ask(second, createPutRequest('x')).kind).toBe('done');
+    expect(network.submitAndWait(second, createPutRequest('x')).kind).toBe('done');
     expect(network.leader?.id).toBe(leader);
   });
 
@@ -147,10 +148,12 @@ describe('a cluster in which some disks are full', () => {
     const [first = 0, second = 0] = [1, 2, 3].filter((id) => id !== leader);
     fillDisks(network, [first]);
     network.run(network.nowMs + 500);
-    expect(network.ask(leader, { kind: 'transferLeader', to: first })).toMatchObject({
+    expect(network.submitAndWait(leader, { kind: 'transferLeader', to: first })).toMatchObject({
       code: 'storage_full',
     });
-    expect(network.ask(leader, { kind: 'transferLeader', to: second })).toMatchObject({ leader: second });
+    expect(network.submitAndWait(leader, { kind: 'transferLeader', to: second })).toMatchObject({
+      leader: second,
+    });
   });
 
   test('keeps its leader while disks fill up and are freed again', () => {
@@ -160,7 +163,7 @@ describe('a cluster in which some disks are full', () => {
       network.run(network.nowMs + 900);
       freeDisks(network);
       network.run(network.nowMs + 700);
-      expect(network.ask(1 + (i % 3), createPutRequest(`again ${i}`)).kind).toBe('done');
+      expect(network.submitAndWait(1 + (i % 3), createPutRequest(`again ${i}`)).kind).toBe('done');
     }
     expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
   });
@@ -176,12 +179,14 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     const filesMax = fs.openFileCount;
     fs.intercept = (call) =>
       needsDescriptor(call) && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
-    const replies = Array.from({ length: 30 }, (_unused, i) => network.ask(1, createPutRequest(`more ${i}`)));
+    const replies = Array.from({ length: 30 }, (_unused, i) =>
+      network.submitAndWait(1, createPutRequest(`more ${i}`)),
+    );
     expect(replies.at(-1)).toMatchObject({
       code: 'overloaded',
       message: expect.stringContaining('ulimit -n'),
     });
-    expect(network.ask(1, GET).kind).toBe('read');
+    expect(network.submitAndWait(1, GET).kind).toBe('read');
     expect(running.status().storage).toBe('short');
     const diskEvents = network
       .host(1)
@@ -192,7 +197,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     );
     fs.intercept = undefined;
     network.run(network.nowMs + 2000);
-    expect(network.ask(1, createPutRequest('after')).kind).toBe('done');
+    expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
     expect(network.host(1).running).toBe(running);
     network.run(network.nowMs + 2000);
     expect(running.status().storage).toBe('ok');
@@ -215,7 +220,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
           isFaultPending = false;
           return { kind: 'error', errno };
         };
-        for (let i = 0; i < 40; i++) network.ask(1, createPutRequest(`later ${i}`));
+        for (let i = 0; i < 40; i++) network.submitAndWait(1, createPutRequest(`later ${i}`));
         network.run(network.nowMs + 3000);
         // A read failed while an entry was being applied. The state in memory is incomplete, but the log has the whole entry.
         if (running.mustRestart) {
@@ -224,7 +229,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
           network.run(network.nowMs + 1000);
         }
         expect(network.host(1).running.status().storage, `call ${nth}`).toBe('ok');
-        expect(network.ask(1, createPutRequest('after')).kind).toBe('done');
+        expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
       }
     },
   );

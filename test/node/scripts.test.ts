@@ -1,12 +1,12 @@
 /** Runs the scripts in scripts/, each of which tests one scenario on whole nodes. */
 import { describe } from 'vitest';
-import { replay } from '../support/script-parsing.ts';
+import { runScript } from '../support/script-parsing.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';
 
 describe('node scripts', () => {
   testScripts(new URL('scripts', import.meta.url), (source) => {
     const script = createNodeScript();
-    return replay(source, (command) => script.run(command));
+    return runScript(source, (command) => script.run(command));
   });
 });

@@ -20,7 +20,7 @@ import type { StorageChoice } from '../../src/storage/open-store.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { SoloNode, createDisk, createPutEntries, createSnapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const createPutRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));
 const createReadRequest = (key: string): Request => createGetRequest(key);
@@ -74,7 +74,7 @@ function startClusterWithData(storage: StorageChoice): NodeNetwork {
 }
 
 function requestFromLeader(network: NodeNetwork, request: Request): Reply {
-  return network.ask(network.leader?.id ?? 1, request);
+  return network.submitAndWait(network.leader?.id ?? 1, request);
 }
 
 function readEvents(network: NodeNetwork, id: number): string {
@@ -87,9 +87,10 @@ function readEvents(network: NodeNetwork, id: number): string {
 
 /** Reads every key through a node, and returns whether any read failed. */
 function hasFailedRead(network: NodeNetwork, id: number): boolean {
-  return Array.from({ length: 100 }, (_, i) => network.ask(id, createReadRequest(`k${i}`)).kind).includes(
-    'error',
-  );
+  return Array.from(
+    { length: 100 },
+    (_, i) => network.submitAndWait(id, createReadRequest(`k${i}`)).kind,
+  ).includes('error');
 }
 
 function expectRepaired(network: NodeNetwork, id: number): void {
@@ -157,13 +158,14 @@ describe.each([
     network.run(network.nowMs + 3000);
     expectRepaired(network, leader);
     for (const key of ['k0', 'k50', 'k99'])
-      expect(network.ask(leader, createReadRequest(key)).kind).toBe('read');
+      expect(network.submitAndWait(leader, createReadRequest(key)).kind).toBe('read');
   });
 
   test('on the only voter: the node stops, reports the location, and changes nothing', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1, storage, snapshotEntries: 30 });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++) expect(network.ask(1, createPutRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 100; i++)
+      expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
     const { fs } = network.host(1);
     const names = fs.list('data/wal');
     const isLsm = storage.kind === 'lsm';
@@ -316,7 +318,8 @@ describe('a manifest that is truncated at a record boundary', () => {
       segmentBytesMax: 2000,
     });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++) expect(network.ask(1, createPutRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 100; i++)
+      expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
     network.crash(1);
     const { fs } = network.host(1);
     const dataDirectory = findDataDirectory(fs);
@@ -399,7 +402,7 @@ describe('a node that sets its damaged data aside', () => {
     for (let n = 1; ; n++) {
       const fs = createDamagedDisk();
       const log = fs.peekFile('data/wal/000001.wal').slice();
-      fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
+      fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
         new SoloNode({ fs }).node.stop();
         expect(n).toBeGreaterThan(25);

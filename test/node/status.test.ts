@@ -51,7 +51,7 @@ describe('the status of a node', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1 });
     const leader = waitForLeader(network);
     const writeValue = (value: string): unknown =>
-      network.ask(leader.id, createWriteRequest(createPut('k', value)));
+      network.submitAndWait(leader.id, createWriteRequest(createPut('k', value)));
     writeValue('x'.repeat(1_000_000));
     const before = readStatus(leader).local.log;
     writeValue('2');
@@ -72,7 +72,7 @@ describe('a membership change', () => {
     };
     const newNode = network.join();
     const changes = [{ kind: 'add', node: newNode, address: '' }] as const;
-    expect(network.ask(leader, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
+    expect(network.submitAndWait(leader, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
     network.run(network.nowMs + 3000);
     expect([...new Set(configEvents)].toSorted()).toEqual(['follower 2', 'leader 1']);
     expect(configEvents.filter((event) => event === 'leader 1').length).toBeGreaterThan(3);

@@ -32,7 +32,7 @@ function repeatTerm(term: number): readonly number[] {
 function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>[0]): RaftNetwork {
   const network = new RaftNetwork(options);
   network.step(1, { kind: 'campaign' });
-  network.settle();
+  network.deliverAll();
   expect(network.leader?.id).toBe(1);
   return network;
 }
@@ -98,7 +98,7 @@ describe('replication', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(4);
-    network.settle();
+    network.deliverAll();
     expect(network.node(2).memoryLog.last.index).toBe(21);
   });
 
@@ -107,7 +107,7 @@ describe('replication', () => {
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(5);
-    network.settle();
+    network.deliverAll();
     expect(network.node(2).memoryLog.last.index).toBe(21);
   });
 
@@ -118,7 +118,7 @@ describe('replication', () => {
       if (packet.kind !== 'message' || packet.message.kind !== 'append') continue;
       expect(packet.message.entries.length).toBe(4);
     }
-    network.settle();
+    network.deliverAll();
     expect(network.node(2).memoryLog.last.index).toBe(41);
   });
 
@@ -132,7 +132,7 @@ describe('replication', () => {
     network.propose(1, 'x');
     network.step(1, { kind: 'unreachable', peer: 3 });
     sentPackets = [];
-    network.advance(500, () => network.settle());
+    network.advance(500, () => network.deliverAll());
     const probes = filterAppends(sentPackets, 3);
     expect(probes).toHaveLength(10);
     expect(
@@ -157,13 +157,13 @@ describe('replication', () => {
         [1, { terms: leaderTerms }],
         [2, { terms: followerTerms }],
       ]),
-      tell: (_, { event, packet }) => {
+      onTrace: (_, { event, packet }) => {
         if (event?.kind === 'reject') rejectionCount += 1;
         if (packet !== undefined) appendCount += filterAppends([packet], 2).length;
       },
     });
     network.step(1, { kind: 'campaign' });
-    network.settle();
+    network.deliverAll();
     expect(network.leader?.id).toBe(1);
     expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
     expect(rejectionCount).toBeLessThanOrEqual(4);

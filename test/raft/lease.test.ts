@@ -17,30 +17,30 @@ function readAtSlowLeader(rate: number, leaseDrift: number): string {
     nodes: 3,
     seed: 1,
     config: { leaseReads: true, leaseDrift },
-    rates: new Map([[1, rate]]),
+    clockRates: new Map([[1, rate]]),
   });
   network.step(1, { kind: 'campaign' });
-  network.settle();
+  network.deliverAll();
   const startMs = 50 / rate;
   network.advance(startMs);
-  network.settle();
+  network.deliverAll();
   network.partition([[1], [2, 3]]);
   network.freeze(1, true);
   network.freeze(2, true);
   network.advance(startMs + 250);
   try {
     if (network.node(3).core.status.role === 'follower') network.step(3, { kind: 'campaign' });
-    network.settle();
+    network.deliverAll();
     expect(network.node(3).core.isLeader).toBe(true);
     network.propose(3, 'x');
-    network.settle();
-    expect(network.request('x').outcome).toMatchObject({ ok: true });
+    network.deliverAll();
+    expect(network.getRequest('x').outcome).toMatchObject({ ok: true });
     network.read('lease', 1, 'r');
   } catch (error) {
     if (error instanceof InvariantViolation) return error.invariant;
     throw error;
   }
-  return network.request('r').outcome === undefined ? 'waits for majority' : 'served';
+  return network.getRequest('r').outcome === undefined ? 'waits for majority' : 'served';
 }
 
 describe('a lease', () => {

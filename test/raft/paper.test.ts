@@ -279,7 +279,7 @@ describe('§5.2 leader election', () => {
   it('a cluster elects a leader in bounded time, whatever the seed', () => {
     for (let seed = 0; seed < scaleIterations(200); seed++) {
       const network = new RaftNetwork({ nodes: 5, seed });
-      network.advance(10 * electionMs, () => network.settle());
+      network.advance(10 * electionMs, () => network.deliverAll());
       expect(network.leader, `seed ${seed}`).toBeDefined();
     }
   });
@@ -406,12 +406,12 @@ describe('§5.3 log replication', () => {
         nodes: 3,
         seed: 1,
         disks,
-        tell: (_, { event }) => {
+        onTrace: (_, { event }) => {
           if (event?.kind === 'reject') rejections += 1;
         },
       });
       network.step(1, { kind: 'campaign' });
-      network.settle();
+      network.deliverAll();
       expect(network.leader?.id).toBe(1);
       expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
       expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);

@@ -31,16 +31,18 @@ describe('Chromium', NEEDS_CHROMIUM, () => {
     ['/health', '"health":"true"'],
   ])('shows %s over HTTP/2', async (path, text) => {
     await browser.goTo(`https://127.0.0.1:${server.port}${path}`);
-    await browser.until(`document.body.innerText.includes(${JSON.stringify(text)})`);
-    expect(await browser.ask(`performance.getEntriesByType('navigation')[0].nextHopProtocol`)).toBe('h2');
+    await browser.waitUntil(`document.body.innerText.includes(${JSON.stringify(text)})`);
+    expect(await browser.evaluate(`performance.getEntriesByType('navigation')[0].nextHopProtocol`)).toBe(
+      'h2',
+    );
   });
 
   test('gets an error for requests from a web page, even a page served by this port', async () => {
     await browser.goTo(`https://127.0.0.1:${server.port}/version`);
-    await browser.until(`document.body.innerText.includes('etcdserver')`);
+    await browser.waitUntil(`document.body.innerText.includes('etcdserver')`);
     const requestCount = service.requests.length;
     const putScript = `fetch('/v3/kv/put', { method: 'POST', body: '{"key":"YQ=="}' }).then((response) => response.status)`;
-    expect(await browser.ask(putScript)).toBe(403);
+    expect(await browser.evaluate(putScript)).toBe(403);
     expect(service.requests).toHaveLength(requestCount);
   });
 });

@@ -12,7 +12,7 @@ import { PREFIX_BYTES, writePrefix } from '../../src/net/grpc-frames.ts';
 import { FRAME_BYTES_MAX } from '../../src/net/http2/writer.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
-import { frame, settings, uint32 } from '../support/http2-frames.ts';
+import { buildFrame, buildSettings, uint32 } from '../support/http2-frames.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { base64 as b64 } from './etcd/placeholders.ts';
 import { sendAndReadLines } from './wire.ts';
@@ -57,9 +57,9 @@ function buildHttp2(path: string, body: Uint8Array | undefined, count: number, w
     body?.subarray(n * FRAME_BYTES_MAX, (n + 1) * FRAME_BYTES_MAX),
   );
   const streams = Array.from({ length: count }, (_, i) => [
-    frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, fields),
+    buildFrame(FrameType.headers, Flag.endHeaders, 2 * i + 1, fields),
     ...chunks.map((chunk, n) =>
-      frame(
+      buildFrame(
         FrameType.data,
         path === CLIENT_STREAM_PATH || n < chunks.length - 1 ? 0 : Flag.endStream,
         2 * i + 1,
@@ -69,8 +69,8 @@ function buildHttp2(path: string, body: Uint8Array | undefined, count: number, w
   ]);
   return Buffer.concat([
     Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'),
-    settings([Setting.initialWindowSize, windowBytes]),
-    frame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
+    buildSettings([Setting.initialWindowSize, windowBytes]),
+    buildFrame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
     ...streams.flat(),
   ]);
 }

@@ -11,11 +11,11 @@ import type { Certificates } from '../../src/net/tls.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { Context } from '../../src/server/etcd/context.ts';
 import {
-  AUTHORITY,
+  CA_CERT,
   BROWSER_CERT,
   OTHER_HOST_CERT,
-  EXPIRED,
-  NODE,
+  EXPIRED_CERT,
+  NODE_CERT,
   UNTRUSTED_CERT,
 } from '../support/certificates.ts';
 import { LONG } from '../support/long.ts';
@@ -58,7 +58,7 @@ async function setAndGet(port: number, options: ConnectOptions): Promise<string 
 
 function fetchText(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    const request = get({ host: '127.0.0.1', port, path, ca: AUTHORITY, agent: false }, (response) => {
+    const request = get({ host: '127.0.0.1', port, path, ca: CA_CERT, agent: false }, (response) => {
       let text = `${response.statusCode} `;
       response.on('data', (chunk) => (text += String(chunk)));
       response.on('end', () => resolve(text));
@@ -69,7 +69,7 @@ function fetchText(port: number, path: string): Promise<string> {
 
 function fetchTextOverHttp2(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    const session = connectHttp2(`https://127.0.0.1:${port}`, { ca: AUTHORITY });
+    const session = connectHttp2(`https://127.0.0.1:${port}`, { ca: CA_CERT });
     session.on('error', reject);
     const stream = session.request({ ':path': path });
     let text = '';
@@ -84,8 +84,8 @@ function fetchTextOverHttp2(port: number, path: string): Promise<string> {
 
 describe('over TLS', () => {
   test('a client can use any protocol', async () => {
-    const port = await startServer(NODE);
-    expect(await setAndGet(port, { ca: AUTHORITY })).toBe('1');
+    const port = await startServer(NODE_CERT);
+    expect(await setAndGet(port, { ca: CA_CERT })).toBe('1');
     expect(await fetchText(port, '/readyz')).toBe('200 ok\n');
     expect(await fetchTextOverHttp2(port, '/readyz')).toBe('200 ok\n');
     expect(await fetchText(port, '/metrics')).toMatch(
@@ -101,8 +101,8 @@ describe('over TLS', () => {
   });
 
   test('a value of a megabyte arrives whole', async () => {
-    const port = await startServer(NODE);
-    const client = await connect(`127.0.0.1:${port}`, { ca: AUTHORITY });
+    const port = await startServer(NODE_CERT);
+    const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
     const value = 'x'.repeat(1_000_000);
     await client.set('a', value);
     expect(await client.getText('a')).toBe(value);
@@ -121,7 +121,7 @@ describe('over TLS', () => {
     };
     service.nextWatchEvent = (_, count) =>
       count === 0 ? { kind: 'changes', revision: 5, changes: [keyValue] } : undefined;
-    const client = await connect(`127.0.0.1:${await startServer(NODE, service)}`, { ca: AUTHORITY });
+    const client = await connect(`127.0.0.1:${await startServer(NODE_CERT, service)}`, { ca: CA_CERT });
     const changes = client.watch('k', { after: 4 })[Symbol.asyncIterator]();
     expect(await changes.next()).toMatchObject({ value: { revision: 5, value: Buffer.from('v') } });
     await changes.return?.();
@@ -135,7 +135,7 @@ describe('plain text at a TLS port', () => {
 
   test('is rejected in the protocol of its sender, and never reaches the node', async () => {
     const service = new FakeService();
-    const port = await startServer(NODE, service);
+    const port = await startServer(NODE_CERT, service);
     expect(await sendAndReadAll(port, '{"Set":{"key":"a","value":"1"}}\n')).toMatch(TLS_REQUIRED);
     const response = await fetch(`http://127.0.0.1:${port}/v3/kv/range`, { method: 'POST', body: '{}' });
     expect([response.status, await response.text()]).toEqual([400, expect.stringMatching(TLS_REQUIRED)]);
@@ -151,15 +151,15 @@ describe('plain text at a TLS port', () => {
 
 describe('a client rejects', () => {
   test.each([
-    ['a node whose certificate has expired', EXPIRED, AUTHORITY, 'its certificate has expired'],
-    ['a node with a certificate for another host', OTHER_HOST_CERT, AUTHORITY, 'not valid for this address'],
+    ['a node whose certificate has expired', EXPIRED_CERT, CA_CERT, 'its certificate has expired'],
+    ['a node with a certificate for another host', OTHER_HOST_CERT, CA_CERT, 'not valid for this address'],
     [
       'a node whose certificate is signed by another authority',
-      NODE,
+      NODE_CERT,
       UNTRUSTED_CERT.cert,
       'is not signed by the authority',
     ],
-    ['a node without TLS', undefined, AUTHORITY, 'it does not speak TLS'],
+    ['a node without TLS', undefined, CA_CERT, 'it does not speak TLS'],
   ])('%s, at once and with a clear message', async (_, tls, ca, message) => {
     const port = await startServer(tls);
     const startMs = performance.now();
@@ -171,20 +171,20 @@ describe('a client rejects', () => {
 describe('a server that requires client certificates', () => {
   test('serves only clients whose certificate its authority has signed', async () => {
     const service = new FakeService();
-    const port = await startServer({ ...NODE, ca: AUTHORITY }, service);
-    await expect(setAndGet(port, { ca: AUTHORITY })).rejects.toThrow('it requires a client certificate');
-    for (const certificate of [UNTRUSTED_CERT, EXPIRED])
-      await expect(setAndGet(port, { ca: AUTHORITY, ...certificate, wait: false })).rejects.toThrow(
+    const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, service);
+    await expect(setAndGet(port, { ca: CA_CERT })).rejects.toThrow('it requires a client certificate');
+    for (const certificate of [UNTRUSTED_CERT, EXPIRED_CERT])
+      await expect(setAndGet(port, { ca: CA_CERT, ...certificate, wait: false })).rejects.toThrow(
         'does it accept the certificate of this client?',
       );
     expect(service.requests).toEqual([]);
-    expect(await setAndGet(port, { ca: AUTHORITY, ...OTHER_HOST_CERT })).toBe('1');
+    expect(await setAndGet(port, { ca: CA_CERT, ...OTHER_HOST_CERT })).toBe('1');
   });
 });
 
 test('the probe port needs no client certificate, and serves only probes', async () => {
   const service = new FakeService();
-  const tls = { ...NODE, ca: AUTHORITY };
+  const tls = { ...NODE_CERT, ca: CA_CERT };
   const probes = { host: '127.0.0.1', port: 0 };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, tls, probes });
   servers.push(server);
@@ -207,7 +207,7 @@ test('the probe port needs no client certificate, and serves only probes', async
 });
 
 test('a handshake that does not finish times out after lineMs', async () => {
-  const port = await startServer(NODE);
+  const port = await startServer(NODE_CERT);
   for (const partialHello of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
     const startMs = performance.now();
     await sendAndReadAll(port, Buffer.from(partialHello, 'latin1'));
@@ -217,7 +217,7 @@ test('a handshake that does not finish times out after lineMs', async () => {
 
 /** Sends `text` and reads no response. Returns the milliseconds until the server closes the connection. */
 async function measureTimeUntilClose(port: number, text: string): Promise<number> {
-  const socket = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY });
+  const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
   const startMs = performance.now();
@@ -229,13 +229,13 @@ async function measureTimeUntilClose(port: number, text: string): Promise<number
 
 describe('the limits of the server apply over TLS', () => {
   test('a client that sends nothing is closed after idleMs', async () => {
-    expect(await measureTimeUntilClose(await startServer(NODE), '')).toBeGreaterThan(1900);
+    expect(await measureTimeUntilClose(await startServer(NODE_CERT), '')).toBeGreaterThan(1900);
   });
 
   test('a client that reads nothing is closed after writeStallMs, in every protocol', async () => {
     const service = new FakeService();
     service.data.set('k', new Uint8Array(1_500_000));
-    const port = await startServer(NODE, service);
+    const port = await startServer(NODE_CERT, service);
     const line = '{"Get":{"key":"aw==","encoding":"base64"}}\n';
     expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
     const body = '{"key":"aw=="}';
@@ -246,32 +246,40 @@ describe('the limits of the server apply over TLS', () => {
 });
 
 test('a server can close during handshakes and with established TLS connections', async () => {
-  const port = await startServer(NODE);
+  const port = await startServer(NODE_CERT);
   const handshakingClient = await openWire(port);
   handshakingClient.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
-  const client = await connect(`127.0.0.1:${port}`, { ca: AUTHORITY });
+  const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
   await servers.pop()?.close();
   await handshakingClient.closed;
   await client.close();
 });
 
 test.each([
-  ['a key of another certificate', { cert: NODE.cert, key: EXPIRED.key }, 'belongs to another certificate'],
-  ['a key of another kind', { cert: NODE.cert, key: BROWSER_CERT.key }, 'belongs to another certificate'],
+  [
+    'a key of another certificate',
+    { cert: NODE_CERT.cert, key: EXPIRED_CERT.key },
+    'belongs to another certificate',
+  ],
+  [
+    'a key of another kind',
+    { cert: NODE_CERT.cert, key: BROWSER_CERT.key },
+    'belongs to another certificate',
+  ],
   [
     'a chain that begins with its authority',
-    { cert: AUTHORITY + NODE.cert, key: NODE.key },
+    { cert: CA_CERT + NODE_CERT.cert, key: NODE_CERT.key },
     'its certificate is number 2 in the file, and must come first',
   ],
-  ['a certificate without its key', { cert: NODE.cert }, 'belong together'],
+  ['a certificate without its key', { cert: NODE_CERT.cert }, 'belong together'],
   [
     'a certificate file that contains no certificate',
-    { cert: 'no', key: NODE.key },
+    { cert: 'no', key: NODE_CERT.key },
     'Cannot use the certificate: none found in PEM',
   ],
   [
     'a key file that contains no key',
-    { cert: NODE.cert, key: 'no' },
+    { cert: NODE_CERT.cert, key: 'no' },
     'Cannot use the private key: none found in PEM',
   ],
 ])('%s is rejected before any client connects', async (_, tls, message) => {
@@ -285,7 +293,7 @@ async function captureClientHello(): Promise<Buffer> {
   await once(server, 'listening');
   const address = server.address();
   const port = typeof address === 'object' && address !== null ? address.port : 0;
-  const client = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY });
+  const client = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });
   client.on('error', () => undefined);
   const [socket] = await once(server, 'connection');
   const [hello] = await once(socket, 'data');
@@ -297,7 +305,7 @@ async function captureClientHello(): Promise<Buffer> {
 test('corrupted and abandoned handshakes do not affect other clients', LONG, async () => {
   const random = new Random('handshakes');
   const hello = await captureClientHello();
-  const port = await startServer({ ...NODE, ca: AUTHORITY });
+  const port = await startServer({ ...NODE_CERT, ca: CA_CERT });
   for (let i = 0; i < 400; i++) {
     const bytes = Buffer.from(
       hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),
@@ -313,12 +321,12 @@ test('corrupted and abandoned handshakes do not affect other clients', LONG, asy
     else if (disconnectMode === 2) wire.socket.end();
   }
   for (let i = 0; i < 50; i++) {
-    const socket = connectSecurely({ host: '127.0.0.1', port, ca: AUTHORITY, ...NODE });
+    const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT, ...NODE_CERT });
     socket.on('error', () => undefined);
     await once(socket, 'secureConnect');
     socket.write('{"Get"');
     socket.destroy();
   }
   await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
-  expect(await setAndGet(port, { ca: AUTHORITY, ...NODE })).toBe('1');
+  expect(await setAndGet(port, { ca: CA_CERT, ...NODE_CERT })).toBe('1');
 });

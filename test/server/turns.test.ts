@@ -9,8 +9,15 @@ import { encodeCallHeaders, encodeClientItems } from '../../src/net/client-strea
 import { encodeRequestHeaders } from '../../src/net/grpc-frames.ts';
 import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
 import { TurnScheduler } from '../../src/server/turns.ts';
-import { AUTHORITY, NODE } from '../support/certificates.ts';
-import { PREFACE, decodeHeaderFields, frame, parseFrames, head, settings } from '../support/http2-frames.ts';
+import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
+import {
+  PREFACE,
+  decodeHeaderFields,
+  buildFrame,
+  parseFrames,
+  buildHeaders,
+  buildSettings,
+} from '../support/http2-frames.ts';
 import { makeLongWhere } from '../support/long.ts';
 import { createGetRequest } from '../support/requests.ts';
 import { FakeService } from './fake-service.ts';
@@ -45,7 +52,7 @@ function send(socket: Socket, input: string | Buffer): () => Buffer {
 }
 
 function buildHttp2(frames: readonly Buffer[], windowBytes = 65_535): Buffer {
-  return Buffer.concat([PREFACE, settings([4, windowBytes]), ...frames]);
+  return Buffer.concat([PREFACE, buildSettings([4, windowBytes]), ...frames]);
 }
 
 function buildGets(path: string, count: number): Buffer[] {
@@ -54,13 +61,13 @@ function buildGets(path: string, count: number): Buffer[] {
     { name: ':scheme', value: 'http' },
     { name: ':path', value: path },
   ];
-  return Array.from({ length: count }, (_, i) => head(2 * i + 1, Flag.endStream, fields));
+  return Array.from({ length: count }, (_, i) => buildHeaders(2 * i + 1, Flag.endStream, fields));
 }
 
 function buildCall(fields: Uint8Array, body: Buffer): Buffer {
-  const frames = [frame(FrameType.headers, Flag.endHeaders, 1, fields)];
+  const frames = [buildFrame(FrameType.headers, Flag.endHeaders, 1, fields)];
   for (let start = 0; start < body.length; start += 4096)
-    frames.push(frame(FrameType.data, 0, 1, body.subarray(start, start + 4096)));
+    frames.push(buildFrame(FrameType.data, 0, 1, body.subarray(start, start + 4096)));
   return buildHttp2(frames, 2 ** 30);
 }
 
@@ -120,11 +127,11 @@ describe.each(['plain text', 'TLS'])(
       ],
     ])('%s', async (_, input, target) => {
       const service = new FakeService();
-      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE }) });
+      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
       const counts = countRequestsPerTurn(service);
       const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
       const isSecure = transport === 'TLS' && target === 'clients';
-      send(isSecure ? connectSecurely({ host: HOST, port, ca: AUTHORITY }) : connect(port, HOST), input);
+      send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
       await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
       expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
     });
@@ -186,11 +193,14 @@ test('open streams take memory from the budget until they close, and leave enoug
   const server = await startServer({ limits: { clientsBytesMax: 2_000_000 } });
   const watchHeaders = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
   const streams = Array.from({ length: 1000 }, (_, i) =>
-    frame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watchHeaders),
+    buildFrame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watchHeaders),
   );
   for (let round = 0; round < 3; round++) {
     const socket = connect(server.port, HOST);
-    const getReceived = send(socket, buildHttp2([...streams, frame(FrameType.ping, 0, 0, Buffer.alloc(8))]));
+    const getReceived = send(
+      socket,
+      buildHttp2([...streams, buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8))]),
+    );
     await expect
       .poll(() => parseFrames(getReceived()).some(({ type }) => type === FrameType.ping))
       .toBe(true);
@@ -212,7 +222,7 @@ test.each([
   ['JSON lines', '"Status"\n'.repeat(REQUEST_COUNT)],
   ['HTTP/1.1', LIVEZ_REQUESTS],
   ['HTTP/2 with a window of 0', buildHttp2(buildGets('/', REQUEST_COUNT), 0)],
-  ['HTTP/2 without a request', buildHttp2(Array.from({ length: REQUEST_COUNT }, () => settings()))],
+  ['HTTP/2 without a request', buildHttp2(Array.from({ length: REQUEST_COUNT }, () => buildSettings()))],
   ['HTTP/2 that stops after its preface', PREFACE],
   ['a client that sends nothing', ''],
 ])(
@@ -221,7 +231,7 @@ test.each([
     const service = new FakeService();
     const server = await startServer({
       service,
-      tls: { ...NODE, ca: AUTHORITY },
+      tls: { ...NODE_CERT, ca: CA_CERT },
       limits: { lineMs: 100, lingerMs: 100 },
     });
     expect((await sendAndReadAll(server.port, input)).length).toBeLessThan(500);

@@ -13,7 +13,7 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { writeSealedJson } from '../../src/storage/sealed-json.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { getStride } from '../support/iterations.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';
 
@@ -221,7 +221,7 @@ describe('DataDirectory', () => {
       let isDone = false;
       for (let seed = 0; seed < 12; seed++) {
         const fs = new CrashFileSystem();
-        fs.intercept = nthCall(n, { kind: 'powerCut' });
+        fs.intercept = failNthCall(n, { kind: 'powerCut' });
         let returnedIncarnation: string | undefined;
         try {
           returnedIncarnation = open(fs).incarnation;
@@ -245,7 +245,7 @@ describe('DataDirectory', () => {
   test('creation throws when any call fails, and succeeds on the next attempt', () => {
     for (let n = 1; ; n++) {
       const fs = new CrashFileSystem();
-      fs.intercept = nthCall(n, { kind: 'error', errno: 'EIO' });
+      fs.intercept = failNthCall(n, { kind: 'error', errno: 'EIO' });
       let isDone = false;
       try {
         open(fs);

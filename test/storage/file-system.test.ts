@@ -22,7 +22,7 @@ import type { File } from '../../src/storage/fs.ts';
 import { fileSystemConformance } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { requireLinux } from '../support/requirements.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 function createTemporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
   const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);
@@ -190,7 +190,7 @@ describe('CrashFileSystem', () => {
 
   test('a power cut during a write leaves the write pending, and makes all later calls throw', () => {
     const { fs, file } = createDiskWithFile();
-    fs.intercept = nthCall(2, { kind: 'powerCut' }, 'write');
+    fs.intercept = failNthCall(2, { kind: 'powerCut' }, 'write');
     expect(() => file.write(encodeUtf8('NEW'), 0)).toThrow(PowerCut);
     expect(() => fs.list('.')).toThrow(PowerCut);
     expect(fs.crash(new Random(0), 'best').peekFile('f')).toEqual(encodeUtf8('NEW'));
@@ -199,7 +199,7 @@ describe('CrashFileSystem', () => {
 
   test('a power cut at a sync makes nothing durable', () => {
     const { fs, file } = createDiskWithFile();
-    fs.intercept = nthCall(2, { kind: 'powerCut' }, 'sync');
+    fs.intercept = failNthCall(2, { kind: 'powerCut' }, 'sync');
     file.write(encodeUtf8('NEW'), 0);
     expect(() => file.sync()).toThrow(PowerCut);
     expect(crashWorstCase(fs).peekFile('f')).toEqual(encodeUtf8('old'));
@@ -207,7 +207,7 @@ describe('CrashFileSystem', () => {
 
   test('after a failed sync, reads show the new bytes and the next sync succeeds, but the disk keeps the old bytes', () => {
     const { fs, file } = createDiskWithFile();
-    fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
+    fs.intercept = failNthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
     file.write(encodeUtf8('NEW'), 0);
     expect(() => file.sync()).toThrow('Cannot sync "f": EIO: i/o error');
     file.sync();
@@ -254,7 +254,7 @@ describe('CrashFileSystem', () => {
   test('a truncation that a failed sync has dropped is not redone by truncating to the same size again', () => {
     for (const sizes of [[1], [2, 1]]) {
       const { fs, file } = createDiskWithFile();
-      fs.intercept = nthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
+      fs.intercept = failNthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');
       file.truncate(1);
       expect(() => file.sync()).toThrow(/EIO/);
       for (const size of sizes) file.truncate(size);
@@ -272,7 +272,7 @@ describe('CrashFileSystem', () => {
     file.truncate(0);
     file.write(encodeUtf8('12345'), 0);
     expect(fs.peekFile('f')).toEqual(encodeUtf8('12345'));
-    fs.intercept = nthCall(4, { kind: 'shortWrite', errno: 'ENOSPC', bytes: 2 }, 'write');
+    fs.intercept = failNthCall(4, { kind: 'shortWrite', errno: 'ENOSPC', bytes: 2 }, 'write');
     expect(() => file.write(encodeUtf8('abc'), 0)).toThrow(/ENOSPC/);
     expect(fs.peekFile('f')).toEqual(encodeUtf8('ab345'));
   });
@@ -287,7 +287,7 @@ describe('files', () => {
       fs.syncDirectory('.');
       replaceFile(fs, 'd', 'f', [encodeUtf8('old')]);
       const initialCalls = fs.callCount;
-      fs.intercept = nthCall(initialCalls + n, { kind: 'powerCut' });
+      fs.intercept = failNthCall(initialCalls + n, { kind: 'powerCut' });
       let isDone = false;
       try {
         replaceFile(fs, 'd', 'f', [encodeUtf8('brand '), encodeUtf8('new')]);

@@ -7,7 +7,7 @@ import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
 import { computeIdentity, splitIntoSlices, buildSnapshotBytes } from '../support/snapshots.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const POSITION = { index: 9, term: 2 };
 const DIRECTORY = 'snapshots';
@@ -66,7 +66,7 @@ describe('IncomingSnapshot', () => {
       const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
       const fs = newDisk();
       openIncoming(fs, bytes).close();
-      fs.intercept = nthCall(1, { kind: 'error', errno: 'EIO' }, kind);
+      fs.intercept = failNthCall(1, { kind: 'error', errno: 'EIO' }, kind);
       expect(() => openIncoming(fs, bytes)).toThrow(StorageError);
       expect(fs.openFileCount).toBe(0);
     },

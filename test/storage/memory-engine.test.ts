@@ -72,7 +72,7 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
   const writer = new VersionWriter([engine, model]);
   const random = new Random(seed);
   for (let i = 0; i < count; i++) {
-    writer.next();
+    writer.nextRevision();
     const key = String(random.int(0, 99));
     if (random.chance(0.3)) writer.delete(key);
     else writer.put(key, encodeUtf8(String(i)));
@@ -139,7 +139,7 @@ describe('MemoryEngine', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
     for (let i = 0; i < 20_000; i++) {
-      writer.next();
+      writer.nextRevision();
       writer.put(i % 3 === 0 ? 'hot' : String(i % 1000), encodeUtf8('x'));
     }
     engine.compact(NOW);
@@ -168,14 +168,14 @@ describe('MemoryEngine', () => {
     const { engine, model } = createFilledEngine('gone', 500);
     const writer = new VersionWriter([engine, model], 500);
     for (let key = 0; key < 100; key++) {
-      writer.next();
+      writer.nextRevision();
       writer.delete(String(key));
     }
     engine.compact(NOW);
     finishWork(engine);
     expect(engine.stats).toEqual({ kind: 'memory', versions: 0, bytes: 0 });
     expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
-    writer.next();
+    writer.nextRevision();
     writer.put('5', encodeUtf8('new'));
     expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([
       describeVersion(model.get('5', NOW)),
@@ -191,7 +191,7 @@ describe('MemoryEngine', () => {
       const actual: string[] = [];
       for (const versions of engine.freeze()) {
         actual.push(...versions.map(describeVersion));
-        writer.next();
+        writer.nextRevision();
         writer.put(String(writer.revision % 150), encodeUtf8('later'));
         engine.compact(writer.revision);
         engine.doBackgroundWork();
@@ -203,7 +203,7 @@ describe('MemoryEngine', () => {
   test('freeze() excludes versions that are added to the current revision later', () => {
     const engine = new MemoryEngine();
     const writer = new VersionWriter([engine]);
-    writer.next();
+    writer.nextRevision();
     writer.put('b', encodeUtf8('1'));
     const frozen = engine.freeze();
     writer.put('a', encodeUtf8('2'));
@@ -216,7 +216,7 @@ describe('MemoryEngine', () => {
     const writer = new VersionWriter([engine]);
     const frozen = engine.freeze();
     for (let i = 0; i < 5000; i++) {
-      writer.next();
+      writer.nextRevision();
       writer.put(String(i), encodeUtf8(''));
     }
     expect([...frozen]).toEqual([[], [], [], [], []]);
@@ -231,7 +231,7 @@ describe('MemoryEngine', () => {
     expect(openScan.next().done).toBe(true);
     expect(collectResults(copy)).toEqual(collectResults(model));
     expect(copy.stats).toEqual(engine.stats);
-    expect(() => copy.put(model.all.at(-1) ?? expect.fail())).toThrow('in revision order');
+    expect(() => copy.put(model.versions.at(-1) ?? expect.fail())).toThrow('in revision order');
     copy.compact(600);
     finishWork(copy);
     expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(

@@ -6,7 +6,13 @@ import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { DIRECTORY, readContents, newDisk, save, writeRandomVersions } from '../support/checkpoints.ts';
+import {
+  DIRECTORY,
+  readContents,
+  newDisk,
+  saveCheckpoint,
+  writeRandomVersions,
+} from '../support/checkpoints.ts';
 import { buildSnapshotBytes } from '../support/snapshots.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, finishWork } from '../support/version-model.ts';
@@ -38,13 +44,13 @@ describe('MemoryStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);
-    writer.next();
+    writer.nextRevision();
     writer.put('color', encodeUtf8('blue'), -17n);
     writer.put('\xff', Uint8Array.of(0xfe));
-    writer.next();
+    writer.nextRevision();
     writer.put('color', encodeUtf8('green "é"'));
     writer.delete('size');
-    save(store, { index: 3, term: 1, config: [1] }, ['{"sessions":0}']);
+    saveCheckpoint(store, { index: 3, term: 1, config: [1] }, ['{"sessions":0}']);
     expect(
       Buffer.from(fs.peekFile(getSnapshotPath(3)))
         .toString()
@@ -67,7 +73,7 @@ describe('MemoryStore', () => {
       writeRandomVersions(new VersionWriter([store.engine]), new Random('same'), 300);
       store.engine.compact(200);
       if (shouldFinishCompaction) finishWork(store.engine);
-      save(store, { index: 3, term: 1 });
+      saveCheckpoint(store, { index: 3, term: 1 });
       return Buffer.from(fs.peekFile(getSnapshotPath(3))).toString();
     });
     expect(files[0]).toBe(files[1]);
@@ -94,13 +100,13 @@ describe('MemoryStore', () => {
     const writer = new VersionWriter([store.engine]);
     const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
     for (let i = 0; i < 20_000; i++) {
-      writer.next();
+      writer.nextRevision();
       writer.put(String(i), encodeUtf8(''));
     }
     let stepCount = 1;
     while (!checkpoint.advance()) stepCount += 1;
     expect(stepCount).toBeGreaterThan(15);
-    expect(readContents(openStore(fs)).answers).toEqual([]);
+    expect(readContents(openStore(fs)).readResults).toEqual([]);
   });
 
   test('a checkpoint that cannot begin on a full disk does not block compaction', () => {
@@ -113,7 +119,7 @@ describe('MemoryStore', () => {
     store.engine.compact(100);
     finishWork(store.engine);
     expect(store.engine.versionCount).toBeLessThan(62);
-    save(store, { index: 1, term: 1 });
+    saveCheckpoint(store, { index: 1, term: 1 });
   });
 
   test('a checkpoint no longer blocks compaction once it is done, aborted or failed', () => {
@@ -146,7 +152,7 @@ describe('MemoryStore', () => {
 
   test('begin() rejects an older index, a concurrent checkpoint, and reserved header fields', () => {
     const store = openStore(newDisk());
-    save(store, { index: 5, term: 1 });
+    saveCheckpoint(store, { index: 5, term: 1 });
     expect(() => store.beginCheckpoint({ index: 5, term: 2 }, [])).toThrow('index must increase');
     expect(() => store.beginCheckpoint({ index: 6, term: 2, stateLines: 1 }, [])).toThrow(
       'The store adds these fields itself',

@@ -9,7 +9,7 @@ import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
-import { nthCall } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 const DIRECTORY = 'snapshots';
 
@@ -62,7 +62,7 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, []);
-    fs.intercept = nthCall(1, { kind: 'error', errno: 'EIO' }, 'size');
+    fs.intercept = failNthCall(1, { kind: 'error', errno: 'EIO' }, 'size');
     expect(() => store.open(1)).toThrow(StorageError);
     expect(fs.openFileCount).toBe(0);
   });
@@ -143,7 +143,7 @@ describe('SnapshotStore', () => {
         const store = openStore(fs);
         save(store, { index: 1, term: 1 }, ['first']);
         save(store, { index: 5, term: 1 }, ['old']);
-        fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
+        fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });
         let isSaved = false;
         try {
           save(store, { index: 9, term: 2 }, ['n'.repeat(100_000), 'e', 'w']);
@@ -169,7 +169,7 @@ describe('SnapshotStore', () => {
       const fs = newDisk();
       const store = openStore(fs);
       save(store, { index: 5, term: 1 }, ['old']);
-      fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'ENOSPC' });
+      fs.intercept = failNthCall(fs.callCount + n, { kind: 'error', errno: 'ENOSPC' });
       let isSaved = false;
       try {
         save(store, { index: 9, term: 2 }, ['new']);
@@ -261,7 +261,7 @@ describe('SnapshotStore', () => {
         const fs = newDisk();
         const store = openStore(fs);
         save(store, { index: 5, term: 1 }, ['old']);
-        fs.intercept = nthCall(fs.callCount + n, fault);
+        fs.intercept = failNthCall(fs.callCount + n, fault);
         try {
           store.install(deliverSnapshot(store, { index: 9, term: 2 }, bytes)).close();
           isDone = true;

@@ -1,4 +1,4 @@
-/** Generates random values for any schema of layout.ts. A schema is data, so no test needs to know its fields. */
+/** Generates random values for any schema of src/lib/codec/schema.ts. A schema is data, so no test needs to know its fields. */
 import { type Declaration, type Fields, createCompiler } from '../../src/lib/codec/declaration.ts';
 import type { Schema } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -7,10 +7,10 @@ import { bootstrapConfig } from '../../src/raft/membership.ts';
 
 type Generate = (random: Random, depth: number) => unknown;
 
-/** Below this depth, lists are empty and optional fields are absent. Otherwise transactions would nest without end. */
+/** Beyond this nesting depth, lists are empty and optional fields are absent. Otherwise transactions would nest without end. */
 const DEPTH_MAX = 6;
 const TRIES_MAX = 50;
-const NUMBERS = [
+const BOUNDARY_NUMBERS = [
   0,
   1,
   127,
@@ -24,9 +24,9 @@ const NUMBERS = [
   2 ** 49,
   2 ** 53 - 1,
 ];
-const BIG = [0n, 1n, 2n ** 53n, 2n ** 62n + 5n, 2n ** 63n - 1n];
+const BOUNDARY_BIGINTS = [0n, 1n, 2n ** 53n, 2n ** 62n + 5n, 2n ** 63n - 1n];
 
-const isNone = (random: Random, depth: number): boolean => depth > DEPTH_MAX || random.ratio() < 0.5;
+const shouldOmit = (random: Random, depth: number): boolean => depth > DEPTH_MAX || random.ratio() < 0.5;
 
 function generateBytes(random: Random): Uint8Array {
   return Uint8Array.from({ length: random.pick([0, 1, 3, 127, 128, 300]) }, () => random.int(0, 255));
@@ -38,53 +38,53 @@ const STRUCTURED_VALUES: readonly unknown[] = [
   [1, 2, 3].map((index) => makeEntry({ index, term: 1, kind: 'command', payload: Uint8Array.of(index) })),
 ];
 
-/** Returns the first random value that fits, or a fitting value from `STRUCTURED_VALUES` if none does. */
-function generateFitting(
+/** Returns the first generated value that is valid. If none is, returns a valid value from `STRUCTURED_VALUES`. */
+function generateValid(
   generate: () => unknown,
-  fits: (value: unknown) => boolean,
+  isValid: (value: unknown) => boolean,
   random: Random,
 ): unknown {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const value = generate();
-    if (fits(value)) return value;
+    if (isValid(value)) return value;
   }
-  return random.pick(STRUCTURED_VALUES.filter((value) => isTrue(() => fits(value))));
+  return random.pick(STRUCTURED_VALUES.filter((value) => tryPredicate(() => isValid(value))));
 }
 
-/** Returns false if the test throws, as it does for a value of another type. */
-function isTrue(test: () => boolean): boolean {
+/** Calls `predicate`, and returns false if it throws, as it does for a value of another type. */
+function tryPredicate(predicate: () => boolean): boolean {
   try {
-    return test();
+    return predicate();
   } catch {
     return false;
   }
 }
 
-const latin1: Generate = (random) => Buffer.from(generateBytes(random)).toString('latin1');
-const flag: Generate = (random) => random.ratio() < 0.5;
+const generateLatin1: Generate = (random) => Buffer.from(generateBytes(random)).toString('latin1');
+const generateBoolean: Generate = (random) => random.ratio() < 0.5;
 
 const compileGenerator: (schema: Declaration) => Generate = createCompiler({
   natural:
     ({ min, max }) =>
     (random) =>
-      Math.min(max, Math.max(min, random.pick(NUMBERS))),
-  integer: () => (random) => random.pick(NUMBERS) * random.pick([1, -1]) + 0,
+      Math.min(max, Math.max(min, random.pick(BOUNDARY_NUMBERS))),
+  integer: () => (random) => random.pick(BOUNDARY_NUMBERS) * random.pick([1, -1]) + 0,
   bigInteger:
     ({ isSigned }) =>
     (random) =>
-      random.pick(BIG) * (isSigned ? random.pick([1n, -1n]) : 2n),
+      random.pick(BOUNDARY_BIGINTS) * (isSigned ? random.pick([1n, -1n]) : 2n),
   float:
     ({ min }) =>
     (random) =>
-      Math.max(min, random.pick([...NUMBERS, 0.5, Infinity])),
+      Math.max(min, random.pick([...BOUNDARY_NUMBERS, 0.5, Infinity])),
   bytes: () => generateBytes,
   text:
     ({ charsMax }) =>
     (random) =>
       random.pick(['', 'a', 'é\u{1f600}', 'http://127.0.0.1:2379']).slice(0, charsMax),
-  latin1: () => latin1,
-  flag: () => flag,
-  bit: () => flag,
+  latin1: () => generateLatin1,
+  flag: () => generateBoolean,
+  bit: () => generateBoolean,
   presenceFlag: () => () => true,
   enumeration:
     ({ names }) =>
@@ -93,11 +93,11 @@ const compileGenerator: (schema: Declaration) => Generate = createCompiler({
   maybe:
     ({ value }) =>
     (random, depth) =>
-      isNone(random, depth) ? undefined : compileGenerator(value)(random, depth),
+      shouldOmit(random, depth) ? undefined : compileGenerator(value)(random, depth),
   array:
     ({ item }) =>
     (random, depth) =>
-      isNone(random, depth)
+      shouldOmit(random, depth)
         ? []
         : Array.from({ length: random.int(1, 3) }, () => compileGenerator(item)(random, depth + 1)),
   struct:
@@ -111,13 +111,13 @@ const compileGenerator: (schema: Declaration) => Generate = createCompiler({
     (random, depth) =>
       compileGenerator(random.pick(Object.values(inner)).value)(random, depth),
   checked: (schema) => (random, depth) =>
-    generateFitting(
+    generateValid(
       () => compileGenerator(schema.inner)(random, depth),
       (value) => schema.findProblem(value) === undefined,
       random,
     ),
   converted: (schema) => (random, depth) =>
-    generateFitting(
+    generateValid(
       () => schema.fromInner(compileGenerator(schema.inner)(random, depth)),
       (value) => value !== undefined && schema.fromInner(schema.toInner(value)) !== undefined,
       random,
@@ -133,7 +133,7 @@ const compileGenerator: (schema: Declaration) => Generate = createCompiler({
 function generateObject(fields: Fields, random: Random, depth: number): object {
   const generatedFields = Object.entries(fields).flatMap(([name, field]) => {
     if (field.kind !== 'optional') return [[name, compileGenerator(field)(random, depth)]];
-    if (!isNone(random, depth)) return [[name, compileGenerator(field.value)(random, depth + 1)]];
+    if (!shouldOmit(random, depth)) return [[name, compileGenerator(field.value)(random, depth + 1)]];
     return field.missingAs === 'absent' ? [] : [[name, undefined]];
   });
   return Object.fromEntries(generatedFields);

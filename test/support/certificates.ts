@@ -4,46 +4,46 @@
  */
 import type { Certificates } from '../../src/net/tls.ts';
 
-function pem(what: string, base64: string): string {
-  return `-----BEGIN ${what}-----\n${base64.replaceAll(/.{64}/g, '$&\n').trimEnd()}\n-----END ${what}-----\n`;
+function formatPem(label: string, base64: string): string {
+  return `-----BEGIN ${label}-----\n${base64.replaceAll(/.{64}/g, '$&\n').trimEnd()}\n-----END ${label}-----\n`;
 }
 
-function pair(cert: string, key: string): Required<Pick<Certificates, 'cert' | 'key'>> {
-  return { cert: pem('CERTIFICATE', cert), key: pem('PRIVATE KEY', key) };
+function createKeyPair(cert: string, key: string): Required<Pick<Certificates, 'cert' | 'key'>> {
+  return { cert: formatPem('CERTIFICATE', cert), key: formatPem('PRIVATE KEY', key) };
 }
 
-/** The authority that has signed the others. */
-export const AUTHORITY: string = pem(
+/** The certificate authority that signed all certificates below, except for the self-signed ones. */
+export const CA_CERT: string = formatPem(
   'CERTIFICATE',
   'MIIBCjCBvaADAgECAgEBMAUGAytlcDAUMRIwEAYDVQQDDAlhdXRob3JpdHkwIBcNMjAwMTAxMDAwMDAwWhgPMjEyMDAxMDEwMDAwMDBaMBQxEjAQBgNVBAMMCWF1dGhvcml0eTAqMAUGAytlcAMhAMFDnRjjJup4r4ge5dmPoUUQQtoJ67GVhzkRyIGPm3HMozIwMDAPBgNVHRMBAf8EBTADAQH/MB0GA1UdDgQWBBRt2trf4GnDaesLkLk71ea6ZluH2jAFBgMrZXADQQBulx5NWpKzx8nGd8u/qfoU+Tq0ekJX5byuQ4FqIqcBpEMh18DK/Ub7dNVw6JS4xPVnYBE3+fL2BkboZz9NdDAG',
 );
 
 /** A self-signed authority that nobody trusts. */
-export const UNTRUSTED_CERT = pair(
+export const UNTRUSTED_CERT = createKeyPair(
   'MIIBCDCBu6ADAgECAgECMAUGAytlcDATMREwDwYDVQQDDAhzdHJhbmdlcjAgFw0yMDAxMDEwMDAwMDBaGA8yMTIwMDEwMTAwMDAwMFowEzERMA8GA1UEAwwIc3RyYW5nZXIwKjAFBgMrZXADIQAMBrhayVzu9uOpZRkkfc+6PCx49u1C2whHgBv23MfqGaMyMDAwDwYDVR0TAQH/BAUwAwEB/zAdBgNVHQ4EFgQUr02Wk5YmPMRRZtxWQSMA/+3B9SMwBQYDK2VwA0EAsYzV+oGqxuvKJCi76Do1Tbr7xa2Y4MZCIkCVUEIXhBUc41dhipoW0BkmLU4YmTq8As86MTxLVRVBUUhE2Ao+BQ==',
   'MC4CAQAwBQYDK2VwBCIEIClRuGq3QikmQ+aTqIYrRw09sxycVHeQQdiCDfgPgpvr',
 );
 
 /** A certificate for 127.0.0.1 and localhost. */
-export const NODE = pair(
+export const NODE_CERT = createKeyPair(
   'MIIBMTCB5KADAgECAgEDMAUGAytlcDAUMRIwEAYDVQQDDAlhdXRob3JpdHkwIBcNMjAwMTAxMDAwMDAwWhgPMjEyMDAxMDEwMDAwMDBaMA8xDTALBgNVBAMMBG5vZGUwKjAFBgMrZXADIQDw4bQV+nZ8rC7Xucw8E45DBxv9AYo6eXJeHM1vVT0cg6NeMFwwGgYDVR0RBBMwEYcEfwAAAYIJbG9jYWxob3N0MB0GA1UdDgQWBBTgUSG8mZHkMAxRS+MoFSewpQ89RzAfBgNVHSMEGDAWgBRt2trf4GnDaesLkLk71ea6ZluH2jAFBgMrZXADQQAx7uVsGXH25rAaAYRb3g52EB0BL8w8F8XUzUvLF9r4o70spoc7Lg74+Wo3M40XKJa5H7Qmph87eLzSeZChT5EL',
   'MC4CAQAwBQYDK2VwBCIEIAPVPcWB4HlCb7djMGKzJdfoXXEs8LJVIigTqOMPAVQb',
 );
 
 /** A certificate for 127.0.0.1 that expired on 2 January 2020. */
-export const EXPIRED = pair(
+export const EXPIRED_CERT = createKeyPair(
   'MIIBJzCB2qADAgECAgEEMAUGAytlcDAUMRIwEAYDVQQDDAlhdXRob3JpdHkwHhcNMjAwMTAxMDAwMDAwWhcNMjAwMTAyMDAwMDAwWjASMRAwDgYDVQQDDAdleHBpcmVkMCowBQYDK2VwAyEArV7WpQi/0f/A7PdaStyvPCYUrcbFIKPmZXn6EMeyBxajUzBRMA8GA1UdEQQIMAaHBH8AAAEwHQYDVR0OBBYEFI9YLfoBESWTxnU5lgejz4PxzWMrMB8GA1UdIwQYMBaAFG3a2t/gacNp6wuQuTvV5rpmW4faMAUGAytlcANBAA+65bW4GxmMlHvLxt+eqcXmS4KeDB9ax1t8/SHlaLgmaTL6WibxPImBGFKlSUBWHGGfqktUnYASQ8rFGLgLHAM=',
   'MC4CAQAwBQYDK2VwBCIEIHWkKGvaPP2DPFeFrrPrndnZw07xf28OmNbeodtEEi8Z',
 );
 
 /** A certificate for 10.0.0.1. */
-export const OTHER_HOST_CERT = pair(
+export const OTHER_HOST_CERT = createKeyPair(
   'MIIBKzCB3qADAgECAgEFMAUGAytlcDAUMRIwEAYDVQQDDAlhdXRob3JpdHkwIBcNMjAwMTAxMDAwMDAwWhgPMjEyMDAxMDEwMDAwMDBaMBQxEjAQBgNVBAMMCWVsc2V3aGVyZTAqMAUGAytlcAMhALRXepqRp6xPGhoWcB2IUecwPboDWKobcWDFjTp+jUIio1MwUTAPBgNVHREECDAGhwQKAAABMB0GA1UdDgQWBBQ7BJbZzZy8smQZCdApgFfxkwwtKjAfBgNVHSMEGDAWgBRt2trf4GnDaesLkLk71ea6ZluH2jAFBgMrZXADQQApOy655mv2qFyznOa5WjZpYznp953xrlRUEJNcuiCdWE4/d2aKjahSAXcvTShfyqgGBVuxPtboq4to4YrZ2nUK',
   'MC4CAQAwBQYDK2VwBCIEIE21opwYLkd2EvN62htwONfqvRWed2SGjHhs+tUM8kGd',
 );
 
 /** A self-signed certificate for browsers, which do not support Ed25519. */
-export const BROWSER_CERT = pair(
+export const BROWSER_CERT = createKeyPair(
   'MIIBRjCB7aADAgECAgEHMAoGCCqGSM49BAMCMBIxEDAOBgNVBAMMB2Jyb3dzZXIwIBcNMjAwMTAxMDAwMDAwWhgPMjEyMDAxMDEwMDAwMDBaMBIxEDAOBgNVBAMMB2Jyb3dzZXIwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAAQGX1Xut/49ne1fNL6pXD/WyBUiK9C08Rd2XFJrNvNMixfauSxxZfuKWJnMoohwvtEDgdhwZvAZ3otgxaoLgfwCozIwMDAPBgNVHREECDAGhwR/AAABMB0GA1UdDgQWBBTByzbCFj6TYn1lwtvMLpIdpkS9kDAKBggqhkjOPQQDAgNIADBFAiEA+zhs5PWqnWBhDJ3LnaVToBpqSXoU66CiQ6rsvjSBKoICIB5ZPocHaFsSHZXX4cBpi4TIV9lKkldLqcmwWzO8TJVk',
   'MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQghcGJiXWXhz5kOpEY4w07hCqfPbBSGYIO8xSHjMZ5/kyhRANCAAQGX1Xut/49ne1fNL6pXD/WyBUiK9C08Rd2XFJrNvNMixfauSxxZfuKWJnMoohwvtEDgdhwZvAZ3otgxaoLgfwC',
 );

@@ -6,20 +6,20 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { installNode } from './npm-packages.ts';
 
-const VERSIONS: readonly string[] = ['22', '24'];
+const DEFAULT_VERSIONS: readonly string[] = ['22', '24'];
 const VITEST = join('node_modules', 'vitest', 'vitest.mjs');
 
-function main(words: readonly string[]): void {
-  const version = /^\d+(?:\.\d+){0,2}$/;
-  const given = words.filter((word) => version.test(word));
-  const rest = words.filter((word) => !version.test(word));
+function main(args: readonly string[]): void {
+  const versionPattern = /^\d+(?:\.\d+){0,2}$/;
+  const versions = args.filter((arg) => versionPattern.test(arg));
+  const vitestArgs = args.filter((arg) => !versionPattern.test(arg));
   const results: string[] = [];
-  for (const wanted of given.length > 0 ? given : VERSIONS) {
-    const binary = installNode(wanted);
-    const exact = execFileSync(binary, ['--version'], { encoding: 'utf8' }).trim();
-    process.stdout.write(`\nNode.js ${exact}\n`);
-    const { status, signal } = spawnSync(binary, [VITEST, 'run', ...rest], { stdio: 'inherit' });
-    results.push(`Node.js ${exact}: ${status === 0 ? 'passed' : `failed (${signal ?? status})`}`);
+  for (const version of versions.length > 0 ? versions : DEFAULT_VERSIONS) {
+    const binary = installNode(version);
+    const exactVersion = execFileSync(binary, ['--version'], { encoding: 'utf8' }).trim();
+    process.stdout.write(`\nNode.js ${exactVersion}\n`);
+    const { status, signal } = spawnSync(binary, [VITEST, 'run', ...vitestArgs], { stdio: 'inherit' });
+    results.push(`Node.js ${exactVersion}: ${status === 0 ? 'passed' : `failed (${signal ?? status})`}`);
     if (status !== 0) process.exitCode = 1;
   }
   process.stdout.write(`\n${results.join('\n')}\n`);

@@ -20,10 +20,10 @@ export const DIRECTORY = 'data/checkpoints';
 /** Opens a store as at the start of a process. `random` chooses sizes and other settings that may vary. */
 export type StoreFactory = (fs: CrashFileSystem, directory: string, random: Random) => CheckpointStore;
 
-/** Everything that can be read from a store. Equal stores give equal texts. */
-export interface Contents {
+/** Everything that can be read from a store. Stores with the same data have equal contents. */
+export interface StoreContents {
   readonly newest: Checkpoint | undefined;
-  readonly answers: readonly string[];
+  readonly readResults: readonly string[];
 }
 
 export function newDisk(): CrashFileSystem {
@@ -60,21 +60,21 @@ export function copyDisk(fs: CrashFileSystem): CrashFileSystem {
 }
 
 /** `horizon` is the oldest revision to include. */
-export function readContents(store: CheckpointStore, horizon = 0): Contents {
-  return { newest: store.newestCheckpoint, answers: collectResults(store.engine, horizon) };
+export function readContents(store: CheckpointStore, horizon = 0): StoreContents {
+  return { newest: store.newestCheckpoint, readResults: collectResults(store.engine, horizon) };
 }
 
-/** Writes a whole checkpoint, and returns the number of steps. */
-export function save(
+/** Writes a whole checkpoint, and returns the number of steps. Calls `onStep` between the steps. */
+export function saveCheckpoint(
   store: CheckpointStore,
   meta: SnapshotFields,
   state: readonly string[] = [],
-  meanwhile: () => void = () => {},
+  onStep: () => void = () => {},
 ): number {
   const writer = store.beginCheckpoint(meta, state);
   for (let steps = 1; steps < 100_000; steps++) {
     if (writer.advance()) return steps;
-    meanwhile();
+    onStep();
     store.engine.doBackgroundWork();
   }
   return expect.fail('The checkpoint never ends');
@@ -83,7 +83,7 @@ export function save(
 /** Writes random puts and deletes over a few dozen keys. */
 export function writeRandomVersions(writer: VersionWriter, random: Random, count: number): void {
   for (let i = 0; i < count; i++) {
-    writer.next();
+    writer.nextRevision();
     const key = `k${random.int(0, 60)}\0\xff`;
     if (random.chance(0.3)) writer.delete(key);
     else writer.put(key, encodeUtf8('é'.repeat(random.int(0, 30))), random.chance(0.2) ? -5n : 0n);
@@ -115,40 +115,50 @@ export function readParts(source: SnapshotSource): readonly (readonly [number, U
   return parts;
 }
 
-/** Delivers parts, of which some are lost, duplicated or early. Stops once `stopAt` bytes have arrived. */
-export function deliver(
+/**
+ * Delivers parts as an unreliable network would: some are lost, duplicated or out of order. Stops once `stopAtBytes` bytes have
+ * arrived.
+ */
+export function deliverParts(
   incoming: IncomingCheckpoint,
   parts: readonly (readonly [number, Uint8Array])[],
   random: Random,
-  stopAt = Infinity,
+  stopAtBytes = Infinity,
 ): void {
-  for (let tries = 0; !incoming.isComplete && incoming.receivedBytes < stopAt; tries++) {
+  for (let tries = 0; !incoming.isComplete && incoming.receivedBytes < stopAtBytes; tries++) {
     if (tries > parts.length * 100 + 1000) expect.fail('The parts never arrive');
-    const missing = parts.findIndex(([offset, bytes]) => offset + bytes.length > incoming.receivedBytes);
-    const part = parts[missing + (random.chance(0.4) ? 0 : random.int(0, 5))];
+    const firstMissingIndex = parts.findIndex(
+      ([offset, bytes]) => offset + bytes.length > incoming.receivedBytes,
+    );
+    const part = parts[firstMissingIndex + (random.chance(0.4) ? 0 : random.int(0, 5))];
     if (part === undefined || random.chance(0.2)) continue;
     const [offset, bytes] = part;
     const { receivedBytes } = incoming;
     incoming.write(offset, bytes);
     const end = offset <= receivedBytes ? offset + bytes.length : receivedBytes;
-    if (incoming.receivedBytes < end) expect.fail('A part that goes on behind what is there was not taken');
+    if (incoming.receivedBytes < end)
+      expect.fail('A part that continues the received bytes was not accepted');
   }
 }
 
 /** Verifies a completely received checkpoint, and returns the result. */
 export function verifyIncoming(incoming: IncomingCheckpoint): string {
   for (let steps = 0; steps < 100_000; steps++) {
-    const verdict = incoming.verify();
-    if (verdict.kind !== 'inProgress') return verdict.kind;
+    const result = incoming.verify();
+    if (result.kind !== 'inProgress') return result.kind;
   }
-  return expect.fail('The verdict never comes');
+  return expect.fail('The verification never ends');
 }
 
 /** Sends the newest checkpoint of one store to another, where it is verified but not yet installed. */
-export function transfer(from: CheckpointStore, to: CheckpointStore, random: Random): IncomingCheckpoint {
-  const source = openSource(from);
-  const incoming = to.receive(getSourceIdentity(from, source));
-  deliver(incoming, readParts(source), random);
+export function transfer(
+  sender: CheckpointStore,
+  receiver: CheckpointStore,
+  random: Random,
+): IncomingCheckpoint {
+  const source = openSource(sender);
+  const incoming = receiver.receive(getSourceIdentity(sender, source));
+  deliverParts(incoming, readParts(source), random);
   source.close();
   expect(verifyIncoming(incoming)).toBe('valid');
   return incoming;

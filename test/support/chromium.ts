@@ -6,27 +6,29 @@ import { type Browser, type Page, chromium } from 'playwright-core';
 import { assert } from '../../src/lib/assert.ts';
 import { skipBecause } from './requirements.ts';
 
-const NAMES = ['chromium', 'chromium-browser', 'google-chrome', 'chrome'];
+const EXECUTABLE_NAMES = ['chromium', 'chromium-browser', 'google-chrome', 'chrome'];
 
-/** The path of Chromium, or undefined if it is not installed. */
-const CHROMIUM: string | undefined = (process.env['PATH'] ?? '')
+/** This is undefined if Chromium is not installed. */
+const CHROMIUM_PATH: string | undefined = (process.env['PATH'] ?? '')
   .split(delimiter)
-  .flatMap((folder) => NAMES.map((name) => join(folder, name)))
+  .flatMap((folder) => EXECUTABLE_NAMES.map((name) => join(folder, name)))
   .find((path) => existsSync(path));
 
 /** Options that skip a suite on a machine without Chromium. */
-export const NEEDS_CHROMIUM = skipBecause(CHROMIUM === undefined ? 'not installed: chromium' : undefined);
+export const NEEDS_CHROMIUM = skipBecause(
+  CHROMIUM_PATH === undefined ? 'not installed: chromium' : undefined,
+);
 
 const FLAGS = ['--disable-gpu', '--disable-quic'];
 const POLL_MS = 15;
 
 /** Starts a browser without pages. The caller closes it. */
 export function launchChromium(): Promise<Browser> {
-  assert(CHROMIUM !== undefined, 'There is no Chromium');
-  return chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
+  assert(CHROMIUM_PATH !== undefined, 'There is no Chromium');
+  return chromium.launch({ executablePath: CHROMIUM_PATH, args: FLAGS });
 }
 
-export interface Screen {
+export interface ScreenOptions {
   readonly width: number;
   readonly height: number;
   readonly isDark?: boolean;
@@ -36,7 +38,7 @@ export interface Screen {
 export class Chromium {
   /** The page's exceptions, failed requests and log messages. */
   readonly problems: string[] = [];
-  /** The addresses that the page has asked for. */
+  /** The URLs that the page has requested. */
   readonly requests: string[] = [];
   readonly #browser: Browser;
   readonly #page: Page;
@@ -50,7 +52,7 @@ export class Chromium {
   }
 
   /** Starts a browser. It accepts any certificate, since the tests sign their own. */
-  static async open({ width, height, isDark = false }: Screen): Promise<Chromium> {
+  static async open({ width, height, isDark = false }: ScreenOptions): Promise<Chromium> {
     const browser = await launchChromium();
     const page = await browser.newPage({
       viewport: { width, height },
@@ -70,35 +72,35 @@ export class Chromium {
   }
 
   /** Evaluates an expression in the page. */
-  ask(expression: string): Promise<unknown> {
+  evaluate(expression: string): Promise<unknown> {
     return this.#page.evaluate(expression);
   }
 
   /**
-   * Waits until an expression is true in the page, or in the one that follows. Playwright's `waitForFunction` needs `eval` for
-   * a string, which the content security policy of the page forbids.
+   * Waits until an expression is true in the page, even across navigations. Playwright's `waitForFunction` cannot be used,
+   * because it needs `eval` for a string, which the content security policy of the page forbids.
    */
-  async until(expression: string, timeoutMs = 20_000): Promise<void> {
-    const endMs = performance.now() + timeoutMs;
-    while (performance.now() < endMs) {
+  async waitUntil(expression: string, timeoutMs = 20_000): Promise<void> {
+    const deadlineMs = performance.now() + timeoutMs;
+    while (performance.now() < deadlineMs) {
       // The expression throws while its elements are missing, and during a navigation.
-      if ((await this.ask(`Boolean(${expression})`).catch(() => false)) === true) return;
+      if ((await this.evaluate(`Boolean(${expression})`).catch(() => false)) === true) return;
       await sleep(POLL_MS);
     }
     const text = await this.#page.innerText('body');
-    throw new Error(`Not so after ${timeoutMs} ms: ${expression}; the page says: ${text}`);
+    throw new Error(`Still false after ${timeoutMs} ms: ${expression}; the page says: ${text}`);
   }
 
-  /** Presses and releases keys, each by the name that browsers give it. */
+  /** Presses and releases keys, which are named as in `KeyboardEvent.key`. */
   async press(...keys: readonly string[]): Promise<void> {
     for (const key of keys) {
       if (/^[ -~]+$/.test(key)) await this.#page.keyboard.press(key);
-      else await this.#pressForeignKey(key);
+      else await this.#pressNonAsciiKey(key);
     }
   }
 
-  /** Playwright knows only the keys of a US keyboard. */
-  async #pressForeignKey(key: string): Promise<void> {
+  /** Uses the DevTools protocol, because Playwright knows only the keys of a US keyboard. */
+  async #pressNonAsciiKey(key: string): Promise<void> {
     const session = await this.#page.context().newCDPSession(this.#page);
     await session.send('Input.dispatchKeyEvent', { type: 'keyDown', key, text: key });
     await session.send('Input.dispatchKeyEvent', { type: 'keyUp', key });

@@ -1,17 +1,18 @@
 /**
- * Reads the seeds that every test run replays, one line of JSON each in test/sim/fuzz/corpus.jsonl. The entries tolerate changes
- * in what a seed generates. A mutant must be caught, but by any invariant, and if necessary by one of the next seeds. An entry
- * without a mutant must pass, whatever its seed generates.
+ * Reads the regression corpus, test/sim/fuzz/corpus.jsonl, which has one line of JSON for each seed that every test run replays.
+ * The entries stay valid when a seed starts to generate a different scenario. If an entry has a mutant, any invariant may catch
+ * it, with that seed or one of the next seeds. An entry without a mutant must always pass.
  */
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
 
-/** One seed, and what it once showed. */
+/** One line of the corpus. The field names are the JSON keys in the file. */
 export interface CorpusEntry {
   readonly profile: ProfileName;
   readonly seed: number;
+  /** The numbers of the generated faults to leave out. */
   readonly omit?: readonly number[];
-  /** The rule or safety hook that is broken in this run, and must be caught. */
+  /** The mutant of this run: the name of the rule or safety hook that is broken. The run must detect it. */
   readonly broken?: string;
   /** The invariant or the rare paths that the seed hit when it was added. */
   readonly showed: string;
@@ -27,7 +28,7 @@ export function replayEntry({ profile, seed, omit, broken }: CorpusEntry): strin
   return failure === undefined ? undefined : `${failure.invariant}: ${failure.message}`;
 }
 
-/** Reads a corpus. Throws an Error that names the line. */
+/** Throws an error with the line number if a line is not a valid entry. */
 export function parseCorpus(text: string): readonly CorpusEntry[] {
   const lines = text.split('\n').filter((line) => line !== '');
   return lines.map((line, i) => {

@@ -1,6 +1,6 @@
 /**
- * A `ClusterHandle` without real nodes, whose views are made by hand. It imitates crashes, restarts, freezes, links and writes
- * well enough for tests of the screen. It is deterministic, and its time moves only when `advance` is called.
+ * A `ClusterHandle` without real nodes, whose views are hard-coded. It imitates crashes, restarts, freezes, link faults and
+ * writes well enough for UI tests. It is deterministic, and its time moves only when `advance` is called.
  */
 import { PagedScan } from '../../src/client/scan.ts';
 import type { AddNodeOptions, ClusterHandle, ClusterNode } from '../../src/cluster/api.ts';
@@ -26,7 +26,7 @@ const HEARTBEAT_MS = 50;
 const ELECTION_MS = 300;
 
 /** The statistics of a busy LSM tree. */
-export const TREE: Extract<EngineStats, { readonly kind: 'lsm' }> = {
+export const LSM_STATS: Extract<EngineStats, { readonly kind: 'lsm' }> = {
   kind: 'lsm',
   memtableBytes: 21 * 2 ** 20,
   memtableBytesMax: 32 * 2 ** 20,
@@ -50,7 +50,7 @@ interface FakeNode {
   readonly id: number;
   memberRole: NodeMemberRole;
   state: NodeState;
-  sinceMs: number;
+  stateChangedAtMs: number;
   isIsolated: boolean;
   group: string;
   log: LogEntrySummary[];
@@ -65,26 +65,26 @@ interface FakeNode {
 export class FakeCluster implements ClusterHandle {
   readonly dataDir = 'nowhere';
   readonly calls: string[] = [];
-  /** When set, the next request of a client fails with this. */
-  failure: Error | undefined;
+  /** When this is set, the next client request or cluster operation fails with this error. */
+  nextFailure: Error | undefined;
   /** The target of the leadership transfer that the leader reports. */
   transferTo = 0;
   /** The problems that node 1 reports. */
   problems: readonly string[] = [];
   /** Membership changes and leadership transfers wait for this promise. */
-  changing: Promise<void> = Promise.resolve();
+  changeBarrier: Promise<void> = Promise.resolve();
   #nodes: FakeNode[];
   #links: LinkView[] = [];
   readonly #eventListeners = new Set<(event: ClusterEvent) => void>();
   readonly #viewListeners = new Set<(view: ShownView) => void>();
   readonly #events: ClusterEvent[] = [];
-  #atMs = 12_480;
+  #nowMs = 12_480;
   #leader = 3;
   #term = 4;
 
-  constructor(count: number) {
-    this.#leader = Math.min(3, count);
-    this.#nodes = Array.from({ length: count }, (_, i) => this.#newNode(i + 1));
+  constructor(nodeCount: number) {
+    this.#leader = Math.min(3, nodeCount);
+    this.#nodes = Array.from({ length: nodeCount }, (_, i) => this.#createNode(i + 1));
     for (const [term, text] of [
       [1, 'no-op'],
       [1, 'x=1'],
@@ -101,8 +101,8 @@ export class FakeCluster implements ClusterHandle {
 
   /** Lets time pass, and publishes a view every 100 ms. */
   advance(ms: number): void {
-    for (let passed = 0; passed < ms; passed += 100) {
-      this.#atMs += Math.min(100, ms - passed);
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 100) {
+      this.#nowMs += Math.min(100, ms - elapsedMs);
       this.publish();
     }
   }
@@ -115,7 +115,7 @@ export class FakeCluster implements ClusterHandle {
   emit(level: EventLevel, node: number, kind: string, text: string, times?: number): void {
     const repeated = times === undefined ? {} : { times };
     const event: ClusterEvent = {
-      atMs: this.#atMs,
+      atMs: this.#nowMs,
       node,
       level,
       kind,
@@ -127,23 +127,26 @@ export class FakeCluster implements ClusterHandle {
     for (const listener of this.#eventListeners) listener(event);
   }
 
-  /** Sets up the golden frames. One node is down with a diverged log, one is behind, and with five nodes one is frozen. */
+  /**
+   * Sets up the state that the golden frames show. Node 1 has a diverged log, and node 2 is behind. With five nodes, node 4 is
+   * frozen and node 5 has crashed.
+   */
   setUpGoldenScene(): void {
-    const n = (id: number): FakeNode => at(this.#nodes, id - 1);
-    n(1).keys = [
+    const getNode = (id: number): FakeNode => at(this.#nodes, id - 1);
+    getNode(1).keys = [
       { key: 'y', value: '2' },
       { key: 'x', value: '5' },
     ];
-    n(1).log = n(1).log.slice(0, 6).concat({ index: 7, term: 3, summary: 'q=1' });
-    n(1).commit = 6;
-    n(1).term = 3;
-    n(2).log = n(2).log.slice(0, 7);
-    n(2).commit = 6;
+    getNode(1).log = getNode(1).log.slice(0, 6).concat({ index: 7, term: 3, summary: 'q=1' });
+    getNode(1).commit = 6;
+    getNode(1).term = 3;
+    getNode(2).log = getNode(2).log.slice(0, 7);
+    getNode(2).commit = 6;
     if (this.#nodes.length >= 5) {
-      n(5).state = 'crashed';
-      n(5).log = n(5).log.slice(0, 7);
-      n(5).commit = 7;
-      n(4).state = 'frozen';
+      getNode(5).state = 'crashed';
+      getNode(5).log = getNode(5).log.slice(0, 7);
+      getNode(5).commit = 7;
+      getNode(4).state = 'frozen';
     }
     this.#append(4, 'z=1', 1);
     this.emit(0, 0, 'partition', 'partition {n1} | {n2 n3 n4 n5}');
@@ -156,7 +159,7 @@ export class FakeCluster implements ClusterHandle {
   }
 
   get nodes(): readonly ClusterNode[] {
-    return this.#nodes.map((node) => this.#nodeHandle(node));
+    return this.#nodes.map((node) => this.#createNodeHandle(node));
   }
 
   view(): ShownView {
@@ -165,9 +168,9 @@ export class FakeCluster implements ClusterHandle {
       (memberRole) => memberRole === 'voter' || memberRole === 'joining',
     ).length;
     return {
-      atMs: this.#atMs,
-      nodes: this.#nodes.map((node) => this.#nodeView(node)),
-      links: this.#nodes.flatMap((from) => this.#linksFrom(from)),
+      atMs: this.#nowMs,
+      nodes: this.#nodes.map((node) => this.#createNodeView(node)),
+      links: this.#nodes.flatMap((from) => this.#listLinksFrom(from)),
       leader: this.#leader,
       term: this.#term,
       isJoint: memberRoles.some((memberRole) => memberRole === 'joining' || memberRole === 'leaving'),
@@ -177,56 +180,56 @@ export class FakeCluster implements ClusterHandle {
   }
 
   node(id: number): ClusterNode {
-    return this.#nodeHandle(this.#find(id));
+    return this.#createNodeHandle(this.#getNode(id));
   }
 
   /** Sets the engine statistics and the disk state that a node reports. */
   setStorage(id: number, engine: EngineStats, storage: NodeStatus['storage'] = 'ok'): void {
-    const node = this.#find(id);
+    const node = this.#getNode(id);
     node.engine = engine;
     node.storage = storage;
     this.publish();
   }
 
   setMemberRole(id: number, memberRole: NodeMemberRole): void {
-    this.#find(id).memberRole = memberRole;
+    this.#getNode(id).memberRole = memberRole;
     this.publish();
   }
 
   async addNode({ learner = false }: AddNodeOptions = {}): Promise<ClusterNode> {
     const id = 1 + Math.max(...this.#nodes.map((node) => node.id));
     this.calls.push(`${learner ? 'learner' : 'add'} ${id}`);
-    this.#nodes = [...this.#nodes, { ...this.#newNode(id), memberRole: 'none' }];
+    this.#nodes = [...this.#nodes, { ...this.#createNode(id), memberRole: 'none' }];
     this.emit(0, id, 'add', 'starts, and waits to be added');
     this.publish();
-    await this.#change();
+    await this.#awaitChange();
     this.setMemberRole(id, learner ? 'learner' : 'voter');
     return this.node(id);
   }
 
   async removeNode(id: number): Promise<void> {
     this.calls.push(`remove ${id}`);
-    await this.#change();
+    await this.#awaitChange();
     this.#nodes = this.#nodes.filter((node) => node.id !== id);
     if (this.#leader === id) this.#leader = at(this.#nodes, 0).id;
     this.publish();
   }
 
   async replaceNode(id: number): Promise<ClusterNode> {
-    const added = await this.addNode();
+    const addedNode = await this.addNode();
     await this.removeNode(id);
-    return added;
+    return addedNode;
   }
 
   async promoteNode(id: number): Promise<void> {
     this.calls.push(`promote ${id}`);
-    await this.#change();
+    await this.#awaitChange();
     this.setMemberRole(id, 'voter');
   }
 
   async transferLeader(to = this.#leader): Promise<ClusterNode> {
     this.calls.push(`transfer ${to}`);
-    await this.#change();
+    await this.#awaitChange();
     this.#leader = to;
     this.publish();
     return this.node(to);
@@ -239,18 +242,18 @@ export class FakeCluster implements ClusterHandle {
   partition(groups: readonly (readonly number[])[]): void {
     this.calls.push(`partition ${groups.map((group) => group.join(',')).join('|')}`);
     for (const [i, group] of groups.entries()) {
-      for (const id of group) this.#find(id).group = String.fromCharCode(65 + i);
+      for (const id of group) this.#getNode(id).group = String.fromCharCode(65 + i);
     }
   }
 
   isolate(id: number): void {
     this.calls.push(`isolate ${id}`);
-    this.#find(id).isIsolated = true;
+    this.#getNode(id).isIsolated = true;
   }
 
   rejoin(id: number): void {
     this.calls.push(`rejoin ${id}`);
-    this.#find(id).isIsolated = false;
+    this.#getNode(id).isIsolated = false;
   }
 
   link(from: number, to: number, { blocked = false, loss = 0, delayMs = 0 }: LinkFaults): void {
@@ -275,15 +278,15 @@ export class FakeCluster implements ClusterHandle {
   client(): LogClient {
     const respond = <T>(call: string, value: T): Promise<T> => {
       this.calls.push(call);
-      const { failure } = this;
-      this.failure = undefined;
-      return failure === undefined ? Promise.resolve(value) : Promise.reject(failure);
+      const { nextFailure } = this;
+      this.nextFailure = undefined;
+      return nextFailure === undefined ? Promise.resolve(value) : Promise.reject(nextFailure);
     };
     const read = (key: Data): string | undefined =>
-      this.#find(this.#leader).keys.find((pair) => pair.key === String(key))?.value;
+      this.#getNode(this.#leader).keys.find((pair) => pair.key === String(key))?.value;
     const write = (key: Data, value: Data): Promise<WriteResult> => {
-      if (this.failure === undefined) this.write(String(key), String(value));
-      const index = this.#find(this.#leader).log.length;
+      if (this.nextFailure === undefined) this.write(String(key), String(value));
+      const index = this.#getNode(this.#leader).log.length;
       return respond(`set ${String(key)} ${String(value)}`, { revision: index + 1, index });
     };
     return {
@@ -291,7 +294,7 @@ export class FakeCluster implements ClusterHandle {
       set: async (key, value) => (await write(key, value)).revision,
       get: () => Promise.reject(new OxideError('closed', 'Not part of this fake')),
       read: (key) => {
-        const revision = this.#find(this.#leader).log.length + 1;
+        const revision = this.#getNode(this.#leader).log.length + 1;
         return respond(`get ${String(key)}`, { value: read(key), revision, modRevision: revision });
       },
       getText: (key) => respond(`get ${String(key)}`, read(key)),
@@ -339,52 +342,56 @@ export class FakeCluster implements ClusterHandle {
     return this.stop();
   }
 
-  #append(term: number, summary: string, onlyFirst = Infinity): void {
+  /**
+   * Appends an entry on all running nodes and commits it. With `nodeLimit`, only that many nodes get the entry, starting with the
+   * leader, and it stays uncommitted.
+   */
+  #append(term: number, summary: string, nodeLimit = Infinity): void {
     let count = 0;
-    const order = this.#nodes.toSorted(
+    const leaderFirstNodes = this.#nodes.toSorted(
       (a, b) => Number(b.id === this.#leader) - Number(a.id === this.#leader),
     );
-    for (const node of order) {
-      if (node.state !== 'running' || count >= onlyFirst) continue;
+    for (const node of leaderFirstNodes) {
+      if (node.state !== 'running' || count >= nodeLimit) continue;
       count += 1;
       node.log = [...node.log, { index: node.log.length + 1, term, summary }];
-      if (onlyFirst === Infinity) node.commit = node.log.length;
+      if (nodeLimit === Infinity) node.commit = node.log.length;
       const [key = '', value] = summary.split('=');
-      if (value !== undefined && onlyFirst === Infinity) {
+      if (value !== undefined && nodeLimit === Infinity) {
         node.keys = [{ key, value }, ...node.keys.filter((pair) => pair.key !== key)].slice(0, 12);
       }
     }
   }
 
-  #set(node: FakeNode, state: NodeState): Promise<void> {
+  #setState(node: FakeNode, state: NodeState): Promise<void> {
     node.state = state;
-    node.sinceMs = this.#atMs;
+    node.stateChangedAtMs = this.#nowMs;
     this.emit(1, node.id, state, `is ${state} now`);
     this.publish();
     return Promise.resolve();
   }
 
-  #find(id: number): FakeNode {
+  #getNode(id: number): FakeNode {
     return defined(
       this.#nodes.find((node) => node.id === id),
       `node ${id}`,
     );
   }
 
-  /** Waits for `changing`, and then throws if the test has set a failure. */
-  async #change(): Promise<void> {
-    await this.changing;
-    const { failure } = this;
-    this.failure = undefined;
-    if (failure !== undefined) throw failure;
+  /** Waits for `changeBarrier`, and then throws if the test has set `nextFailure`. */
+  async #awaitChange(): Promise<void> {
+    await this.changeBarrier;
+    const { nextFailure } = this;
+    this.nextFailure = undefined;
+    if (nextFailure !== undefined) throw nextFailure;
   }
 
-  #newNode(id: number): FakeNode {
+  #createNode(id: number): FakeNode {
     return {
       id,
       memberRole: 'voter',
       state: 'running',
-      sinceMs: 0,
+      stateChangedAtMs: 0,
       isIsolated: false,
       group: 'A',
       log: [],
@@ -396,12 +403,12 @@ export class FakeCluster implements ClusterHandle {
     };
   }
 
-  #nodeHandle(node: FakeNode): ClusterNode {
-    const call = (name: string, state: NodeState): Promise<void> => {
+  #createNodeHandle(node: FakeNode): ClusterNode {
+    const changeState = (name: string, state: NodeState): Promise<void> => {
       this.calls.push(`${name} ${node.id}`);
-      const { failure } = this;
-      this.failure = undefined;
-      return failure === undefined ? this.#set(node, state) : Promise.reject(failure);
+      const { nextFailure } = this;
+      this.nextFailure = undefined;
+      return nextFailure === undefined ? this.#setState(node, state) : Promise.reject(nextFailure);
     };
     return {
       id: node.id,
@@ -410,47 +417,47 @@ export class FakeCluster implements ClusterHandle {
       },
       isWiped: false,
       client: `127.0.0.1:${9000 + node.id}`,
-      crash: () => call('crash', 'crashed'),
-      restart: () => call('restart', 'running'),
-      freeze: () => void call('freeze', 'frozen'),
-      thaw: () => void call('thaw', 'running'),
-      wipe: () => call('wipe', 'crashed'),
+      crash: () => changeState('crash', 'crashed'),
+      restart: () => changeState('restart', 'running'),
+      freeze: () => void changeState('freeze', 'frozen'),
+      thaw: () => void changeState('thaw', 'running'),
+      wipe: () => changeState('wipe', 'crashed'),
       setDisk: (state) => void this.calls.push(`disk ${node.id} ${state}`),
       setClock: (state) => void this.calls.push(`clock ${node.id} ${state}`),
       compact: async () => {
         this.calls.push(`compact ${node.id}`);
-        await this.#change();
+        await this.#awaitChange();
         return node.commit;
       },
     };
   }
 
-  #linksFrom(from: FakeNode): readonly LinkView[] {
+  #listLinksFrom(from: FakeNode): readonly LinkView[] {
     return this.#nodes.flatMap((to) => {
       const link = this.#links.find((each) => each.from === from.id && each.to === to.id);
-      const isApart = from !== to && (from.isIsolated || to.isIsolated || from.group !== to.group);
-      if (isApart) return [{ loss: 0, delayMs: 0, ...link, from: from.id, to: to.id, blocked: true }];
+      const isPartitioned = from !== to && (from.isIsolated || to.isIsolated || from.group !== to.group);
+      if (isPartitioned) return [{ loss: 0, delayMs: 0, ...link, from: from.id, to: to.id, blocked: true }];
       return link === undefined ? [] : [link];
     });
   }
 
-  #nodeView(node: FakeNode): NodeView {
+  #createNodeView(node: FakeNode): NodeView {
     return {
       id: node.id,
       memberRole: node.memberRole,
       state: node.state,
       reason: node.state === 'crashed' ? 'crashed by the user: memory gone, disk stays' : '',
-      stateMs: this.#atMs - node.sinceMs,
+      stateMs: this.#nowMs - node.stateChangedAtMs,
       hardware: { disk: 'healthy', clock: 'normal' },
       threadId: undefined,
       client: `127.0.0.1:${9000 + node.id}`,
       isIsolated: node.isIsolated,
       group: node.group,
-      status: this.#status(node),
+      status: this.#createStatus(node),
     };
   }
 
-  #status(node: FakeNode): Required<NodeStatus> {
+  #createStatus(node: FakeNode): Required<NodeStatus> {
     const isLeader = node.id === this.#leader && node.state === 'running';
     const totalMs = isLeader ? HEARTBEAT_MS : ELECTION_MS + 17 * node.id;
     const { term, commit, log } = node;

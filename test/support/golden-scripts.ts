@@ -14,7 +14,7 @@ export function testScripts(folder: URL, run: (script: string) => string | Promi
   it.each(names.filter((name) => statSync(join(root, name)).isFile()).toSorted())('%s', async (name) => {
     const path = join(root, name);
     const source = readFileSync(path, 'utf8');
-    expect(source.startsWith('# '), 'a script opens with its story').toBe(true);
+    expect(source.startsWith('# '), 'a script starts with a comment that describes it').toBe(true);
     await expect(await run(source)).toMatchFileSnapshot(path);
   });
 }

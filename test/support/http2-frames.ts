@@ -6,7 +6,7 @@ import { type HeaderField, Flag, FrameType } from '../../src/net/http2/frames.ts
 
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
-export function frame(
+export function buildFrame(
   type: number,
   flags: number,
   stream: number,
@@ -27,13 +27,13 @@ export function uint32(value: number): Buffer {
 }
 
 /** Builds a SETTINGS frame from pairs of identifier and value. */
-export function settings(...pairs: readonly (readonly [number, number])[]): Buffer {
+export function buildSettings(...pairs: readonly (readonly [number, number])[]): Buffer {
   const payload = Buffer.alloc(6 * pairs.length);
-  for (const [i, [name, value]] of pairs.entries()) {
-    payload.writeUInt16BE(name, 6 * i);
+  for (const [i, [id, value]] of pairs.entries()) {
+    payload.writeUInt16BE(id, 6 * i);
     payload.writeUInt32BE(value, 6 * i + 2);
   }
-  return frame(FrameType.settings, 0, 0, payload);
+  return buildFrame(FrameType.settings, 0, 0, payload);
 }
 
 export const REQUEST: readonly HeaderField[] = [
@@ -42,9 +42,13 @@ export const REQUEST: readonly HeaderField[] = [
   { name: ':path', value: '/etcdserverpb.KV/Put' },
 ];
 
-/** Builds the HEADERS frame of a request. `more` holds the flags to set in addition to END_HEADERS. */
-export function head(stream: number, more = 0, fields: readonly HeaderField[] = REQUEST): Buffer {
-  return frame(FrameType.headers, Flag.endHeaders | more, stream, encodeFields(fields));
+/** Builds the HEADERS frame of a request. END_HEADERS is always set. */
+export function buildHeaders(
+  stream: number,
+  extraFlags = 0,
+  fields: readonly HeaderField[] = REQUEST,
+): Buffer {
+  return buildFrame(FrameType.headers, Flag.endHeaders | extraFlags, stream, encodeFields(fields));
 }
 
 export interface ReceivedFrame {
@@ -78,8 +82,8 @@ export class Conversation {
   readonly streams: Map<number, Http2Stream> = new Map();
   readonly socket: Duplex;
   writeCount = 0;
-  readonly #written: Buffer[] = [];
-  readonly #release: (() => void)[] = [];
+  readonly #writtenChunks: Buffer[] = [];
+  readonly #pendingWriteCallbacks: (() => void)[] = [];
 
   /** @param readsResponses whether the client reads what the server writes. Otherwise the data stay in the socket. */
   constructor(options: Partial<Http2Options> = {}, readsResponses = true) {
@@ -87,29 +91,30 @@ export class Conversation {
       read: () => undefined,
       write: (chunk: Buffer, _encoding, done) => {
         this.writeCount += 1;
-        this.#written.push(chunk);
+        this.#writtenChunks.push(chunk);
         if (readsResponses) done();
-        else this.#release.push(done);
+        else this.#pendingWriteCallbacks.push(done);
       },
     });
     this.connection = new Http2Connection(this.socket, {
       role: 'server',
       onRequest: (stream, fields) => {
         this.streams.set(stream.id, stream);
-        this.#note(stream, `open ${fields.find(({ name }) => name === ':path')?.value}`);
+        this.#recordEvent(stream, `open ${fields.find(({ name }) => name === ':path')?.value}`);
         return {
-          onHeaders: (trailers) => this.#note(stream, `head ${trailers.map(({ name }) => name).join()}`),
-          onData: (chunk) => this.#note(stream, `data ${chunk.length}`),
-          onEnd: () => this.#note(stream, 'end'),
-          onClose: () => this.#note(stream, 'close'),
+          onHeaders: (trailers) =>
+            this.#recordEvent(stream, `head ${trailers.map(({ name }) => name).join()}`),
+          onData: (chunk) => this.#recordEvent(stream, `data ${chunk.length}`),
+          onEnd: () => this.#recordEvent(stream, 'end'),
+          onClose: () => this.#recordEvent(stream, 'close'),
         };
       },
       ...options,
     });
   }
 
-  #note(stream: Http2Stream, what: string): void {
-    this.events.push(`${stream.id} ${what}`);
+  #recordEvent(stream: Http2Stream, description: string): void {
+    this.events.push(`${stream.id} ${description}`);
   }
 
   /** Sends bytes to the server, and returns the frames that it has written since the last call. */
@@ -120,28 +125,28 @@ export class Conversation {
 
   read(): readonly ReceivedFrame[] {
     this.connection.flush();
-    return parseFrames(Buffer.concat(this.#written.splice(0)));
+    return parseFrames(Buffer.concat(this.#writtenChunks.splice(0)));
   }
 
   /** Lets the client read everything that the server has written. */
-  takeAll(): void {
-    for (const done of this.#release.splice(0)) done();
+  drain(): void {
+    for (const done of this.#pendingWriteCallbacks.splice(0)) done();
   }
 }
 
 /** Opens a connection that has completed its handshake. */
 export function openConversation(options: Partial<Http2Options> = {}, readsResponses = true): Conversation {
   const conversation = new Conversation(options, readsResponses);
-  conversation.send(PREFACE, settings());
+  conversation.send(PREFACE, buildSettings());
   return conversation;
 }
 
 /** Returns the error code with which the connection was ended, or undefined if it is still open. */
-export function findEndCode(frames: readonly ReceivedFrame[]): number | undefined {
+export function findGoAwayCode(frames: readonly ReceivedFrame[]): number | undefined {
   return frames.find(({ type }) => type === FrameType.goAway)?.payload.readUInt32BE(4);
 }
 
-/** Decodes the fields of the only HEADERS frame. */
+/** Decodes the fields of the HEADERS frames among `frames`. */
 export function decodeHeaderFields(frames: readonly ReceivedFrame[]): readonly HeaderField[] {
   return frames
     .filter(({ type }) => type === FrameType.headers)

@@ -1,29 +1,30 @@
 /**
- * Scales the iterations of tests that use random input or flip bits. They run one in 23 of their iterations in `npm test`, one in
- * seven in `*.long.test.ts`, and all of them there with `EVERYTHING=1` in the environment. Call these functions inside a test.
+ * Scales the iterations of tests that use random input or flip bits. By default, such a test runs 1/23 of its iterations. After
+ * `useMoreIterations()`, which `*.long.test.ts` files call, it runs 1/7 of them, or all of them if `EVERYTHING=1` is set in the
+ * environment. Call `getStride()` and `scaleIterations()` inside a test.
  */
 import { afterAll, beforeAll } from 'vitest';
 
 /** The stride is odd, so that its multiples hit every bit of a byte. */
-const STRIDE = 23;
-let current = STRIDE;
+const DEFAULT_STRIDE = 23;
+let currentStride = DEFAULT_STRIDE;
 
 /** Returns the distance between two positions that a test tries. */
 export function getStride(): number {
-  return current;
+  return currentStride;
 }
 
-/** Returns how many of `most` iterations to run. */
-export function scaleIterations(most: number): number {
-  return Math.ceil(most / current);
+/** Returns how many of `fullCount` iterations to run. */
+export function scaleIterations(fullCount: number): number {
+  return Math.ceil(fullCount / currentStride);
 }
 
 /** Makes all tests of the calling file run more iterations. */
 export function useMoreIterations(): void {
   beforeAll(() => {
-    current = process.env['EVERYTHING'] === '1' ? 1 : 7;
+    currentStride = process.env['EVERYTHING'] === '1' ? 1 : 7;
   });
   afterAll(() => {
-    current = STRIDE;
+    currentStride = DEFAULT_STRIDE;
   });
 }

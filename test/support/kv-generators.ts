@@ -16,9 +16,9 @@ import { createSingleKeyRange, type KeyRange } from '../../src/lib/key-range.ts'
 import type { Random } from '../../src/lib/random.ts';
 
 const KEYS: readonly string[] = ['a', 'aa', 'b', 'c', '__proto__', '\0', '\xff', '\xff\xff'];
-const TARGETS: readonly SortTarget[] = ['key', 'version', 'createRevision', 'modRevision', 'value'];
-const ORDERS: readonly SortOrder[] = ['none', 'ascending', 'descending'];
-const RESULTS: readonly CompareResult[] = ['equal', 'notEqual', 'greater', 'less'];
+const SORT_TARGETS: readonly SortTarget[] = ['key', 'version', 'createRevision', 'modRevision', 'value'];
+const SORT_ORDERS: readonly SortOrder[] = ['none', 'ascending', 'descending'];
+const COMPARE_RESULTS: readonly CompareResult[] = ['equal', 'notEqual', 'greater', 'less'];
 
 export function pick<T>(random: Random, list: readonly T[]): T {
   return at(list, random.int(0, list.length - 1));
@@ -33,18 +33,18 @@ export function generateRange(random: Random): KeyRange {
 }
 
 export function generateRangeQuery(random: Random, revision: number): RangeQuery {
-  const bound = (): number => (random.chance(0.8) ? 0 : random.int(0, revision + 1));
+  const generateBound = (): number => (random.chance(0.8) ? 0 : random.int(0, revision + 1));
   return {
     kind: 'range',
     range: generateRange(random),
     revision: random.chance(0.5) ? 0 : random.int(Math.max(-1, revision - 20), revision + 1),
     limit: random.chance(0.5) ? 0 : random.int(-1, 4),
-    sortTarget: random.chance(0.5) ? 'key' : pick(random, TARGETS),
-    sortOrder: pick(random, ORDERS),
-    minModRevision: bound(),
-    maxModRevision: bound(),
-    minCreateRevision: bound(),
-    maxCreateRevision: bound(),
+    sortTarget: random.chance(0.5) ? 'key' : pick(random, SORT_TARGETS),
+    sortOrder: pick(random, SORT_ORDERS),
+    minModRevision: generateBound(),
+    maxModRevision: generateBound(),
+    minCreateRevision: generateBound(),
+    maxCreateRevision: generateBound(),
     keysOnly: random.chance(0.2),
     countOnly: random.chance(0.1),
   };
@@ -53,21 +53,21 @@ export function generateRangeQuery(random: Random, revision: number): RangeQuery
 export function generatePut(random: Random): Put {
   const ignoreValue = random.chance(0.1);
   const ignoreLease = random.chance(0.1);
-  const isBad = random.chance(0.05);
+  const isInvalid = random.chance(0.05);
   return {
     kind: 'put',
     key: random.chance(0.02) ? '' : pick(random, KEYS),
-    value: ignoreValue && !isBad ? '' : pick(random, ['', '0', '1', '10', '2']),
-    lease: ignoreLease && !isBad ? 0n : generateLease(random),
+    value: ignoreValue && !isInvalid ? '' : pick(random, ['', '0', '1', '10', '2']),
+    lease: ignoreLease && !isInvalid ? 0n : generateLease(random),
     prevKv: random.chance(0.5),
     ignoreValue,
     ignoreLease,
-    ...(random.chance(0.2) ? { onlyIf: { value: generateExpected(random) } } : {}),
+    ...(random.chance(0.2) ? { onlyIf: { value: generateExpectedValue(random) } } : {}),
   };
 }
 
 /** Generates a value that a key may have, or undefined for an absent key. */
-function generateExpected(random: Random): string | undefined {
+function generateExpectedValue(random: Random): string | undefined {
   return random.chance(0.3) ? undefined : pick(random, ['', '1', '10']);
 }
 
@@ -78,7 +78,7 @@ function generateLease(random: Random): bigint {
 
 function generateCompare(random: Random, revision: number): Compare {
   const range = generateRange(random);
-  const result = pick(random, RESULTS);
+  const result = pick(random, COMPARE_RESULTS);
   const kind = pick(random, ['version', 'createRevision', 'modRevision', 'value', 'lease'] as const);
   if (kind === 'value') return { kind, range, result, operand: pick(random, ['', '1', '10']) };
   if (kind === 'lease') return { kind, range, result, operand: generateLease(random) };
@@ -86,8 +86,9 @@ function generateCompare(random: Random, revision: number): Compare {
 }
 
 export function generateTxn(random: Random, revision: number, depth = 0): Txn {
-  const generateList = <T>(max: number, one: () => T): T[] => Array.from({ length: random.int(0, max) }, one);
-  const step = (): TxnStep => {
+  const generateList = <T>(max: number, generateItem: () => T): T[] =>
+    Array.from({ length: random.int(0, max) }, generateItem);
+  const generateStep = (): TxnStep => {
     const kind = random.int(0, 9);
     if (kind < 3) return generateRangeQuery(random, revision);
     if (kind < 6) return generatePut(random);
@@ -97,8 +98,8 @@ export function generateTxn(random: Random, revision: number, depth = 0): Txn {
   return {
     kind: 'txn',
     compares: generateList(2, () => generateCompare(random, revision)),
-    success: generateList(3, step),
-    failure: generateList(3, step),
+    success: generateList(3, generateStep),
+    failure: generateList(3, generateStep),
   };
 }
 

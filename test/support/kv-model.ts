@@ -21,21 +21,21 @@ import type { KeyRange } from '../../src/lib/key-range.ts';
 
 type KeyValueMap = ReadonlyMap<string, KeyValue>;
 
-/** The change to one key at one revision. `row` is undefined if the key was deleted. */
-export interface LedgerEvent {
+/** The change to one key at one revision. `keyValue` is undefined if the key was deleted. */
+export interface ModelEvent {
   readonly revision: number;
   readonly key: string;
-  readonly row: KeyValue | undefined;
+  readonly keyValue: KeyValue | undefined;
   readonly previous: KeyValue | undefined;
 }
 
 interface ModelLease {
   readonly ttlSeconds: number;
-  /** The index of the entry that granted or renewed the lease, until a clock entry covers it. */
-  begunAt: number;
+  /** The index of the entry that granted or renewed the lease. It is reset to 0 once a `leaseClock` entry covers that index. */
+  renewedAtIndex: number;
 }
 
-class Rejected extends Error {
+class RejectionError extends Error {
   readonly reason: RejectionReason;
 
   constructor(reason: RejectionReason) {
@@ -48,21 +48,21 @@ export class KvModel {
   /** The key-values at each revision, starting at 1. */
   readonly #states: KeyValueMap[] = [new Map(), new Map()];
   readonly leases = new Map<bigint, ModelLease>();
-  readonly ledger: LedgerEvent[] = [];
+  readonly history: ModelEvent[] = [];
   compactedRevision = 0;
   #isCompactedAtZero = false;
   /** The index of the entry that is being applied. */
   #index = 0;
   #clockMs = 0;
-  #rows = new Map<string, KeyValue>();
-  #events: LedgerEvent[] = [];
+  #keyValues = new Map<string, KeyValue>();
+  #pendingEvents: ModelEvent[] = [];
 
   get revision(): number {
     return this.#states.length - 1;
   }
 
-  get rows(): KeyValueMap {
-    return this.#rows;
+  get keyValues(): KeyValueMap {
+    return this.#keyValues;
   }
 
   apply(operation: Operation): OperationResult {
@@ -72,42 +72,46 @@ export class KvModel {
       this.#commit();
       return result;
     } catch (error) {
-      if (!(error instanceof Rejected)) throw error;
+      if (!(error instanceof RejectionError)) throw error;
       // The model undoes its changes, because the real state machine must not have written anything.
-      this.#rows = new Map(at(this.#states, this.revision));
-      this.#events = [];
+      this.#keyValues = new Map(at(this.#states, this.revision));
+      this.#pendingEvents = [];
       const { revision, compactedRevision } = this;
       return { kind: 'refused', reason: error.reason, revision, compactedRevision };
     }
   }
 
   range(query: RangeQuery): TxnStepResult {
-    const current = this.#events.length > 0 ? this.revision + 1 : this.revision;
-    if (query.revision > 0 && query.revision < this.compactedRevision) throw new Rejected('compacted');
-    const rows =
-      query.revision > 0 && query.revision <= this.revision ? at(this.#states, query.revision) : this.#rows;
-    const all = selectRange(rows, query.range);
-    let kept = query.countOnly ? [] : all.filter((row) => isWanted(row, query));
+    const currentRevision = this.#pendingEvents.length > 0 ? this.revision + 1 : this.revision;
+    if (query.revision > 0 && query.revision < this.compactedRevision) throw new RejectionError('compacted');
+    const keyValues =
+      query.revision > 0 && query.revision <= this.revision
+        ? at(this.#states, query.revision)
+        : this.#keyValues;
+    const inRange = selectRange(keyValues, query.range);
+    let selected = query.countOnly
+      ? []
+      : inRange.filter((keyValue) => matchesRevisionFilters(keyValue, query));
     const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
     const filters = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision];
     // Without a sort order or a filter, etcd sorts only what it has read, which is one key more than the limit.
-    if (query.sortOrder === 'none' && query.limit > 0 && filters.every((it) => it === 0))
-      kept = kept.slice(0, query.limit + 1);
-    kept = kept.toSorted((a, b) => {
+    if (query.sortOrder === 'none' && query.limit > 0 && filters.every((filter) => filter === 0))
+      selected = selected.slice(0, query.limit + 1);
+    selected = selected.toSorted((a, b) => {
       const order = compareBy(query, a, b);
       return query.sortOrder === 'descending' ? -order : order;
     });
-    const more = query.limit > 0 && kept.length > query.limit;
-    if (more) kept = kept.slice(0, query.limit);
-    if (query.keysOnly) kept = kept.map((row) => ({ ...row, value: new Uint8Array(0) }));
-    return { kind: 'range', revision: current, rows: kept, more, count: all.length };
+    const more = query.limit > 0 && selected.length > query.limit;
+    if (more) selected = selected.slice(0, query.limit);
+    if (query.keysOnly) selected = selected.map((keyValue) => ({ ...keyValue, value: new Uint8Array(0) }));
+    return { kind: 'range', revision: currentRevision, rows: selected, more, count: inRange.length };
   }
 
   #apply(operation: Operation): OperationResult {
     switch (operation.kind) {
       case 'put':
         checkPut(operation);
-        this.#checkStore(operation);
+        this.#checkPutAgainstStore(operation);
         return this.#put(operation);
       case 'deleteRange':
         return this.#delete(operation.range, operation.prevKv);
@@ -116,45 +120,46 @@ export class KvModel {
         checkPuts(operation.failure);
         collectWrites(operation.success);
         collectWrites(operation.failure);
-        const steps = this.#plan(operation);
-        this.#checkAll(steps);
-        return this.#run(steps);
+        const steps = this.#planTxn(operation);
+        this.#checkPlan(steps);
+        return this.#runPlan(steps);
       }
       case 'compactAtZero':
-        if (this.#isCompactedAtZero || this.compactedRevision > 0) throw new Rejected('compacted');
+        if (this.#isCompactedAtZero || this.compactedRevision > 0) throw new RejectionError('compacted');
         this.#isCompactedAtZero = true;
         break;
       case 'compact':
-        if (operation.revision > this.revision) throw new Rejected('futureRevision');
+        if (operation.revision > this.revision) throw new RejectionError('futureRevision');
         if (operation.revision === 0 && this.compactedRevision === 0) break;
-        if (operation.revision <= this.compactedRevision) throw new Rejected('compacted');
+        if (operation.revision <= this.compactedRevision) throw new RejectionError('compacted');
         this.compactedRevision = operation.revision;
         break;
       case 'leaseGrant': {
-        if (this.leases.has(operation.id)) throw new Rejected('leaseExists');
+        if (this.leases.has(operation.id)) throw new RejectionError('leaseExists');
         const ttlSeconds = Math.max(1, operation.ttlSeconds);
-        this.leases.set(operation.id, { ttlSeconds, begunAt: this.#index });
+        this.leases.set(operation.id, { ttlSeconds, renewedAtIndex: this.#index });
         return { ...operation, revision: this.revision, ttlSeconds };
       }
       case 'leaseKeepAlive': {
         const lease = this.leases.get(operation.id);
-        if (lease !== undefined) lease.begunAt = this.#index;
+        if (lease !== undefined) lease.renewedAtIndex = this.#index;
         return { ...operation, revision: this.revision, ttlSeconds: lease?.ttlSeconds ?? 0 };
       }
       case 'leaseRevoke': {
         const { kind, id, applied = Infinity } = operation;
         const lease = this.leases.get(id);
-        if (lease === undefined) throw new Rejected('leaseNotFound');
-        if (lease.begunAt > applied) return { kind, id, revision: this.revision };
+        if (lease === undefined) throw new RejectionError('leaseNotFound');
+        if (lease.renewedAtIndex > applied) return { kind, id, revision: this.revision };
         this.leases.delete(id);
-        const all = selectRange(this.#rows, { start: '', end: undefined });
-        for (const row of all) if (row.lease === operation.id) this.#remove(row);
+        const allKeyValues = selectRange(this.#keyValues, { start: '', end: undefined });
+        for (const keyValue of allKeyValues) if (keyValue.lease === operation.id) this.#remove(keyValue);
         return { kind, id, revision: this.#getPendingRevision() };
       }
       case 'leaseClock':
         if (operation.clockMs < this.#clockMs) break;
         this.#clockMs = operation.clockMs;
-        for (const lease of this.leases.values()) if (lease.begunAt <= operation.applied) lease.begunAt = 0;
+        for (const lease of this.leases.values())
+          if (lease.renewedAtIndex <= operation.applied) lease.renewedAtIndex = 0;
         break;
       default:
         return unreachable(operation);
@@ -163,26 +168,26 @@ export class KvModel {
   }
 
   #put(put: Put): TxnStepResult & { readonly kind: 'put' } {
-    const before = this.#rows.get(put.key);
-    const previous = put.prevKv ? before : undefined;
-    if (!isMet(put, before))
+    const existing = this.#keyValues.get(put.key);
+    const previous = put.prevKv ? existing : undefined;
+    if (!isConditionMet(put, existing))
       return { kind: 'put', revision: this.#getPendingRevision(), previous, isUnmet: true };
-    const lease = before && before.lease < -(2n ** 62n) ? this.leases.get(before.lease) : undefined;
+    const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
     if (put.ignoreValue && decodeKeyLeaseTtl(put.lease) !== undefined && lease !== undefined) {
       // This put only renews the lease.
-      lease.begunAt = this.#index;
+      lease.renewedAtIndex = this.#index;
       return { kind: 'put', revision: this.#getPendingRevision(), previous };
     }
-    const row: KeyValue = {
+    const keyValue: KeyValue = {
       key: put.key,
-      createRevision: before?.createRevision ?? this.revision + 1,
+      createRevision: existing?.createRevision ?? this.revision + 1,
       modRevision: this.revision + 1,
-      version: (before?.version ?? 0) + 1,
-      lease: put.ignoreLease ? (before?.lease ?? 0n) : this.#resolveLease(put),
-      value: put.ignoreValue ? (before?.value ?? new Uint8Array(0)) : fromLatin1(put.value),
+      version: (existing?.version ?? 0) + 1,
+      lease: put.ignoreLease ? (existing?.lease ?? 0n) : this.#resolveLease(put),
+      value: put.ignoreValue ? (existing?.value ?? new Uint8Array(0)) : fromLatin1(put.value),
     };
-    this.#rows.set(put.key, row);
-    this.#events.push({ revision: this.revision + 1, key: put.key, row, previous: before });
+    this.#keyValues.set(put.key, keyValue);
+    this.#pendingEvents.push({ revision: this.revision + 1, key: put.key, keyValue, previous: existing });
     return { kind: 'put', revision: this.revision + 1, previous };
   }
 
@@ -190,14 +195,14 @@ export class KvModel {
   #resolveLease({ lease }: Put): bigint {
     const ttlMs = decodeKeyLeaseTtl(lease);
     if (ttlMs === undefined) return lease;
-    const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#events.length);
-    this.leases.set(id, { ttlSeconds: Math.ceil(ttlMs / 1000), begunAt: this.#index });
+    const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#pendingEvents.length);
+    this.leases.set(id, { ttlSeconds: Math.ceil(ttlMs / 1000), renewedAtIndex: this.#index });
     return id;
   }
 
   #delete(range: KeyRange, prevKv: boolean): TxnStepResult & { readonly kind: 'deleteRange' } {
-    const deletedKeyValues = selectRange(this.#rows, range);
-    for (const row of deletedKeyValues) this.#remove(row);
+    const deletedKeyValues = selectRange(this.#keyValues, range);
+    for (const keyValue of deletedKeyValues) this.#remove(keyValue);
     return {
       kind: 'deleteRange',
       revision: this.#getPendingRevision(),
@@ -206,54 +211,62 @@ export class KvModel {
     };
   }
 
-  #remove(row: KeyValue): void {
-    this.#rows.delete(row.key);
-    this.#events.push({ revision: this.revision + 1, key: row.key, row: undefined, previous: row });
+  #remove(keyValue: KeyValue): void {
+    this.#keyValues.delete(keyValue.key);
+    this.#pendingEvents.push({
+      revision: this.revision + 1,
+      key: keyValue.key,
+      keyValue: undefined,
+      previous: keyValue,
+    });
   }
 
   /** Chooses the steps to execute. A nested transaction becomes a plan of its own. */
-  #plan(txn: Txn): Plan {
-    const succeeded = txn.compares.every((compare) => this.#holds(compare));
+  #planTxn(txn: Txn): TxnPlan {
+    const succeeded = txn.compares.every((compare) => this.#evaluateCompare(compare));
     const steps = succeeded ? txn.success : txn.failure;
-    return { succeeded, steps: steps.map((step) => (step.kind === 'txn' ? this.#plan(step) : step)) };
+    return { succeeded, steps: steps.map((step) => (step.kind === 'txn' ? this.#planTxn(step) : step)) };
   }
 
-  #holds(compare: Compare): boolean {
-    const rows = selectRange(this.#rows, compare.range);
-    const missing = { createRevision: 0, modRevision: 0, version: 0, lease: 0n, value: undefined };
-    return (rows.length === 0 ? [missing] : rows).every((row) => {
-      if (compare.kind === 'value' && row.value === undefined) return false;
+  #evaluateCompare(compare: Compare): boolean {
+    const keyValues = selectRange(this.#keyValues, compare.range);
+    const missingKey = { createRevision: 0, modRevision: 0, version: 0, lease: 0n, value: undefined };
+    return (keyValues.length === 0 ? [missingKey] : keyValues).every((keyValue) => {
+      if (compare.kind === 'value' && keyValue.value === undefined) return false;
       const [left, right] =
         compare.kind === 'value'
-          ? [toLatin1(row.value ?? new Uint8Array(0)), compare.operand]
-          : [row[compare.kind], compare.operand];
+          ? [toLatin1(keyValue.value ?? new Uint8Array(0)), compare.operand]
+          : [keyValue[compare.kind], compare.operand];
       if (compare.result === 'equal') return left === right;
       if (compare.result === 'notEqual') return left !== right;
       return compare.result === 'greater' ? left > right : left < right;
     });
   }
 
-  #checkAll(plan: Plan): void {
+  #checkPlan(plan: TxnPlan): void {
     for (const step of plan.steps) {
-      if (!('kind' in step)) this.#checkAll(step);
-      else if (step.kind === 'put') this.#checkStore(step);
-      else if (step.kind === 'range' && step.revision > this.revision) throw new Rejected('futureRevision');
+      if (!('kind' in step)) this.#checkPlan(step);
+      else if (step.kind === 'put') this.#checkPutAgainstStore(step);
+      else if (step.kind === 'range' && step.revision > this.revision)
+        throw new RejectionError('futureRevision');
       else if (step.kind === 'range' && step.revision > 0 && step.revision < this.compactedRevision)
-        throw new Rejected('compacted');
+        throw new RejectionError('compacted');
     }
   }
 
-  #checkStore(put: Put): void {
-    if (!isMet(put, at(this.#states, this.revision).get(put.key))) return;
-    const isOwn = decodeKeyLeaseTtl(put.lease) !== undefined;
-    if (put.lease !== 0n && !isOwn && !this.leases.has(put.lease)) throw new Rejected('leaseNotFound');
-    const keeps = put.ignoreValue || put.ignoreLease;
-    if (keeps && !at(this.#states, this.revision).has(put.key)) throw new Rejected('keyNotFound');
+  #checkPutAgainstStore(put: Put): void {
+    if (!isConditionMet(put, at(this.#states, this.revision).get(put.key))) return;
+    const hasOwnLease = decodeKeyLeaseTtl(put.lease) !== undefined;
+    if (put.lease !== 0n && !hasOwnLease && !this.leases.has(put.lease))
+      throw new RejectionError('leaseNotFound');
+    const needsExistingKey = put.ignoreValue || put.ignoreLease;
+    if (needsExistingKey && !at(this.#states, this.revision).has(put.key))
+      throw new RejectionError('keyNotFound');
   }
 
-  #run(plan: Plan): TxnStepResult & { readonly kind: 'txn' } {
+  #runPlan(plan: TxnPlan): TxnStepResult & { readonly kind: 'txn' } {
     const responses = plan.steps.map((step): TxnStepResult => {
-      if (!('kind' in step)) return this.#run(step);
+      if (!('kind' in step)) return this.#runPlan(step);
       if (step.kind === 'range') return this.range(step);
       if (step.kind === 'put') return this.#put(step);
       return this.#delete(step.range, step.prevKv);
@@ -262,43 +275,50 @@ export class KvModel {
   }
 
   #getPendingRevision(): number {
-    return this.#events.length > 0 ? this.revision + 1 : this.revision;
+    return this.#pendingEvents.length > 0 ? this.revision + 1 : this.revision;
   }
 
   #commit(): void {
-    if (this.#events.length === 0) return;
-    const attached = new Set([...this.#rows.values()].map(({ lease }) => lease));
-    for (const id of this.leases.keys()) if (id < -(2n ** 62n) && !attached.has(id)) this.leases.delete(id);
-    this.#states.push(new Map(this.#rows));
-    this.ledger.push(...this.#events);
-    this.#events = [];
+    if (this.#pendingEvents.length === 0) return;
+    const attachedLeases = new Set([...this.#keyValues.values()].map(({ lease }) => lease));
+    for (const id of this.leases.keys())
+      if (id < -(2n ** 62n) && !attachedLeases.has(id)) this.leases.delete(id);
+    this.#states.push(new Map(this.#keyValues));
+    this.history.push(...this.#pendingEvents);
+    this.#pendingEvents = [];
   }
 }
 
-interface Plan {
+interface TxnPlan {
   readonly succeeded: boolean;
-  readonly steps: readonly (Exclude<TxnStep, Txn> | Plan)[];
+  readonly steps: readonly (Exclude<TxnStep, Txn> | TxnPlan)[];
 }
 
 /** Collects the keys that a branch may put and delete. Rejects a branch that could change a key twice. */
 function collectWrites(branch: readonly TxnStep[]): { puts: string[]; deletes: KeyRange[] } {
-  const written = branch.map((step) => {
+  const stepWrites = branch.map((step) => {
     if (step.kind === 'put') return { puts: [step.key], deletes: [] };
     if (step.kind === 'deleteRange') return { puts: [], deletes: [step.range] };
     if (step.kind === 'range') return { puts: [], deletes: [] };
-    const both = [collectWrites(step.success), collectWrites(step.failure)];
-    return { puts: both.flatMap(({ puts }) => puts), deletes: both.flatMap(({ deletes }) => deletes) };
+    const branchWrites = [collectWrites(step.success), collectWrites(step.failure)];
+    return {
+      puts: branchWrites.flatMap(({ puts }) => puts),
+      deletes: branchWrites.flatMap(({ deletes }) => deletes),
+    };
   });
-  for (const [i, one] of written.entries()) {
-    for (const [j, other] of written.entries()) {
+  for (const [i, writes] of stepWrites.entries()) {
+    for (const [j, otherWrites] of stepWrites.entries()) {
       if (i === j) continue;
-      for (const key of one.puts) {
-        if (other.puts.includes(key) || other.deletes.some((range) => isWithin(range, key)))
-          throw new Rejected('duplicateKey');
+      for (const key of writes.puts) {
+        if (otherWrites.puts.includes(key) || otherWrites.deletes.some((range) => isWithin(range, key)))
+          throw new RejectionError('duplicateKey');
       }
     }
   }
-  return { puts: written.flatMap(({ puts }) => puts), deletes: written.flatMap(({ deletes }) => deletes) };
+  return {
+    puts: stepWrites.flatMap(({ puts }) => puts),
+    deletes: stepWrites.flatMap(({ deletes }) => deletes),
+  };
 }
 
 function checkPuts(branch: readonly TxnStep[]): void {
@@ -311,25 +331,25 @@ function checkPuts(branch: readonly TxnStep[]): void {
 }
 
 function checkPut(put: Put): void {
-  if (put.ignoreValue && put.value.length > 0) throw new Rejected('valueProvided');
-  if (put.ignoreLease && put.lease !== 0n) throw new Rejected('leaseProvided');
+  if (put.ignoreValue && put.value.length > 0) throw new RejectionError('valueProvided');
+  if (put.ignoreLease && put.lease !== 0n) throw new RejectionError('leaseProvided');
 }
 
 function isWithin(range: KeyRange, key: string): boolean {
   return range.start <= key && (range.end === undefined || key < range.end);
 }
 
-function selectRange(rows: KeyValueMap, range: KeyRange): KeyValue[] {
-  return [...rows.values()]
+function selectRange(keyValues: KeyValueMap, range: KeyRange): KeyValue[] {
+  return [...keyValues.values()]
     .filter(({ key }) => isWithin(range, key))
     .toSorted((a, b) => (a.key < b.key ? -1 : 1));
 }
 
-function isWanted(row: KeyValue, query: RangeQuery): boolean {
-  if (query.minModRevision > 0 && row.modRevision < query.minModRevision) return false;
-  if (query.maxModRevision > 0 && row.modRevision > query.maxModRevision) return false;
-  if (query.minCreateRevision > 0 && row.createRevision < query.minCreateRevision) return false;
-  return !(query.maxCreateRevision > 0 && row.createRevision > query.maxCreateRevision);
+function matchesRevisionFilters(keyValue: KeyValue, query: RangeQuery): boolean {
+  if (query.minModRevision > 0 && keyValue.modRevision < query.minModRevision) return false;
+  if (query.maxModRevision > 0 && keyValue.modRevision > query.maxModRevision) return false;
+  if (query.minCreateRevision > 0 && keyValue.createRevision < query.minCreateRevision) return false;
+  return !(query.maxCreateRevision > 0 && keyValue.createRevision > query.maxCreateRevision);
 }
 
 function compareBy({ sortTarget }: RangeQuery, a: KeyValue, b: KeyValue): number {
@@ -338,7 +358,7 @@ function compareBy({ sortTarget }: RangeQuery, a: KeyValue, b: KeyValue): number
   return left === right ? 0 : left < right ? -1 : 1;
 }
 
-/** Whether the condition of a put holds. An unconditional put always passes. */
-function isMet({ onlyIf }: Put, row: KeyValue | undefined): boolean {
-  return onlyIf === undefined || onlyIf.value === (row && toLatin1(row.value));
+/** An unconditional put always passes. */
+function isConditionMet({ onlyIf }: Put, keyValue: KeyValue | undefined): boolean {
+  return onlyIf === undefined || onlyIf.value === (keyValue && toLatin1(keyValue.value));
 }

@@ -16,10 +16,10 @@ declare module 'vitest' {
   }
 }
 
-/** Moves the variants of `test.each()` or `describe.each()` whose titles match. */
+/** Marks as long those variants of `test.each()` or `describe.each()` whose titles match. */
 export function makeLongWhere(titles: RegExp): TestOptions {
   return { meta: { longTitles: titles.source } };
 }
 
-/** Moves a test or a suite with all its variants. */
+/** Marks a test or a suite as long, with all its variants. */
 export const LONG: TestOptions = makeLongWhere(/^/);

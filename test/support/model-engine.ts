@@ -7,7 +7,7 @@ import type { EngineStats, Version, VersionEngine, History } from '../../src/sto
 export class ModelEngine implements VersionEngine {
   readonly pressurePercent = 0;
   #versions: Version[] = [];
-  #compactTo = 0;
+  #horizon = 0;
 
   get stats(): EngineStats {
     return { kind: 'memory', versions: this.#versions.length, bytes: 0 };
@@ -19,22 +19,23 @@ export class ModelEngine implements VersionEngine {
 
   put(version: Version): void {
     const last = this.#versions.at(-1);
-    const isAbove =
+    const isNewer =
       last === undefined ||
       version.revision > last.revision ||
       (version.revision === last.revision && version.sub > last.sub);
-    if (!isAbove) throw new Error(`version ${version.revision}.${version.sub} is not above the last one`);
+    if (!isNewer) throw new Error(`version ${version.revision}.${version.sub} is not above the last one`);
     if (this.get(version.key, version.revision)?.revision === version.revision)
       throw new Error(`revision ${version.revision} changes ${version.key} twice`);
     this.#versions.push(version);
   }
 
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
-    const newest = new Map<string, Version>();
+    const newestByKey = new Map<string, Version>();
     for (const version of this.#versions) {
-      if (version.revision <= revision && isInRange(range, version.key)) newest.set(version.key, version);
+      if (version.revision <= revision && isInRange(range, version.key))
+        newestByKey.set(version.key, version);
     }
-    return [...newest.values()]
+    return [...newestByKey.values()]
       .filter((version) => version.version > 0)
       .toSorted((a, b) => (a.key < b.key ? -1 : 1))
       .values();
@@ -56,10 +57,10 @@ export class ModelEngine implements VersionEngine {
 
   /** Immediately drops every version that the compaction allows. */
   compact(revision: number): void {
-    this.#compactTo = Math.max(this.#compactTo, revision);
+    this.#horizon = Math.max(this.#horizon, revision);
     this.#versions = this.#versions.filter((version) => {
-      if (version.revision > this.#compactTo) return true;
-      return version.version > 0 && this.get(version.key, this.#compactTo) === version;
+      if (version.revision > this.#horizon) return true;
+      return version.version > 0 && this.get(version.key, this.#horizon) === version;
     });
   }
 
@@ -67,7 +68,7 @@ export class ModelEngine implements VersionEngine {
     return false;
   }
 
-  /** Every version that is held, in the order of their revisions. */
+  /** All stored versions, in the order of their revisions. */
   get versions(): readonly Version[] {
     return this.#versions;
   }

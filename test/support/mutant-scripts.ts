@@ -8,17 +8,19 @@ import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
 import { listCommands } from './script-parsing.ts';
 import { createRaftScript } from './raft-script.ts';
 
-/** `expectation` means that no invariant was violated, but something in the script ended differently or not at all. */
+/**
+ * What caught a mutant. `expectation` means that no invariant was violated, but an expectation of the script failed or timed out.
+ */
 export type Detection = InvariantName | 'expectation';
 
 /**
  * Runs a script of the core (`raft/…`) or of whole nodes (`node/…`), given by its path below `scripts`.
  *
- * @param broken the name of the rule or safety hook to break, or undefined for the correct system
+ * @param mutantName the name of the rule or safety hook to break, or undefined for the correct system
  * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.
  */
-export function runMutantScript(script: string, broken: string | undefined): Detection | undefined {
-  const mutant = mutantRegistry(broken);
+export function runMutantScript(script: string, mutantName: string | undefined): Detection | undefined {
+  const mutant = mutantRegistry(mutantName);
   const [language = '', ...path] = script.split('/');
   const file = fileURLToPath(new URL(`../${language}/scripts/${path.join('/')}`, import.meta.url));
   const runner = language === 'raft' ? createRaftScript(mutant.rules) : createNodeScript(mutant);
@@ -34,6 +36,8 @@ export function runMutantScript(script: string, broken: string | undefined): Det
 
 /** Lists the members in which a mutant differs from the correct implementation. */
 export function listDifferences(mutant: object, correct: object): readonly string[] {
-  const kept = new Map<string, unknown>(Object.entries(correct));
-  return Object.entries(mutant).flatMap(([name, value]) => (kept.get(name) === value ? [] : [name]));
+  const correctMembers = new Map<string, unknown>(Object.entries(correct));
+  return Object.entries(mutant).flatMap(([name, value]) =>
+    correctMembers.get(name) === value ? [] : [name],
+  );
 }

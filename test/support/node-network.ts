@@ -23,7 +23,7 @@ import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts'
 import { InProcessHost } from '../../src/sim/engine/in-process-host.ts';
 import type { SimNode } from '../../src/sim/engine/sim-node.ts';
 
-/** By default all nodes are voters with the engine in memory. */
+/** By default, all nodes are voters and use the in-memory storage engine. */
 export interface NodeNetworkOptions extends Partial<Omit<NodePlan, 'id' | 'seed'>> {
   readonly nodes: number;
   readonly seed: number | string;
@@ -40,15 +40,15 @@ export interface Submission {
 }
 
 /** Frames take up to a millisecond. */
-const QUALITY: LinkQuality = {
+const DEFAULT_QUALITY: LinkQuality = {
   latencyMsMin: 0.02,
   jitterMs: 1,
   ...FAULTLESS_LINK,
   framesMax: Infinity,
 };
 /** The number of nodes that can be added later. */
-const SPARES = 4;
-const DEFAULTS: Omit<NodePlan, 'id' | 'voters' | 'seed' | 'raft'> = {
+const SPARE_NODES = 4;
+const DEFAULT_PLAN: Omit<NodePlan, 'id' | 'voters' | 'seed' | 'raft'> = {
   cluster: 'simulation',
   requestTimeoutMs: 2000,
   snapshotEntries: 100_000,
@@ -63,8 +63,8 @@ const DEFAULTS: Omit<NodePlan, 'id' | 'voters' | 'seed' | 'raft'> = {
 /** A node with its disk, running or not. */
 export class TestNode {
   readonly id: NodeId;
-  /** The reason why the node went down. */
-  reason = 'was never started';
+  /** Why the node is down, as a phrase that follows the word "it". */
+  downReason = 'was never started';
   /** The time until which a disk call blocks the node. */
   stalledUntilMs = 0;
   /** The events since the last {@link takeEvents}. */
@@ -85,11 +85,11 @@ export class TestNode {
   }
 
   get running(): Node {
-    return defined(this.#sim.node, `running node ${this.id} (it ${this.reason})`);
+    return defined(this.#sim.node, `running node ${this.id} (it ${this.downReason})`);
   }
 
-  /** All key-values of the running node as one text, which is equal for equal stores. */
-  get rows(): string {
+  /** All key-values of the running node as one string, for comparing stores. */
+  get keyValueText(): string {
     return this.#sim.keyValues;
   }
 
@@ -105,25 +105,25 @@ export class NodeNetwork {
   readonly #scheduler: Scheduler;
   readonly #invariants: InvariantChecker;
   readonly #responseChecker: ResponseChecker = new ResponseChecker();
-  #checksInvariants = true;
-  #count: number;
+  #shouldCheckInvariants = true;
+  #nodeCount: number;
   /** The requests that have no response yet. */
   readonly #pendingRequests: InFlightMap<Submission> = new InFlightMap();
   #isStarting = false;
-  #down: Extract<HostResult, { readonly kind: 'down' }> | undefined;
+  #lastDownResult: Extract<HostResult, { readonly kind: 'down' }> | undefined;
   /** Called after every turn that left the node running. */
   afterTurn: (host: TestNode) => void = () => undefined;
 
   /** Starts all nodes. */
   constructor(options: NodeNetworkOptions) {
     const { nodes, seed, rules = RULES, safetyHooks = SAFETY_HOOKS, raft = {}, ...plan } = options;
-    const ids = Array.from({ length: nodes + SPARES }, (_, i) => i + 1);
+    const ids = Array.from({ length: nodes + SPARE_NODES }, (_, i) => i + 1);
     const { voters = ids.slice(0, nodes) } = plan;
     this.#invariants = new InvariantChecker({ voters });
     this.#simHost = new InProcessHost({ seed: String(seed), mutantRegistry: () => ({ rules, safetyHooks }) });
     this.#scheduler = new Scheduler({
       nodes: ids,
-      plan: { ...DEFAULTS, ...plan, voters, seed: String(seed), raft },
+      plan: { ...DEFAULT_PLAN, ...plan, voters, seed: String(seed), raft },
       nodeSeed: String(seed),
       timing: {
         turnMs: 0.05,
@@ -132,32 +132,32 @@ export class NodeNetwork {
         runsTimersFirst: false,
         dropsFramesOnRestart: false,
       },
-      quality: QUALITY,
+      quality: DEFAULT_QUALITY,
       host: this.#simHost,
       observer: {
         onNodeStarted: (node, bootId) => {
-          if (this.#checksInvariants) this.#invariants.recordStart(node, bootId);
+          if (this.#shouldCheckInvariants) this.#invariants.recordStart(node, bootId);
         },
         onTurnFinished: (node, result) => {
           const host = this.host(node);
           host.events.push(...result.events);
-          if (this.#checksInvariants) this.#invariants.checkNode(node, result);
+          if (this.#shouldCheckInvariants) this.#invariants.checkNode(node, result);
           if (!this.#isStarting) this.afterTurn(host);
         },
-        onNodeDown: (node, result, inTurn) => this.#wentDown(this.host(node), result, inTurn),
+        onNodeDown: (node, result, inTurn) => this.#handleNodeDown(this.host(node), result, inTurn),
         onRequestSubmitted: (id, _node, request) => this.#responseChecker.recordRequest(id, request),
         onReply: (id, reply) => {
           this.#responseChecker.checkResponse(id, reply);
-          this.#settle(id, reply);
+          this.#recordOutcome(id, reply);
         },
         onRequestLost: (id) => {
           this.#responseChecker.forgetRequest(id);
-          this.#settle(id, 'lost');
+          this.#recordOutcome(id, 'lost');
         },
       },
     });
     this.#hosts = this.#scheduler.nodes.map(({ id }) => new TestNode(id, this.#simHost.node(id)));
-    this.#count = nodes;
+    this.#nodeCount = nodes;
     for (const { id } of this.hosts) this.start(id);
   }
 
@@ -170,16 +170,16 @@ export class NodeNetwork {
     return this.#scheduler.nowMs;
   }
 
-  /** The time on the clock of a node. */
+  /** Returns the time on the clock of a node. */
   readClock(id: NodeId): number {
     return this.#scheduler.node(id).clock.read(this.nowMs);
   }
 
   get hosts(): readonly TestNode[] {
-    return this.#hosts.slice(0, this.#count);
+    return this.#hosts.slice(0, this.#nodeCount);
   }
 
-  get up(): readonly TestNode[] {
+  get upHosts(): readonly TestNode[] {
     return this.hosts.filter((host) => host.isUp);
   }
 
@@ -209,10 +209,10 @@ export class NodeNetwork {
 
   /** Starts another node, which waits to be added, and returns its id. */
   join(): NodeId {
-    assert(this.#count < this.#hosts.length, `No more than ${SPARES} nodes can join`);
-    this.#count += 1;
-    this.start(this.#count);
-    return this.#count;
+    assert(this.#nodeCount < this.#hosts.length, `No more than ${SPARE_NODES} nodes can join`);
+    this.#nodeCount += 1;
+    this.start(this.#nodeCount);
+    return this.#nodeCount;
   }
 
   /** Sets the quality of a link in one direction. By default a link has no faults. */
@@ -222,7 +222,7 @@ export class NodeNetwork {
     if (from === to) return;
     while (network.isCut(from, to)) network.restore(from, to);
     if (isCut) network.cut(from, to);
-    network.setQuality(from, to, { ...QUALITY, ...rest });
+    network.setQuality(from, to, { ...DEFAULT_QUALITY, ...rest });
   }
 
   /** Cuts every link between different groups, both ways, and repairs those within. */
@@ -240,7 +240,7 @@ export class NodeNetwork {
   /** Repairs every link, and drops no more messages. */
   heal(): void {
     this.messages.stopDropping();
-    this.#scheduler.network.heal(QUALITY);
+    this.#scheduler.network.heal(DEFAULT_QUALITY);
   }
 
   /**
@@ -253,7 +253,8 @@ export class NodeNetwork {
     this.#isStarting = true;
     const isUp = this.#scheduler.start(id);
     this.#isStarting = false;
-    if (!isUp && this.#down?.cause === 'corruption') throw new CorruptionError(this.#down.reason);
+    if (!isUp && this.#lastDownResult?.cause === 'corruption')
+      throw new CorruptionError(this.#lastDownResult.reason);
     return isUp;
   }
 
@@ -275,11 +276,11 @@ export class NodeNetwork {
 
   /** Stops checking invariants, because a disk loses durable data. The script must check the rest itself. */
   stopChecking(): void {
-    this.#checksInvariants = false;
+    this.#shouldCheckInvariants = false;
   }
 
-  /** See {@link InvariantChecker.restored}. */
-  restored(position: LogPosition): void {
+  /** See {@link InvariantChecker.recordRestore}. */
+  recordRestore(position: LogPosition): void {
     this.#invariants.recordRestore(position);
   }
 
@@ -294,7 +295,10 @@ export class NodeNetwork {
     this.#scheduler.tamper(id, { kind: 'swap' });
   }
 
-  /** Pauses a node until `untilMs`, while its input is queued. For `isInTurn`, see {@link Scheduler.stall}. */
+  /**
+   * Pauses a node until `untilMs`, and queues its input meanwhile. With `isInTurn`, the node stalls in the middle of a turn (see
+   * {@link Scheduler.stall}).
+   */
   freeze(id: NodeId, untilMs: number, isInTurn = false): void {
     if (isInTurn) this.#scheduler.stall(id, untilMs - this.nowMs);
     else this.#scheduler.pause(id, untilMs - this.nowMs);
@@ -309,17 +313,22 @@ export class NodeNetwork {
   /** Sends a request to a node. */
   submit(node: NodeId, request: Request, options: SubmitOptions = { forward: true }): Submission {
     const submission: Submission = { node, request, outcome: undefined };
-    const id = this.#scheduler.submit(node, request, (response) => this.#settle(id, response), options);
+    const id = this.#scheduler.submit(
+      node,
+      request,
+      (response) => this.#recordOutcome(id, response),
+      options,
+    );
     this.#pendingRequests.set(id, submission);
     return submission;
   }
 
   /** Sends a request to a node and runs until the response arrives. */
-  ask(id: NodeId, request: Request, withinMs = 20_000): Reply {
+  submitAndWait(id: NodeId, request: Request, withinMs = 20_000): Reply {
     const submission = this.submit(id, request);
     this.runUntil(() => submission.outcome !== undefined, withinMs);
     const { outcome } = submission;
-    assert(outcome !== undefined && outcome !== 'lost', `No answer of n${id} to ${request.kind}`);
+    assert(outcome !== undefined && outcome !== 'lost', `No response from n${id} to ${request.kind}`);
     return outcome;
   }
 
@@ -334,19 +343,23 @@ export class NodeNetwork {
   }
 
   /** Called when the response leaves the node, because scripts do not wait until it reaches a client. */
-  #settle(id: number, response: ClientResponse): void {
+  #recordOutcome(id: number, response: ClientResponse): void {
     const submission = this.#pendingRequests.get(id);
     if (submission !== undefined) submission.outcome = response;
     this.#pendingRequests.delete(id);
   }
 
-  #wentDown(host: TestNode, result: Extract<HostResult, { readonly kind: 'down' }>, inTurn: boolean): void {
+  #handleNodeDown(
+    host: TestNode,
+    result: Extract<HostResult, { readonly kind: 'down' }>,
+    isInTurn: boolean,
+  ): void {
     host.stalledUntilMs = 0;
-    if (this.#checksInvariants) this.#invariants.recordDown(host.id, result, inTurn);
-    this.#down = result;
+    if (this.#shouldCheckInvariants) this.#invariants.recordDown(host.id, result, isInTurn);
+    this.#lastDownResult = result;
     const { cause, reason } = result;
-    if (!inTurn) host.reason = reason;
-    else host.reason = cause === 'powerCut' ? 'lost power in a call' : `stopped: ${reason}`;
+    if (!isInTurn) host.downReason = reason;
+    else host.downReason = cause === 'powerCut' ? 'lost power in a call' : `stopped: ${reason}`;
     if (cause === 'bug') throw new Error(reason);
   }
 }

@@ -10,14 +10,14 @@
  *   fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
  *   power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
  *   back-up 2 · put-back 2      copies its disk as it is now · replaces the disk of a stopped node with the copy
- *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   fails such a disk call, by default the next;
- *                               fail 2 all EIO   every call from now on
- *   stall 2 5s                  its next sync takes that long
+ *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   makes the nth such disk call fail;
+ *                               fail 2 all EIO   makes every disk call fail from now on
+ *   stall 2 5s                  the node's next sync takes that long
  *   corrupt 2 wal a=1           flips a bit in the file below data/wal that holds these bytes
- *   tear 2 wal 5                cuts that many bytes off the end of the last record there
+ *   tear 2 wal 5                cuts that many bytes off the end of the last record in data/wal
  *   slow 1>2 40ms               the link delays messages by up to that long, until `heal`
- *   copy SEL                    keeps a copy of what matches from now on;  held  lists what is kept
- *   release [reversed]          delivers the held messages; reversed: the last first
+ *   copy SEL                    holds a copy of each matching message from now on;  held  lists the held messages
+ *   release [reversed]          delivers the held messages; with `reversed`, the newest first
  *   data [1…] · files 1 wal|snapshots
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
@@ -62,29 +62,29 @@ import { scanSegment, parseSegmentNumber } from '../../src/storage/wal/segment.t
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 
 /** The kinds of events that the output omits unless a script asks for them. */
-const HIDDEN: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
+const HIDDEN_EVENT_KINDS: readonly string[] = ['commit', 'quiesce', 'drop', 'reject'];
 
 /** The broken rules and safety hooks with which the nodes of a script run. */
 type MutantParts = { readonly rules?: Rules; readonly safetyHooks?: SafetyHooks };
 
-/** Creates a script runner for whole nodes. Without `broken`, the nodes are correct. */
-export function createNodeScript(broken: MutantParts = {}): Script<InFlightMessage> {
-  return new Script((script) => new NodeCommands(script, broken));
+/** Creates a script runner for whole nodes. Without `mutant`, the nodes run the correct code. */
+export function createNodeScript(mutant: MutantParts = {}): Script<InFlightMessage> {
+  return new Script((script) => new NodeCommands(script, mutant));
 }
 
 class NodeCommands implements ScriptCluster<InFlightMessage> {
   readonly commands: Commands = {
-    cluster: (args) => this.#begin(args),
-    join: () => this.#printNow(`n${this.#nodes.join()} waits to be added`),
+    cluster: (args) => this.#createCluster(args),
+    join: () => this.#printNow(`n${this.#cluster.join()} waits to be added`),
     send: ([name = '', ...request]) => this.#submit(name, request),
-    await: ([name = '']) => this.#await(name),
+    await: ([name = '']) => this.#awaitResponse(name),
     ...Object.fromEntries(
       ['put', 'get', 'delete', 'session', 'compact', 'transfer', 'change'].map((verb) => [
         verb,
         (args: Words) => {
           const request = [verb, ...args];
           this.#submit(request.join(' '), request);
-          this.#await(request.join(' '));
+          this.#awaitResponse(request.join(' '));
         },
       ]),
     ),
@@ -94,118 +94,122 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
         keys: Number(getOption(args, 'keys') ?? Infinity),
       }),
     data: (args) => {
-      for (const node of this.#script.nodes(args))
-        this.#printNow(`n${node}: ${formatData(this.#host(node))}`);
+      for (const node of this.#script.parseNodes(args))
+        this.#printNow(`n${node}: ${formatData(this.#getHost(node))}`);
     },
-    files: ([node, directory = '']) => this.#printNow(...listFiles(this.#host(node), directory)),
-    'power-cut': ([node, mode = 'worst']) => this.#nodes.cutPower(parseId(node), parseCrashMode(mode)),
-    wipe: ([node]) => this.#nodes.wipe(parseId(node)),
-    'back-up': ([node]) => this.#nodes.backUp(parseId(node)),
-    'put-back': ([node]) => this.#nodes.restoreBackup(parseId(node)),
+    files: ([node, directory = '']) => this.#printNow(...listFiles(this.#getHost(node), directory)),
+    'power-cut': ([node, mode = 'worst']) => this.#cluster.cutPower(parseId(node), parseCrashMode(mode)),
+    wipe: ([node]) => this.#cluster.wipe(parseId(node)),
+    'back-up': ([node]) => this.#cluster.backUp(parseId(node)),
+    'put-back': ([node]) => this.#cluster.restoreBackup(parseId(node)),
     restart: ([node]) => this.#restart(parseId(node)),
-    freeze: ([node, time, how]) =>
-      this.#nodes.freeze(parseId(node), this.#nodes.nowMs + parseMilliseconds(time), how === 'in-turn'),
+    freeze: ([node, time, mode]) =>
+      this.#cluster.freeze(parseId(node), this.#cluster.nowMs + parseMilliseconds(time), mode === 'in-turn'),
     stall: ([node, time]) =>
       this.#intercept(parseId(node), 'sync', '', () => {
-        this.#nodes.stall(parseId(node), this.#nodes.nowMs + parseMilliseconds(time));
+        this.#cluster.stall(parseId(node), this.#cluster.nowMs + parseMilliseconds(time));
         return undefined;
       }),
-    fail: (args) => this.#fail(args),
+    fail: (args) => this.#injectFault(args),
     corrupt: ([node, directory = '', text = '']) => {
-      const { fs } = this.#host(node);
+      const { fs } = this.#getHost(node);
       const { path, bytes, offset } = findFile(fs, directory, text);
       const corruptedBytes = bytes.map((byte, i) => (i === offset ? byte ^ 1 : byte));
       fs.overwriteFile(path, corruptedBytes);
     },
     tear: ([node, directory = '', count]) => {
-      const { fs } = this.#host(node);
+      const { fs } = this.#getHost(node);
       const { path, bytes } = findFile(fs, directory, '');
       // A log file is longer than its records.
       const { end } = scanSegment(bytes, parseSegmentNumber(path.replace(/.*\//, '')) ?? 0);
       fs.overwriteFile(path, bytes.subarray(0, end - Number(count)));
-      this.#nodes.stopChecking();
+      this.#cluster.stopChecking();
     },
     slow: ([link = '', time]) => {
       const [from, to] = link.split('>').map(parseId);
-      this.#nodes.link(parseId(String(from)), parseId(String(to)), { jitterMs: parseMilliseconds(time) });
+      this.#cluster.link(parseId(String(from)), parseId(String(to)), { jitterMs: parseMilliseconds(time) });
     },
-    copy: (args) => this.#nodes.messages.startCopying(this.#script.parseChoice(args)),
-    held: () => this.#printNow(...this.#nodes.messages.heldMessages.map(formatEnvelope)),
-    release: ([order]) => this.#nodes.messages.release(order === 'reversed'),
+    copy: (args) => this.#cluster.messages.startCopying(this.#script.parseFilter(args)),
+    held: () => this.#printNow(...this.#cluster.messages.heldMessages.map(formatEnvelope)),
+    release: ([order]) => this.#cluster.messages.release(order === 'reversed'),
   };
   readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) =>
     getEnvelopeKindName(envelope);
   network: NodeNetwork | undefined;
   readonly #script: Script<InFlightMessage>;
-  readonly #broken: MutantParts;
-  #printed: string[] = [];
+  readonly #mutant: MutantParts;
+  /** The text of every event so far, including hidden ones, for the condition `told`. */
+  #eventLines: string[] = [];
   #requests: Map<string, Submission> = new Map();
   /** The requests whose responses have not been printed yet, each with its label. */
   #pendingRequests: Map<Submission, string> = new Map();
+  /** Maps session names to ids. The id is -1 while the session is being opened. */
   #sessions: Map<string, number> = new Map();
-  #filled = 0;
+  #fillCount = 0;
   /** The output that a node produces after a disk call which has not completed yet. */
   #delayedOutput: { readonly atMs: number; readonly text: string }[] = [];
 
-  constructor(script: Script<InFlightMessage>, broken: MutantParts) {
+  constructor(script: Script<InFlightMessage>, mutant: MutantParts) {
     this.#script = script;
-    this.#broken = broken;
-    for (const kind of HIDDEN) script.hidden.add(kind);
+    this.#mutant = mutant;
+    for (const kind of HIDDEN_EVENT_KINDS) script.hiddenKinds.add(kind);
   }
 
   get nodeIds(): readonly NodeId[] {
-    return this.#nodes.hosts.map((host) => host.id);
+    return this.#cluster.hosts.map((host) => host.id);
   }
 
-  get #nodes(): NodeNetwork {
+  get #cluster(): NodeNetwork {
     return defined(this.network, 'cluster (a script must begin with the command "cluster")');
   }
 
   getStatus(node: NodeId): Words {
-    return [formatStatus(this.#host(node))];
+    return [formatStatus(this.#getHost(node))];
   }
 
   elect(node: NodeId): void {
-    const isReady = (): boolean => this.#nodes.leader !== undefined && hasConverged(this.#nodes.up);
-    if (!this.#nodes.runUntil(isReady, RUN_MS_MAX) || this.#nodes.leader?.id === node) return;
-    const asked = this.#nodes.submit(node, { kind: 'transferLeader', to: node });
-    this.#nodes.runUntil(() => asked.outcome !== undefined, RUN_MS_MAX);
-    this.#nodes.runUntil(isReady, RUN_MS_MAX);
+    const isReady = (): boolean => this.#cluster.leader !== undefined && hasConverged(this.#cluster.upHosts);
+    if (!this.#cluster.runUntil(isReady, RUN_MS_MAX) || this.#cluster.leader?.id === node) return;
+    const transfer = this.#cluster.submit(node, { kind: 'transferLeader', to: node });
+    this.#cluster.runUntil(() => transfer.outcome !== undefined, RUN_MS_MAX);
+    this.#cluster.runUntil(isReady, RUN_MS_MAX);
   }
 
-  end(): void {
+  afterCommand(): void {
     this.#printResponses();
     this.#printDelayed();
   }
 
-  findMismatch([first = '', second, ...more]: Words): string | undefined {
+  findMismatch([first = '', second, ...rest]: Words): string | undefined {
     switch (first) {
       case 'equal':
-        return hasConverged(this.#nodes.up) ? undefined : this.#nodes.up.map(formatStatus).join('; ');
+        return hasConverged(this.#cluster.upHosts)
+          ? undefined
+          : this.#cluster.upHosts.map(formatStatus).join('; ');
       case 'data':
-        return findDifference(formatData(this.#host(second)), more.join(' '));
+        return findDifference(formatData(this.#getHost(second)), rest.join(' '));
       case 'told':
         return findDifference(
-          String(this.#printed.filter((line) => line.includes(more.join(' '))).length),
+          String(this.#eventLines.filter((line) => line.includes(rest.join(' '))).length),
           second ?? '',
         );
       default:
-        if (/^\d+$/.test(first)) return findNodeMismatch(this.#host(first), [second ?? '', ...more]);
-        return findDifference(classifyReply(this.#submission(first).outcome), second ?? '');
+        if (/^\d+$/.test(first)) return findNodeMismatch(this.#getHost(first), [second ?? '', ...rest]);
+        return findDifference(classifyReply(this.#getSubmission(first).outcome), second ?? '');
     }
   }
 
-  #begin(args: Words): void {
-    const number = (name: string): number | undefined => {
+  #createCluster(args: Words): void {
+    const getNumberOption = (name: string): number | undefined => {
       const value = getOption(args, name);
       return value === undefined ? undefined : Number(value);
     };
     const voters = getOption(args, 'voters');
     const options: { -readonly [K in keyof NodeNetworkOptions]: NodeNetworkOptions[K] } = {
-      nodes: number('nodes') ?? 3,
+      nodes: getNumberOption('nodes') ?? 3,
       seed: getOption(args, 'seed') ?? 1,
       raft: parseRaftConfig(args),
-      ...this.#broken,
+      ...this.#mutant,
     };
     if (voters !== undefined) options.voters = voters.split(',').map(Number);
     for (const name of [
@@ -214,7 +218,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       'segmentBytesMax',
       'requestTimeoutMs',
     ] as const) {
-      const value = number(name);
+      const value = getNumberOption(name);
       if (value !== undefined) options[name] = value;
     }
     const network = new NodeNetwork(options);
@@ -225,82 +229,86 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     this.#pendingRequests = new Map();
     this.#sessions = new Map();
     this.#delayedOutput = [];
-    this.#printed = [];
+    this.#eventLines = [];
   }
 
   #afterTurn(host: TestNode): void {
     this.#printDelayed();
     for (const { kind, text } of host.takeEvents()) {
-      this.#printed.push(`n${host.id} ${text}`);
-      if (!this.#script.hidden.has(kind)) this.#printFromNode(host, `n${host.id} ${text}`);
+      this.#eventLines.push(`n${host.id} ${text}`);
+      if (!this.#script.hiddenKinds.has(kind)) this.#printFromNode(host, `n${host.id} ${text}`);
     }
     this.#printResponses();
   }
 
   #printFromNode(host: TestNode, text: string): void {
     const atMs = host.stalledUntilMs;
-    if (atMs > this.#nodes.nowMs) this.#delayedOutput.push({ atMs, text });
+    if (atMs > this.#cluster.nowMs) this.#delayedOutput.push({ atMs, text });
     else this.#printNow(text);
   }
 
   #printDelayed(): void {
-    const nowMs = this.#nodes.nowMs;
+    const nowMs = this.#cluster.nowMs;
     this.#printNow(...this.#delayedOutput.filter(({ atMs }) => atMs <= nowMs).map(({ text }) => text));
     this.#delayedOutput = this.#delayedOutput.filter(({ atMs }) => atMs > nowMs);
   }
 
-  #fail(args: Words): void {
+  #injectFault(args: Words): void {
     const node = parseId(args[0]);
     const fault = parseFault(args.slice(2));
-    this.#nodes.crashMode = parseCrashMode(args.find((arg) => arg === 'best' || arg === 'any') ?? 'worst');
+    this.#cluster.crashMode = parseCrashMode(args.find((arg) => arg === 'best' || arg === 'any') ?? 'worst');
     if (args[1] === 'all') {
-      this.#host(node).fs.intercept = () => fault;
+      this.#getHost(node).fs.intercept = () => fault;
       return;
     }
-    let left = Number(getOption(args, 'nth') ?? 1);
+    let remainingCalls = Number(getOption(args, 'nth') ?? 1);
     this.#intercept(node, args[1] ?? '', getOption(args, 'path') ?? '', () =>
-      --left === 0 ? fault : 'later',
+      --remainingCalls === 0 ? fault : 'later',
     );
   }
 
-  /** Injects `what` at the next call of this kind whose path contains `path`, and tries again as long as it returns `later`. */
-  #intercept(node: NodeId, kind: string, path: string, what: () => Fault | 'later' | undefined): void {
+  /**
+   * Injects the result of `getFault` at the next disk call of this kind whose path contains `path`. If the result is `later`, it
+   * tries again at the following call.
+   */
+  #intercept(node: NodeId, kind: string, path: string, getFault: () => Fault | 'later' | undefined): void {
     assert(isCallKind(kind), `Not a call of a disk: ${kind}`);
-    const { fs } = this.#host(node);
-    const before = fs.intercept;
+    const { fs } = this.#getHost(node);
+    const previousIntercept = fs.intercept;
     fs.intercept = (call) => {
-      const earlier = before?.(call);
-      if (earlier !== undefined || call.kind !== kind || !call.path.includes(path)) return earlier;
-      const fault = what();
+      const previousFault = previousIntercept?.(call);
+      if (previousFault !== undefined || call.kind !== kind || !call.path.includes(path))
+        return previousFault;
+      const fault = getFault();
       if (fault === 'later') return undefined;
-      fs.intercept = before;
+      fs.intercept = previousIntercept;
       return fault;
     };
   }
 
   #restart(node: NodeId): void {
     try {
-      if (this.#nodes.start(node)) return;
-      this.#printNow(`n${node} does not start: ${this.#nodes.host(node).reason}`);
+      if (this.#cluster.start(node)) return;
+      this.#printNow(`n${node} does not start: ${this.#cluster.host(node).downReason}`);
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
-      this.#nodes.host(node).reason = `refused its disk: ${error.message}`;
+      this.#cluster.host(node).downReason = `refused its disk: ${error.message}`;
       this.#printNow(`n${node} refuses to start: ${error.message}`);
     }
   }
 
   #submit(name: string, [verb = '', node, ...args]: Words): void {
-    const before = this.#requests.get(name);
-    if (before !== undefined) this.#pendingRequests.delete(before);
-    const submission = this.#nodes.submit(parseId(node), this.#parseRequest(verb, args));
+    const previous = this.#requests.get(name);
+    if (previous !== undefined) this.#pendingRequests.delete(previous);
+    const submission = this.#cluster.submit(parseId(node), this.#parseRequest(verb, args));
     this.#requests.set(name, submission);
     this.#pendingRequests.set(submission, name);
     if (verb === 'session') this.#sessions.set(at(args, 0), -1);
   }
 
   #parseRequest(verb: string, args: Words): Request {
-    const [what = '', tag] = args;
-    const [key = '', value = ''] = what.split('=');
+    const [operand = '', tag] = args;
+    const [key = '', value = ''] = operand.split('=');
     const session = tag === undefined ? undefined : this.#parseSessionTag(tag);
     switch (verb) {
       case 'put':
@@ -314,7 +322,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       case 'compact':
         return { kind: 'compact' };
       case 'transfer':
-        return { kind: 'transferLeader', to: parseId(what) };
+        return { kind: 'transferLeader', to: parseId(operand) };
       case 'change':
         return { kind: 'changeMembers', changes: args.map(parseMemberChange) };
       default:
@@ -329,11 +337,11 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     return { id: session, seq: Number(seq), ackedBelow: 1 };
   }
 
-  #await(name: string): void {
-    const submission = this.#submission(name);
-    this.#nodes.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);
+  #awaitResponse(name: string): void {
+    const submission = this.#getSubmission(name);
+    this.#cluster.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);
     this.#printResponses();
-    if (submission.outcome === undefined) throw new ExpectationFailure(`No answer: ${name}`);
+    if (submission.outcome === undefined) throw new ExpectationFailure(`No response: ${name}`);
   }
 
   #printResponses(): void {
@@ -342,37 +350,38 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       if (outcome === undefined) continue;
       this.#pendingRequests.delete(submission);
       if (name !== '')
-        this.#printFromNode(this.#nodes.host(submission.node), `${name}: ${formatReply(outcome)}`);
+        this.#printFromNode(this.#cluster.host(submission.node), `${name}: ${formatReply(outcome)}`);
       if (outcome === 'lost' || outcome.kind !== 'session') continue;
-      for (const [session, number] of this.#sessions) if (number < 0) this.#sessions.set(session, outcome.id);
+      for (const [session, sessionId] of this.#sessions)
+        if (sessionId < 0) this.#sessions.set(session, outcome.id);
     }
   }
 
   #fill(node: NodeId, count: number, sizes: { readonly bytes: number; readonly keys: number }): void {
-    const asked: Submission[] = [];
+    const submissions: Submission[] = [];
     for (let i = 0; i < count; i++) {
-      const number = this.#filled++;
+      const number = this.#fillCount++;
       const key = `f${String(number % sizes.keys).padStart(5, '0')}`;
       const value = String(number).padStart(sizes.bytes, '0');
-      const submission = this.#nodes.submit(node, createWriteRequest(createPut(key, value)));
-      asked.push(submission);
+      const submission = this.#cluster.submit(node, createWriteRequest(createPut(key, value)));
+      submissions.push(submission);
       this.#pendingRequests.set(submission, '');
-      this.#nodes.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);
+      this.#cluster.runUntil(() => submission.outcome !== undefined, RUN_MS_MAX);
     }
-    const failed = asked.find(
+    const failed = submissions.find(
       ({ outcome }) => outcome === undefined || outcome === 'lost' || outcome.kind !== 'done',
     );
-    if (failed !== undefined) throw new ExpectationFailure('Not all was written');
+    if (failed !== undefined) throw new ExpectationFailure('Not all writes succeeded');
   }
 
-  #submission(name: string): Submission {
+  #getSubmission(name: string): Submission {
     const submission = this.#requests.get(name);
     assert(submission !== undefined, `Nothing is named ${name}`);
     return submission;
   }
 
-  #host(node: string | NodeId | undefined): TestNode {
-    return this.#nodes.host(parseId(String(node)));
+  #getHost(node: string | NodeId | undefined): TestNode {
+    return this.#cluster.host(parseId(String(node)));
   }
 
   #printNow(...lines: Words): void {

@@ -20,8 +20,8 @@ export function formatReply(outcome: Reply | 'lost'): string {
       return `ok at ${outcome.index}${existed}`;
     }
     case 'read': {
-      const row = outcome.result.kind === 'row' ? outcome.result.row : undefined;
-      return row === undefined ? 'no such key' : `"${decodeUtf8(row.value) ?? '?'}"`;
+      const keyValue = outcome.result.kind === 'row' ? outcome.result.row : undefined;
+      return keyValue === undefined ? 'no such key' : `"${decodeUtf8(keyValue.value) ?? '?'}"`;
     }
     case 'session':
       return `session ${outcome.id}`;
@@ -67,15 +67,15 @@ function getNodeFields(host: TestNode): ReadonlyMap<string, string> {
 }
 
 export function formatStatus(host: TestNode): string {
-  if (!host.isUp) return `n${host.id} is down: it ${host.reason}`;
-  const found = getNodeFields(host);
-  const words = ['term', 'vote', 'first', 'last', 'commit', 'applied', 'snapshot', 'disk'];
-  return `n${host.id} ${found.get('role')} ${words.map((word) => `${word}=${found.get(word)}`).join(' ')}`;
+  if (!host.isUp) return `n${host.id} is down: it ${host.downReason}`;
+  const fields = getNodeFields(host);
+  const names = ['term', 'vote', 'first', 'last', 'commit', 'applied', 'snapshot', 'disk'];
+  return `n${host.id} ${fields.get('role')} ${names.map((name) => `${name}=${fields.get(name)}`).join(' ')}`;
 }
 
 /** Formats all key-values in the store of a running node. */
 export function formatData(host: TestNode): string {
-  return host.isUp ? host.rows : 'is down';
+  return host.isUp ? host.keyValueText : 'is down';
 }
 
 /** Lists the files in one directory of a node, with their sizes. */
@@ -100,9 +100,9 @@ export function findFile(
   throw new Error(`No file in ${path} holds "${text}"`);
 }
 
-/** Returns what was found if it differs from what was wanted, and otherwise undefined. */
-export function findDifference(found: string, wanted: string): string | undefined {
-  return found === wanted ? undefined : found;
+/** Returns `actual` if it differs from `expected`, and otherwise undefined. */
+export function findDifference(actual: string, expected: string): string | undefined {
+  return actual === expected ? undefined : actual;
 }
 
 /** Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught up. */
@@ -129,10 +129,10 @@ function getDataHash(node: TestNode['running']): string {
   return node.stateHash.split('/')[0] ?? '';
 }
 
-/** Compares a node with `field=value` pairs, or `down`. Returns what was found if it differs. */
-export function findNodeMismatch(host: TestNode, wanted: readonly string[]): string | undefined {
-  const isDownWanted = wanted[0] === 'down';
-  if (!host.isUp) return isDownWanted ? undefined : 'a node that is down';
-  if (isDownWanted) return 'a node that runs';
-  return findFieldMismatch(getNodeFields(host), wanted);
+/** Compares a node with `field=value` pairs, or with `down`. Returns the actual state if it differs, and otherwise undefined. */
+export function findNodeMismatch(host: TestNode, expected: readonly string[]): string | undefined {
+  const isDownExpected = expected[0] === 'down';
+  if (!host.isUp) return isDownExpected ? undefined : 'a node that is down';
+  if (isDownExpected) return 'a node that runs';
+  return findFieldMismatch(getNodeFields(host), expected);
 }

@@ -9,21 +9,21 @@ export const PROMPT = 'ready$';
 /** `npm_command` is removed because the tests may run under npx, while a user's shell does not. */
 const SHELL = `env -u npm_command PS1='${PROMPT} ' NODE_ENV=production bash --norc --noprofile`;
 const SIZE = { columns: 120, rows: 40 };
-const WAIT_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 /** Each poll of tmux spawns a process, which takes longer the more memory this process uses. */
 const POLL_MS = 200;
 
 /** The modes of the terminal itself, independent of what it shows. */
 export interface TerminalFlags {
-  readonly isAlternate: boolean;
+  readonly isAlternateScreen: boolean;
   readonly isCursorShown: boolean;
   readonly isWrapping: boolean;
 }
 
 /** A terminal with a shell in it. */
 export interface Pty {
-  /** Types text, or the names Enter, Space, Escape, and C- with a letter. */
-  keys(...names: readonly string[]): void;
+  /** Types each argument. An argument is text or a tmux key name: Enter, Space, Escape, or C- and a letter. */
+  sendKeys(...names: readonly string[]): void;
   /** Returns the text on the screen. */
   screen(): string;
   /** Returns the text on the screen together with the scrollback. */
@@ -44,14 +44,14 @@ export function openPty(): Pty {
 /** Polls the screen until `matches` holds. Rejects with the last screen after a timeout. */
 export async function pollScreen(
   pty: Pty,
-  what: string,
+  description: string,
   matches: (screen: string) => boolean,
 ): Promise<void> {
-  const deadline = Date.now() + WAIT_MS;
+  const deadline = Date.now() + TIMEOUT_MS;
   for (;;) {
     const screen = pty.screen();
     if (matches(screen)) return;
-    if (Date.now() > deadline) throw new Error(`Not within ${WAIT_MS} ms: ${what}\n${screen}`);
+    if (Date.now() > deadline) throw new Error(`Not within ${TIMEOUT_MS} ms: ${description}\n${screen}`);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
@@ -61,23 +61,35 @@ class TmuxPty implements Pty {
 
   constructor() {
     const { columns, rows } = SIZE;
-    this.#run('-f', '/dev/null', 'new-session', '-d', '-s', 'ui', '-x', `${columns}`, '-y', `${rows}`, SHELL);
+    this.#runTmux(
+      '-f',
+      '/dev/null',
+      'new-session',
+      '-d',
+      '-s',
+      'ui',
+      '-x',
+      `${columns}`,
+      '-y',
+      `${rows}`,
+      SHELL,
+    );
   }
 
-  keys(...names: readonly string[]): void {
-    this.#run('send-keys', '-t', 'ui', ...names);
+  sendKeys(...names: readonly string[]): void {
+    this.#runTmux('send-keys', '-t', 'ui', ...names);
   }
 
   screen(): string {
-    return this.#run('capture-pane', '-p', '-t', 'ui');
+    return this.#runTmux('capture-pane', '-p', '-t', 'ui');
   }
 
   history(): string {
-    return this.#run('capture-pane', '-p', '-S', '-', '-t', 'ui');
+    return this.#runTmux('capture-pane', '-p', '-S', '-', '-t', 'ui');
   }
 
   flags(): TerminalFlags {
-    const [alternate, cursor, wrap] = this.#run(
+    const [alternate, cursor, wrap] = this.#runTmux(
       'display',
       '-p',
       '-t',
@@ -86,23 +98,23 @@ class TmuxPty implements Pty {
     )
       .trim()
       .split(' ');
-    return { isAlternate: alternate === '1', isCursorShown: cursor === '1', isWrapping: wrap === '1' };
+    return { isAlternateScreen: alternate === '1', isCursorShown: cursor === '1', isWrapping: wrap === '1' };
   }
 
   resize(columns: number, rows: number): void {
-    this.#run('resize-window', '-t', 'ui', '-x', `${columns}`, '-y', `${rows}`);
+    this.#runTmux('resize-window', '-t', 'ui', '-x', `${columns}`, '-y', `${rows}`);
   }
 
   close(): void {
     spawnSync('tmux', ['-L', this.#socket, 'kill-server']);
   }
 
-  #run(...args: readonly string[]): string {
+  #runTmux(...args: readonly string[]): string {
     return execFileSync('tmux', ['-L', this.#socket, ...args], { encoding: 'utf8' });
   }
 }
 
-const KEYS: ReadonlyMap<string, string> = new Map([
+const KEY_SEQUENCES: ReadonlyMap<string, string> = new Map([
   ['Enter', '\r'],
   ['Space', ' '],
   ['Escape', '\u001b'],
@@ -111,7 +123,7 @@ const KEYS: ReadonlyMap<string, string> = new Map([
 class ScriptPty implements Pty {
   readonly #child: ChildProcess;
   readonly #terminal: headless.Terminal;
-  #received = '';
+  #rawOutput = '';
 
   constructor() {
     const { columns, rows } = SIZE;
@@ -123,15 +135,15 @@ class ScriptPty implements Pty {
         : ['-q', '/dev/null', 'sh', '-c', command];
     this.#child = spawn('script', args, { env: { ...process.env, TERM: 'xterm-256color' } });
     this.#child.stdout?.on('data', (bytes: Uint8Array) => {
-      this.#received += new TextDecoder().decode(bytes);
+      this.#rawOutput += new TextDecoder().decode(bytes);
       this.#terminal.write(bytes);
     });
   }
 
-  keys(...names: readonly string[]): void {
+  sendKeys(...names: readonly string[]): void {
     for (const name of names) {
       const control = /^C-([a-z])$/.exec(name)?.[1];
-      const text = KEYS.get(name) ?? name;
+      const text = KEY_SEQUENCES.get(name) ?? name;
       this.#child.stdin?.write(
         control === undefined ? text : String.fromCharCode(control.charCodeAt(0) - 96),
       );
@@ -156,14 +168,14 @@ class ScriptPty implements Pty {
 
   flags(): TerminalFlags {
     return {
-      isAlternate: this.#terminal.buffer.active.type === 'alternate',
-      isCursorShown: this.#received.lastIndexOf('\u001b[?25h') >= this.#received.lastIndexOf('\u001b[?25l'),
+      isAlternateScreen: this.#terminal.buffer.active.type === 'alternate',
+      isCursorShown: this.#rawOutput.lastIndexOf('\u001b[?25h') >= this.#rawOutput.lastIndexOf('\u001b[?25l'),
       isWrapping: this.#terminal.modes.wraparoundMode,
     };
   }
 
   resize(columns: number, rows: number): void {
-    for (const tty of this.#shell('tty')) {
+    for (const tty of this.#readPsColumn('tty')) {
       execFileSync('stty', ['-F', `/dev/${tty}`, 'rows', `${rows}`, 'cols', `${columns}`]);
     }
     this.#terminal.resize(columns, rows);
@@ -171,14 +183,16 @@ class ScriptPty implements Pty {
 
   close(): void {
     // `script` exits by itself once its shell is gone.
-    for (const pid of this.#shell('pid')) process.kill(Number(pid), 'SIGKILL');
+    for (const pid of this.#readPsColumn('pid')) process.kill(Number(pid), 'SIGKILL');
     this.#terminal.dispose();
   }
 
   /** Reads a column of `ps` for the shell that `script` started. */
-  #shell(column: 'pid' | 'tty'): readonly string[] {
-    const found = spawnSync('ps', ['-o', `${column}=`, '--ppid', `${this.#child.pid}`], { encoding: 'utf8' });
-    return found.stdout
+  #readPsColumn(column: 'pid' | 'tty'): readonly string[] {
+    const result = spawnSync('ps', ['-o', `${column}=`, '--ppid', `${this.#child.pid}`], {
+      encoding: 'utf8',
+    });
+    return result.stdout
       .split('\n')
       .map((line) => line.trim())
       .filter((line) => line !== '');

@@ -25,7 +25,7 @@ import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
 /** Receives a line of text for each event, with the packet or event itself. */
 export type TraceListener = (
   line: string,
-  about: { readonly packet?: Packet; readonly node?: NodeId; readonly event?: Event },
+  subject: { readonly packet?: Packet; readonly node?: NodeId; readonly event?: Event },
 ) => void;
 
 /** The contents of a disk before the first start. */
@@ -41,17 +41,17 @@ export interface NetworkOptions {
   readonly seed: number | string;
   readonly config?: Partial<RaftConfig>;
   /** The speed of each node's clock, 1 by default. */
-  readonly rates?: ReadonlyMap<NodeId, number>;
+  readonly clockRates?: ReadonlyMap<NodeId, number>;
   /** The election timeout offset of each node. The default comes from `config`. */
   readonly timeoutOffsets?: ReadonlyMap<NodeId, number>;
   readonly rules?: Rules;
   /** The number of initial voters. By default all nodes are voters. */
   readonly voters?: number;
   readonly disks?: ReadonlyMap<NodeId, InitialDisk>;
-  readonly tell?: TraceListener;
+  readonly onTrace?: TraceListener;
 }
 
-const STEPS_PER_SETTLE_MAX = 100_000;
+const DELIVERIES_MAX = 100_000;
 
 export class RaftNetwork {
   /** The caller controls all packets, and none arrives by itself. Consecutive packets to the same node arrive in one turn. */
@@ -63,17 +63,16 @@ export class RaftNetwork {
   readonly #onTrace: TraceListener | undefined;
   /** Applied entries by index. */
   readonly #history: Entry[] = [];
-  /** These map the number of each request to its name, and the name to its number. */
-  readonly #names: Map<number, string> = new Map();
-  readonly #ids: Map<string, number> = new Map();
+  readonly #namesById: Map<number, string> = new Map();
+  readonly #idsByName: Map<string, number> = new Map();
 
   constructor(options: NetworkOptions) {
-    this.#onTrace = options.tell;
+    this.#onTrace = options.onTrace;
     this.#cluster = new CoreCluster(
       createPlan(options),
       { rules: options.rules ?? RULES, safetyHooks: SAFETY_HOOKS },
       undefined,
-      this.#hooks(options),
+      this.#createHooks(options),
     );
   }
 
@@ -94,8 +93,7 @@ export class RaftNetwork {
     return this.#cluster.time.nowMs;
   }
 
-  /** The last committed index. */
-  get committed(): LogIndex {
+  get committedIndex(): LogIndex {
     return this.#cluster.checker.committedIndex;
   }
 
@@ -103,8 +101,7 @@ export class RaftNetwork {
     return this.#cluster.node(id);
   }
 
-  /** All entries that a node has applied. */
-  appliedBy(node: Replica): readonly Entry[] {
+  getAppliedEntries(node: Replica): readonly Entry[] {
     return this.#history.slice(1, node.appliedIndex + 1);
   }
 
@@ -118,15 +115,18 @@ export class RaftNetwork {
       const { to } = at(packets, i);
       const inputs: Input[] = [];
       for (; i < packets.length && at(packets, i).to === to; i++)
-        inputs.push(...this.#arrive(this.node(to), at(packets, i)));
+        inputs.push(...this.#receivePacket(this.node(to), at(packets, i)));
       if (inputs.length > 0) this.step(to, ...inputs);
     }
   }
 
-  /** Drops packets, except reports. The sender of a dropped snapshot gets a report. */
+  /**
+   * Drops packets, except for snapshot reports (see {@link Packet}). The sender of a dropped snapshot gets a report of the
+   * failure.
+   */
   drop(packets: readonly Packet[]): void {
     this.messages.drop(packets.filter(({ kind }) => kind !== 'report'));
-    for (const packet of packets) if (packet.kind === 'snapshot') this.#report(packet, false);
+    for (const packet of packets) if (packet.kind === 'snapshot') this.#sendSnapshotReport(packet, false);
   }
 
   /** Cuts every link between different groups, in addition to earlier cuts. */
@@ -141,41 +141,43 @@ export class RaftNetwork {
   }
 
   /** Returns the time at which the timer of a running node fires, on the clock of the network. */
-  deadlineMs(node: Replica): number {
+  getDeadlineMs(node: Replica): number {
     return node.clock.toTrueTime(node.core.deadlineMs);
   }
 
-  /** Fires the timers of every running node up to `untilMs`, in order; `then` runs after each. */
-  advance(untilMs: number, then: () => void = () => undefined): void {
-    while (this.#cluster.time.runNext(untilMs)) then();
+  /** Fires the timers of every running node up to `untilMs`, in order, and calls `onTimer` after each. */
+  advance(untilMs: number, onTimer: () => void = () => undefined): void {
+    while (this.#cluster.time.runNext(untilMs)) onTimer();
   }
 
   /** Delivers matching packets, the oldest first, until none is left except held ones. */
-  settle(matches: MessageFilter<Packet> = () => true): void {
+  deliverAll(matches: MessageFilter<Packet> = () => true): void {
     const { messages } = this;
-    for (let steps = 0; steps < STEPS_PER_SETTLE_MAX; steps++) {
-      const ready = messages.heldMessages.find((packet) => matches(packet) && !messages.shouldHold(packet));
-      if (ready === undefined) return;
-      messages.deliver([ready]);
+    for (let steps = 0; steps < DELIVERIES_MAX; steps++) {
+      const nextPacket = messages.heldMessages.find(
+        (packet) => matches(packet) && !messages.shouldHold(packet),
+      );
+      if (nextPacket === undefined) return;
+      messages.deliver([nextPacket]);
     }
     throw new ExpectationFailure('The network never becomes quiet');
   }
 
   /** Lets time pass up to `untilMs`, and delivers all packets at once. */
   run(untilMs: number): void {
-    this.settle();
-    this.advance(untilMs, () => this.settle());
+    this.deliverAll();
+    this.advance(untilMs, () => this.deliverAll());
   }
 
   /** Like {@link run}, but stops when `isDone` holds after a timer. Returns false if that takes longer than `withinMs`. */
   runUntil(isDone: () => boolean, withinMs: number): boolean {
     const limitMs = this.nowMs + withinMs;
-    this.settle();
+    this.deliverAll();
     while (!isDone()) {
       const running = this.running.filter((node) => !node.isFrozen);
-      const nextMs = Math.min(...running.map((node) => this.deadlineMs(node)));
+      const nextMs = Math.min(...running.map((node) => this.getDeadlineMs(node)));
       if (nextMs > limitMs) return false;
-      this.advance(Math.max(nextMs, this.nowMs), () => this.settle());
+      this.advance(Math.max(nextMs, this.nowMs), () => this.deliverAll());
     }
     return true;
   }
@@ -188,7 +190,7 @@ export class RaftNetwork {
   /** Proposes each name as a command. Names must be unique. */
   propose(id: NodeId, ...names: readonly string[]): void {
     const proposals = names.map((name) => {
-      const proposal = this.#request(id, 'propose', name);
+      const proposal = this.#trackRequest(id, 'propose', name);
       return { id: proposal, payload: encodeCommand(proposal, encodeUtf8(name)) };
     });
     this.step(id, { kind: 'propose', proposals });
@@ -196,23 +198,26 @@ export class RaftNetwork {
 
   /** Asks a node to change the members. */
   changeMembers(id: NodeId, name: string, ...changes: readonly MemberChange[]): void {
-    this.step(id, { kind: 'changeMembers', id: this.#request(id, 'change', name), changes });
+    this.step(id, { kind: 'changeMembers', id: this.#trackRequest(id, 'change', name), changes });
   }
 
   read(mode: ReadMode, id: NodeId, ...names: readonly string[]): void {
-    this.step(id, { kind: 'read', ids: names.map((name) => this.#request(id, 'read', name)), mode });
+    this.step(id, { kind: 'read', ids: names.map((name) => this.#trackRequest(id, 'read', name)), mode });
   }
 
   /** Asks a node to transfer its leadership to node `to`, or to any voter if `to` is 0. */
   transfer(id: NodeId, name: string, to: NodeId): void {
-    this.step(id, { kind: 'transfer', id: this.#request(id, 'transfer', name), to });
+    this.step(id, { kind: 'transfer', id: this.#trackRequest(id, 'transfer', name), to });
   }
 
-  request(name: string): TrackedRequest {
-    return this.#cluster.requests.get(defined(this.#ids.get(name), `request ${name}`));
+  getRequest(name: string): TrackedRequest {
+    return this.#cluster.requests.get(defined(this.#idsByName.get(name), `request ${name}`));
   }
 
-  /** Lets writes of a node wait for {@link persist}, or makes them durable at once again. */
+  /**
+   * While `isHeld` is set, the writes of the node stay pending until {@link persist} is called. Otherwise they become durable at
+   * once.
+   */
   holdWrites(id: NodeId, isHeld: boolean): void {
     this.node(id).isDiskStalled = isHeld;
     if (!isHeld) this.persist(id);
@@ -235,18 +240,19 @@ export class RaftNetwork {
     else this.#cluster.unfreezeTimer(this.node(id));
   }
 
-  /** Crashes a node. The oldest `kept` of its pending writes become durable, the others are lost. */
-  crash(id: NodeId, kept = 0): void {
+  /** Crashes a node. Of its pending writes, the oldest `keptWrites` become durable, and the others are lost. */
+  crash(id: NodeId, keptWrites = 0): void {
     const node = this.node(id);
-    const lost = node.disk.pendingCount - kept;
-    if (lost > 0) this.#onTrace?.(`n${id} loses ${lost} ${lost === 1 ? 'write' : 'writes'}`, {});
-    for (const number of node.pendingRequestIds)
-      this.#cluster.requests.get(number).outcome = {
-        id: number,
+    const lostWrites = node.disk.pendingCount - keptWrites;
+    if (lostWrites > 0)
+      this.#onTrace?.(`n${id} loses ${lostWrites} ${lostWrites === 1 ? 'write' : 'writes'}`, {});
+    for (const requestId of node.pendingRequestIds)
+      this.#cluster.requests.get(requestId).outcome = {
+        id: requestId,
         ok: false,
         reason: { kind: 'lostLeadership', mayCommit: true },
       };
-    this.#cluster.crash(node, kept);
+    this.#cluster.crash(node, keptWrites);
   }
 
   /** Starts a node from its disk. */
@@ -265,20 +271,21 @@ export class RaftNetwork {
     this.#cluster.compactAt(node, Math.min(index, node.appliedIndex), 0);
   }
 
-  #hooks(options: NetworkOptions): ScriptHooks {
+  #createHooks(options: NetworkOptions): ScriptHooks {
     return {
-      prepare: (node) => prepare(node, options),
+      prepare: (node) => setUpReplica(node, options),
       send: (message) => this.#send({ kind: 'message', from: message.from, to: message.to, message }),
       sendSnapshot: (node, to) => {
         const { snapshot } = node.disk;
         this.#send({ kind: 'snapshot', from: node.id, to, term: node.core.status.term, snapshot });
       },
       onEvent: ({ id }, event, eventText) => {
-        const by = event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
-        this.#onTrace?.(`n${id} ${eventText}${by}`, { node: id, event });
+        const votersText =
+          event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
+        this.#onTrace?.(`n${id} ${eventText}${votersText}`, { node: id, event });
       },
       onOutcome: (node, outcome) => {
-        this.#onTrace?.(`n${node.id} ${this.#names.get(outcome.id)}: ${formatOutcome(outcome)}`, {});
+        this.#onTrace?.(`n${node.id} ${this.#namesById.get(outcome.id)}: ${formatOutcome(outcome)}`, {});
       },
       onApplied: (node, entries) => {
         for (const entry of entries) this.#history[entry.index] = entry;
@@ -292,17 +299,17 @@ export class RaftNetwork {
     };
   }
 
-  #request(node: NodeId, kind: TrackedRequest['kind'], name: string): number {
-    assert(!this.#ids.has(name), `A request named ${name} was made before`);
+  #trackRequest(node: NodeId, kind: TrackedRequest['kind'], name: string): number {
+    assert(!this.#idsByName.has(name), `A request named ${name} was made before`);
     const id = this.#cluster.registerRequest(kind, this.node(node));
-    this.#names.set(id, name);
-    this.#ids.set(name, id);
+    this.#namesById.set(id, name);
+    this.#idsByName.set(name, id);
     return id;
   }
 
-  #arrive(node: Replica, packet: Packet): readonly Input[] {
+  #receivePacket(node: Replica, packet: Packet): readonly Input[] {
     if (node.raft === undefined) {
-      if (packet.kind === 'snapshot') this.#report(packet, false);
+      if (packet.kind === 'snapshot') this.#sendSnapshotReport(packet, false);
       return [];
     }
     switch (packet.kind) {
@@ -312,11 +319,11 @@ export class RaftNetwork {
         const { from, term, snapshot } = packet;
         const { position, config } = snapshot;
         this.#cluster.transfers.storeReceived(snapshot);
-        this.#report(packet, true);
+        this.#sendSnapshotReport(packet, true);
         return [{ kind: 'snapshotArrived', snapshot: { from, term, position, config } }];
       }
       case 'report':
-        return packet.life === node.bootId
+        return packet.bootId === node.bootId
           ? [{ kind: 'snapshotSent', peer: packet.from, ok: packet.ok }]
           : [];
       default:
@@ -324,26 +331,26 @@ export class RaftNetwork {
     }
   }
 
-  #report({ from, to }: Packet, ok: boolean): void {
-    const report: Packet = { kind: 'report', from: to, to: from, ok, life: this.node(from).bootId };
+  #sendSnapshotReport({ from, to }: Packet, ok: boolean): void {
+    const report: Packet = { kind: 'report', from: to, to: from, ok, bootId: this.node(from).bootId };
     this.messages.holdMessage(report);
   }
 
   #send(packet: Packet): void {
-    const lost = this.messages.shouldDrop(packet);
-    this.#onTrace?.(formatPacket(packet, lost ? '⇥' : '→'), { packet });
-    if (!lost) this.messages.holdMessage(packet);
-    else if (packet.kind === 'snapshot') this.#report(packet, false);
+    const isLost = this.messages.shouldDrop(packet);
+    this.#onTrace?.(formatPacket(packet, isLost ? '⇥' : '→'), { packet });
+    if (!isLost) this.messages.holdMessage(packet);
+    else if (packet.kind === 'snapshot') this.#sendSnapshotReport(packet, false);
   }
 }
 
 /** Sets up the clock and disk of a node. */
-function prepare({ id, clock, disk }: Replica, { disks, rates }: NetworkOptions): void {
-  clock.setRate(rates?.get(id) ?? 1, 0);
+function setUpReplica({ id, clock, disk }: Replica, { disks, clockRates }: NetworkOptions): void {
+  clock.setRate(clockRates?.get(id) ?? 1, 0);
   const { term = 0, terms = [] } = disks?.get(id) ?? {};
-  for (const [i, each] of terms.entries()) {
-    const payload = encodeCommand(0, encodeUtf8(`${i + 1}@${each}`));
-    disk.log.push(makeEntry({ term: each, index: i + 1, kind: 'command', payload }));
+  for (const [i, entryTerm] of terms.entries()) {
+    const payload = encodeCommand(0, encodeUtf8(`${i + 1}@${entryTerm}`));
+    disk.log.push(makeEntry({ term: entryTerm, index: i + 1, kind: 'command', payload }));
   }
   disk.hardState = { term: Math.max(term, terms.at(-1) ?? 0), vote: 0, commit: 0 };
 }
@@ -356,14 +363,14 @@ function createPlan({
   timeoutOffsets,
   voters: voterCount = nodeCount,
 }: NetworkOptions): CorePlan {
-  const own = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
+  const getTimeoutOffset = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
   return {
     seed: 0,
     name: String(seed),
     nodeCount,
     voterCount,
     raft: { ...RAFT_CONFIG, ...config },
-    timeoutOffsets: Array.from({ length: nodeCount }, (_, i) => own(i + 1)),
+    timeoutOffsets: Array.from({ length: nodeCount }, (_, i) => getTimeoutOffset(i + 1)),
     clockSpread: 0,
     snapshotEntries: Infinity,
     trailingEntries: 0,

@@ -2,28 +2,28 @@
  * The script commands for a network of Raft cores, in addition to those in script.ts. No message arrives until the script
  * delivers it, and no timer fires until the script lets time pass.
  *
- *   cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   the terms of a log, a node's durable term, its timeout offset, how
- *                              fast its clock runs
+ *   cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   sets for a node the terms of its log entries, its durable
+ *                              term, its timeout offset, and the rate of its clock
  *   campaign 1                 starts an election now
- *   propose 1 x [y…]           commands, each name once;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  by lease
+ *   propose 1 x [y…]           proposes uniquely named commands;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  lease reads
  *   transfer 1 t 2|best        transfers leadership
- *   change 1 c add=4 learner=5 promote=5 remove=2   changes the members, all of it at once, under the name c
- *   deliver [SEL]              delivers what is not held, to each node in one turn;  settle [SEL]  the same until nothing is left
+ *   change 1 c add=4 learner=5 promote=5 remove=2   requests these membership changes together, under the name c
+ *   deliver [SEL]              delivers the messages that are not held;  settle [SEL]  repeats that until none is left
  *   tick 50ms                  lets time pass and timers fire; delivers nothing
  *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
- *   run 500ms                  lets time pass and delivers at once
- *   damage 2 after=3 [blind]   the disk of a node that is down loses the log after 3; blind: and does not know how far it went
- *   damage 2 after=3 unnoticed and does not know that it lost anything
- *   damage 2 after=3 reverted  and shows the entries after 3 again that it had when the script began
+ *   run 500ms                  lets time pass and delivers every message immediately
+ *   damage 2 after=3 [blind]   a stopped node loses its log after index 3; with `blind`, it does not know how long its log was
+ *   damage 2 after=3 unnoticed the same, but the node does not know that it lost anything
+ *   damage 2 after=3 reverted  the same, but the entries after 3 that the node had when the script began reappear
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
  *   sync 2 held|auto           writes wait for `persist 2 [count]` / persist at once;  fail 2  the disk fails
- *   short 2 on|off             it runs out of a resource for writing, such as disk space;  compact 1 5  snapshot up to 5
- *   awaited 2 on|off           a client waits there for entries to be applied
+ *   short 2 on|off             the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
+ *   awaited 2 on|off           a client waits at this node for entries to be applied
  *   hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
  *
  * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5` · `x committed|pending|refused|unknown`
- *   · `r readable` · `x`: it has a response
+ *   · `r readable` · `x`: request x has a response
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import type { Entry, NodeId } from '../../src/raft/entry.ts';
@@ -59,7 +59,7 @@ export function createRaftScript(rules?: Rules): Script<Packet> {
 
 class CoreCommands implements ScriptCluster<Packet> {
   readonly commands: Commands = {
-    cluster: (args) => this.#begin(args),
+    cluster: (args) => this.#createCluster(args),
     campaign: (args) => this.#step(args, { kind: 'campaign' }),
     propose: ([node, ...names]) => this.#cores.propose(parseId(node), ...names),
     change: ([node, name = '', ...changes]) =>
@@ -87,26 +87,26 @@ class CoreCommands implements ScriptCluster<Packet> {
     tick: ([time]) => this.#cores.advance(this.#cores.nowMs + parseMilliseconds(time)),
     wait: ([time]) => this.#cores.wait(parseMilliseconds(time)),
     deliver: (args) =>
-      this.#cores.messages.deliver(this.#script.pick(args, (packet) => !this.#isHeld(packet))),
-    settle: (args) => this.#cores.settle(this.#script.parseChoice(args)),
+      this.#cores.messages.deliver(this.#script.selectMessages(args, (packet) => !this.#isHeld(packet))),
+    settle: (args) => this.#cores.deliverAll(this.#script.parseFilter(args)),
     drop: (args) => {
-      const picked = this.#script.pick(args);
-      this.#script.lines.push(...picked.map((packet) => formatPacket(packet, '⇥')));
-      this.#cores.drop(picked);
+      const packets = this.#script.selectMessages(args);
+      this.#script.lines.push(...packets.map((packet) => formatPacket(packet, '⇥')));
+      this.#cores.drop(packets);
     },
     release: () => this.#cores.messages.stopHolding(),
     hide: (kinds) => {
-      const { hidden } = this.#script;
-      hidden.clear();
-      for (const kind of kinds) hidden.add(kind);
-      if (hidden.has('heartbeat')) hidden.add('heartbeatReply');
+      const { hiddenKinds } = this.#script;
+      hiddenKinds.clear();
+      for (const kind of kinds) hiddenKinds.add(kind);
+      if (hiddenKinds.has('heartbeat')) hiddenKinds.add('heartbeatReply');
     },
     packets: () => {
       for (const packet of this.#cores.messages.heldMessages)
         this.#script.lines.push(`${formatPacket(packet, '→')}${this.#isHeld(packet) ? ' (held)' : ''}`);
     },
     log: (args) => {
-      for (const node of this.#script.nodes(args))
+      for (const node of this.#script.parseNodes(args))
         this.#script.lines.push(`n${node}: ${formatLog(this.#cores.node(node))}`);
     },
   };
@@ -115,7 +115,7 @@ class CoreCommands implements ScriptCluster<Packet> {
   readonly #script: Script<Packet>;
   readonly #rules: Rules | undefined;
   /** The log of each node when the script began. */
-  readonly #firstLogs: Map<NodeId, readonly Entry[]> = new Map();
+  readonly #initialLogs: Map<NodeId, readonly Entry[]> = new Map();
 
   constructor(script: Script<Packet>, rules: Rules | undefined) {
     this.#script = script;
@@ -136,34 +136,35 @@ class CoreCommands implements ScriptCluster<Packet> {
 
   elect(node: NodeId): void {
     this.#cores.step(node, { kind: 'campaign' });
-    this.#cores.settle();
+    this.#cores.deliverAll();
   }
 
-  findMismatch([first = '', second, ...more]: Words): string | undefined {
+  findMismatch([first = '', second, ...rest]: Words): string | undefined {
     const cores = this.#cores;
     if (first === 'equal')
       return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
-    if (first === 'committed') return cores.committed >= Number(second) ? undefined : String(cores.committed);
+    if (first === 'committed')
+      return cores.committedIndex >= Number(second) ? undefined : String(cores.committedIndex);
     if (first === 'applied') {
       const entries = cores
-        .appliedBy(cores.node(parseId(second)))
+        .getAppliedEntries(cores.node(parseId(second)))
         .filter((entry) => entry.kind === 'command');
-      const found = entries.map(formatPayload).join(' ');
-      return found === more.join(' ') ? undefined : found;
+      const appliedText = entries.map(formatPayload).join(' ');
+      return appliedText === rest.join(' ') ? undefined : appliedText;
     }
-    if (/^\d+$/.test(first)) return findCoreMismatch(cores.node(Number(first)), [second ?? '', ...more]);
-    const { outcome } = cores.request(first);
+    if (/^\d+$/.test(first)) return findCoreMismatch(cores.node(Number(first)), [second ?? '', ...rest]);
+    const { outcome } = cores.getRequest(first);
     if (outcome === undefined) return second === 'pending' ? undefined : 'pending';
-    const found = formatOutcome(outcome);
-    const word = outcome.ok
-      ? at(found.split(' '), 0)
+    const actual = formatOutcome(outcome);
+    const outcomeName = outcome.ok
+      ? at(actual.split(' '), 0)
       : isDefiniteRejection(outcome.reason)
         ? 'refused'
         : 'unknown';
-    return second === undefined || word === second ? undefined : found;
+    return second === undefined || outcomeName === second ? undefined : actual;
   }
 
-  #begin(args: Words): void {
+  #createCluster(args: Words): void {
     const nodes = Number(getOption(args, 'nodes') ?? 3);
     const disks = new Map<NodeId, InitialDisk>();
     for (let node = 1; node <= nodes; node++) {
@@ -183,17 +184,17 @@ class CoreCommands implements ScriptCluster<Packet> {
       nodes,
       seed: getOption(args, 'seed') ?? 1,
       config: parseRaftConfig(args),
-      rates: parsePerNodeOption('clock'),
+      clockRates: parsePerNodeOption('clock'),
       timeoutOffsets: parsePerNodeOption('offset'),
       disks,
       ...(rules === undefined ? {} : { rules }),
       ...(voters === undefined ? {} : { voters: voters.split(',').length }),
-      tell: (line, { packet }) => {
-        const { hidden, lines } = this.#script;
-        if (packet === undefined || !hidden.has(classifyPacket(packet))) lines.push(line);
+      onTrace: (line, { packet }) => {
+        const { hiddenKinds, lines } = this.#script;
+        if (packet === undefined || !hiddenKinds.has(classifyPacket(packet))) lines.push(line);
       },
     });
-    for (const node of this.#cores.nodes) this.#firstLogs.set(node.id, [...node.disk.log.entries]);
+    for (const node of this.#cores.nodes) this.#initialLogs.set(node.id, [...node.disk.log.entries]);
   }
 
   #step([node]: Words, input: Input): void {
@@ -203,13 +204,17 @@ class CoreCommands implements ScriptCluster<Packet> {
   #damage(args: Words): void {
     const node = this.#cores.node(parseId(args[0]));
     assert(node.raft === undefined, 'The node is running');
-    const how = args.includes('blind') ? 'blind' : args.includes('unnoticed') ? 'unnoticed' : 'noticed';
+    const damageKind = args.includes('blind')
+      ? 'blind'
+      : args.includes('unnoticed')
+        ? 'unnoticed'
+        : 'noticed';
     const after = Number(getOption(args, 'after'));
-    node.disk.damage(after, how);
+    node.disk.damage(after, damageKind);
     if (!args.includes('reverted')) return;
-    const first = defined(this.#firstLogs.get(parseId(args[0])), 'the first log of the node');
+    const initialLog = defined(this.#initialLogs.get(parseId(args[0])), 'the first log of the node');
     node.disk.hardState = { ...node.disk.hardState, commit: Math.min(node.disk.hardState.commit, after) };
-    for (const entry of first.slice(after)) node.disk.log.push(entry);
+    for (const entry of initialLog.slice(after)) node.disk.log.push(entry);
   }
 
   #isHeld(packet: Packet): boolean {
@@ -229,15 +234,15 @@ function hasConverged(nodes: readonly Replica[]): boolean {
   );
 }
 
-function findCoreMismatch(node: Replica, wanted: readonly string[]): string | undefined {
+function findCoreMismatch(node: Replica, expected: readonly string[]): string | undefined {
   const { status } = node;
-  if (status === undefined) return wanted[0] === 'down' ? undefined : 'a node that is down';
+  if (status === undefined) return expected[0] === 'down' ? undefined : 'a node that is down';
   return findFieldMismatch(
     getConditionFields(status, {
       transfer: status.transferTo,
       asleep: status.isQuiesced,
       log: node.memoryLog.entries.map(position),
     }),
-    wanted,
+    expected,
   );
 }

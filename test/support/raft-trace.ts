@@ -9,15 +9,18 @@ import { getMessageKindName } from '../../src/sim/engine/selectors.ts';
 import { formatPosition, formatMessageLine } from '../../src/sim/fuzz/core/trace.ts';
 import type { ModelSnapshot } from '../../src/sim/fuzz/core/model-log.ts';
 
-/** A message, snapshot or report in flight. A `report` tells the sender of a snapshot its result, and may be late like a message. */
+/**
+ * A message, snapshot or report in flight. A `report` tells the sender of a snapshot whether the snapshot arrived, and can be
+ * delayed like any message.
+ */
 export type Packet = {
   readonly from: NodeId;
   readonly to: NodeId;
 } & (
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: ModelSnapshot }
-  /** `life` is the boot id of the node that sent the snapshot. That node ignores the report if it has restarted since. */
-  | { readonly kind: 'report'; readonly ok: boolean; readonly life: number }
+  /** `bootId` belongs to the node that sent the snapshot. That node ignores the report if it has restarted since. */
+  | { readonly kind: 'report'; readonly ok: boolean; readonly bootId: number }
 );
 
 /** Formats a packet with an arrow, which is `→` for sent and `⇥` for lost. */
@@ -45,10 +48,10 @@ export function formatLog(node: Replica): string {
   const { log } = node.disk;
   const { baseIndex, baseTerm, entries } = node.raft === undefined ? log : node.memoryLog;
   const commit = node.status?.commit ?? node.disk.hardState.commit;
-  const done = entries.filter((entry) => entry.index <= commit).map(formatEntry);
-  const open = entries.filter((entry) => entry.index > commit).map(formatEntry);
+  const committed = entries.filter((entry) => entry.index <= commit).map(formatEntry);
+  const uncommitted = entries.filter((entry) => entry.index > commit).map(formatEntry);
   const start = baseIndex > 0 ? [`(..${baseIndex}@${baseTerm})`] : [];
-  const parts = [...start, ...done, ...(open.length > 0 ? ['¦', ...open] : [])];
+  const parts = [...start, ...committed, ...(uncommitted.length > 0 ? ['¦', ...uncommitted] : [])];
   return parts.length === 0 ? 'empty' : parts.join(' ');
 }
 
@@ -57,11 +60,11 @@ export function formatStatusLines(node: Replica): readonly string[] {
   const { status } = node;
   if (status === undefined) return [`n${node.id} down`];
   const { role, term, vote, leader, commit, applied, last, durable } = status;
-  const own = `n${node.id} ${role} term=${term} vote=${vote} leader=${leader} commit=${commit} applied=${applied} last=${formatPosition(last)} durable=${durable}`;
-  const peers = status.peers.map(
+  const nodeLine = `n${node.id} ${role} term=${term} vote=${vote} leader=${leader} commit=${commit} applied=${applied} last=${formatPosition(last)} durable=${durable}`;
+  const peerLines = status.peers.map(
     (peer) => `  n${peer.id} ${peer.mode} match=${peer.match} next=${peer.next}`,
   );
-  return [own, ...peers];
+  return [nodeLine, ...peerLines];
 }
 
 function formatEntry(entry: Entry): string {

@@ -10,8 +10,8 @@ import { onTestFinished } from 'vitest';
 
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 
-/** Each page stands beside the code that it describes. */
-const FOLDERS = [
+/** The folders below src/ that have a README.md of their own. */
+const README_FOLDERS = [
   'demo/tui',
   'demo/lessons',
   'demo/lab',
@@ -31,7 +31,7 @@ export function readPage(path: string): string {
 export const README: string = readPage('README.md');
 export const PAGES: readonly string[] = [
   README,
-  ...FOLDERS.map((folder) => readPage(`src/${folder}/README.md`)),
+  ...README_FOLDERS.map((folder) => readPage(`src/${folder}/README.md`)),
 ];
 
 /** Returns the code blocks whose opening line ends in `mark`, from one page or from all. */
@@ -40,19 +40,22 @@ export function findBlocks(mark: string, page = PAGES.join('\n')): readonly stri
   return Array.from(page.matchAll(pattern), (match) => match[1] ?? '');
 }
 
-/** Compiles an example into a function of its imports and the given globals. If two functions share a name, the last one wins. */
-export function compileExample(code: string): (given: Readonly<Record<string, unknown>>) => unknown {
-  return (given) => {
+/**
+ * Compiles an example into a function. Its import statements are removed, so `globals` must provide the imported names too. If
+ * two functions in the example share a name, the last one wins.
+ */
+export function compileExample(code: string): (globals: Readonly<Record<string, unknown>>) => unknown {
+  return (globals) => {
     const body = `return (async () => {\n${code.replaceAll(/^import .*\n/gm, '')}\n})();`;
-    const program: unknown = Reflect.construct(Function, [...Object.keys(given), body]);
-    if (typeof program !== 'function') throw new Error('This is no program');
-    return Reflect.apply(program, undefined, Object.values(given));
+    const program: unknown = Reflect.construct(Function, [...Object.keys(globals), body]);
+    if (typeof program !== 'function') throw new Error('The example did not compile to a function');
+    return Reflect.apply(program, undefined, Object.values(globals));
   };
 }
 
 /**
- * Creates a folder in which Vitest and `oxide-kv` are installed. Test runners treat a linked package as sources. The caller must
- * remove the folder.
+ * Creates a folder in which Vitest and `oxide-kv` are installed. `oxide-kv` is copied, because test runners would treat a linked
+ * package as source code. The caller must remove the folder.
  */
 export function makeProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
@@ -71,15 +74,15 @@ export function makeProject(): string {
 }
 
 /** Runs a program to its end, and returns its output. */
-export async function run(
-  words: readonly string[],
+export async function runAndReadOutput(
+  args: readonly string[],
   cwd: string,
   {
     binary = process.execPath,
     env = {},
   }: { readonly binary?: string; readonly env?: NodeJS.ProcessEnv } = {},
 ): Promise<string> {
-  const { stdout } = await promisify(execFile)(binary, words, {
+  const { stdout } = await promisify(execFile)(binary, args, {
     cwd,
     env: { ...process.env, NODE_ENV: '', ...env },
     timeout: 60_000,
@@ -88,7 +91,7 @@ export async function run(
 }
 
 /** Runs a server program until the test ends. Returns an array that grows with the lines that the program prints. */
-export function serve(code: string, cwd: string, endpoint: string): readonly string[] {
+export function startServerProgram(code: string, cwd: string, endpoint: string): readonly string[] {
   const child = spawn(process.execPath, ['--input-type=module', '--eval', code], {
     cwd,
     env: { ...process.env, OXIDE_KV_ENDPOINT: endpoint },

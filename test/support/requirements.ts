@@ -1,10 +1,10 @@
 /**
  * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` lists the reasons, and
- * when run as root, it fails on any skip that a refusal by the kernel did not cause.
+ * when run as root, it fails on any skip unless the kernel denied an operation.
  * A program that is required here also belongs in the table of `.ci/run`.
  *
  * @example
- * test('answers curl', requirePrograms('curl'), async () => { … });
+ * test('responds to curl', requirePrograms('curl'), async () => { … });
  */
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';

@@ -1,6 +1,7 @@
 /**
- * Divides the tests of ordinary files between `npm test` and `npm run test:long`, according to the marks of long.ts. Vitest's own
- * tags would report the other part as skipped, and here a skipped test means that the machine lacks something.
+ * Divides the tests of ordinary files between `npm test` and `npm run test:long`, according to the options from long.ts. Vitest's
+ * own tags would report the tests of the other run as skipped, but in this project a skipped test means that the machine lacks a
+ * requirement.
  */
 import { type RunnerTask, type RunnerTestFile, TestRunner } from 'vitest';
 

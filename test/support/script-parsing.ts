@@ -20,50 +20,53 @@ function parseBlocks(script: string): readonly Block[] {
     .split(/\n\n+/)
     .map((block) => {
       const [input = ''] = block.split(/^---$/m);
-      const commands = input.split('\n').filter((row) => row.trim() !== '' && !row.startsWith('#'));
+      const commands = input.split('\n').filter((line) => line.trim() !== '' && !line.startsWith('#'));
       return { input: input.trimEnd(), commands };
     });
 }
 
 /** Formats a block together with the output of its commands. */
-function formatBlock({ input, commands }: Block, shown: readonly string[]): string {
+function formatBlock({ input, commands }: Block, outputs: readonly string[]): string {
   if (commands.length === 0) return input;
-  const output = shown.filter((text) => text !== '').join('\n');
+  const output = outputs.filter((text) => text !== '').join('\n');
   return `${input}\n---\n${output === '' ? 'ok' : output}`;
 }
 
 /** Runs every block of a script and puts the output beneath its commands; a block of comments only stays as it is. */
-export function replay(script: string, run: (command: string) => string): string {
-  const done = parseBlocks(script).map((block) => formatBlock(block, block.commands.map(run)));
-  return `${done.join('\n\n')}\n`;
+export function runScript(script: string, run: (command: string) => string): string {
+  const formattedBlocks = parseBlocks(script).map((block) => formatBlock(block, block.commands.map(run)));
+  return `${formattedBlocks.join('\n\n')}\n`;
 }
 
-/** Like {@link replay}, for asynchronous commands, which run in order. `begin` is called before each block that has commands. */
-export async function play(
+/**
+ * Like {@link runScript}, for asynchronous commands, which run in order. Calls `onBlockStart` before each block that has
+ * commands.
+ */
+export async function runScriptAsync(
   script: string,
   run: (command: string) => Promise<string>,
-  begin: () => Promise<void> = () => Promise.resolve(),
+  onBlockStart: () => Promise<void> = () => Promise.resolve(),
 ): Promise<string> {
-  const done: string[] = [];
+  const formattedBlocks: string[] = [];
   for (const block of parseBlocks(script)) {
-    const shown: string[] = [];
-    if (block.commands.length > 0) await begin();
-    for (const command of block.commands) shown.push(await run(command));
-    done.push(formatBlock(block, shown));
+    const outputs: string[] = [];
+    if (block.commands.length > 0) await onBlockStart();
+    for (const command of block.commands) outputs.push(await run(command));
+    formattedBlocks.push(formatBlock(block, outputs));
   }
-  return `${done.join('\n\n')}\n`;
+  return `${formattedBlocks.join('\n\n')}\n`;
 }
 
 export function listCommands(script: string): readonly string[] {
   const commands: string[] = [];
-  replay(script, (command) => {
+  runScript(script, (command) => {
     commands.push(command);
     return '';
   });
   return commands;
 }
 
-/** Parses the fault that a disk call suffers. */
+/** Parses the fault to inject into a disk call. The default is EIO. */
 export function parseFault(args: readonly string[]): Fault {
   const [name = 'EIO'] = args.filter((arg) => !arg.includes('='));
   if (name === 'powerCut') return { kind: 'powerCut' };
@@ -145,25 +148,25 @@ export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
 
 type Fields = Readonly<Record<string, string | number | boolean | readonly (string | number)[]>>;
 
-/** Returns the fields that conditions can test, from the status of a core and from `more`. */
-export function getConditionFields(raft: RaftStatus, more: Fields): ReadonlyMap<string, string> {
+/** Returns the fields that conditions can test: those in the status of a core, and `extraFields`. */
+export function getConditionFields(raft: RaftStatus, extraFields: Fields): ReadonlyMap<string, string> {
   const { role, term, vote, leader, first, commit, applied, durable, config } = raft;
   const { voters, outgoing, learners } = config;
   const last = `${raft.last.index}@${raft.last.term}`;
   const core = { role, term, vote, leader, first, last, commit, applied, durable };
-  const fields: Fields = { ...core, voters, outgoing, learners, ...more };
+  const fields: Fields = { ...core, voters, outgoing, learners, ...extraFields };
   return new Map(Object.entries(fields).map(([name, value]) => [name, String(value)]));
 }
 
-/** Compares fields with `field=value` pairs. Returns what was found if they differ. */
+/** Compares fields with `field=value` pairs. Returns the actual values of those that differ, or undefined if all match. */
 export function findFieldMismatch(
-  found: ReadonlyMap<string, string>,
-  wanted: readonly string[],
+  actual: ReadonlyMap<string, string>,
+  expected: readonly string[],
 ): string | undefined {
-  const wrong = wanted.filter((pair) => {
+  const mismatches = expected.filter((pair) => {
     const [name = '', value] = pair.split('=');
-    return found.get(name) !== value;
+    return actual.get(name) !== value;
   });
-  if (wrong.length === 0) return undefined;
-  return wrong.map((pair) => `${pair.split('=')[0]}=${found.get(at(pair.split('='), 0))}`).join(' ');
+  if (mismatches.length === 0) return undefined;
+  return mismatches.map((pair) => `${pair.split('=')[0]}=${actual.get(at(pair.split('='), 0))}`).join(' ');
 }

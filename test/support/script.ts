@@ -30,7 +30,7 @@ import {
 } from '../../src/sim/engine/selectors.ts';
 import { parseId, parseMilliseconds, getOption } from './script-parsing.ts';
 
-/** The simulated time after which a `run until` without `within`, or any wait for a response, gives up. */
+/** The simulated time after which a `run until` without `withinIndex`, or any wait for a response, gives up. */
 export const RUN_MS_MAX = 20_000;
 
 /** The arguments of a command, or the words of a condition. */
@@ -42,7 +42,7 @@ interface Network<M> {
   readonly nowMs: number;
   readonly leader: { readonly id: NodeId } | undefined;
   readonly messages: MessageControl<M>;
-  crash(node: NodeId, kept?: number): void;
+  crash(node: NodeId, keptWrites?: number): void;
   partition(groups: Groups): void;
   heal(): void;
   run(untilMs: number): void;
@@ -60,10 +60,12 @@ export interface ScriptCluster<M> {
   readonly getKind: (message: M) => string;
   readonly getStatus: (node: NodeId) => readonly string[];
   readonly elect: (node: NodeId) => void;
-  /** Tests a condition that is specific to this kind of cluster. Returns what was found instead, or undefined if it holds. */
+  /**
+   * Tests a condition that is specific to this kind of cluster. Returns undefined if it holds, and otherwise the actual state.
+   */
   readonly findMismatch: (condition: Words) => string | undefined;
   /** Called after each command, to print its side effects. */
-  readonly end?: () => void;
+  readonly afterCommand?: () => void;
 }
 
 /** One run of a script. */
@@ -71,7 +73,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   /** The output of the current command so far. */
   readonly lines: string[] = [];
   /** The kinds of events that the trace omits. */
-  readonly hidden: Set<string> = new Set();
+  readonly hiddenKinds: Set<string> = new Set();
   readonly #cluster: ScriptCluster<M>;
   readonly #commands: Commands;
 
@@ -85,29 +87,29 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     this.lines.length = 0;
     const [verb = '', ...args] = command.trim().split(/\s+/);
     defined(this.#commands[verb], `command "${verb}"`)(args);
-    this.#cluster.end?.();
+    this.#cluster.afterCommand?.();
     return this.lines.join('\n');
   }
 
   /** Parses a selector into a predicate for messages. */
-  parseChoice(args: Words): MessageFilter<M> {
-    const wanted = selector(args);
-    return (message) => matchesSelector(wanted, message.from, message.to, this.#cluster.getKind(message));
+  parseFilter(args: Words): MessageFilter<M> {
+    const selector = requireSelector(args);
+    return (message) => matchesSelector(selector, message.from, message.to, this.#cluster.getKind(message));
   }
 
   /** Selects messages in flight. A selector that matches none is a mistake in the script. */
-  pick(args: Words, isFree: MessageFilter<M> = () => true): readonly M[] {
-    const matches = this.parseChoice(args);
-    const found = this.#messages.selectAndHold(
-      (message) => matches(message) && isFree(message),
-      selector(args).selection,
+  selectMessages(args: Words, isEligible: MessageFilter<M> = () => true): readonly M[] {
+    const matches = this.parseFilter(args);
+    const messages = this.#messages.selectAndHold(
+      (message) => matches(message) && isEligible(message),
+      requireSelector(args).selection,
     );
-    if (found.length === 0) throw new ExpectationFailure(`Nothing on its way matches "${args.join(' ')}"`);
-    return found;
+    if (messages.length === 0) throw new ExpectationFailure(`Nothing on its way matches "${args.join(' ')}"`);
+    return messages;
   }
 
   /** Returns the nodes that `args` names, or all nodes if it names none. */
-  nodes(args: Words): readonly NodeId[] {
+  parseNodes(args: Words): readonly NodeId[] {
     return args.length === 0 ? this.#cluster.nodeIds : args.map(parseId);
   }
 
@@ -120,8 +122,8 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   }
 
   #createCommonCommands(cluster: ScriptCluster<M>): Commands {
-    const { lines, hidden } = this;
-    const lose = (args: Words): void => this.#messages.startDropping(this.parseChoice(args));
+    const { lines, hiddenKinds } = this;
+    const lose = (args: Words): void => this.#messages.startDropping(this.parseFilter(args));
     return {
       crash: (args) => this.#network.crash(parseId(args[0]), Number(getOption(args, 'kept') ?? 0)),
       elect: (args) => this.#elect(parseId(args[0])),
@@ -129,30 +131,30 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       cut: lose,
       lose,
       heal: () => this.#network.heal(),
-      hold: (args) => this.#messages.startHolding(this.parseChoice(args)),
-      deliver: (args) => this.#messages.deliver(this.pick(args)),
-      drop: (args) => this.#messages.drop(this.pick(args)),
-      duplicate: (args) => this.#messages.duplicate(this.pick(args)),
-      reverse: (args) => this.#messages.reverse(this.pick(args)),
+      hold: (args) => this.#messages.startHolding(this.parseFilter(args)),
+      deliver: (args) => this.#messages.deliver(this.selectMessages(args)),
+      drop: (args) => this.#messages.drop(this.selectMessages(args)),
+      duplicate: (args) => this.#messages.duplicate(this.selectMessages(args)),
+      reverse: (args) => this.#messages.reverse(this.selectMessages(args)),
       run: (args) => {
         if (args[0] === 'until') this.#runUntil(args.slice(1));
         else this.#network.run(this.#network.nowMs + parseMilliseconds(args[0]));
       },
       expect: (args) => {
-        const found = this.#findMismatch(args);
-        if (found !== undefined) throw new ExpectationFailure(`Expected ${args.join(' ')}, found ${found}`);
+        const actual = this.#findMismatch(args);
+        if (actual !== undefined) throw new ExpectationFailure(`Expected ${args.join(' ')}, found ${actual}`);
       },
       hide: (args) => {
-        for (const kind of args) hidden.add(kind);
+        for (const kind of args) hiddenKinds.add(kind);
       },
       show: (args) => {
-        for (const kind of args.length === 0 ? [...hidden] : args) hidden.delete(kind);
+        for (const kind of args.length === 0 ? [...hiddenKinds] : args) hiddenKinds.delete(kind);
       },
-      status: (args) => void lines.push(...this.nodes(args).flatMap((node) => cluster.getStatus(node))),
+      status: (args) => void lines.push(...this.parseNodes(args).flatMap((node) => cluster.getStatus(node))),
     };
   }
 
-  /** Returns what was found instead, or undefined if the condition holds. */
+  /** Returns undefined if the condition holds, and otherwise the actual state. */
   #findMismatch(condition: Words): string | undefined {
     const [first, second] = condition;
     if (first !== 'leader' && first !== 'no') return this.#cluster.findMismatch(condition);
@@ -163,21 +165,21 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
   }
 
   #elect(node: NodeId): void {
-    const before = this.lines.length;
+    const lineCount = this.lines.length;
     this.#cluster.elect(node);
     if (this.#network.leader?.id !== node) throw new ExpectationFailure(`n${node} is not elected`);
-    this.lines.length = before;
+    this.lines.length = lineCount;
   }
 
   #runUntil(args: Words): void {
-    const within = args.indexOf('within');
-    const condition = within < 0 ? args : args.slice(0, within);
-    const limitMs = within < 0 ? RUN_MS_MAX : parseMilliseconds(args[within + 1]);
+    const withinIndex = args.indexOf('within');
+    const condition = withinIndex < 0 ? args : args.slice(0, withinIndex);
+    const limitMs = withinIndex < 0 ? RUN_MS_MAX : parseMilliseconds(args[withinIndex + 1]);
     if (!this.#network.runUntil(() => this.#findMismatch(condition) === undefined, limitMs))
       throw new ExpectationFailure(`Not within the time: ${condition.join(' ')}`);
   }
 }
 
-function selector(args: Words): Selector {
+function requireSelector(args: Words): Selector {
   return defined(parseSelector(args.join(' ')), `messages called "${args.join(' ')}"`);
 }

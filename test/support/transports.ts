@@ -1,5 +1,6 @@
 /**
- * Lists the transports from a client to a store, which must all behave alike. src/client/README.md lists where an etcd differs.
+ * Lists the transports from a client to a store, which must all behave alike. src/client/README.md lists the differences with a
+ * real etcd.
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,13 +19,13 @@ const needsEtcd = requirePrograms('etcd');
 /** Lists the transports to a cluster, and to a real etcd if one is on PATH. `getCluster` is called when a client is opened. */
 export function listTransports(getCluster: () => Cluster): readonly NamedTransport[] {
   const hasEtcd = needsEtcd.skip !== true;
-  // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a link is missing
+  // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a transport is missing
   if (!hasEtcd) test('over a real etcd', needsEtcd);
-  const first = (): string => getCluster().node(1).client;
+  const getFirstAddress = (): string => getCluster().node(1).client;
   return [
     ['a port', async () => getCluster().client()],
-    ['TCP', () => connect([first()])],
-    ['the API of etcd', () => connect(`etcd://${first()}`)],
+    ['TCP', () => connect([getFirstAddress()])],
+    ['the API of etcd', () => connect(`etcd://${getFirstAddress()}`)],
     ...(hasEtcd ? [createEtcdTransport()] : []),
   ];
 }
@@ -33,7 +34,7 @@ export function listTransports(getCluster: () => Cluster): readonly NamedTranspo
 function createEtcdTransport(): NamedTransport {
   let endpoint: Promise<string> | undefined;
   const directory = join(tmpdir(), `oxide-kv-etcd-${process.pid}-${Math.random()}`);
-  let running: CliProcess | undefined;
+  let etcdProcess: CliProcess | undefined;
   const start = async (): Promise<string> => {
     const port = await findFreePorts(2);
     const [client, peer] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
@@ -46,14 +47,14 @@ function createEtcdTransport(): NamedTransport {
       'initial-advertise-peer-urls': peer,
       'initial-cluster': `default=${peer}`,
     };
-    running = new CliProcess(
+    etcdProcess = new CliProcess(
       Object.entries(options).map(([name, value]) => `--${name}=${value}`),
       { program: 'etcd' },
     );
     return `etcd://127.0.0.1:${port}`;
   };
   afterAll(async () => {
-    await running?.stop('SIGKILL');
+    await etcdProcess?.stop('SIGKILL');
     rmSync(directory, { recursive: true, force: true });
   });
   return ['a real etcd', async () => connect(await (endpoint ??= start()))];

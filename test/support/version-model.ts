@@ -26,32 +26,35 @@ export type EngineFactory = (random: Random) => EngineSubject;
 /** Keeps every version that was ever put, in the order of their revisions. */
 export class ModelEngine implements VersionEngine {
   readonly pressurePercent: number = 0;
-  readonly all: Version[] = [];
+  readonly versions: Version[] = [];
 
   get(key: string, revision: number): Version | undefined {
-    return this.all.findLast((version) => version.key === key && version.revision <= revision);
+    return this.versions.findLast((version) => version.key === key && version.revision <= revision);
   }
   put(version: Version): void {
-    this.all.push(version);
+    this.versions.push(version);
   }
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
-    const found = new Map<string, Version>();
-    for (const version of this.all)
-      if (isInRange(range, version.key) && version.revision <= revision) found.set(version.key, version);
-    return [...found.values()]
+    const newestByKey = new Map<string, Version>();
+    for (const version of this.versions)
+      if (isInRange(range, version.key) && version.revision <= revision)
+        newestByKey.set(version.key, version);
+    return [...newestByKey.values()]
       .filter((version) => version.version > 0)
-      .toSorted(byKey)
+      .toSorted(compareKeys)
       .values();
   }
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
-    return this.all
+    return this.versions
       .filter(({ key, revision }) => isInRange(range, key) && revision > after && revision <= upTo)
-      .toSorted((a, b) => byKey(a, b) || b.revision - a.revision)
+      .toSorted((a, b) => compareKeys(a, b) || b.revision - a.revision)
       .values();
   }
   *collectHistory(horizon: number): Generator<undefined, History> {
-    const old = new Set(this.scan(ALL_KEYS, horizon));
-    const versions = this.all.filter((version) => version.revision > horizon || old.has(version));
+    const liveAtHorizon = new Set(this.scan(ALL_KEYS, horizon));
+    const versions = this.versions.filter(
+      (version) => version.revision > horizon || liveAtHorizon.has(version),
+    );
     const keyCount = Array.from(this.scan(ALL_KEYS, NOW)).length;
     yield undefined;
     return { keyCount, versions: () => versions.values(), close: () => undefined };
@@ -61,7 +64,7 @@ export class ModelEngine implements VersionEngine {
     return false;
   }
   get stats(): EngineStats {
-    return { kind: 'memory', versions: this.all.length, bytes: 0 };
+    return { kind: 'memory', versions: this.versions.length, bytes: 0 };
   }
 }
 
@@ -69,7 +72,7 @@ function isInRange(range: KeyRange, key: string): boolean {
   return key >= range.start && (range.end === undefined || key < range.end);
 }
 
-function byKey(a: Version, b: Version): number {
+function compareKeys(a: Version, b: Version): number {
   if (a.key === b.key) return 0;
   return a.key < b.key ? -1 : 1;
 }
@@ -92,7 +95,7 @@ export function collectResults(engine: VersionEngine, horizon = 0): readonly str
   ];
 }
 
-/** Reads the whole history, twice. */
+/** Reads the whole history. Checks that a second pass over it yields the same versions. */
 export function readHistory(engine: VersionEngine, horizon: number): readonly string[] {
   const steps = engine.collectHistory(horizon);
   for (;;) {
@@ -113,7 +116,7 @@ export function finishWork(engine: VersionEngine): number {
 
 /** Writes versions as a state machine does, keeping track of the history of each key. */
 export class VersionWriter {
-  readonly #alive: Map<string, { readonly created: number; readonly version: number }> = new Map();
+  readonly #liveKeys: Map<string, { readonly created: number; readonly version: number }> = new Map();
   readonly #engines: readonly VersionEngine[];
   revision: number;
   #sub = -1;
@@ -123,26 +126,25 @@ export class VersionWriter {
     this.revision = revision;
   }
 
-  /** Begins the next revision. */
-  next(by = 1): void {
-    this.revision += by;
+  nextRevision(increment = 1): void {
+    this.revision += increment;
     this.#sub = -1;
   }
 
   put(key: string, value: Uint8Array, lease = 0n): Version {
-    const { created, version } = this.#alive.get(key) ?? { created: this.revision, version: 0 };
-    this.#alive.set(key, { created, version: version + 1 });
+    const { created, version } = this.#liveKeys.get(key) ?? { created: this.revision, version: 0 };
+    this.#liveKeys.set(key, { created, version: version + 1 });
     return this.#add({ key, created, version: version + 1, lease, value: toLatin1(value) });
   }
 
   delete(key: string): Version {
-    this.#alive.delete(key);
+    this.#liveKeys.delete(key);
     return this.#add({ key, created: 0, version: 0, lease: 0n, value: '' });
   }
 
-  #add(rest: Omit<Version, 'revision' | 'sub'>): Version {
+  #add(fields: Omit<Version, 'revision' | 'sub'>): Version {
     this.#sub += 1;
-    const version = { ...rest, revision: this.revision, sub: this.#sub };
+    const version = { ...fields, revision: this.revision, sub: this.#sub };
     for (const engine of this.#engines) engine.put(version);
     return version;
   }
@@ -151,11 +153,11 @@ export class VersionWriter {
 const LEASES = [0n, 0n, 0n, 1n, -1n, 2n ** 63n - 1n, -(2n ** 63n)];
 const FIRST_REVISIONS = [0, 0, 0, 2 ** 31 - 50, 2 ** 32 - 50, 2 ** 53 - 100_000];
 const ALPHABETS = ['\0\xff', '\0a\xff', 'ab', '0123456789', '\x7f\x80'].map((text) => text.split(''));
-const HELD_MAX = 6;
+const OPEN_ITERATORS_MAX = 6;
 
 /** Two iterators that must yield the same versions. They are opened at a revision that stays readable for them. */
 interface IteratorPair {
-  readonly what: string;
+  readonly description: string;
   readonly a: IterableIterator<Version>;
   readonly b: IterableIterator<Version>;
 }
@@ -166,11 +168,11 @@ export class RandomScenario {
   readonly #random: Random;
   readonly #keys: readonly string[];
   readonly #writer: VersionWriter;
-  readonly #tombstones: number;
+  readonly #tombstoneChance: number;
   readonly #batchMax: number;
-  readonly #jumpMax: number;
+  readonly #revisionStepMax: number;
   readonly #valueBytesMax: number;
-  readonly #weights: readonly number[];
+  readonly #actionWeights: readonly number[];
   #openIterators: IteratorPair[] = [];
   #horizon: number;
 
@@ -179,19 +181,19 @@ export class RandomScenario {
     this.#b = b;
     this.#random = random;
     const alphabet = pick(random, ALPHABETS);
-    const bytesMax = random.int(1, 5);
+    const keyBytesMax = random.int(1, 5);
     const keyCount = pick(random, [1, 5, 40, 300]);
     this.#keys = Array.from({ length: keyCount }, () =>
-      Array.from({ length: random.int(1, bytesMax) }, () => pick(random, alphabet)).join(''),
+      Array.from({ length: random.int(1, keyBytesMax) }, () => pick(random, alphabet)).join(''),
     );
-    this.#tombstones = pick(random, [0, 0.1, 0.5, 0.9]);
+    this.#tombstoneChance = pick(random, [0, 0.1, 0.5, 0.9]);
     this.#batchMax = pick(random, [1, 3, 20]);
-    this.#jumpMax = pick(random, [1, 1, 5]);
+    this.#revisionStepMax = pick(random, [1, 1, 5]);
     this.#valueBytesMax = pick(random, [0, 10, 10, 500]);
-    this.#weights = Array.from({ length: 8 }, () => pick(random, [0, 1, 1, 4]));
-    const first = pick(random, FIRST_REVISIONS);
+    this.#actionWeights = Array.from({ length: 8 }, () => pick(random, [0, 1, 1, 4]));
+    const firstRevision = pick(random, FIRST_REVISIONS);
     this.#horizon = 0;
-    this.#writer = new VersionWriter([a.engine, b.engine], first);
+    this.#writer = new VersionWriter([a.engine, b.engine], firstRevision);
   }
 
   /** Runs the scenario, and fails at the first result that differs. Returns the number of results compared. */
@@ -201,20 +203,20 @@ export class RandomScenario {
       if (this.#random.chance(0.5)) this.#write();
       else resultCount += this.#runRandomAction();
     }
-    for (const pair of this.#openIterators) resultCount += this.#advance(pair, Infinity);
+    for (const pair of this.#openIterators) resultCount += this.#compareNext(pair, Infinity);
     finishWork(this.#a.engine);
     finishWork(this.#b.engine);
-    const whole = collectResults(this.#a.engine, this.#horizon);
-    expect(whole).toEqual(collectResults(this.#b.engine, this.#horizon));
-    for (const key of this.#keys) this.#get(key);
-    return resultCount + whole.length;
+    const finalResults = collectResults(this.#a.engine, this.#horizon);
+    expect(finalResults).toEqual(collectResults(this.#b.engine, this.#horizon));
+    for (const key of this.#keys) this.#compareGet(key);
+    return resultCount + finalResults.length;
   }
 
   #write(): void {
-    this.#writer.next(this.#random.int(1, this.#jumpMax));
+    this.#writer.nextRevision(this.#random.int(1, this.#revisionStepMax));
     const keys = new Set(Array.from({ length: this.#random.int(1, this.#batchMax) }, () => this.#pickKey()));
     for (const key of keys) {
-      if (this.#random.chance(this.#tombstones)) this.#writer.delete(key);
+      if (this.#random.chance(this.#tombstoneChance)) this.#writer.delete(key);
       else {
         const value = new Uint8Array(this.#random.int(0, this.#valueBytesMax)).fill(this.#random.int(0, 255));
         this.#writer.put(key, value, pick(this.#random, LEASES));
@@ -225,10 +227,10 @@ export class RandomScenario {
   #runRandomAction(): number {
     switch (this.#chooseAction()) {
       case 0:
-        return this.#get(this.#pickKey());
+        return this.#compareGet(this.#pickKey());
       case 1: {
         const pair = this.#openScan();
-        const resultCount = this.#advance(
+        const resultCount = this.#compareNext(
           pair,
           this.#random.chance(0.3) ? this.#random.int(0, 10) : Infinity,
         );
@@ -237,18 +239,18 @@ export class RandomScenario {
         return resultCount;
       }
       case 2:
-        return this.#hold(this.#openScan());
+        return this.#keepOpen(this.#openScan());
       case 3:
-        return this.#hold(this.#openChanges());
+        return this.#keepOpen(this.#openChanges());
       case 4: {
         const pair = this.#openIterators[this.#random.int(0, this.#openIterators.length - 1)];
-        return pair === undefined ? 0 : this.#advance(pair, this.#random.int(1, 20));
+        return pair === undefined ? 0 : this.#compareNext(pair, this.#random.int(1, 20));
       }
       case 5: {
-        const to = this.#pickRevision();
-        this.#a.engine.compact(to);
-        this.#b.engine.compact(to);
-        this.#horizon = Math.max(this.#horizon, to);
+        const revision = this.#pickRevision();
+        this.#a.engine.compact(revision);
+        this.#b.engine.compact(revision);
+        this.#horizon = Math.max(this.#horizon, revision);
         return 0;
       }
       case 6:
@@ -264,7 +266,7 @@ export class RandomScenario {
     }
   }
 
-  #get(key: string): number {
+  #compareGet(key: string): number {
     const revision = this.#random.chance(0.2) ? NOW : this.#pickRevision();
     const [a, b] = [this.#a, this.#b].map(({ engine }) => {
       const version = engine.get(key, revision);
@@ -279,7 +281,7 @@ export class RandomScenario {
     const range = this.#pickRange();
     const revision = this.#pickRevision();
     return {
-      what: `scan(${JSON.stringify(range)}, ${revision})`,
+      description: `scan(${JSON.stringify(range)}, ${revision})`,
       a: this.#a.engine.scan(range, revision),
       b: this.#b.engine.scan(range, revision),
     };
@@ -290,41 +292,44 @@ export class RandomScenario {
     const after = this.#pickRevision();
     const upTo = Math.max(after, this.#pickRevision());
     return {
-      what: `changes(${JSON.stringify(range)}, ${after}, ${upTo})`,
+      description: `changes(${JSON.stringify(range)}, ${after}, ${upTo})`,
       a: this.#a.engine.changes(range, after, upTo),
       b: this.#b.engine.changes(range, after, upTo),
     };
   }
 
-  #hold(pair: IteratorPair): number {
+  #keepOpen(pair: IteratorPair): number {
     this.#openIterators.push(pair);
-    const oldest = this.#openIterators.length > HELD_MAX ? this.#openIterators.shift() : undefined;
+    const oldest = this.#openIterators.length > OPEN_ITERATORS_MAX ? this.#openIterators.shift() : undefined;
     if (oldest === undefined) return 0;
-    const resultCount = this.#advance(oldest, this.#random.chance(0.5) ? Infinity : 3);
+    const resultCount = this.#compareNext(oldest, this.#random.chance(0.5) ? Infinity : 3);
     oldest.a.return?.();
     oldest.b.return?.();
     return resultCount;
   }
 
-  #advance({ what, a, b }: IteratorPair, limit: number): number {
+  /** Compares up to `limit` further versions of both iterators, and returns the number of results compared. */
+  #compareNext({ description, a, b }: IteratorPair, limit: number): number {
     for (let i = 0; i < limit; i++) {
-      const x = a.next();
-      const y = b.next();
-      const [left, right] = [x, y].map((it) => (it.done === true ? 'the end' : describeVersion(it.value)));
-      if (left !== right) expect.fail(`${what} gives ${left}, expected ${right}`);
-      if (x.done === true) return i + 1;
+      const resultA = a.next();
+      const resultB = b.next();
+      const [left, right] = [resultA, resultB].map((result) =>
+        result.done === true ? 'the end' : describeVersion(result.value),
+      );
+      if (left !== right) expect.fail(`${description} gives ${left}, expected ${right}`);
+      if (resultA.done === true) return i + 1;
     }
     return limit;
   }
 
   #chooseAction(): number {
-    let left = this.#random.int(
+    let remainingWeight = this.#random.int(
       0,
-      this.#weights.reduce((sum, weight) => sum + weight, 0),
+      this.#actionWeights.reduce((sum, weight) => sum + weight, 0),
     );
-    for (const [i, weight] of this.#weights.entries()) {
-      left -= weight;
-      if (left < 0) return i;
+    for (const [i, weight] of this.#actionWeights.entries()) {
+      remainingWeight -= weight;
+      if (remainingWeight < 0) return i;
     }
     return 0;
   }

@@ -7,13 +7,13 @@ const TRIES_MAX = 10;
  * stops at the first one below `limitMs`. A slower try may have collected the garbage of earlier tests.
  */
 export function measureMinCpuMs(limitMs: number, prepare: () => () => void): number {
-  let leastMs = Infinity;
-  for (let tries = 0; tries < TRIES_MAX && leastMs >= limitMs; tries++) {
+  let minMs = Infinity;
+  for (let tries = 0; tries < TRIES_MAX && minMs >= limitMs; tries++) {
     const run = prepare();
-    const before = process.cpuUsage();
+    const startUsage = process.cpuUsage();
     run();
-    const { user, system } = process.cpuUsage(before);
-    leastMs = Math.min(leastMs, (user + system) / 1000);
+    const { user, system } = process.cpuUsage(startUsage);
+    minMs = Math.min(minMs, (user + system) / 1000);
   }
-  return leastMs;
+  return minMs;
 }

@@ -90,7 +90,7 @@ function appendRestart(wal: Wal, hardState: HardState): void {
 function writeCheckpoint(store: CheckpointStore): void {
   const versions = new VersionWriter([store.engine]);
   for (const key of ['apple', 'pear', '\xff']) {
-    versions.next();
+    versions.nextRevision();
     versions.put(key, encodeUtf8(`value of ${key}`));
   }
   const meta = { index: 4, term: 1, config: toPlainConfig(CONFIG) };

@@ -9,11 +9,11 @@ test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), time
   const pty = openPty();
   onTestFinished(() => pty.close());
   const pressAndExpect = async (keys: string, effect: RegExp): Promise<void> => {
-    pty.keys(keys);
+    pty.sendKeys(keys);
     await pollScreen(pty, `${effect} after ${keys}`, (screen) => effect.test(screen));
   };
   const port = await findFreePorts(5);
-  pty.keys(`node ${BIN} demo --client-port ${port}`);
+  pty.sendKeys(`node ${BIN} demo --client-port ${port}`);
   await pressAndExpect('Enter', /HEALTHY.*real cluster.*\n *[1-9]\d* writes acknowledged.*client port 127/);
 
   await pressAndExpect('2c', /n2 ━+ crashed[^]*target n2/);
@@ -45,5 +45,5 @@ test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), time
   pty.resize(80, 24);
   await pressAndExpect('Right', /^ oxide-kv.*\n.*✓ linearizable[^]*▸n2[^]*c crash.*h heal/);
   await pressAndExpect('q', /ready\$\s*$/);
-  expect(pty.flags()).toMatchObject({ isAlternate: false, isCursorShown: true });
+  expect(pty.flags()).toMatchObject({ isAlternateScreen: false, isCursorShown: true });
 });

@@ -37,7 +37,7 @@ beforeEach(async () => {
   mkdirSync(join(folder, 'data'));
   writeFileSync(join(folder, 'probe.cjs'), PROBE_SCRIPT);
   pty = openPty();
-  pty.keys(`cd ${folder}; export TMPDIR=$PWD/data; clear; echo before`, 'Enter');
+  pty.sendKeys(`cd ${folder}; export TMPDIR=$PWD/data; clear; echo before`, 'Enter');
   await waitForScreen(/^before\s+ready\$/);
 });
 
@@ -53,13 +53,13 @@ async function waitForScreen(pattern: RegExp): Promise<void> {
 
 async function typeDemoCommand(options = '', prefix = ''): Promise<void> {
   const port = await findFreePorts(1);
-  pty.keys(`${prefix} node -r ./probe.cjs ${BIN} demo -n 1 --client-port ${port} ${options}`, 'Enter');
+  pty.sendKeys(`${prefix} node -r ./probe.cjs ${BIN} demo -n 1 --client-port ${port} ${options}`, 'Enter');
 }
 
 async function startDashboard(options = '', prefix = ''): Promise<void> {
   await typeDemoCommand(options, prefix);
   await waitForScreen(/★ LEADER/);
-  expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
+  expect(pty.flags()).toMatchObject({ isAlternateScreen: true, isCursorShown: false });
 }
 
 function signalDemo(signal: NodeJS.Signals): void {
@@ -74,10 +74,10 @@ async function expectCleanExit(code: number): Promise<void> {
 /** Checks that the screen, the cursor and the echo of the shell are restored. */
 async function expectTerminalRestored(): Promise<void> {
   await waitForScreen(/^before[^]*ready\$\s*$/);
-  pty.keys('stty -a', 'Enter');
+  pty.sendKeys('stty -a', 'Enter');
   await waitForScreen(/stty -a[^]*icanon[^]*ready\$\s*$/);
   expect(pty.screen()).toMatch(/\sicanon\s[^]*\secho\s/);
-  expect(pty.flags()).toEqual({ isAlternate: false, isCursorShown: true, isWrapping: true });
+  expect(pty.flags()).toEqual({ isAlternateScreen: false, isCursorShown: true, isWrapping: true });
   expect(pty.history()).not.toContain('LEADER');
 }
 
@@ -88,7 +88,7 @@ test.each([
 ])('the key %s restores the terminal %s', async (key, options) => {
   // Ink draws nothing while it believes that it runs in continuous integration.
   await startDashboard(options, 'CI=true DEV=true');
-  pty.keys(key);
+  pty.sendKeys(key);
   await expectCleanExit(0);
   await expectTerminalRestored();
 });
@@ -117,16 +117,16 @@ test('a failed start is reported on the restored terminal', async () => {
 
 test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole dashboard again', async () => {
   await startDashboard();
-  for (const suspend of [(): void => pty.keys('C-z'), (): void => signalDemo('SIGTSTP')]) {
+  for (const suspend of [(): void => pty.sendKeys('C-z'), (): void => signalDemo('SIGTSTP')]) {
     suspend();
     await waitForScreen(/Stopped[^]*ready\$\s*$/);
-    expect(pty.flags()).toMatchObject({ isAlternate: false, isCursorShown: true });
-    pty.keys('fg', 'Enter');
+    expect(pty.flags()).toMatchObject({ isAlternateScreen: false, isCursorShown: true });
+    pty.sendKeys('fg', 'Enter');
     await waitForScreen(/★ LEADER[^]*quit/);
     expect(pty.screen()).not.toContain('Unknown key');
-    expect(pty.flags()).toMatchObject({ isAlternate: true, isCursorShown: false });
+    expect(pty.flags()).toMatchObject({ isAlternateScreen: true, isCursorShown: false });
   }
-  pty.keys('q');
+  pty.sendKeys('q');
   await expectCleanExit(0);
   await expectTerminalRestored();
 });

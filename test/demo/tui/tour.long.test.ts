@@ -26,13 +26,13 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
   const pty = openPty();
   onTestFinished(() => pty.close());
   pty.resize(80, 24);
-  pty.keys(`${process.execPath} ${BIN} demo --client-port ${await findFreePorts(5)}`, 'Enter');
+  pty.sendKeys(`${process.execPath} ${BIN} demo --client-port ${await findFreePorts(5)}`, 'Enter');
   await pollScreen(pty, 'a leader', (screen) => screen.includes('LEADER'));
-  pty.keys('t');
+  pty.sendKeys('t');
   await pollScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/8'));
-  pty.keys('Escape');
+  pty.sendKeys('Escape');
   await pollScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/8'));
-  pty.keys('t');
+  pty.sendKeys('t');
 
   let screen = '';
   let page = readPage(screen);
@@ -53,16 +53,16 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
     expect(pages.push(page.text), pages.join('\n')).toBeLessThan(PAGES_MAX);
     for (const id of [1, 2, 3, 4, 5]) expect(screen).toMatch(new RegExp(`^│ .n${id} `, 'm'));
     expect(screen).toMatch(/c crash +r restart .* h heal/);
-    pty.keys(...(chooseKeys(page) ?? []));
+    pty.sendKeys(...(chooseKeys(page) ?? []));
   }
   expect(pages.join('\n')).toMatch(
     /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
   );
   await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 8/8'));
-  pty.keys('q');
+  pty.sendKeys('q');
   await pollScreen(
     pty,
     'the shell',
-    (currentScreen) => !pty.flags().isAlternate && currentScreen.trimEnd().endsWith(PROMPT),
+    (currentScreen) => !pty.flags().isAlternateScreen && currentScreen.trimEnd().endsWith(PROMPT),
   );
 });

@@ -35,9 +35,9 @@ describe('from a web server', NEEDS_CHROMIUM, () => {
       browser.problems.length = 0;
       await browser.goTo('about:blank');
       await browser.goTo(`http://127.0.0.1:${port}/oxide-kv.html`);
-      await browser.until(`document.readyState === 'complete'`);
+      await browser.waitUntil(`document.readyState === 'complete'`);
       expect(browser.problems.filter((each) => !each.includes('favicon'))).toEqual([]);
-      expect(await browser.ask('document.characterSet')).toBe('UTF-8');
+      expect(await browser.evaluate('document.characterSet')).toBe('UTF-8');
     },
   );
 });

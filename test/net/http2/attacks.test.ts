@@ -5,18 +5,18 @@ import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/fram
 import {
   type Conversation,
   REQUEST,
-  findEndCode,
-  frame,
+  findGoAwayCode,
+  buildFrame,
   openConversation,
-  head,
-  settings,
+  buildHeaders,
+  buildSettings,
   uint32,
 } from '../../support/http2-frames.ts';
 
 const { enhanceYourCalm, cancelled, refusedStream } = Http2Code;
 const { endHeaders, endStream } = Flag;
-const ping = frame(FrameType.ping, 0, 0, Buffer.alloc(8));
-const windowUpdate = frame(FrameType.windowUpdate, 0, 0, uint32(1));
+const ping = buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8));
+const windowUpdate = buildFrame(FrameType.windowUpdate, 0, 0, uint32(1));
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 
 /** The number of frames that arrive at a time. */
@@ -32,7 +32,7 @@ function flood(
 ): readonly [count: number, code: number | undefined] {
   for (let i = 0; i < countMax; i += BATCH_SIZE) {
     const batch = Array.from({ length: BATCH_SIZE }, (_, k) => createFrame(i + k));
-    const code = findEndCode(conversation.send(...batch));
+    const code = findGoAwayCode(conversation.send(...batch));
     if (code !== undefined) return [i + BATCH_SIZE, code];
   }
   return [countMax, undefined];
@@ -41,20 +41,24 @@ function flood(
 describe('a flood closes the connection:', () => {
   test.each<[string, number, (i: number) => Buffer]>([
     ['pings (CVE-2019-9512)', 10_000, () => ping],
-    ['settings (CVE-2019-9515)', 100, () => settings()],
-    ['empty data (CVE-2019-9518)', 10_000, () => frame(FrameType.data, 0, 1)],
-    ['priorities (CVE-2019-9513)', 10_000, () => frame(FrameType.priority, 0, 1, Buffer.alloc(5))],
+    ['settings (CVE-2019-9515)', 100, () => buildSettings()],
+    ['empty data (CVE-2019-9518)', 10_000, () => buildFrame(FrameType.data, 0, 1)],
+    ['priorities (CVE-2019-9513)', 10_000, () => buildFrame(FrameType.priority, 0, 1, Buffer.alloc(5))],
     ['window updates of one byte', 10_000, () => windowUpdate],
-    ['frames of unknown types', 10_000, () => frame(99, 0, 1)],
+    ['frames of unknown types', 10_000, () => buildFrame(99, 0, 1)],
     [
       'resets (CVE-2023-44487)',
       2_000,
-      (i) => Buffer.concat([head(3 + 2 * i), frame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
+      (i) =>
+        Buffer.concat([
+          buildHeaders(3 + 2 * i),
+          buildFrame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled)),
+        ]),
     ],
   ])('%s', (_name, budget, createFrame) => {
     const startMs = performance.now();
     const conversation = openConversation();
-    conversation.send(head(1));
+    conversation.send(buildHeaders(1));
     const [sentCount, code] = flood(conversation, 50 * budget, createFrame);
     expect(code).toBe(enhanceYourCalm);
     expect(sentCount).toBeGreaterThan(budget * 0.9);
@@ -66,10 +70,10 @@ describe('a flood closes the connection:', () => {
   test('unless it only cancels calls that already have a response, such as watches', () => {
     const conversation = openConversation();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
-    conversation.send(...ids.map((id) => head(id)));
+    conversation.send(...ids.map((id) => buildHeaders(id)));
     for (const stream of conversation.streams.values()) stream.sendHeaders(RESPONSE);
-    const resets = ids.map((id) => frame(FrameType.resetStream, 0, id, uint32(cancelled)));
-    expect(findEndCode(conversation.send(...resets))).toBeUndefined();
+    const resets = ids.map((id) => buildFrame(FrameType.resetStream, 0, id, uint32(cancelled)));
+    expect(findGoAwayCode(conversation.send(...resets))).toBeUndefined();
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
 
@@ -77,7 +81,7 @@ describe('a flood closes the connection:', () => {
     const conversation = openConversation();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
-      return Buffer.concat([head(1 + 2 * i, endStream), ping, ping, windowUpdate]);
+      return Buffer.concat([buildHeaders(1 + 2 * i, endStream), ping, ping, windowUpdate]);
     });
     expect(code).toBeUndefined();
   });
@@ -85,17 +89,17 @@ describe('a flood closes the connection:', () => {
 
 describe('work that is started and then abandoned', () => {
   test.each<[string, Buffer]>([
-    ['a window update of zero', frame(FrameType.windowUpdate, 0, 1, uint32(0))],
-    ['a window that is too large', frame(FrameType.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
-    ['data after the end of the stream', frame(FrameType.data, 0, 1, Buffer.alloc(1))],
-    ['a PRIORITY frame that is too short', frame(FrameType.priority, 0, 1, Buffer.alloc(4))],
+    ['a window update of zero', buildFrame(FrameType.windowUpdate, 0, 1, uint32(0))],
+    ['a window that is too large', buildFrame(FrameType.windowUpdate, 0, 1, uint32(2 ** 31 - 1))],
+    ['data after the end of the stream', buildFrame(FrameType.data, 0, 1, Buffer.alloc(1))],
+    ['a PRIORITY frame that is too short', buildFrame(FrameType.priority, 0, 1, Buffer.alloc(4))],
   ])('cannot bypass the limit of resets (CVE-2025-8671): %s', (_name, invalidFrame) => {
     // The server closes the connection instead of resetting the stream.
-    expect(findEndCode(openConversation().send(head(1, endStream), invalidFrame))).toBeDefined();
+    expect(findGoAwayCode(openConversation().send(buildHeaders(1, endStream), invalidFrame))).toBeDefined();
   });
 
   test('is also counted when a request is malformed', () => {
-    const [, code] = flood(openConversation(), 50_000, (i) => head(1 + 2 * i, endStream, []));
+    const [, code] = flood(openConversation(), 50_000, (i) => buildHeaders(1 + 2 * i, endStream, []));
     expect(code).toBe(enhanceYourCalm);
   });
 });
@@ -103,16 +107,18 @@ describe('work that is started and then abandoned', () => {
 describe('header fields', () => {
   test('cannot be continued forever (CVE-2024-27316)', () => {
     const conversation = openConversation();
-    conversation.send(frame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
+    conversation.send(buildFrame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
-    const [count, code] = flood(conversation, 1000, () => frame(FrameType.continuation, 0, 1, field));
+    const [count, code] = flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1, field));
     expect([count, code]).toEqual([2 * BATCH_SIZE, enhanceYourCalm]);
   });
 
   test('cannot be continued forever with empty frames', () => {
     const conversation = openConversation();
-    conversation.send(frame(FrameType.headers, 0, 1));
-    expect(flood(conversation, 1000, () => frame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
+    conversation.send(buildFrame(FrameType.headers, 0, 1));
+    expect(flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(
+      enhanceYourCalm,
+    );
   });
 
   test('cannot be amplified by short references to a large field', () => {
@@ -120,7 +126,7 @@ describe('header fields', () => {
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const largeField = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([largeField, Buffer.alloc(10_000, 0x80 | 62)]);
-    expect(findEndCode(conversation.send(frame(FrameType.headers, endHeaders, 1, bomb)))).toBe(
+    expect(findGoAwayCode(conversation.send(buildFrame(FrameType.headers, endHeaders, 1, bomb)))).toBe(
       enhanceYourCalm,
     );
   });
@@ -129,23 +135,23 @@ describe('header fields', () => {
 describe('a client that reads nothing', () => {
   test('holds only its responses in memory, which `unsentBytes` reports', () => {
     const conversation = openConversation();
-    conversation.send(settings([Setting.initialWindowSize, 0]), head(1, endStream));
+    conversation.send(buildSettings([Setting.initialWindowSize, 0]), buildHeaders(1, endStream));
     const stream = conversation.streams.get(1);
     stream?.write(Buffer.alloc(1_000_000));
     stream?.write(Buffer.alloc(500_000));
     expect(conversation.read()).toEqual([]);
     expect([stream?.unsentBytes, conversation.connection.unsentBytes]).toEqual([1_500_000, 1_500_000]);
-    conversation.send(frame(FrameType.resetStream, 0, 1, uint32(cancelled)));
+    conversation.send(buildFrame(FrameType.resetStream, 0, 1, uint32(cancelled)));
     expect(conversation.connection.unsentBytes).toBe(0);
   });
 
   test('causes at most one chunk of a response to be buffered in the socket', () => {
     const conversation = openConversation({}, false);
-    conversation.takeAll();
+    conversation.drain();
     conversation.send(
-      settings([Setting.initialWindowSize, 2 ** 31 - 1]),
-      frame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
-      head(1, endStream),
+      buildSettings([Setting.initialWindowSize, 2 ** 31 - 1]),
+      buildFrame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)),
+      buildHeaders(1, endStream),
     );
     conversation.streams.get(1)?.write(Buffer.alloc(50_000_000));
     conversation.connection.flush();
@@ -154,12 +160,12 @@ describe('a client that reads nothing', () => {
 
   test('cannot make small responses pile up', () => {
     const conversation = openConversation({}, false);
-    conversation.send(settings([Setting.initialWindowSize, 1_000_000]));
+    conversation.send(buildSettings([Setting.initialWindowSize, 1_000_000]));
     // Each request gets response headers, which are not subject to flow control.
     const fields = encodeFields([{ name: 'a', value: 'x'.repeat(16_000) }]);
     const [, code] = flood(conversation, 2000, (i) => {
       if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(fields);
-      return head(1 + 2 * i, endStream);
+      return buildHeaders(1 + 2 * i, endStream);
     });
     expect(conversation.socket.writableLength).toBeLessThan(18_000_000);
     expect(conversation.events.at(-1)).toContain('close');
@@ -170,23 +176,23 @@ describe('a client that reads nothing', () => {
 
 test('streams above the limit get REFUSED_STREAM, so that a client may retry', () => {
   const conversation = openConversation();
-  conversation.send(...Array.from({ length: 10_000 }, (_, i) => head(1 + 2 * i)));
-  expect(conversation.send(head(20_001))).toMatchObject([
+  conversation.send(...Array.from({ length: 10_000 }, (_, i) => buildHeaders(1 + 2 * i)));
+  expect(conversation.send(buildHeaders(20_001))).toMatchObject([
     { type: FrameType.resetStream, payload: uint32(refusedStream) },
   ]);
   conversation.streams.get(1)?.reset(cancelled);
-  conversation.send(head(20_003));
+  conversation.send(buildHeaders(20_003));
   expect(conversation.events.at(-1)).toMatch(/^20003 open/);
 });
 
 test('a stream that exceeds its flow-control window closes the connection', () => {
   const conversation = openConversation();
-  conversation.send(head(1), head(3));
+  conversation.send(buildHeaders(1), buildHeaders(3));
   conversation.streams.get(1)?.pause();
   // The client sends one byte more than the window of 4 MiB.
-  const parts = Array.from({ length: 256 }, () => frame(FrameType.data, 0, 1, Buffer.alloc(16_384)));
-  expect(findEndCode(conversation.send(...parts))).toBeUndefined();
-  expect(findEndCode(conversation.send(frame(FrameType.data, 0, 1, Buffer.alloc(1))))).toBe(
+  const parts = Array.from({ length: 256 }, () => buildFrame(FrameType.data, 0, 1, Buffer.alloc(16_384)));
+  expect(findGoAwayCode(conversation.send(...parts))).toBeUndefined();
+  expect(findGoAwayCode(conversation.send(buildFrame(FrameType.data, 0, 1, Buffer.alloc(1))))).toBe(
     Http2Code.flowControl,
   );
 });

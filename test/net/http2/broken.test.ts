@@ -7,7 +7,14 @@ import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { PREFACE, REQUEST, frame, head, settings, uint32 } from '../../support/http2-frames.ts';
+import {
+  PREFACE,
+  REQUEST,
+  buildFrame,
+  buildHeaders,
+  buildSettings,
+  uint32,
+} from '../../support/http2-frames.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
@@ -16,23 +23,23 @@ const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 function createValidFrames(random: Random, role: 'server' | 'client'): Buffer[] {
   const stream = random.pick([1, 3]);
   const headersFrame =
-    role === 'server' ? head(stream) : frame(FrameType.headers, endHeaders, stream, RESPONSE);
+    role === 'server' ? buildHeaders(stream) : buildFrame(FrameType.headers, endHeaders, stream, RESPONSE);
   return [
-    settings(
+    buildSettings(
       [Setting.initialWindowSize, random.pick([0, 10, 100_000])],
       [Setting.headerTableSize, 0],
       [Setting.maxFrameSize, 20_000],
     ),
     headersFrame,
-    frame(FrameType.data, padded, stream, Buffer.from('\x02some data..')),
-    frame(FrameType.windowUpdate, 0, random.pick([0, stream]), uint32(100_000)),
-    frame(FrameType.ping, 0, 0, Buffer.alloc(8)),
-    frame(FrameType.headers, 0, stream + 2, encodeFields(REQUEST)),
-    frame(FrameType.continuation, endHeaders, stream + 2),
-    frame(FrameType.data, endStream, stream, Buffer.alloc(random.pick([0, 1, 5000]))),
-    frame(FrameType.settings, ack, 0),
-    frame(FrameType.resetStream, 0, stream + 2, uint32(Http2Code.cancelled)),
-    frame(FrameType.goAway, 0, 0, Buffer.concat([uint32(99), uint32(0)])),
+    buildFrame(FrameType.data, padded, stream, Buffer.from('\x02some data..')),
+    buildFrame(FrameType.windowUpdate, 0, random.pick([0, stream]), uint32(100_000)),
+    buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8)),
+    buildFrame(FrameType.headers, 0, stream + 2, encodeFields(REQUEST)),
+    buildFrame(FrameType.continuation, endHeaders, stream + 2),
+    buildFrame(FrameType.data, endStream, stream, Buffer.alloc(random.pick([0, 1, 5000]))),
+    buildFrame(FrameType.settings, ack, 0),
+    buildFrame(FrameType.resetStream, 0, stream + 2, uint32(Http2Code.cancelled)),
+    buildFrame(FrameType.goAway, 0, 0, Buffer.concat([uint32(99), uint32(0)])),
   ];
 }
 

@@ -7,62 +7,66 @@ import {
   Conversation,
   PREFACE,
   REQUEST,
-  findEndCode,
-  frame,
+  findGoAwayCode,
+  buildFrame,
   openConversation,
-  head,
-  settings,
+  buildHeaders,
+  buildSettings,
   uint32,
 } from '../../support/http2-frames.ts';
 
 const { endStream, endHeaders, padded, priority, ack } = Flag;
 const toBuffer = (value: string): Buffer => Buffer.from(value);
 const dataFrame = (stream: number, content: string, flags = 0): Buffer =>
-  frame(FrameType.data, flags, stream, toBuffer(content));
+  buildFrame(FrameType.data, flags, stream, toBuffer(content));
 const resetFrame = (stream: number): Buffer =>
-  frame(FrameType.resetStream, 0, stream, uint32(Http2Code.cancelled));
+  buildFrame(FrameType.resetStream, 0, stream, uint32(Http2Code.cancelled));
 const windowUpdate = (stream: number, bytes: number): Buffer =>
-  frame(FrameType.windowUpdate, 0, stream, uint32(bytes));
+  buildFrame(FrameType.windowUpdate, 0, stream, uint32(bytes));
 const PSEUDO_HEADER_NAMES = REQUEST.map(({ name }) => name);
 
 /** Encodes a request with unusual header fields. */
 function encodeUnusualRequest(...fields: readonly HeaderField[]): Buffer {
-  return head(1, endStream, [...REQUEST, ...fields]);
+  return buildHeaders(1, endStream, [...REQUEST, ...fields]);
 }
 
 describe('keeps the connection open after', () => {
   test.each<[string, Buffer[], string[]]>([
     [
       '§4.1 a frame of unknown type, with unknown flags',
-      [frame(22, 255, 7, toBuffer('?')), head(1)],
+      [buildFrame(22, 255, 7, toBuffer('?')), buildHeaders(1)],
       ['1 open'],
     ],
-    ['§4.1 a reserved bit', [frame(FrameType.ping, 0, 2 ** 31, Buffer.alloc(8)), head(1)], ['1 open']],
+    [
+      '§4.1 a reserved bit',
+      [buildFrame(FrameType.ping, 0, 2 ** 31, Buffer.alloc(8)), buildHeaders(1)],
+      ['1 open'],
+    ],
     [
       '§5.1 PRIORITY on an idle stream',
-      [frame(FrameType.priority, 0, 9, Buffer.alloc(5)), head(1)],
+      [buildFrame(FrameType.priority, 0, 9, Buffer.alloc(5)), buildHeaders(1)],
       ['1 open'],
     ],
     [
       '§5.1 WINDOW_UPDATE after the end of a request',
-      [head(1, endStream), windowUpdate(1, 5)],
+      [buildHeaders(1, endStream), windowUpdate(1, 5)],
       ['1 open', '1 end'],
     ],
     [
       '§5.1 WINDOW_UPDATE and RST_STREAM on a closed stream',
-      [head(1), resetFrame(1), windowUpdate(1, 5), resetFrame(1)],
+      [buildHeaders(1), resetFrame(1), windowUpdate(1, 5), resetFrame(1)],
       ['1 open', '1 close'],
     ],
-    ['§6.1 padded data', [head(1), dataFrame(1, '\x02abc\0\0', padded)], ['1 open', '1 data 3']],
+    ['§6.1 padded data', [buildHeaders(1), dataFrame(1, '\x02abc\0\0', padded)], ['1 open', '1 data 3']],
     [
       '§6.1 DATA that contains only padding',
-      [head(1), dataFrame(1, '\x02\0\0', padded), dataFrame(1, '', endStream)],
+      [buildHeaders(1), dataFrame(1, '\x02\0\0', padded), dataFrame(1, '', endStream)],
       ['1 open', '1 end'],
     ],
     [
       '§6.2 padded HEADERS with a priority',
       [
-        frame(
+        buildFrame(
           FrameType.headers,
           endHeaders | padded | priority,
           1,
@@ -71,29 +75,29 @@ describe('keeps the connection open after', () => {
       ],
       ['1 open'],
     ],
-    ['§6.5 an unknown setting', [settings([99, 7]), head(1)], ['1 open']],
+    ['§6.5 an unknown setting', [buildSettings([99, 7]), buildHeaders(1)], ['1 open']],
     [
       '§6.8 GOAWAY from a client',
-      [head(1), frame(FrameType.goAway, 0, 0, Buffer.alloc(8)), dataFrame(1, 'abc')],
+      [buildHeaders(1), buildFrame(FrameType.goAway, 0, 0, Buffer.alloc(8)), dataFrame(1, 'abc')],
       ['1 open', '1 data 3'],
     ],
     [
       '§6.10 a header block in three frames',
       [
-        frame(FrameType.headers, endStream, 1, encodeFields(REQUEST.slice(0, 1))),
-        frame(FrameType.continuation, 0, 1),
-        frame(FrameType.continuation, endHeaders, 1, encodeFields(REQUEST.slice(1))),
+        buildFrame(FrameType.headers, endStream, 1, encodeFields(REQUEST.slice(0, 1))),
+        buildFrame(FrameType.continuation, 0, 1),
+        buildFrame(FrameType.continuation, endHeaders, 1, encodeFields(REQUEST.slice(1))),
       ],
       ['1 open', '1 end'],
     ],
     [
       '§8.1 trailers',
-      [head(1), dataFrame(1, 'abc'), head(1, endStream, [{ name: 'a', value: 'b' }])],
+      [buildHeaders(1), dataFrame(1, 'abc'), buildHeaders(1, endStream, [{ name: 'a', value: 'b' }])],
       ['1 open', '1 data 3', '1 head a', '1 end'],
     ],
   ])('%s', (_name, parts, events) => {
     const conversation = openConversation();
-    expect(findEndCode(conversation.send(...parts))).toBeUndefined();
+    expect(findGoAwayCode(conversation.send(...parts))).toBeUndefined();
     expect(conversation.events.map((event) => event.replace(/ \/.*/, ''))).toEqual(events);
   });
 });
@@ -104,97 +108,117 @@ describe('ends the connection after', () => {
   test.each<[string, Buffer[], number]>([
     [
       '§4.2 a frame that is too large',
-      [head(1), frame(FrameType.data, 0, 1, Buffer.alloc(16_385))],
+      [buildHeaders(1), buildFrame(FrameType.data, 0, 1, Buffer.alloc(16_385))],
       frameSize,
     ],
     [
       '§4.3 a header block that is interrupted',
-      [frame(FrameType.headers, 0, 1), dataFrame(1, 'a')],
+      [buildFrame(FrameType.headers, 0, 1), dataFrame(1, 'a')],
       protocol,
     ],
     [
       '§4.3 HEADERS of another stream within a header block',
-      [frame(FrameType.headers, 0, 1), head(3)],
+      [buildFrame(FrameType.headers, 0, 1), buildHeaders(3)],
       protocol,
     ],
     [
       '§5.5 an unknown frame within a header block',
-      [frame(FrameType.headers, 0, 1), frame(22, 0, 1)],
+      [buildFrame(FrameType.headers, 0, 1), buildFrame(22, 0, 1)],
       protocol,
     ],
     ['§5.1 DATA on an idle stream', [dataFrame(1, 'a')], protocol],
     ['§5.1 RST_STREAM on an idle stream', [resetFrame(1)], protocol],
     ['§5.1 WINDOW_UPDATE on an idle stream', [windowUpdate(1, 5)], protocol],
-    ['§5.1 DATA after the end of a request', [head(1, endStream), dataFrame(1, 'a')], streamClosed],
-    ['§5.1 HEADERS after the end of a request', [head(1, endStream), head(1, endStream, [])], streamClosed],
-    ['§5.1.1 a request with an even stream id', [head(2)], protocol],
+    ['§5.1 DATA after the end of a request', [buildHeaders(1, endStream), dataFrame(1, 'a')], streamClosed],
+    [
+      '§5.1 HEADERS after the end of a request',
+      [buildHeaders(1, endStream), buildHeaders(1, endStream, [])],
+      streamClosed,
+    ],
+    ['§5.1.1 a request with an even stream id', [buildHeaders(2)], protocol],
     ['§6.1 DATA on stream 0', [dataFrame(0, 'a')], protocol],
-    ['§6.1 more padding than data', [head(1), dataFrame(1, '\x04abc', padded)], protocol],
-    ['§6.1 padding without its length', [head(1), dataFrame(1, '', padded)], protocol],
-    ['§6.2 HEADERS on stream 0', [head(0)], protocol],
-    ['§6.3 PRIORITY on stream 0', [frame(FrameType.priority, 0, 0, Buffer.alloc(5))], protocol],
-    ['§6.3 PRIORITY of four bytes', [frame(FrameType.priority, 0, 1, Buffer.alloc(4))], frameSize],
+    ['§6.1 more padding than data', [buildHeaders(1), dataFrame(1, '\x04abc', padded)], protocol],
+    ['§6.1 padding without its length', [buildHeaders(1), dataFrame(1, '', padded)], protocol],
+    ['§6.2 HEADERS on stream 0', [buildHeaders(0)], protocol],
+    ['§6.3 PRIORITY on stream 0', [buildFrame(FrameType.priority, 0, 0, Buffer.alloc(5))], protocol],
+    ['§6.3 PRIORITY of four bytes', [buildFrame(FrameType.priority, 0, 1, Buffer.alloc(4))], frameSize],
     ['§6.4 RST_STREAM on stream 0', [resetFrame(0)], protocol],
     [
       '§6.4 RST_STREAM of three bytes',
-      [head(1), frame(FrameType.resetStream, 0, 1, Buffer.alloc(3))],
+      [buildHeaders(1), buildFrame(FrameType.resetStream, 0, 1, Buffer.alloc(3))],
       frameSize,
     ],
-    ['§6.5 SETTINGS on a stream', [frame(FrameType.settings, 0, 1)], protocol],
-    ['§6.5 SETTINGS of five bytes', [frame(FrameType.settings, 0, 0, Buffer.alloc(5))], frameSize],
+    ['§6.5 SETTINGS on a stream', [buildFrame(FrameType.settings, 0, 1)], protocol],
+    ['§6.5 SETTINGS of five bytes', [buildFrame(FrameType.settings, 0, 0, Buffer.alloc(5))], frameSize],
     [
       '§6.5 a SETTINGS acknowledgement with a payload',
-      [frame(FrameType.settings, ack, 0, Buffer.alloc(6))],
+      [buildFrame(FrameType.settings, ack, 0, Buffer.alloc(6))],
       frameSize,
     ],
-    ['§6.5.2 ENABLE_PUSH that is neither 0 nor 1', [settings([Setting.enablePush, 2])], protocol],
+    ['§6.5.2 ENABLE_PUSH that is neither 0 nor 1', [buildSettings([Setting.enablePush, 2])], protocol],
     [
       '§6.5.2 INITIAL_WINDOW_SIZE above the maximum',
-      [settings([Setting.initialWindowSize, 2 ** 31])],
+      [buildSettings([Setting.initialWindowSize, 2 ** 31])],
       flowControl,
     ],
-    ['§6.5.2 MAX_FRAME_SIZE below the minimum', [settings([Setting.maxFrameSize, 16_383])], protocol],
-    ['§6.5.2 MAX_FRAME_SIZE above the maximum', [settings([Setting.maxFrameSize, 2 ** 24])], protocol],
-    ['§6.6 PUSH_PROMISE from a client', [frame(FrameType.pushPromise, endHeaders, 1, uint32(2))], protocol],
-    ['§6.7 PING on a stream', [frame(FrameType.ping, 0, 1, Buffer.alloc(8))], protocol],
-    ['§6.7 PING of six bytes', [frame(FrameType.ping, 0, 0, Buffer.alloc(6))], frameSize],
-    ['§6.8 GOAWAY on a stream', [frame(FrameType.goAway, 0, 1, Buffer.alloc(8))], protocol],
-    ['§6.8 GOAWAY that is too short', [frame(FrameType.goAway, 0, 0, Buffer.alloc(7))], frameSize],
+    ['§6.5.2 MAX_FRAME_SIZE below the minimum', [buildSettings([Setting.maxFrameSize, 16_383])], protocol],
+    ['§6.5.2 MAX_FRAME_SIZE above the maximum', [buildSettings([Setting.maxFrameSize, 2 ** 24])], protocol],
+    [
+      '§6.6 PUSH_PROMISE from a client',
+      [buildFrame(FrameType.pushPromise, endHeaders, 1, uint32(2))],
+      protocol,
+    ],
+    ['§6.7 PING on a stream', [buildFrame(FrameType.ping, 0, 1, Buffer.alloc(8))], protocol],
+    ['§6.7 PING of six bytes', [buildFrame(FrameType.ping, 0, 0, Buffer.alloc(6))], frameSize],
+    ['§6.8 GOAWAY on a stream', [buildFrame(FrameType.goAway, 0, 1, Buffer.alloc(8))], protocol],
+    ['§6.8 GOAWAY that is too short', [buildFrame(FrameType.goAway, 0, 0, Buffer.alloc(7))], frameSize],
     ['§6.9 WINDOW_UPDATE of zero for the connection', [windowUpdate(0, 0)], protocol],
-    ['§6.9 WINDOW_UPDATE of zero for a stream', [head(1), windowUpdate(1, 0)], protocol],
-    ['§6.9 WINDOW_UPDATE of three bytes', [frame(FrameType.windowUpdate, 0, 0, Buffer.alloc(3))], frameSize],
+    ['§6.9 WINDOW_UPDATE of zero for a stream', [buildHeaders(1), windowUpdate(1, 0)], protocol],
+    [
+      '§6.9 WINDOW_UPDATE of three bytes',
+      [buildFrame(FrameType.windowUpdate, 0, 0, Buffer.alloc(3))],
+      frameSize,
+    ],
     ['§6.9.1 a connection window above 2^31 - 1', [windowUpdate(0, 2 ** 31 - 1)], flowControl],
-    ['§6.9.1 a stream window above 2^31 - 1', [head(1), windowUpdate(1, 2 ** 31 - 1)], flowControl],
+    ['§6.9.1 a stream window above 2^31 - 1', [buildHeaders(1), windowUpdate(1, 2 ** 31 - 1)], flowControl],
     [
       '§6.9.2 SETTINGS that raise a stream window above 2^31 - 1',
-      [head(1), windowUpdate(1, 2 ** 31 - 65_536), settings([Setting.initialWindowSize, 65_536])],
+      [
+        buildHeaders(1),
+        windowUpdate(1, 2 ** 31 - 65_536),
+        buildSettings([Setting.initialWindowSize, 65_536]),
+      ],
       flowControl,
     ],
     [
       '§6.10 CONTINUATION outside a header block',
-      [head(1), frame(FrameType.continuation, endHeaders, 1)],
+      [buildHeaders(1), buildFrame(FrameType.continuation, endHeaders, 1)],
       protocol,
     ],
     [
       '§8.1 trailers that do not end the stream',
-      [head(1), head(1, 0, [{ name: 'a', value: 'b' }])],
+      [buildHeaders(1), buildHeaders(1, 0, [{ name: 'a', value: 'b' }])],
       protocol,
     ],
-    ['§8.1 trailers with a path', [head(1), head(1, endStream, [{ name: ':path', value: '/' }])], protocol],
+    [
+      '§8.1 trailers with a path',
+      [buildHeaders(1), buildHeaders(1, endStream, [{ name: ':path', value: '/' }])],
+      protocol,
+    ],
     ['§8.2.1 an uppercase header name', [encodeUnusualRequest({ name: 'Abc', value: '' })], protocol],
     ['§8.2.1 a line break in a value', [encodeUnusualRequest({ name: 'a', value: 'b\r\nc: d' })], protocol],
     [
       'RFC 7541 §2.3.3 an index beyond both tables',
-      [frame(FrameType.headers, endHeaders, 1, Buffer.of(0xff, 0))],
+      [buildFrame(FrameType.headers, endHeaders, 1, Buffer.of(0xff, 0))],
       compression,
     ],
-    ['RFC 7541 §6.1 index 0', [frame(FrameType.headers, endHeaders, 1, Buffer.of(0x80))], compression],
+    ['RFC 7541 §6.1 index 0', [buildFrame(FrameType.headers, endHeaders, 1, Buffer.of(0x80))], compression],
   ])('%s', (_name, parts, code) => {
     const conversation = openConversation();
-    expect(findEndCode(conversation.send(...parts))).toBe(code);
+    expect(findGoAwayCode(conversation.send(...parts))).toBe(code);
     // Later frames are ignored.
     const eventsBefore = [...conversation.events];
-    expect(conversation.send(head(99))).toEqual([]);
+    expect(conversation.send(buildHeaders(99))).toEqual([]);
     expect(conversation.events).toEqual(eventsBefore);
     expect(conversation.socket.writableEnded).toBe(true);
     conversation.socket.destroy();
@@ -217,7 +241,7 @@ describe('keeps the connection open, but rejects a request', () => {
     ['§8.2.2 with a TE field other than "trailers"', [...REQUEST, { name: 'te', value: 'gzip' }]],
   ])('%s', (_name, fields) => {
     const conversation = openConversation();
-    const frames = conversation.send(head(1, endStream, fields), head(3, endStream));
+    const frames = conversation.send(buildHeaders(1, endStream, fields), buildHeaders(3, endStream));
     expect(frames).toMatchObject([{ type: FrameType.resetStream, stream: 1, payload: uint32(protocol) }]);
     expect(conversation.events).toEqual(['3 open /etcdserverpb.KV/Put', '3 end']);
   });
@@ -234,10 +258,12 @@ test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
 
 test('§5.1 frames that a client sends after its response are ignored', () => {
   const conversation = openConversation();
-  conversation.send(head(1));
+  conversation.send(buildHeaders(1));
   conversation.streams.get(1)?.end();
   expect(conversation.read().map(({ type }) => type)).toEqual([FrameType.data, FrameType.resetStream]);
-  expect(conversation.send(dataFrame(1, 'late'), head(1, endStream, []), head(3))).toEqual([]);
+  expect(conversation.send(dataFrame(1, 'late'), buildHeaders(1, endStream, []), buildHeaders(3))).toEqual(
+    [],
+  );
   expect(conversation.events).toEqual([
     '1 open /etcdserverpb.KV/Put',
     '1 close',
@@ -248,25 +274,25 @@ test('§5.1 frames that a client sends after its response are ignored', () => {
 describe('§3.4 the connection preface', () => {
   test('may arrive byte by byte', () => {
     const conversation = new Conversation();
-    for (const byte of Buffer.concat([PREFACE, settings(), head(1, endStream)]))
+    for (const byte of Buffer.concat([PREFACE, buildSettings(), buildHeaders(1, endStream)]))
       conversation.send(Buffer.of(byte));
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 
   test('is validated from its first bytes on', () => {
-    expect(findEndCode(new Conversation().send(toBuffer('GET / HTTP/1.1')))).toBe(protocol);
+    expect(findGoAwayCode(new Conversation().send(toBuffer('GET / HTTP/1.1')))).toBe(protocol);
   });
 
   test('must be followed by SETTINGS', () => {
-    expect(findEndCode(new Conversation().send(PREFACE, head(1)))).toBe(protocol);
+    expect(findGoAwayCode(new Conversation().send(PREFACE, buildHeaders(1)))).toBe(protocol);
   });
 });
 
 test('§6.5.3 settings and pings are acknowledged in order', () => {
   const frames = openConversation().send(
-    frame(FrameType.ping, 0, 0, toBuffer('12345678')),
-    settings([Setting.maxConcurrentStreams, 1]),
-    frame(FrameType.ping, ack, 0, Buffer.alloc(8)),
+    buildFrame(FrameType.ping, 0, 0, toBuffer('12345678')),
+    buildSettings([Setting.maxConcurrentStreams, 1]),
+    buildFrame(FrameType.ping, ack, 0, Buffer.alloc(8)),
   );
   expect(frames.map(({ type, flags }) => [type, flags])).toEqual([
     [FrameType.ping, ack],
@@ -277,7 +303,7 @@ test('§6.5.3 settings and pings are acknowledged in order', () => {
 
 test('§6.9 data waits for the window, even one that has shrunk below zero', () => {
   const conversation = openConversation();
-  conversation.send(settings([Setting.initialWindowSize, 5]), head(1, endStream));
+  conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
   const stream = conversation.streams.get(1);
   stream?.write(toBuffer('abcdefghijkl'));
   stream?.end();
@@ -288,17 +314,17 @@ test('§6.9 data waits for the window, even one that has shrunk below zero', () 
       .map(({ payload, flags }) => payload.toString() + (flags === endStream ? '.' : ''))
       .join('|');
   expect(sendAndReadData()).toBe('abcde');
-  expect(sendAndReadData(settings([Setting.initialWindowSize, 2]))).toBe('');
+  expect(sendAndReadData(buildSettings([Setting.initialWindowSize, 2]))).toBe('');
   expect(sendAndReadData(windowUpdate(1, 3))).toBe('');
   expect(sendAndReadData(windowUpdate(1, 1))).toBe('f');
-  expect(sendAndReadData(settings([Setting.initialWindowSize, 100]))).toBe('ghijkl|.');
+  expect(sendAndReadData(buildSettings([Setting.initialWindowSize, 100]))).toBe('ghijkl|.');
 });
 
 test.each(['write', 'end', 'reset'] as const)(
   'onDrained is called once the buffered data has been sent, and may then call %s()',
   (method) => {
     const conversation = openConversation();
-    conversation.send(settings([Setting.initialWindowSize, 5]), head(1, endStream));
+    conversation.send(buildSettings([Setting.initialWindowSize, 5]), buildHeaders(1, endStream));
     const stream = defined(conversation.streams.get(1), 'stream');
     let drainedCount = 0;
     stream.onDrained = () => {
@@ -320,7 +346,11 @@ test.each(['write', 'end', 'reset'] as const)(
 
 test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the next header block', () => {
   const conversation = openConversation();
-  conversation.send(settings([Setting.headerTableSize, 100]), head(1, endStream), head(3, endStream));
+  conversation.send(
+    buildSettings([Setting.headerTableSize, 100]),
+    buildHeaders(1, endStream),
+    buildHeaders(3, endStream),
+  );
   for (const id of [1, 3])
     conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
   expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
@@ -328,7 +358,7 @@ test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the ne
 
 test('§6.10 long header fields take several frames', () => {
   const conversation = openConversation();
-  conversation.send(head(1, endStream));
+  conversation.send(buildHeaders(1, endStream));
   const fields = encodeFields([{ name: 'a', value: 'x'.repeat(40_000) }]);
   conversation.streams.get(1)?.end(fields);
   const frames = conversation.read();
@@ -343,10 +373,10 @@ test('§6.10 long header fields take several frames', () => {
 test('a large response is sent in pieces, interleaved with other responses', async () => {
   const conversation = openConversation();
   conversation.send(
-    settings([Setting.initialWindowSize, 2 ** 30]),
+    buildSettings([Setting.initialWindowSize, 2 ** 30]),
     windowUpdate(0, 2 ** 30),
-    head(1, endStream),
-    head(3, endStream),
+    buildHeaders(1, endStream),
+    buildHeaders(3, endStream),
   );
   const [largeStream, smallStream] = [conversation.streams.get(1), conversation.streams.get(3)];
   let drainedCount = 0;

@@ -11,7 +11,7 @@ test('a checkpoint that a put has forced to become durable is the newest checkpo
   const checkpoints = new Checkpoints(store);
   const writer = new VersionWriter([store.engine]);
   const put = (): void => {
-    writer.next();
+    writer.nextRevision();
     writer.put(`key ${writer.revision}`, encodeUtf8('x'.repeat(100)));
   };
   put();

@@ -30,7 +30,7 @@ describe('a follower far behind', () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
-    expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
+    expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
     network.run(network.nowMs + 3000);
     expect(observer.partBytes.get(3)).toBe(totalBytes);
     expect(observer.transferOutcomes).toEqual(['installed']);
@@ -83,8 +83,8 @@ describe('a follower far behind', () => {
       ': Cannot read snapshot 1000: its configuration is invalid',
     );
     // The leader writes its next snapshot from its own memory.
-    expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
-    expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
+    expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
+    expect(network.submitAndWait(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
     expect(observer.transferOutcomes.at(-1)).toBe('installed');
   });
@@ -189,8 +189,8 @@ describe('a leader', () => {
     const leader = network.runUntilElected();
     expect(network.runUntil(() => isInstalled(network), 20_000)).toBe(true);
     const { openFileCount } = leader.fs;
-    expect(network.ask(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
-    expect(network.ask(leader.id, { kind: 'compact' }).kind).toBe('ok');
+    expect(network.submitAndWait(leader.id, createWriteRequest(createPut('new', '1'))).kind).toBe('done');
+    expect(network.submitAndWait(leader.id, { kind: 'compact' }).kind).toBe('ok');
     expect(leader.fs.openFileCount).toBe(openFileCount - 1);
   });
 
@@ -214,7 +214,7 @@ describe('a leader', () => {
       network.link(leader.id, 3, { jitterMs: 1 });
       network.link(3, leader.id, { jitterMs: 1 });
       for (let i = 0; i < 250; i++)
-        network.ask(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
+        network.submitAndWait(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
       const { first, last } = leader.running.status().raft;
       expect(last.index - first).toBeLessThan(115);
     },

@@ -3,7 +3,7 @@ import { describe } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
 import { makeLongWhere } from '../../support/long.ts';
-import { play } from '../../support/script-parsing.ts';
+import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
 import { GrpcClient } from './grpc-client.ts';
@@ -15,7 +15,7 @@ describe.each(ROLES)('a %s', makeLongWhere(/follower/), (role) => {
     const client = new GrpcClient(at(await getPorts(role), 0));
     const script = new CallScript(client);
     await script.reset();
-    const output = await play(source, (command) => script.run(command));
+    const output = await runScriptAsync(source, (command) => script.run(command));
     script.assertAllConsumed();
     client.close();
     return output;

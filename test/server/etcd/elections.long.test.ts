@@ -12,7 +12,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { isObject, getValueAtPath } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { Etcd } from '../../bench/etcd.ts';
-import { play } from '../../support/script-parsing.ts';
+import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { base64 as b64 } from './placeholders.ts';
@@ -101,7 +101,7 @@ test('a real etcd gives the responses that the scripts expect', requirePrograms(
       const source = readFileSync(new URL(`scripts/calls/${name}`, import.meta.url), 'utf8');
       const script = new CallScript(client);
       await script.reset();
-      expect(await play(source, (command) => script.run(command))).toBe(source);
+      expect(await runScriptAsync(source, (command) => script.run(command))).toBe(source);
       script.assertAllConsumed();
     }
   } finally {

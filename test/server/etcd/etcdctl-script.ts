@@ -21,7 +21,7 @@ import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { CliProcess, type ProcessResult } from '../../cli/processes.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
-import { play } from '../../support/script-parsing.ts';
+import { runScriptAsync } from '../../support/script-parsing.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { Placeholders, callMethod, base64, asFields } from './placeholders.ts';
 
@@ -47,7 +47,7 @@ export function testEtcdctl(folder: URL, getPorts: () => Promise<readonly number
   testScripts(folder, async (source) => {
     const script = new EtcdctlScript(await getPorts());
     try {
-      return await play(
+      return await runScriptAsync(
         source,
         (command) => script.run(command),
         () => script.reset(),

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { CliProcess } from '../../cli/processes.ts';
-import { AUTHORITY, NODE } from '../../support/certificates.ts';
+import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
 import { ETCDCTL_PROBLEM, testEtcdctl } from './etcdctl-script.ts';
 import { StoreService } from './store-service.ts';
@@ -20,10 +20,10 @@ describe.each(ROLES)('etcdctl at a %s', skipBecause(ETCDCTL_PROBLEM), (role) => 
 describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_PROBLEM), () => {
   test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
     const serverOptions = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
-    const server = await NodeServer.listen({ ...serverOptions, tls: NODE });
+    const server = await NodeServer.listen({ ...serverOptions, tls: NODE_CERT });
     const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
     const ca = join(folder, 'ca.pem');
-    writeFileSync(ca, AUTHORITY);
+    writeFileSync(ca, CA_CERT);
     const etcdctl = async (...args: readonly string[]): Promise<string> => {
       const process = new CliProcess([`--endpoints=127.0.0.1:${server.port}`, ...args], {
         program: 'etcdctl',

@@ -259,9 +259,10 @@ test('each watch receives exactly the changes that it asked for, however slowly 
     const expectedEvents = new Map(
       createRequests.map(({ range_end, start_revision, filters = [] }, id) => [
         id,
-        model.ledger
+        model.history
           .filter(
-            ({ revision, row }) => revision >= start_revision && !filters.includes(row === undefined ? 1 : 0),
+            ({ revision, keyValue }) =>
+              revision >= start_revision && !filters.includes(keyValue === undefined ? 1 : 0),
           )
           .filter(({ key }) => key >= '\0' && (range_end === '\0' || key < 'b'))
           .map(({ key, revision }) => `${key}@${revision}`),

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CliProcess } from '../../cli/processes.ts';
 import { findFreePorts } from '../../support/ports.ts';
-import { ROOT, findBlocks, readPage, run } from '../../support/readme.ts';
+import { ROOT, findBlocks, readPage, runAndReadOutput } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
 
 const SOURCE = 'test/sim/script/etcd-clients.go';
@@ -58,7 +58,10 @@ test(
     for (const step of steps) {
       const [command = '', ...lines] = step.split('\n');
       const args = ['-ec', command.replace('localhost:2379', address)];
-      const output = await run(args, folder, { binary: 'sh', env: { ETCDCTL_ENDPOINTS: address } });
+      const output = await runAndReadOutput(args, folder, {
+        binary: 'sh',
+        env: { ETCDCTL_ENDPOINTS: address },
+      });
       expect(output, command).toBe(lines.join('\n'));
     }
   },
@@ -75,7 +78,7 @@ test('the Go excerpts in the guide match the test programs', () => {
 /** Runs the test of one version of a program with a key of its own, and returns the verdict. */
 function runProgram(name: string, version: string, index: number): Promise<string> {
   const binary = join(folder, 'etcd-clients');
-  return run([address, name, version, `${name}/${version}/${index}`], folder, { binary });
+  return runAndReadOutput([address, name, version, `${name}/${version}/${index}`], folder, { binary });
 }
 
 describe("etcd's Go client", requirements, () => {

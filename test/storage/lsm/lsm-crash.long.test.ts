@@ -13,13 +13,13 @@ import {
 import type { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {
-  type Contents,
+  type StoreContents,
   readContents,
-  deliver,
+  deliverParts,
   getSourceIdentity,
   openSource,
   readParts,
-  save,
+  saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
@@ -35,7 +35,7 @@ import {
   randomOptions,
   writeRandomVersions,
 } from './lsm-support.ts';
-import { nthCall } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 useMoreIterations();
 
@@ -66,7 +66,7 @@ const BASE_FILES: ReadonlyMap<string, string> = (() => {
   const store = openStore(fs, OPTIONS);
   for (let round = 0; round < 3; round++) {
     writeRound([store.engine], round);
-    save(store, { index: round, term: 1 }, [`state ${round}`]);
+    saveCheckpoint(store, { index: round, term: 1 }, [`state ${round}`]);
     if (round === 1) finishWork(store.engine);
   }
   store.close();
@@ -98,7 +98,7 @@ const SENDER: LsmStore = (() => {
   const store = openStore(newDisk(), OPTIONS);
   for (let round = 0; round < 3; round++) {
     writeRound([store.engine], 10 + round);
-    save(store, { index: 7 + round, term: 2 }, [`sent ${round}`]);
+    saveCheckpoint(store, { index: 7 + round, term: 2 }, [`sent ${round}`]);
     finishWork(store.engine);
   }
   return store;
@@ -114,7 +114,7 @@ const SCENARIOS: readonly Scenario[] = [
     name: 'flush and compaction',
     run: (store) => {
       writeRound([store.engine], 3);
-      save(store, { index: 3, term: 1 }, ['state 3']);
+      saveCheckpoint(store, { index: 3, term: 1 }, ['state 3']);
       finishWork(store.engine);
     },
   },
@@ -132,13 +132,13 @@ const SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-const RECOVERY_CACHE: Map<string, Contents> = new Map();
+const RECOVERY_CACHE: Map<string, StoreContents> = new Map();
 
 /**
  * Returns the contents that a restart finds. The result is cached under a hash of the files, since most calls leave the same
  * files as the previous call.
  */
-function recoverCached(fs: CrashFileSystem): Contents {
+function recoverCached(fs: CrashFileSystem): StoreContents {
   const filesHash = createHash('sha256')
     .update(JSON.stringify([...captureFiles(fs)]))
     .digest('hex');
@@ -148,7 +148,7 @@ function recoverCached(fs: CrashFileSystem): Contents {
 }
 
 /** Opens the store twice, and checks that no file is missing or left over. */
-function recover(fs: CrashFileSystem): Contents {
+function recover(fs: CrashFileSystem): StoreContents {
   const store = openStore(fs, OPTIONS);
   const contents = readContents(store);
   store.close();
@@ -162,7 +162,7 @@ function recover(fs: CrashFileSystem): Contents {
   return contents;
 }
 
-function isSame(a: Contents, b: Contents): boolean {
+function isSame(a: StoreContents, b: StoreContents): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
 }
 
@@ -188,7 +188,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     const outcomeCounts = { old: 0, new: 0 };
     for (let n = 1; n <= faultFreeRun.calls; n++) {
       const fs = createBaseDisk();
-      fs.intercept = nthCall(n, { kind: 'powerCut' });
+      fs.intercept = failNthCall(n, { kind: 'powerCut' });
       let isDone = false;
       try {
         run(openStore(fs, OPTIONS));
@@ -209,7 +209,7 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
   const faults: readonly (readonly [string, (n: number) => CallInterceptor])[] = (
     ['EIO', 'ENOSPC', 'EMFILE'] as const
   ).flatMap((errno: Errno) => [
-    [`${errno} once`, (n: number) => nthCall(n, { kind: 'error', errno })] as const,
+    [`${errno} once`, (n: number) => failNthCall(n, { kind: 'error', errno })] as const,
     [
       `${errno} on every call from the nth`,
       (n: number) => (call: { readonly number: number }) =>
@@ -244,9 +244,9 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
           // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
           const results = collectResults(store.engine).join();
           const isLegalState = [oldContents, unflushedContents, faultFreeRun.contents].some(
-            (state) => state.answers.join() === results,
+            (state) => state.readResults.join() === results,
           );
-          if (!isLegalState || (isDone && results !== faultFreeRun.contents.answers.join()))
+          if (!isLegalState || (isDone && results !== faultFreeRun.contents.readResults.join()))
             expect.fail(`call ${n}: wrong read results`);
         }
         if (random.chance(0.5)) {
@@ -292,9 +292,9 @@ function runRandomOperations(seed: string): {
     fs = disk;
     compactor = new ManualCompactor(fs);
     store = openStore(fs, options, isBackground ? compactor : undefined);
-    const durableVersions = model.all.slice(0, durable.versions);
+    const durableVersions = model.versions.slice(0, durable.versions);
     model = new ModelEngine();
-    model.all.push(...durableVersions);
+    model.versions.push(...durableVersions);
     expect(store.newestCheckpoint?.meta.index ?? 0, seed).toBe(durable.index);
     // The writer tracks which keys exist, so it is recreated for the restored model.
     writer = new VersionWriter([store.engine, model], durable.revision);
@@ -307,8 +307,8 @@ function runRandomOperations(seed: string): {
     if (choice <= 3)
       writeRandomVersions(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
     else if (choice <= 5) {
-      const versions = model.all.length;
-      save(store, { index: durable.index + 1, term: 1 }, [seed]);
+      const versions = model.versions.length;
+      saveCheckpoint(store, { index: durable.index + 1, term: 1 }, [seed]);
       durable = { versions, index: durable.index + 1, revision: writer.revision };
     } else if (choice === 6) for (let i = random.int(1, 40); i > 0; i--) store.engine.doBackgroundWork();
     else if (choice === 7) compactor.runPendingJobs();
@@ -323,7 +323,7 @@ function runRandomOperations(seed: string): {
       const receiver = openStore(disk, randomOptions(random));
       const source = openSource(store);
       const incoming = receiver.receive(getSourceIdentity(store, source));
-      deliver(incoming, readParts(source), random);
+      deliverParts(incoming, readParts(source), random);
       source.close();
       expect(verifyIncoming(incoming)).toBe('valid');
       receiver.install(incoming);

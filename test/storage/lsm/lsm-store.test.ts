@@ -7,7 +7,7 @@ import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';
 import { readManifest } from '../../../src/storage/lsm/manifest.ts';
-import { readContents, save } from '../../support/checkpoints.ts';
+import { readContents, saveCheckpoint } from '../../support/checkpoints.ts';
 import { getStride } from '../../support/iterations.ts';
 import {
   ModelEngine,
@@ -96,7 +96,7 @@ describe('LsmStore', () => {
       'something is written',
       (fs: CrashFileSystem) => {
         const store = openWithOrphans(fs);
-        save(store, { index: 9, term: 9 });
+        saveCheckpoint(store, { index: 9, term: 9 });
         store.close();
       },
     ],
@@ -106,7 +106,7 @@ describe('LsmStore', () => {
     const writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 3; index++) {
       writeRandomVersions(writer, new Random(index), { count: 20 });
-      save(store, { index, term: 1 });
+      saveCheckpoint(store, { index, term: 1 });
     }
     store.close();
     const { number, baseBytes } = readManifest({ fs, directory: DIRECTORY }) ?? expect.fail();
@@ -155,7 +155,7 @@ describe('LsmStore', () => {
   test('detects a flipped bit in a state file', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    save(store, { index: 7, term: 2 }, ['{"a":1}', 'é']);
+    saveCheckpoint(store, { index: 7, term: 2 }, ['{"a":1}', 'é']);
     store.close();
     const name = fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
     const bytes = fs.peekFile(`${DIRECTORY}/${name}`);
@@ -174,14 +174,14 @@ describe('LsmStore', () => {
   test('detects a valid state file that belongs to another checkpoint', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    save(store, { index: 7, term: 2 }, ['first']);
+    saveCheckpoint(store, { index: 7, term: 2 }, ['first']);
     const findStateFile = (): string =>
       fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
     const firstStateBytes = fs.peekFile(`${DIRECTORY}/${findStateFile()}`);
     store.close();
     const otherFs = newDisk();
     const otherStore = openStore(otherFs);
-    save(otherStore, { index: 7, term: 2 }, ['other']);
+    saveCheckpoint(otherStore, { index: 7, term: 2 }, ['other']);
     otherStore.close();
     otherFs.overwriteFile(`${DIRECTORY}/${findStateFile()}`, firstStateBytes);
     expect(() => openStore(otherFs)).toThrow('its size or checksum is not the expected one');
@@ -195,13 +195,13 @@ describe('LsmStore', () => {
 function createCompactedStore(shouldSaveHorizon: boolean) {
   const { store, writer, model, fs, index } = createFilledStore(TINY_OPTIONS, { keys: 30 });
   for (let key = 0; key < 30; key += 2) {
-    writer.next();
+    writer.nextRevision();
     writer.delete(`key${String(key).padStart(5, '0')}`);
   }
   const countVersions = (): number => [...store.engine.changes(ALL_KEYS, 0, NOW)].length;
-  save(store, { index: index + 1, term: 1 });
+  saveCheckpoint(store, { index: index + 1, term: 1 });
   store.engine.compact(writer.revision);
-  if (shouldSaveHorizon) save(store, { index: index + 2, term: 1 });
+  if (shouldSaveHorizon) saveCheckpoint(store, { index: index + 2, term: 1 });
   const countBeforeWork = countVersions();
   finishWork(store.engine);
   return { fs, store, writer, model, before: countBeforeWork, versions: countVersions };
@@ -212,9 +212,9 @@ describe('history', () => {
     const { store, writer, model, versions, fs } = createCompactedStore(true);
     // History in level 0 is dropped by the next compaction of that level.
     for (let i = 0; i < TINY_OPTIONS.level0Tables; i++) {
-      writer.next();
+      writer.nextRevision();
       writer.put(`zz${i}`, encodeUtf8('x'));
-      save(store, { index: 100 + i, term: 1 });
+      saveCheckpoint(store, { index: 100 + i, term: 1 });
     }
     finishWork(store.engine);
     const liveVersions = [...model.scan(ALL_KEYS, NOW)];
@@ -237,11 +237,11 @@ describe('history', () => {
     const store = openStore(fs, { ...TINY_OPTIONS, memtableBytesMax: 1_000_000 });
     const writer = new VersionWriter([store.engine]);
     for (let i = 0; i < 500; i++) {
-      writer.next();
+      writer.nextRevision();
       writer.put('hot', encodeUtf8(String(i)));
     }
     store.engine.compact(490);
-    save(store, { index: 1, term: 1 });
+    saveCheckpoint(store, { index: 1, term: 1 });
     expect([...store.engine.changes(ALL_KEYS, 0, NOW)].length).toBe(11);
     expect(store.engine.get('hot', 490)?.revision).toBe(490);
   });
@@ -253,7 +253,7 @@ describe('back-pressure', () => {
     const writer = new VersionWriter([store.engine]);
     const fillMemtable = (bytes: number): void => {
       while (getLsmStats(store).memtableBytes < bytes) {
-        writer.next();
+        writer.nextRevision();
         writer.put(`k${writer.revision}`, encodeUtf8('v'));
       }
     };
@@ -272,7 +272,7 @@ describe('back-pressure', () => {
       const checkpoint = store.beginCheckpoint({ index, term: 1 }, []);
       while (!checkpoint.advance());
       expect(store.isCheckpointDue).toBe(false);
-      writer.next();
+      writer.nextRevision();
       writer.put('more', encodeUtf8('x'));
     }
     expect(countTablesPerLevel(store)[0]).toBe(TINY_OPTIONS.level0TablesMax);
@@ -315,7 +315,7 @@ describe('back-pressure', () => {
     expect(() => checkpoint.advance()).toThrow(StorageError);
     expect([store.isCheckpointDue, store.engine.pressurePercent]).toEqual([true, 100]);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    save(store, { index: 2, term: 1 });
+    saveCheckpoint(store, { index: 2, term: 1 });
     expect(getLsmStats(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
     expect(collectResults(openStore(fs.crash(new Random(0), 'worst')).engine)).toEqual(collectResults(model));
   });
@@ -341,7 +341,7 @@ describe('compaction', () => {
       { rounds: 4 },
     );
     writeRandomVersions(writer, new Random('more'), { count: 60 });
-    save(store, { index: index + 1, term: 1 });
+    saveCheckpoint(store, { index: index + 1, term: 1 });
     const filesBefore = fs.list(DIRECTORY);
     fs.capacityBytes = fs.usedBytes + 500;
     let calls = 0;
@@ -372,7 +372,7 @@ describe('compaction', () => {
     const bytes = fs.peekFile(`${DIRECTORY}/${damagedName}`);
     bytes[40] = (bytes[40] ?? 0) ^ 4;
     writeRandomVersions(writer, new Random('more'), { count: 60 });
-    save(store, { index: index + 1, term: 1 });
+    saveCheckpoint(store, { index: index + 1, term: 1 });
     store.close();
     fs.overwriteFile(`${DIRECTORY}/${damagedName}`, bytes);
     const reopenedStore = openStore(fs, { ...TINY_OPTIONS, level0Tables: 3 });
@@ -395,7 +395,7 @@ describe('compaction', () => {
     const first = iterator.next();
     for (let i = 1; i < 10; i++) {
       writeRandomVersions(writer, random, { count: 60 });
-      save(store, { index: index + i, term: 1 });
+      saveCheckpoint(store, { index: index + i, term: 1 });
       finishWork(store.engine);
     }
     const fileCountWhileOpen = fs.list(DIRECTORY).length;
@@ -411,7 +411,7 @@ describe('compaction', () => {
     const source = store.openSource();
     for (let i = 1; i <= 20; i++) {
       writeRandomVersions(writer, random, { count: 60 });
-      save(store, { index: index + i, term: 1 });
+      saveCheckpoint(store, { index: index + i, term: 1 });
       finishWork(store.engine);
     }
     const tableCount = countTablesPerLevel(store).reduce((sum, count) => sum + count, 0);
@@ -432,7 +432,7 @@ describe('compaction', () => {
     const writer = new VersionWriter([store.engine, model]);
     for (let index = 1; index <= 4; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
-      save(store, { index, term: 1 });
+      saveCheckpoint(store, { index, term: 1 });
     }
     expect([store.engine.doBackgroundWork(), compactor.pendingJobCount]).toEqual([false, 1]);
     expect(getLsmStats(store).compacting).toBe('L0 2 → L1');
@@ -452,7 +452,7 @@ describe('compaction', () => {
       const writer = new VersionWriter([store.engine]);
       for (let index = 1; index <= 2; index++) {
         writeRandomVersions(writer, new Random(index), { count: 60 });
-        save(store, { index, term: 1 });
+        saveCheckpoint(store, { index, term: 1 });
       }
       store.engine.doBackgroundWork();
       const sender = createFilledStore(TINY_OPTIONS, { rounds: 5 }).store;
@@ -475,7 +475,7 @@ describe('compaction', () => {
     let writer = new VersionWriter([store.engine]);
     for (let index = 1; index <= 2; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
-      save(store, { index, term: 1 });
+      saveCheckpoint(store, { index, term: 1 });
     }
     store.engine.doBackgroundWork();
     // The job is still running when the store is reopened, and finishes while the new store is in use.
@@ -487,7 +487,7 @@ describe('compaction', () => {
     writer = new VersionWriter([store.engine], revision);
     for (let index = 3; index < 8; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });
-      save(store, { index, term: 1 });
+      saveCheckpoint(store, { index, term: 1 });
       finishWork(store.engine);
     }
     const contents = readContents(store);

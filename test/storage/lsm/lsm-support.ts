@@ -15,11 +15,11 @@ import {
 } from '../../../src/storage/lsm/table-format.ts';
 import type { EngineStats } from '../../../src/storage/version-engine.ts';
 import {
-  deliver,
+  deliverParts,
   getSourceIdentity,
   openSource,
   readParts,
-  save,
+  saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { tidyStore } from '../../support/tidy-store.ts';
@@ -131,7 +131,7 @@ export function writeRandomVersions(
 ): void {
   const { count, keys = 100, valueBytes = 20 } = options;
   for (let i = 0; i < count; i++) {
-    writer.next();
+    writer.nextRevision();
     const key = `key${String(random.int(0, keys - 1)).padStart(5, '0')}`;
     if (random.chance(0.2)) writer.delete(key);
     else writer.put(key, encodeUtf8('v'.repeat(random.int(0, valueBytes))));
@@ -205,7 +205,7 @@ export function createFilledStore(
   const random = new Random('grown');
   for (let index = 1; index <= rounds; index++) {
     writeRandomVersions(writer, random, { count: 60, keys });
-    save(store, { index, term: 1 }, [`state ${index}`]);
+    saveCheckpoint(store, { index, term: 1 }, [`state ${index}`]);
     finishWork(store.engine);
   }
   return { fs, store, model, writer, random, index: rounds };
@@ -215,7 +215,7 @@ export function createFilledStore(
 export function transferCheckpoint(sender: LsmStore, receiver: LsmStore): void {
   const source = openSource(sender);
   const incoming = receiver.receive(getSourceIdentity(sender, source));
-  deliver(incoming, readParts(source), new Random('way'));
+  deliverParts(incoming, readParts(source), new Random('way'));
   source.close();
   expect(verifyIncoming(incoming)).toBe('valid');
   receiver.install(incoming);

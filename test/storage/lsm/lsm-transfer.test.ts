@@ -4,11 +4,11 @@ import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
   readContents,
-  deliver,
+  deliverParts,
   getSourceIdentity,
   openSource,
   readParts,
-  save,
+  saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { LONG } from '../../support/long.ts';
@@ -23,7 +23,7 @@ import {
   writeRandomVersions,
   countTablesPerLevel,
 } from './lsm-support.ts';
-import { nthCall } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 describe('sending and receiving', () => {
   test('files are received under their final names, so installing copies nothing and renames only CURRENT', () => {
@@ -31,7 +31,7 @@ describe('sending and receiving', () => {
     const { fs, store } = createFilledStore(TINY_OPTIONS, { rounds: 5 });
     const source = openSource(sender);
     const incoming = store.receive(getSourceIdentity(sender, source));
-    deliver(incoming, readParts(source), new Random(1));
+    deliverParts(incoming, readParts(source), new Random(1));
     source.close();
     expect(verifyIncoming(incoming)).toBe('valid');
     const writeCalls: string[] = [];
@@ -171,7 +171,7 @@ describe('sending and receiving', () => {
     const source = openSource(sender);
     const filesBefore = new Set(fs.list(DIRECTORY));
     const incoming = store.receive(getSourceIdentity(sender, source));
-    deliver(incoming, readParts(source), new Random(1));
+    deliverParts(incoming, readParts(source), new Random(1));
     const receivedTables = fs
       .list(DIRECTORY)
       .filter((name) => !filesBefore.has(name) && name.endsWith('.sst'));
@@ -199,7 +199,7 @@ describe('sending and receiving', () => {
     store = openStore(fs);
     // The file numbers of the incoming checkpoint must not be reused in the meantime.
     writeRandomVersions(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
-    save(store, { index: 1, term: 1 });
+    saveCheckpoint(store, { index: 1, term: 1 });
     expect(countTableFiles()).toBe(receivedTableCount + 1);
     const resumed = store.receive(identity);
     expect(resumed.receivedBytes).toBeGreaterThan(0.8 * identity.totalBytes);
@@ -218,7 +218,7 @@ describe('sending and receiving', () => {
     const incoming = store.receive(getSourceIdentity(sender, source));
     for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
     incoming.close();
-    save(store, { index: 5, term: 1 });
+    saveCheckpoint(store, { index: 5, term: 1 });
     store.close();
     openStore(fs).close();
     expect(fs.list(DIRECTORY).filter((name) => name.startsWith('incoming'))).toEqual([]);
@@ -231,7 +231,7 @@ describe('sending and receiving', () => {
     const source = openSource(store);
     for (let i = 1; i < 8; i++) {
       writeRandomVersions(writer, random, { count: 60 });
-      save(store, { index: index + i, term: 1 });
+      saveCheckpoint(store, { index: index + i, term: 1 });
       finishWork(store.engine);
     }
     const fileCountWhileOpen = fs.list(DIRECTORY).length;
@@ -246,7 +246,7 @@ describe('sending and receiving', () => {
     const { fs, store, writer, random, index } = createFilledStore();
     const source = openSource(store);
     writeRandomVersions(writer, random, { count: 60 });
-    save(store, { index: index + 1, term: 1 });
+    saveCheckpoint(store, { index: index + 1, term: 1 });
     finishWork(store.engine);
     const contents = readContents(store);
     store.close();
@@ -268,13 +268,13 @@ describe('sending and receiving', () => {
       for (let n = 1; n < 14; n++) {
         const { fs, store, model, index } = createFilledStore(TINY_OPTIONS, { rounds: 3 });
         // Versions that are not in a checkpoint would be lost in the restart.
-        save(store, { index: index + 1, term: 1 });
+        saveCheckpoint(store, { index: index + 1, term: 1 });
         const source = openSource(sender);
         const incoming = store.receive(getSourceIdentity(sender, source));
         for (const [offset, bytes] of readParts(source)) incoming.write(offset, bytes);
         source.close();
         expect(verifyIncoming(incoming)).toBe('valid');
-        fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
+        fs.intercept = failNthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
         let isInstalled = true;
         try {
           store.install(incoming);

@@ -20,7 +20,7 @@ import { RecordEncoder, formatHex32 } from '../../../src/storage/wal/record.ts';
 import { scaleIterations, getStride } from '../../support/iterations.ts';
 import { makeLongWhere } from '../../support/long.ts';
 import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
-import { nthCall } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 function createEmptyDisk(): CrashFileSystem {
   const fs = newDisk();
@@ -325,7 +325,7 @@ describe('Manifest, power cuts and failures', () => {
           for (let seed = 0; seed < 4; seed++) {
             const fs = createEmptyDisk();
             const initialCalls = fs.callCount;
-            const injectFault = nthCall(initialCalls + n, fault);
+            const injectFault = failNthCall(initialCalls + n, fault);
             fs.intercept = (call) => {
               if (fault.kind === 'shortWrite' && call.kind !== 'write') return undefined;
               if (fault.kind === 'dropPages' && call.kind !== 'sync') return undefined;
@@ -362,7 +362,7 @@ describe('Manifest, power cuts and failures', () => {
         const fs = createEmptyDisk();
         const manifest = openManifest(fs);
         manifest.append(createEdit(1));
-        fs.intercept = nthCall(fs.callCount + n, fault);
+        fs.intercept = failNthCall(fs.callCount + n, fault);
         let hasFailed = false;
         try {
           manifest.append(createEdit(2));

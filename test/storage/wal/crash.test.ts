@@ -8,7 +8,7 @@ import type { CrashFileSystem, CallInterceptor } from '../../../src/sim/engine/d
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
-import { nthCall } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 /**
  * Runs `scenario` with a power cut at each file system call in turn, several times for each call. `check` receives the disk after
@@ -24,7 +24,7 @@ function cutPowerAtEveryCall(
     for (let seed = 0; seed < 12; seed++) {
       const fs = setUp();
       let step = 'start';
-      fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
+      fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });
       try {
         scenario(fs, (name) => (step = name));
         isDone = true;
@@ -269,7 +269,7 @@ class WalStressTest {
 
   #generateFault(): CallInterceptor {
     const faultCall = this.#fs.callCount + this.#random.int(1, 80);
-    if (this.#random.chance(0.7)) return nthCall(faultCall, { kind: 'powerCut' });
+    if (this.#random.chance(0.7)) return failNthCall(faultCall, { kind: 'powerCut' });
     if (this.#random.chance(0.4)) {
       // A full disk may accept part of a record, and may even fail to truncate the file.
       const bytes = this.#random.int(0, 60);
@@ -289,7 +289,7 @@ class WalStressTest {
   #generateOpenFault(): CallInterceptor | undefined {
     if (this.#random.chance(0.7)) return undefined;
     if (this.#random.chance(0.7))
-      return nthCall(this.#fs.callCount + this.#random.int(1, 12), { kind: 'powerCut' });
+      return failNthCall(this.#fs.callCount + this.#random.int(1, 12), { kind: 'powerCut' });
     return (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
   }
 

@@ -8,7 +8,7 @@ import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
 import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
-import { nthCall } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 /** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each record. */
 function createThreeSegments(): {
@@ -178,7 +178,7 @@ describe('quarantineDamage()', () => {
     for (const offset of [0, 41]) {
       for (let n = 1; ; n++) {
         const { fs } = createThreeSegments();
-        fs.intercept = nthCall(fs.callCount + n, { kind: 'powerCut' });
+        fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });
         try {
           quarantineDamage(fs, createQuarantineOptions({ ...truncationPoint, offset }));
           expect(n).toBeGreaterThan(5);

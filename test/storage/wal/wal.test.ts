@@ -18,7 +18,7 @@ import {
   createThreeSegments,
   crashWorstCase,
 } from './support.ts';
-import { nthCall } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 const FIRST_SEGMENT = 'wal/000001.wal';
 
@@ -401,7 +401,7 @@ describe('Wal and a failing disk', () => {
     appendText(wal, 'durable');
     wal.sync();
     appendText(wal, 'dropped');
-    fs.intercept = nthCall(3, { kind: 'dropPages', errno: 'EIO' }, 'sync');
+    fs.intercept = failNthCall(3, { kind: 'dropPages', errno: 'EIO' }, 'sync');
     expect(() => wal.sync()).toThrow(/EIO/);
     wal.close();
     const reopened = openWal(fs);
@@ -562,7 +562,7 @@ describe('Wal and a failing disk', () => {
     const intactBytes = buildSegment([['a'], ['b']]).slice(0, -1);
     for (let n = 1; ; n++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes });
-      fs.intercept = nthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
+      fs.intercept = failNthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
       let isOpened = false;
       try {
         openWal(fs).wal.close();
