@@ -28,7 +28,7 @@ import type {
   RemoveNodeOptions,
 } from './api.ts';
 import type { ClientOptions, LogClient } from '../client/api.ts';
-import { awaitLeader, compactHistory, resetCluster } from './calls.ts';
+import { awaitLeader, compactHistory, resetCluster } from './shared-methods.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
@@ -39,7 +39,7 @@ import { NetworkFaults } from './network-faults.ts';
 import { describeRemoval } from './action-texts.ts';
 import { findNewestConfigStatus, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
-import { removeAbandonedDirectories } from './leftovers.ts';
+import { removeAbandonedDirectories } from './abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 import {
   ADD_VALIDATORS,

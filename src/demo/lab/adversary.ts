@@ -8,7 +8,7 @@ import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { PersistenceChecker } from './persistence.ts';
 import { countCommonEntries, isSameEntry } from './safety.ts';
-import type { FaultFreePlan, Message, Move, Step, LabSimulation, LabNode } from './world.ts';
+import type { FaultFreePlan, Message, Move, Step, LabSimulation, LabNode } from './simulation.ts';
 
 /**
  * Each run picks its probabilities from these values, so that some moves are frequent in that run and others absent (swarm

@@ -22,7 +22,7 @@ import type { Failure } from './protocol.ts';
 import type { Property, Violation } from './safety.ts';
 import { explainLostCommand, explainLostLeader, explainNoLeader, explainStorm } from './stalls.ts';
 import { type Finding, type Trace, createFinding, createTrace, runDetectors } from './trace.ts';
-import type { LabSimulation } from './world.ts';
+import type { LabSimulation } from './simulation.ts';
 
 /** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
 const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {

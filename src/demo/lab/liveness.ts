@@ -14,7 +14,7 @@ import {
   type LabSimulation,
   type LabNode,
   findNextTimer,
-} from './world.ts';
+} from './simulation.ts';
 
 /** The latency of every message in the fault-free phase. */
 export const LATENCY_MS = 5;

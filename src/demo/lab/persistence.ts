@@ -6,7 +6,7 @@
  */
 import type { NodeState, Note } from './protocol.ts';
 import { countCommonEntries } from './safety.ts';
-import type { Message, Step, LabSimulation } from './world.ts';
+import type { Message, Step, LabSimulation } from './simulation.ts';
 
 /** The slot of the program that holds the rebuilt copy. No node has this id. */
 const COPY_SLOT = 0;

@@ -8,7 +8,7 @@ import { PersistenceChecker } from './persistence.ts';
 import type { Failure, LabResult, Program, SentMessage, Stage } from './protocol.ts';
 import { PROPERTY_DEFINITIONS } from './safety.ts';
 import { type FailedRun, type Setup, playRun, replayWithPrints, shrink } from './shrink.ts';
-import type { Step } from './world.ts';
+import type { Step } from './simulation.ts';
 
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
 const FAILED_RUNS_MAX = 5;

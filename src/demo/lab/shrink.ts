@@ -5,7 +5,7 @@ import { Random } from '../../lib/random.ts';
 import { checkLiveness } from './liveness.ts';
 import type { Program, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
-import { type Action, type FaultFreePlan, type Message, LabSimulation } from './world.ts';
+import { type Action, type FaultFreePlan, type Message, LabSimulation } from './simulation.ts';
 
 /** The maximum number of replays for shrinking one run. A run with a fault-free phase takes far longer, so it gets fewer. */
 const REPLAYS_MAX = 4000;

@@ -23,7 +23,7 @@ import {
   listEarlierSteps,
   readField,
 } from './trace.ts';
-import type { LabNode } from './world.ts';
+import type { LabNode } from './simulation.ts';
 
 const listFaultFreeSteps = ({ steps }: Trace): TracedStep[] => steps.filter(({ atMs }) => atMs !== undefined);
 const countMsBetween = (first: TracedStep, second: TracedStep): number =>

@@ -4,7 +4,7 @@
  */
 import type { Entry, NodeState } from './protocol.ts';
 import { formatEntry } from './safety.ts';
-import type { Message, Step, LabSimulation } from './world.ts';
+import type { Message, Step, LabSimulation } from './simulation.ts';
 
 /** What a message is for. `other` covers every message that is not in Figure 2, such as a pre-vote. */
 export type Purpose = 'vote request' | 'vote response' | 'append request' | 'append response' | 'other';

@@ -6,7 +6,7 @@ import { COMMANDS } from '../../sim/script/commands.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
-import { CommandRunner } from './operator.ts';
+import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
 import { summarizeNodes } from './snapshot.ts';
 import type { TourPage } from './tour.ts';

@@ -6,7 +6,7 @@ import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent, type Tone } from './event-text.ts';
 import { handleKey } from './keys.ts';
 import { KeyspaceWindowReader } from './keyspace.ts';
-import { CommandRunner } from './operator.ts';
+import { CommandRunner } from './command-runner.ts';
 import { findNode } from './queries.ts';
 import { type Controls, type Snapshot, summarizeCluster, summarizeNodes } from './snapshot.ts';
 import { makePrintable } from './text.ts';

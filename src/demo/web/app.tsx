@@ -10,7 +10,7 @@ import { Header } from './header.tsx';
 import { Inspector } from './inspector.tsx';
 import { LessonPanel } from './lesson-panel.tsx';
 import { Logs } from './logs.tsx';
-import { findFrameIndex } from './pace.ts';
+import { findFrameIndex } from './playback-speed.ts';
 import type { Player, PlayerView } from './player.ts';
 import { recordProgress } from './progress.ts';
 import { Evidence, SpaceTime } from './space-time.tsx';

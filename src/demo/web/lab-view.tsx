@@ -15,7 +15,7 @@ import { Brand, ThemeButton } from './header.tsx';
 import { Inspector } from './inspector.tsx';
 import { LabPanel } from './lab-panel.tsx';
 import { Logs } from './logs.tsx';
-import { findFrameIndex } from './pace.ts';
+import { findFrameIndex } from './playback-speed.ts';
 import { SpaceTime } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
 

@@ -11,7 +11,7 @@ import { parseAction, parseGoals } from '../lessons/lesson.ts';
 import { isLevel } from '../lessons/level.ts';
 import { findRuleEffect } from '../lessons/rule-effect.ts';
 import { getPauseText, QUIET_REASON, watchForPause } from '../lessons/pauses.ts';
-import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './pace.ts';
+import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
 import { parseMove, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
   MOVES_MAX,

@@ -12,7 +12,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import { type Config, listMembers } from '../../raft/membership.ts';
 import { HEALTHY_DISK } from '../engine/host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
-import { AvailabilityChecker } from './service.ts';
+import { AvailabilityChecker } from './availability.ts';
 import type { RunState } from './run-state.ts';
 import { fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';

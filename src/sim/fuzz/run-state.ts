@@ -3,7 +3,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import type { RunPlan } from './generate.ts';
 import type { Nemesis } from './nemesis.ts';
-import type { TrafficMeter } from './service.ts';
+import type { TrafficMeter } from './availability.ts';
 import type { Supervisor } from './supervisor.ts';
 import type { Workload } from './workload.ts';
 

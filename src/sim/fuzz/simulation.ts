@@ -27,7 +27,7 @@ import {
 } from './report.ts';
 import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
-import { TrafficMeter } from './service.ts';
+import { TrafficMeter } from './availability.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
 import { Supervisor } from './supervisor.ts';
 import { corruptDeposedLeader, checkTampering } from './tampering.ts';

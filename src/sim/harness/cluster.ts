@@ -3,7 +3,7 @@
  */
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster/api.ts';
-import { awaitLeader } from '../../cluster/calls.ts';
+import { awaitLeader } from '../../cluster/shared-methods.ts';
 import { checkArgument, checkOptions } from '../../lib/options.ts';
 import { expectNatural, expectNumber, expectEnum } from '../../lib/validate.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';

@@ -6,7 +6,7 @@ import type { Message, SafetyProperty } from '../time-travel/trace.ts';
 import type { ShownView } from '../time-travel/view.ts';
 import type { HistoryStatus } from '../linearizability/client-history.ts';
 import { parseNodeId } from '../engine/selectors.ts';
-import { type TrackedWrite, listNodesWithWrite } from './write-fate.ts';
+import { type TrackedWrite, listNodesWithWrite } from './write-outcome.ts';
 
 /**
  * The status of a client's request, as it is typed in conditions. `refused` means that the request certainly had no effect, and

@@ -28,7 +28,7 @@ import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';
 import { RewindableCounter } from '../linearizability/rewindable-counter.ts';
 import { createRequestListener } from '../time-travel/request-recorder.ts';
-import { type TrackedWrite, createTrackedWrite, updateTrackedWrite } from './write-fate.ts';
+import { type TrackedWrite, createTrackedWrite, updateTrackedWrite } from './write-outcome.ts';
 import { DemoLoad } from './workload.ts';
 
 /** How long a client waits for the response to a request. */

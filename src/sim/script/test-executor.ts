@@ -1,7 +1,7 @@
 /** Executes the commands of the test server, and undoes all of them in `reset`. */
 import { sleepFor } from '../../client/clock.ts';
 import type { StoreClient } from '../../client/store-client.ts';
-import { compactHistory } from '../../cluster/calls.ts';
+import { compactHistory } from '../../cluster/shared-methods.ts';
 import { NEWEST_REVISION_QUERY, createDelete, createPut } from '../../kv/operation.ts';
 import { ignoreExpectedError } from '../../lib/errors.ts';
 import type { NodeService } from '../../net/protocol.ts';

@@ -7,7 +7,7 @@ import { DirectoryLock, emptyDirectory } from '../../cluster/directory-lock.ts';
 import { ClusterIdentity } from '../../cluster/identity.ts';
 import { DiskDirectory } from './disk-directory.ts';
 import type { ClusterData, DataOptions } from './cluster-data.ts';
-import { removeAbandonedDirectories } from '../../cluster/leftovers.ts';
+import { removeAbandonedDirectories } from '../../cluster/abandoned-directories.ts';
 import { makeTemporaryDirectory, removeTemporaryDirectory } from '../../cluster/temporary-directory.ts';
 import { rejectWitnesses } from '../../cluster/witness-check.ts';
 

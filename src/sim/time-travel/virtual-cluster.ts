@@ -29,7 +29,7 @@ import type {
   ClientRequestListener,
   VirtualAction,
 } from './api.ts';
-import { resetCluster } from '../../cluster/calls.ts';
+import { resetCluster } from '../../cluster/shared-methods.ts';
 import { EventStream, type PendingEvent } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
 import { type ClusterData, createMemoryData } from './cluster-data.ts';

@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest';
 import type { TransactionAttempt } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
-import { VirtualShards } from './bench.ts';
+import { VirtualShards } from './virtual-shards.ts';
 
 /** Each request takes this long, and so does a round of parallel requests. */
 const REQUEST_MS = 5;

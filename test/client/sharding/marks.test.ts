@@ -7,7 +7,7 @@ import type { TransactionHost } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { VirtualShards } from './bench.ts';
+import { VirtualShards } from './virtual-shards.ts';
 
 /** The lists of shards that clients use, as indexes into three clusters. */
 const SHARD_LISTS: readonly (readonly number[])[] = [

@@ -9,7 +9,7 @@ import { checkLiveness } from '../../../src/demo/lab/liveness.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { findNotes } from '../../../src/demo/lab/notes.ts';
 import { Violation } from '../../../src/demo/lab/safety.ts';
-import { LabSimulation } from '../../../src/demo/lab/world.ts';
+import { LabSimulation } from '../../../src/demo/lab/simulation.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, SOLUTIONS, withFixture } from './fixtures.ts';
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, NodeEvent, NodeState, Reaction } from '../../../src/demo/lab/protocol.ts';
-import { createNodeSource, writeFiles } from './learner-files.ts';
+import { createNodeSource, writeFiles } from './student-files.ts';
 
 type Source = Parameters<typeof writeFiles>[0];
 

@@ -7,7 +7,7 @@ import { Adversary } from '../../../src/demo/lab/adversary.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { PersistenceChecker } from '../../../src/demo/lab/persistence.ts';
 import { type FailedRun, playRun } from '../../../src/demo/lab/shrink.ts';
-import { LabSimulation } from '../../../src/demo/lab/world.ts';
+import { LabSimulation } from '../../../src/demo/lab/simulation.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Edit, withFixture } from './fixtures.ts';
 

@@ -2,7 +2,7 @@
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
-import { createNodeSource, writeFiles } from './learner-files.ts';
+import { createNodeSource, writeFiles } from './student-files.ts';
 
 test('running out of memory or time gives a report, with the line if a loop is the cause', async () => {
   const bodies = [

@@ -3,7 +3,7 @@
  */
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { startStudent } from './learner.ts';
+import { startStudent } from './student.ts';
 
 test.each([
   ['crash n1', 'crash n2', 'crash n3', 'crash n4', 'crash n5'],

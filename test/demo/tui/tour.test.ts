@@ -2,7 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { makeLongWhere } from '../../support/long.ts';
-import { startStudent } from './learner.ts';
+import { startStudent } from './student.ts';
 
 test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
   'explains what happens to $nodes nodes with seed $seed',

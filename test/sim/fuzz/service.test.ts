@@ -1,6 +1,6 @@
 /** Tests the checks for bounded traffic and for gaps between acknowledged writes. */
 import { describe, test } from 'vitest';
-import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/service.ts';
+import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/availability.ts';
 import { expectViolation } from './fake-cluster.ts';
 
 /** Creates a meter for three nodes that has counted the given messages and appended entries. */

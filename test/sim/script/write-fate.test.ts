@@ -9,7 +9,7 @@ import {
   createTrackedWrite,
   listNodesWithWrite,
   updateTrackedWrite,
-} from '../../../src/sim/script/write-fate.ts';
+} from '../../../src/sim/script/write-outcome.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 
