@@ -5,6 +5,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
+import { connectWithRetries } from '../support/connect.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 
@@ -69,7 +70,7 @@ describe('a client of one cluster', () => {
   test('writes nothing to another cluster while its own is down, and continues when it is back', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const [server, spareEndpoint] = [await openServer(blue), await findUnusedEndpoint()];
-    const kv = await connect([getServerEndpoint(server), spareEndpoint], { timeoutMs: 1_000 });
+    const kv = await connectWithRetries([getServerEndpoint(server), spareEndpoint], { timeoutMs: 1_000 });
     closeLater(kv);
     await kv.set('a', '1');
     await openServerAt(spareEndpoint, green);
@@ -85,7 +86,7 @@ describe('a client of one cluster', () => {
   test('notices that another cluster has taken over its address, and opens no watch there', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
-    const kv = await connect(getServerEndpoint(server), { timeoutMs: 1_000 });
+    const kv = await connectWithRetries(getServerEndpoint(server), { timeoutMs: 1_000 });
     closeLater(kv);
     const changes = kv.watch('', { after: 1 })[Symbol.asyncIterator]();
     const next = changes.next();

@@ -1,7 +1,7 @@
 /** Tests watches over TCP, where a silent node may be dead. */
 import { expect, test } from 'vitest';
-import { connect } from '../../src/client/connect.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
+import { connectWithRetries } from '../support/connect.ts';
 import { FakeService } from '../server/fake-service.ts';
 
 const VALUE = Buffer.from('v');
@@ -34,7 +34,9 @@ test.each(['hangs', 'stops'])('a watch resumes at another node when its own node
     ),
   );
   if (first === undefined || second === undefined) throw new Error('Expected two servers');
-  const client = await connect([`127.0.0.1:${first.port}`, `127.0.0.1:${second.port}`], { timeoutMs: 800 });
+  const client = await connectWithRetries([`127.0.0.1:${first.port}`, `127.0.0.1:${second.port}`], {
+    timeoutMs: 800,
+  });
   const changes = client.watch('k', { after: 4, previous: true })[Symbol.asyncIterator]();
   expect(await changes.next()).toMatchObject({ value: { revision: 5, value: VALUE, previous: VALUE } });
   if (fault === 'stops') await first.close();

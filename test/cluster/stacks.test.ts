@@ -1,6 +1,7 @@
 /** Tests that the stack trace of every client error names the line of the program that awaits the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
+import { connectWithRetries } from '../support/connect.ts';
 import { makeLongWhere } from '../support/long.ts';
 
 type Call = (client: ClusterClient) => Promise<unknown>;
@@ -49,8 +50,10 @@ describe.each([
     // This client waits as long as the clusters need to start.
     await (await connect(endpoint)).close();
     client = hasReachedStore
-      ? await connect(endpoint, { timeoutMs: 1000 })
-      : sharded(await Promise.all(endpoint.split('+').map((each) => connect(each, { timeoutMs: 1000 }))));
+      ? await connectWithRetries(endpoint, { timeoutMs: 1000 })
+      : sharded(
+          await Promise.all(endpoint.split('+').map((each) => connectWithRetries(each, { timeoutMs: 1000 }))),
+        );
     await stop();
   });
 

@@ -1,11 +1,11 @@
 /** The three targets of a torture run: the whole cluster in one process, one process per node, and one thread per node. */
-import { connect } from '../../src/client/connect.ts';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at, defined, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { CliProcess } from '../cli/processes.ts';
+import { connectWithRetries } from '../support/connect.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runRandomAttack } from './nemesis.ts';
 import { NodeProcesses } from './nodes.ts';
@@ -64,7 +64,7 @@ class ServeTarget implements TortureTarget {
   }
 
   createClient(timeoutMs: number, firstNode = 0): Promise<ClusterClient> {
-    return connect(rotate(this.#getEndpoints(), firstNode), { timeoutMs });
+    return connectWithRetries(rotate(this.#getEndpoints(), firstNode), { timeoutMs });
   }
 
   async injectFault(): Promise<string> {
@@ -76,7 +76,7 @@ class ServeTarget implements TortureTarget {
   }
 
   connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
-    return connect([at(this.#getEndpoints(), node)], { timeoutMs });
+    return connectWithRetries([at(this.#getEndpoints(), node)], { timeoutMs });
   }
 
   getRecentEvents(): readonly string[] {
@@ -125,7 +125,7 @@ class NodesTarget implements TortureTarget {
   }
 
   createClient(timeoutMs: number, firstNode = 0): Promise<ClusterClient> {
-    return connect(rotate(this.#getNodes().endpoints, firstNode), { timeoutMs });
+    return connectWithRetries(rotate(this.#getNodes().endpoints, firstNode), { timeoutMs });
   }
 
   async injectFault(random: Random, pause: Pause): Promise<string> {
@@ -135,7 +135,7 @@ class NodesTarget implements TortureTarget {
   }
 
   connectToNode(node: number, timeoutMs: number): Promise<ClusterClient> {
-    return connect([at(this.#getNodes().endpoints, node)], { timeoutMs });
+    return connectWithRetries([at(this.#getNodes().endpoints, node)], { timeoutMs });
   }
 
   getRecentEvents(): readonly string[] {
