@@ -9,15 +9,15 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
   new Map([
     [
       'snapshot-without-sessions',
-      { script: 'node/sessions/retry-behind-a-snapshot', detectedBy: 'equal states' },
+      { script: 'node/sessions/retry-after-a-snapshot', detectedBy: 'equal states' },
     ],
     [
       'looks-at-the-clock-once',
-      { script: 'node/lease/clock-is-read-behind-the-value', detectedBy: 'expectation' },
+      { script: 'node/lease/lease-is-rechecked-after-the-read', detectedBy: 'expectation' },
     ],
     [
       'gives-up-without-a-descriptor',
-      { script: 'node/storage/no-descriptor-for-a-new-segment', detectedBy: 'expectation' },
+      { script: 'node/storage/out-of-file-descriptors', detectedBy: 'expectation' },
     ],
     ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
     [
@@ -29,20 +29,29 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
       'log-without-sync',
       { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'monotonic state' },
     ],
-    ['snapshot-without-sync', { script: 'node/snapshots/named-when-it-is-whole', detectedBy: 'expectation' }],
+    [
+      'snapshot-without-sync',
+      { script: 'node/snapshots/file-is-synced-before-rename', detectedBy: 'expectation' },
+    ],
     [
       'forgets-the-directory',
-      { script: 'node/durable-state/new-segment-has-a-name', detectedBy: 'monotonic state' },
+      { script: 'node/durable-state/new-segment-syncs-the-directory', detectedBy: 'monotonic state' },
     ],
     [
       'cuts-at-damage',
-      { script: 'node/durable-state/damage-costs-the-vote', detectedBy: 'committed is durable' },
+      { script: 'node/durable-state/corrupt-log-prevents-voting', detectedBy: 'committed is durable' },
     ],
-    ['cuts-only-in-memory', { script: 'node/durable-state/cut-stays-cut', detectedBy: 'log matching' }],
-    ['welcomes-old-copies', { script: 'node/durable-state/old-copy-is-refused', detectedBy: 'expectation' }],
+    [
+      'cuts-only-in-memory',
+      { script: 'node/durable-state/truncation-survives-a-power-cut', detectedBy: 'log matching' },
+    ],
+    [
+      'welcomes-old-copies',
+      { script: 'node/durable-state/stale-data-directory-is-rejected', detectedBy: 'expectation' },
+    ],
     [
       'welcomes-the-wiped',
-      { script: 'node/durable-state/wiped-directory-is-refused', detectedBy: 'expectation' },
+      { script: 'node/durable-state/wiped-data-directory-is-rejected', detectedBy: 'expectation' },
     ],
   ]);
 
