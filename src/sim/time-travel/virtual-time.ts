@@ -193,6 +193,9 @@ export class VirtualTime implements Clock {
     // would not expire.
     const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_TOLERANCE_MS : 0);
     this.#mode = 'untilDone';
+    // Work that the caller has started but not awaited must begin now. Otherwise it would begin after the first slice, whose
+    // length in virtual time depends on the speed of the machine.
+    await yieldToEventLoop();
     let isGoalReached = isDone();
     while (!isGoalReached && this.#mode === 'untilDone' && this.nowMs() < untilMs) {
       this.#advanceTo(Math.min(untilMs, this.#limitMs), performance.now() + SLICE_MS, () => false);

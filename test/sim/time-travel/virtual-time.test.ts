@@ -1,0 +1,16 @@
+import { expect, onTestFinished, test } from 'vitest';
+import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+
+test('runFor() lets pending promises continue before any time passes', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });
+  onTestFinished(() => cluster.stop());
+  const { time } = cluster;
+  const startMs = time.nowMs();
+  // A command begins like this, a few promises after the call. Its start must not depend on the speed of the machine.
+  const commandStartMs = Promise.resolve()
+    .then(() => Promise.resolve())
+    .then(() => time.nowMs());
+  await time.runFor(1000, () => false);
+  expect(await commandStartMs).toBe(startMs);
+  expect(time.nowMs()).toBe(startMs + 1000);
+});
