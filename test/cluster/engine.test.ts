@@ -165,7 +165,7 @@ describe('ThreadCompactor', () => {
   test.each([
     ['full', 'space', /ENOSPC/],
     ['failing', undefined, /EIO/],
-  ] as const)('cannot merge on a disk that is %s', async (disk, shortage, message) => {
+  ] as const)('cannot merge on a disk that is %s', async (disk, exhaustedResource, message) => {
     const fixture = new CompactionFixture({ isIdle: true });
     fixture.fill(200);
     fixture.fill(200);
@@ -173,7 +173,11 @@ describe('ThreadCompactor', () => {
     fixture.store.close();
     fixture.hardware.disk = disk;
     const result = await new Promise((resolve) => fixture.compactor.run(at(fixture.jobs, 0), resolve));
-    expect(result).toMatchObject({ kind: 'failed', shortage, message: expect.stringMatching(message) });
+    expect(result).toMatchObject({
+      kind: 'failed',
+      exhaustedResource,
+      message: expect.stringMatching(message),
+    });
   });
 
   test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {

@@ -15,5 +15,5 @@ test('a stack trace of a node’s thread names the line of the source', async ()
   const stack = error instanceof Error ? (error.stack ?? '') : '';
   const [, path = '', line = '0'] = /\((\S+\/src\/cluster\/node-thread\.ts):(\d+):/.exec(stack) ?? [];
   expect(path, stack).not.toBe('');
-  expect(readFileSync(path, 'utf8').split('\n')[Number(line) - 1]).toContain('start.reports.postMessage');
+  expect(readFileSync(path, 'utf8').split('\n')[Number(line) - 1]).toContain('config.reportPort.postMessage');
 });

@@ -90,7 +90,7 @@ export class Recorder {
       readonly classifyError: (error: unknown) => 'fail' | 'unknown';
     },
   ): Promise<Outcome> {
-    const { process: client, requestedAction, run, classifyError: classifyError } = operation;
+    const { process: client, requestedAction, run, classifyError } = operation;
     group.startedCount += 1;
     const start = process.hrtime.bigint();
     let action = requestedAction;

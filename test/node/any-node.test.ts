@@ -271,7 +271,7 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
     // Both nodes have seen every write exactly once, in the same order.
     const [first = []] = changesByFollower;
     expect(changesByFollower).toEqual([first, first]);
-    for (const { key, responses: responses } of writers) {
+    for (const { key, responses } of writers) {
       const values = first.filter((change) => change.startsWith(`${key}=`));
       expect(values.slice(0, responses.length)).toEqual(responses.map((_, i) => `${key}=${i}`));
     }

@@ -6,7 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
-import { LogStore, type RecoveredLog as RecoveredLog } from '../../src/node/log-store.ts';
+import { LogStore, type RecoveredLog } from '../../src/node/log-store.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type Config, bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
 import type { HardState, LogPosition, Write } from '../../src/raft/messages.ts';

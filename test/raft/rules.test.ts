@@ -16,32 +16,35 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
       { script: 'elections/later-term-beats-longer-log', detectedBy: 'leader completeness' },
     ],
     ['any-log-wins', { script: 'elections/later-term-beats-longer-log', detectedBy: 'leader completeness' }],
-    ['forgets-its-leader', { script: 'elections/live-leader-is-left-alone', detectedBy: 'availability' }],
+    [
+      'forgets-its-leader',
+      { script: 'elections/pre-vote-is-rejected-while-leader-is-alive', detectedBy: 'availability' },
+    ],
     [
       'counts-votes-twice',
       { script: 'elections/duplicated-vote-counts-once', detectedBy: 'election safety' },
     ],
-    ['half-is-a-majority', { script: 'elections/half-is-no-majority', detectedBy: 'election safety' }],
+    ['half-is-a-majority', { script: 'elections/half-is-not-a-majority', detectedBy: 'election safety' }],
     [
       'counts-old-replies',
-      { script: 'elections/vote-for-an-old-term-is-void', detectedBy: 'election safety' },
+      { script: 'elections/vote-from-an-old-term-is-ignored', detectedBy: 'election safety' },
     ],
     [
       'looks-only-at-the-index',
-      { script: 'replication/previous-entry-must-be-the-same', detectedBy: 'log matching' },
+      { script: 'replication/previous-term-must-match', detectedBy: 'log matching' },
     ],
     [
       'cuts-on-every-append',
-      { script: 'replication/late-append-cuts-nothing', detectedBy: 'committed is durable' },
+      { script: 'replication/stale-append-does-not-truncate', detectedBy: 'committed is durable' },
     ],
-    ['never-cuts', { script: 'replication/conflicting-tail-is-cut', detectedBy: 'log matching' }],
+    ['never-cuts', { script: 'replication/conflicting-entries-are-truncated', detectedBy: 'log matching' }],
     [
       'acknowledges-its-own-tail',
-      { script: 'replication/knock-at-a-conflicting-tail', detectedBy: 'committed is immutable' },
+      { script: 'replication/empty-append-verifies-only-the-prefix', detectedBy: 'committed is immutable' },
     ],
     [
       'commits-its-own-tail',
-      { script: 'replication/knock-at-a-conflicting-tail', detectedBy: 'committed is immutable' },
+      { script: 'replication/empty-append-verifies-only-the-prefix', detectedBy: 'committed is immutable' },
     ],
     [
       'promises-before-the-disk',
@@ -49,50 +52,68 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
     ],
     [
       'counts-its-own-memory',
-      { script: 'persistence/leader-counts-its-disk-not-its-memory', detectedBy: 'committed is durable' },
+      { script: 'persistence/leader-counts-itself-only-when-durable', detectedBy: 'committed is durable' },
     ],
-    ['lets-match-go-back', { script: 'replication/match-never-goes-back', detectedBy: 'monotonic state' }],
-    ['commits-one-short', { script: 'commit/two-of-five', detectedBy: 'committed is durable' }],
+    [
+      'lets-match-go-back',
+      { script: 'replication/match-index-never-decreases', detectedBy: 'monotonic state' },
+    ],
+    ['commits-one-short', { script: 'commit/minority-does-not-commit', detectedBy: 'committed is durable' }],
     ['commits-old-terms-by-counting', { script: 'commit/figure-8', detectedBy: 'leader completeness' }],
     [
       'commits-by-heartbeat',
-      { script: 'damage/replaced-entries-are-not-committed', detectedBy: 'committed is immutable' },
+      { script: 'damage/reappeared-entries-are-not-committed', detectedBy: 'committed is immutable' },
     ],
     ['reads-before-its-no-op', { script: 'reads/read-waits-for-the-no-op', detectedBy: 'linearizable read' }],
     [
       'trusts-an-older-probe',
-      { script: 'reads/read-needs-a-probe-of-its-own', detectedBy: 'linearizable read' },
+      { script: 'reads/read-needs-a-new-heartbeat-round', detectedBy: 'linearizable read' },
     ],
     [
       'trusts-an-older-probe-for-others',
-      { script: 'reads/follower-read-needs-a-probe-of-its-own', detectedBy: 'linearizable read' },
+      { script: 'reads/follower-read-needs-a-new-heartbeat-round', detectedBy: 'linearizable read' },
     ],
-    ['flees-from-a-full-disk', { script: 'storage/full-disks-keep-their-leader', detectedBy: 'expectation' }],
-    ['trusts-one-peer', { script: 'reads/one-peer-is-no-majority', detectedBy: 'linearizable read' }],
+    [
+      'flees-from-a-full-disk',
+      { script: 'storage/leader-stays-if-all-disks-are-full', detectedBy: 'expectation' },
+    ],
+    [
+      'trusts-one-peer',
+      { script: 'reads/minority-does-not-confirm-a-read', detectedBy: 'linearizable read' },
+    ],
     [
       'never-steps-down',
       { script: 'elections/leader-without-majority-steps-down', detectedBy: 'availability' },
     ],
-    ['leads-without-its-disk', { script: 'storage/slow-disk-costs-the-lead', detectedBy: 'availability' }],
-    ['believes-every-clock', { script: 'lease/clocks-may-drift', detectedBy: 'linearizable read' }],
+    [
+      'leads-without-its-disk',
+      { script: 'storage/slow-disk-triggers-leadership-transfer', detectedBy: 'availability' },
+    ],
+    ['believes-every-clock', { script: 'lease/allows-for-clock-drift', detectedBy: 'linearizable read' }],
     [
       'obeys-a-late-transfer',
-      { script: 'lease/late-transfer-cannot-break-it', detectedBy: 'linearizable read' },
+      { script: 'lease/late-timeout-now-wins-no-votes', detectedBy: 'linearizable read' },
     ],
     [
       'leases-through-a-transfer',
-      { script: 'lease/ends-when-leadership-is-handed-over', detectedBy: 'linearizable read' },
+      { script: 'lease/ends-on-leadership-transfer', detectedBy: 'linearizable read' },
     ],
     [
       'counts-the-lease-from-the-answer',
-      { script: 'lease/counts-from-the-question', detectedBy: 'linearizable read' },
+      { script: 'lease/starts-when-heartbeat-is-sent', detectedBy: 'linearizable read' },
     ],
-    ['leases-for-two-timeouts', { script: 'lease/ends-before-the-promise', detectedBy: 'expectation' }],
+    [
+      'leases-for-two-timeouts',
+      { script: 'lease/expires-before-followers-may-vote', detectedBy: 'expectation' },
+    ],
     [
       'forgets-its-promise-in-a-later-term',
-      { script: 'lease/later-term-keeps-the-promise', detectedBy: 'linearizable read' },
+      { script: 'lease/vote-is-withheld-after-term-change', detectedBy: 'linearizable read' },
     ],
-    ['forgets-its-promise', { script: 'lease/restart-keeps-the-promise', detectedBy: 'linearizable read' }],
+    [
+      'forgets-its-promise',
+      { script: 'lease/vote-is-withheld-after-restart', detectedBy: 'linearizable read' },
+    ],
     [
       'applies-the-whole-log',
       { script: 'persistence/restart-applies-nothing-uncommitted', detectedBy: 'state machine safety' },
@@ -100,34 +121,40 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
     ['forgets-its-vote', { script: 'persistence/vote-survives-a-crash', detectedBy: 'one vote per term' }],
     [
       'trusts-a-damaged-log',
-      { script: 'damage/replaced-entries-are-replaced-again', detectedBy: 'expectation' },
+      { script: 'damage/reappeared-entries-are-overwritten', detectedBy: 'expectation' },
     ],
     [
       'votes-with-half-a-log',
-      { script: 'damage/half-a-log-does-not-vote', detectedBy: 'leader completeness' },
+      { script: 'damage/damaged-log-prevents-voting', detectedBy: 'leader completeness' },
     ],
     [
       'trusts-an-empty-disk',
-      { script: 'membership/wiped-founder-has-forgotten', detectedBy: 'leader completeness' },
+      { script: 'membership/wiped-initial-member-does-not-lead', detectedBy: 'leader completeness' },
+    ],
+    ['takes-old-snapshots', { script: 'snapshots/stale-snapshot-is-ignored', detectedBy: 'monotonic state' }],
+    [
+      'keeps-a-conflicting-tail',
+      { script: 'snapshots/conflicting-entries-are-discarded', detectedBy: 'log matching' },
     ],
     [
-      'takes-old-snapshots',
-      { script: 'snapshots/late-snapshot-changes-nothing', detectedBy: 'monotonic state' },
+      'joint-counts-the-union',
+      { script: 'membership/joint-config-needs-both-majorities', detectedBy: 'committed is durable' },
     ],
-    ['keeps-a-conflicting-tail', { script: 'snapshots/conflicting-tail-goes', detectedBy: 'log matching' }],
-    ['joint-counts-the-union', { script: 'membership/two-majorities', detectedBy: 'committed is durable' }],
-    ['new-voters-decide-alone', { script: 'membership/two-majorities', detectedBy: 'committed is durable' }],
+    [
+      'new-voters-decide-alone',
+      { script: 'membership/joint-config-needs-both-majorities', detectedBy: 'committed is durable' },
+    ],
     [
       'counts-learners',
       { script: 'membership/learners-are-not-counted', detectedBy: 'committed is durable' },
     ],
     [
       'changes-members-too-soon',
-      { script: 'membership/changes-wait-their-turn', detectedBy: 'configuration safety' },
+      { script: 'membership/one-change-at-a-time', detectedBy: 'configuration safety' },
     ],
     [
       'drops-an-agreeing-tail',
-      { script: 'snapshots/agreeing-tail-stays', detectedBy: 'durable before reply' },
+      { script: 'snapshots/matching-entries-are-kept', detectedBy: 'durable before reply' },
     ],
   ]);
 

@@ -26,6 +26,6 @@ test('a response that was just written does not count as a stall, even after a l
   expect(detectIdleState((nowMs) => (nowMs === 400 ? 7 : 0), 490)).toBeUndefined();
 });
 
-test('a client is silent when there is no traffic in either direction', () => {
-  expect(detectIdleState(() => 0, 1000)).toBe('silent at 510');
+test('a client is idle when there is no traffic in either direction', () => {
+  expect(detectIdleState(() => 0, 1000)).toBe('idle at 510');
 });

@@ -1,6 +1,7 @@
 /** Tests the Prometheus metrics at `/metrics`. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { Histogram } from '../../src/lib/histogram.ts';
+import type { NodeMetrics } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { FakeService } from './fake-service.ts';
@@ -15,7 +16,13 @@ beforeEach(async () => {
   for (const ms of [1, 1, 300]) syncs.add(ms);
   roundTrip.add(2);
   const traffic = new Map([[3, { sentBytes: 70, receivedBytes: 50, failedCount: 1 }]]);
-  const nodeMetrics = { syncs, applies, roundTrips: new Map([[3, roundTrip]]), traffic, leaderChanges: 4 };
+  const nodeMetrics: NodeMetrics = {
+    syncDurations: syncs,
+    applyDurations: applies,
+    roundTripTimes: new Map([[3, roundTrip]]),
+    traffic,
+    leaderChangeCount: 4,
+  };
   Object.assign(service, { metrics: nodeMetrics });
   server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
 });

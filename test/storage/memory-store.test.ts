@@ -158,7 +158,7 @@ describe('MemoryStore', () => {
       'The store adds these fields itself',
     );
     const checkpoint = store.beginCheckpoint({ index: 6, term: 2 }, []);
-    expect(() => store.beginCheckpoint({ index: 7, term: 2 }, [])).toThrow('One checkpoint');
+    expect(() => store.beginCheckpoint({ index: 7, term: 2 }, [])).toThrow('Another checkpoint');
     checkpoint.abort();
     expect(() => checkpoint.advance()).toThrow('Cannot continue');
     store.close();

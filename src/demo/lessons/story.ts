@@ -85,7 +85,7 @@ type Analyzer = (
  */
 export function buildStory(trace: Trace, violation: Violation | undefined, mutantName?: string): Story {
   if (violation === undefined) return buildRecentStory(readHistory(trace));
-  const { frameIndex: frameIndex, property, entry, text } = violation;
+  const { frameIndex, property, entry, text } = violation;
   const history = readHistory(trace.slice(0, frameIndex + 1));
   const servers = violation.servers.flatMap((id) => findServer(trace, frameIndex, id) ?? []);
   const analysis = ANALYZERS[property](history, servers, violation);
@@ -184,7 +184,7 @@ const analyzeTwoLeaders: Analyzer = (history, [secondLeader]) => {
   };
 };
 
-const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex: frameIndex }) => {
+const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex }) => {
   if (server === undefined || entry === undefined) return undefined;
   const text = `**${findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites'}** ${formatInlineCode(entry.command)} at index ${entry.index}`;
   const deliveries = listTriggeringRequests(history, { frameIndex, server });
@@ -199,7 +199,7 @@ const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex: fra
   };
 };
 
-const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex: frameIndex }) => {
+const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex }) => {
   if (server === undefined || other === undefined) return undefined;
   const sharedEntry = server.log.findLast(({ index, term }) => findEntry(other, index)?.term === term);
   const ownEntry = server.log.findLast(

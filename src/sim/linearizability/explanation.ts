@@ -150,7 +150,7 @@ function canWrite({ action }: Operation, key: string, value: string): boolean {
 const DEAD_END_STEPS_MAX = 500_000;
 
 /** Describes the longest valid order, and why no operation can come next. */
-function describeDeadEnd({ suspects: suspects, initialState }: ShrunkHistory): string {
+function describeDeadEnd({ suspects, initialState }: ShrunkHistory): string {
   const operations = suspects.map(({ weakened }) => weakened);
   const moves = compileHistory(operations, initialState);
   const deadEnd = findDeadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });

@@ -118,7 +118,7 @@ export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = conver
 );
 
 function encodeActions(recordedActions: readonly RecordedAction[]): readonly EncodedAction[] {
-  return recordedActions.map(({ position, action: action }, i) => {
+  return recordedActions.map(({ position, action }, i) => {
     const previous = recordedActions[i - 1]?.position ?? START_POSITION;
     const passedMs = Math.round(position.atMs - previous.atMs);
     const isWholeMs = passedMs >= 0 && previous.atMs + passedMs === position.atMs;
