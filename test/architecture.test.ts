@@ -78,9 +78,7 @@ beforeAll(async () => {
   // With all nodes down, the value exists only in their directories.
   await typeCommand('crash n2');
   await typeCommand('crash n3');
-  await until('all threads have ended', () =>
-    firstThreads.every((thread) => listEndedThreads().includes(thread)),
-  );
+  await until('all threads have ended', () => firstThreads.every((thread) => listEndedThreads().includes(thread)));
   for (const node of NODES) await typeCommand(`restart n${node}`);
   secondThreads = await waitForSteps(1);
   responseAfterRestart = await typeCommand('get color', '(?:get|read) color');
@@ -101,9 +99,7 @@ test('each node has a thread and a directory of its own', () => {
 
 test('Raft steps run on the threads of the nodes, and never on the main thread', () => {
   expect(listThreads(readObservations('exiting'))).toContain(MAIN_THREAD);
-  expect(new Set(listThreads(readObservations('stepped')))).toEqual(
-    new Set([...firstThreads, ...secondThreads]),
-  );
+  expect(new Set(listThreads(readObservations('stepped')))).toEqual(new Set([...firstThreads, ...secondThreads]));
 });
 
 test('peer messages cross MessagePorts from thread to thread, as MessagePack', () => {
@@ -118,16 +114,7 @@ test('peer messages cross MessagePorts from thread to thread, as MessagePack', (
   const anyNumber = expect.any(Number);
   const append = [
     1,
-    [
-      3,
-      anyNumber,
-      anyNumber,
-      anyNumber,
-      [anyNumber, anyNumber],
-      expect.any(Uint8Array),
-      anyNumber,
-      anyNumber,
-    ],
+    [3, anyNumber, anyNumber, anyNumber, [anyNumber, anyNumber], expect.any(Uint8Array), anyNumber, anyNumber],
   ];
   expect(peerFrames.filter(carriesValue).flatMap(decode)).toContainEqual(append);
 });

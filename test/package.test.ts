@@ -3,16 +3,7 @@
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  readdirSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -42,9 +33,7 @@ function readText(path: string): string {
 }
 
 const manifest: Manifest = JSON.parse(readText('package.json'));
-const lock: { readonly packages: Readonly<Record<string, LockedPackage>> } = JSON.parse(
-  readText('package-lock.json'),
-);
+const lock: { readonly packages: Readonly<Record<string, LockedPackage>> } = JSON.parse(readText('package-lock.json'));
 const lockedPackages = Object.entries(lock.packages).filter(([path]) => path !== '');
 
 interface PackResult {
@@ -119,9 +108,7 @@ describe('package.json', () => {
   });
 
   test('has only one install script in production, which is not needed', () => {
-    const scripts = lockedPackages.filter(
-      ([, entry]) => entry.dev !== true && entry.hasInstallScript === true,
-    );
+    const scripts = lockedPackages.filter(([, entry]) => entry.dev !== true && entry.hasInstallScript === true);
     // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
     expect(scripts.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
     expect(scripts.filter(([, entry]) => entry.optional !== true)).toEqual([]);
@@ -211,9 +198,9 @@ describe('the published package', () => {
   });
 
   test('prints its version', () => {
-    expect(
-      run(process.execPath, [join(packageDirectory, 'dist/bin/oxide-kv.js'), '--version'], folder).trim(),
-    ).toBe(manifest.version);
+    expect(run(process.execPath, [join(packageDirectory, 'dist/bin/oxide-kv.js'), '--version'], folder).trim()).toBe(
+      manifest.version,
+    );
   });
 
   test('writes a skeleton for the lab that strict TypeScript compiles, and checks it', () => {
@@ -221,11 +208,7 @@ describe('the published package', () => {
     const cwd = mkdtempSync(join(folder, 'lab'));
     run(process.execPath, [...lab, 'init'], cwd);
     const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
-    run(
-      process.execPath,
-      [tsc, '--noEmit', '--strict', '--erasableSyntaxOnly', '--lib', 'es2020', 'raft.ts'],
-      cwd,
-    );
+    run(process.execPath, [tsc, '--noEmit', '--strict', '--erasableSyntaxOnly', '--lib', 'es2020', 'raft.ts'], cwd);
     const check = (): object => spawnSync(process.execPath, lab, { cwd, encoding: 'utf8', timeout: 60_000 });
     expect(check()).toMatchObject({
       status: 1,
@@ -242,25 +225,22 @@ describe('the published package', () => {
     expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-address="lab=');
   });
 
-  test.each(['SIGTERM', 'SIGINT'] as const)(
-    'runs through a symbolic link named etcd, until %s',
-    async (signal) => {
-      const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
-      symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
-      const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
-        cwd: folder,
-      });
-      onTestFinished(() => void child.kill('SIGKILL'));
-      let log = '';
-      child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
-      await expect.poll(() => log).toContain('ready to serve client requests');
-      const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
-      expect(await health.json()).toMatchObject({ health: 'true' });
-      child.kill(signal);
-      expect(await once(child, 'exit')).toEqual([0, null]);
-      expect(readdirSync(folder)).not.toContain('data');
-    },
-  );
+  test.each(['SIGTERM', 'SIGINT'] as const)('runs through a symbolic link named etcd, until %s', async (signal) => {
+    const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
+    symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
+    const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
+      cwd: folder,
+    });
+    onTestFinished(() => void child.kill('SIGKILL'));
+    let log = '';
+    child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
+    await expect.poll(() => log).toContain('ready to serve client requests');
+    const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
+    expect(await health.json()).toMatchObject({ health: 'true' });
+    child.kill(signal);
+    expect(await once(child, 'exit')).toEqual([0, null]);
+    expect(readdirSync(folder)).not.toContain('data');
+  });
 
   test('starts a cluster that stores data, without a native add-on', () => {
     const program = `
@@ -340,9 +320,7 @@ describe('the published package', () => {
     const bundle = await rolldown({ input, platform: 'node' });
     const { output } = await bundle.generate();
     const modules = output.flatMap((chunk) => (chunk.type === 'chunk' ? chunk.moduleIds : []));
-    const folders = modules.map(
-      (id) => /node_modules\/(?:oxide-kv\/dist\/src\/)?([\w.@-]+)/.exec(id)?.[1] ?? '',
-    );
+    const folders = modules.map((id) => /node_modules\/(?:oxide-kv\/dist\/src\/)?([\w.@-]+)/.exec(id)?.[1] ?? '');
     expect([...new Set(folders)].toSorted()).toEqual(['', 'client', 'client.js', 'kv', 'lib', 'net']);
     expect(output.flatMap((chunk) => (chunk.type === 'chunk' ? chunk.imports : []))).not.toContain(
       'node:worker_threads',
@@ -352,9 +330,7 @@ describe('the published package', () => {
       (chunk) => chunk.type === 'chunk' && chunk.moduleIds.some((id) => /etcd[-/]/.test(id)),
     );
     expect(hasEtcdCode.filter(Boolean)).toHaveLength(1);
-    expect(output.findIndex((chunk) => chunk.type === 'chunk' && chunk.isEntry)).not.toBe(
-      hasEtcdCode.indexOf(true),
-    );
+    expect(output.findIndex((chunk) => chunk.type === 'chunk' && chunk.isEntry)).not.toBe(hasEtcdCode.indexOf(true));
   });
 
   test.each(['node16', 'nodenext', 'preserve'])(

@@ -34,24 +34,9 @@ const MUTANT_CASES: readonly MutantCase[] = [
     'commits-its-own-tail',
     'committed is immutable',
   ),
-  createCase(
-    'P09',
-    'raft/persistence/single-node-waits-for-its-disk',
-    'counts-its-own-memory',
-    'committed is durable',
-  ),
-  createCase(
-    'P17',
-    'node/durable-state/vote-is-not-sent-if-sync-fails',
-    'ignores-a-failed-sync',
-    'monotonic state',
-  ),
-  createCase(
-    'P18',
-    'raft/persistence/vote-waits-for-the-disk',
-    'promises-before-the-disk',
-    'durable before reply',
-  ),
+  createCase('P09', 'raft/persistence/single-node-waits-for-its-disk', 'counts-its-own-memory', 'committed is durable'),
+  createCase('P17', 'node/durable-state/vote-is-not-sent-if-sync-fails', 'ignores-a-failed-sync', 'monotonic state'),
+  createCase('P18', 'raft/persistence/vote-waits-for-the-disk', 'promises-before-the-disk', 'durable before reply'),
   createCase(
     'P18',
     'node/durable-state/power-cut-while-writing-a-vote',
@@ -64,56 +49,16 @@ const MUTANT_CASES: readonly MutantCase[] = [
     'applies-the-whole-log',
     'state machine safety',
   ),
-  createCase(
-    'P24',
-    'node/durable-state/truncation-survives-a-power-cut',
-    'cuts-only-in-memory',
-    'log matching',
-  ),
-  createCase(
-    'P25',
-    'node/durable-state/corrupt-log-prevents-voting',
-    'cuts-at-damage',
-    'committed is durable',
-  ),
-  createCase(
-    'P26',
-    'node/durable-state/wiped-data-directory-is-rejected',
-    'welcomes-the-wiped',
-    'expectation',
-  ),
-  createCase(
-    'P27',
-    'node/durable-state/single-node-reads-after-a-restart',
-    'reads-before-its-no-op',
-    'expectation',
-  ),
+  createCase('P24', 'node/durable-state/truncation-survives-a-power-cut', 'cuts-only-in-memory', 'log matching'),
+  createCase('P25', 'node/durable-state/corrupt-log-prevents-voting', 'cuts-at-damage', 'committed is durable'),
+  createCase('P26', 'node/durable-state/wiped-data-directory-is-rejected', 'welcomes-the-wiped', 'expectation'),
+  createCase('P27', 'node/durable-state/single-node-reads-after-a-restart', 'reads-before-its-no-op', 'expectation'),
   createCase('P28', 'node/durable-state/fsync-fails-once', 'ignores-a-failed-sync', 'committed is durable'),
-  createCase(
-    'P34',
-    'raft/elections/pre-vote-is-rejected-while-leader-is-alive',
-    'forgets-its-leader',
-    'availability',
-  ),
-  createCase(
-    'P34',
-    'raft/elections/leader-steps-down-in-one-way-partition',
-    'never-steps-down',
-    'availability',
-  ),
+  createCase('P34', 'raft/elections/pre-vote-is-rejected-while-leader-is-alive', 'forgets-its-leader', 'availability'),
+  createCase('P34', 'raft/elections/leader-steps-down-in-one-way-partition', 'never-steps-down', 'availability'),
   createCase('P41', 'raft/reads/read-waits-for-the-no-op', 'reads-before-its-no-op', 'linearizable read'),
-  createCase(
-    'P42',
-    'raft/reads/read-needs-a-new-heartbeat-round',
-    'trusts-an-older-probe',
-    'linearizable read',
-  ),
-  createCase(
-    'P43',
-    'raft/reads/read-needs-a-new-heartbeat-round',
-    'trusts-an-older-probe',
-    'linearizable read',
-  ),
+  createCase('P42', 'raft/reads/read-needs-a-new-heartbeat-round', 'trusts-an-older-probe', 'linearizable read'),
+  createCase('P43', 'raft/reads/read-needs-a-new-heartbeat-round', 'trusts-an-older-probe', 'linearizable read'),
   createCase('P43', 'raft/reads/minority-does-not-confirm-a-read', 'trusts-one-peer', 'linearizable read'),
   createCase(
     'P46',
@@ -123,32 +68,12 @@ const MUTANT_CASES: readonly MutantCase[] = [
   ),
   createCase('P47', 'raft/lease/expires-before-followers-may-vote', 'leases-for-two-timeouts', 'expectation'),
   createCase('P48', 'raft/lease/allows-for-clock-drift', 'believes-every-clock', 'linearizable read'),
-  createCase(
-    'P51',
-    'raft/lease/late-timeout-now-wins-no-votes',
-    'obeys-a-late-transfer',
-    'linearizable read',
-  ),
-  createCase(
-    'P57',
-    'raft/membership/one-change-at-a-time',
-    'changes-members-too-soon',
-    'configuration safety',
-  ),
+  createCase('P51', 'raft/lease/late-timeout-now-wins-no-votes', 'obeys-a-late-transfer', 'linearizable read'),
+  createCase('P57', 'raft/membership/one-change-at-a-time', 'changes-members-too-soon', 'configuration safety'),
   createCase('P69', 'raft/snapshots/stale-snapshot-is-ignored', 'takes-old-snapshots', 'monotonic state'),
-  createCase(
-    'P70',
-    'node/snapshots/conflicting-entries-are-discarded',
-    'keeps-a-conflicting-tail',
-    'log matching',
-  ),
+  createCase('P70', 'node/snapshots/conflicting-entries-are-discarded', 'keeps-a-conflicting-tail', 'log matching'),
   createCase('P79', 'node/sessions/retry-after-a-snapshot', 'snapshot-without-sessions', 'equal states'),
-  createCase(
-    'P81',
-    'raft/storage/slow-disk-triggers-leadership-transfer',
-    'leads-without-its-disk',
-    'availability',
-  ),
+  createCase('P81', 'raft/storage/slow-disk-triggers-leadership-transfer', 'leads-without-its-disk', 'availability'),
   createCase('P83', 'node/sessions/retry-at-the-next-leader', 'repeats-retries', 'expectation'),
 ];
 
@@ -195,8 +120,7 @@ describe('pitfalls', () => {
   it('every instructive pitfall has a mutant, and a script that cites the pitfall', () => {
     const coveredPitfalls = new Set(MUTANT_CASES.map(({ pitfall }) => pitfall));
     expect(INSTRUCTIVE_PITFALLS.filter((pitfall) => !coveredPitfalls.has(pitfall))).toEqual([]);
-    for (const { pitfall, script } of MUTANT_CASES)
-      expect([...(citingScripts.get(pitfall) ?? [])]).toContain(script);
+    for (const { pitfall, script } of MUTANT_CASES) expect([...(citingScripts.get(pitfall) ?? [])]).toContain(script);
   });
 
   it.each(MUTANT_CASES)('$pitfall: $mutant is caught in $script', ({ script, mutant, detectedBy }) => {

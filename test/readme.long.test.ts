@@ -53,15 +53,7 @@ test('Vitest passes the examples, some of which share one store', async () => {
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
   const report = join(folder, 'report.json');
   const vitest = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
-  const args = [
-    'run',
-    'vitest-',
-    '--root',
-    folder,
-    '--reporter=json',
-    `--outputFile=${report}`,
-    '--maxWorkers=1',
-  ];
+  const args = ['run', 'vitest-', '--root', folder, '--reporter=json', `--outputFile=${report}`, '--maxWorkers=1'];
   await runAndReadOutput([vitest, ...args, '--no-isolate'], folder);
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
 });
@@ -75,12 +67,10 @@ test('the race is found, and reported as the guide shows', () => {
   expect(maskNumbers(result.stderr)).toContain(maskNumbers(expectedReport));
   const fixedProgram = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
   writeFileSync(join(folder, 'repaired.mjs'), raiseTimeLimit(fixedProgram));
-  expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject(
-    {
-      status: 0,
-      stderr: '',
-    },
-  );
+  expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject({
+    status: 0,
+    stderr: '',
+  });
 });
 
 test('Node.js 24 starts one store for all test files', async () => {

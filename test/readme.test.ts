@@ -95,9 +95,7 @@ describe('the documentation', () => {
   });
 
   test('one server becomes leader, and another takes over when the lock is deleted', async () => {
-    const servers = [1, 2].map((id) =>
-      startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)),
-    );
+    const servers = [1, 2].map((id) => startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
     // If the other server is still starting, the first one gets the lock again.
@@ -183,9 +181,7 @@ describe('the documentation', () => {
   });
 
   test('names only commands that exist, with their options', async () => {
-    const matches = PAGES.join('\n').matchAll(
-      /^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms,
-    );
+    const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
     const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));
     expect(lines.length).toBeGreaterThan(8);
@@ -210,9 +206,7 @@ describe('the documentation', () => {
     expect(pageText).toContain(
       `A key may have up to ${limits[0]} KiB, and a request up to ${limits[1]} MiB of keys and values`,
     );
-    expect(pageText).toContain(
-      `A scan returns at most ${formattedLimits[0]} keys or ${formattedLimits[1]} MiB`,
-    );
+    expect(pageText).toContain(`A scan returns at most ${formattedLimits[0]} keys or ${formattedLimits[1]} MiB`);
     expect(pageText).toContain(
       `${formattedLimits[2]} connections, at most ${connectionsPerAddressMax} of them from any one`,
     );

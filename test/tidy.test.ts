@@ -34,11 +34,7 @@ const TOP_LEVEL_ENTRY =
   /^(?:src|workers|bin|test|package(?:-lock)?\.json|tsconfig\.json|vitest\.config\.ts|rolldown\.config\.mjs|README\.md|CHANGELOG\.md|LICENSE|\..+)$/;
 
 /** The entry points of the package, of the browser pages, and of the build. All other files must be imported. */
-const ENTRY_POINTS: ReadonlySet<string> = new Set([
-  'src/index.ts',
-  'src/demo/web/main.tsx',
-  'src/demo/web/node.ts',
-]);
+const ENTRY_POINTS: ReadonlySet<string> = new Set(['src/index.ts', 'src/demo/web/main.tsx', 'src/demo/web/node.ts']);
 
 const root = new URL('..', import.meta.url);
 const read = (path: string): string => readFileSync(new URL(path, root), 'utf8');
@@ -50,12 +46,7 @@ const paths = ['src', 'workers', 'bin', 'test'].flatMap((folder) =>
 const sources: ReadonlyMap<string, string> = new Map(
   paths.filter((path) => /\.tsx?$/.test(path)).map((path) => [path, read(path)]),
 );
-const pages = [
-  'README.md',
-  'CHANGELOG.md',
-  '.github/CONTRIBUTING.md',
-  ...paths.filter((path) => path.endsWith('.md')),
-];
+const pages = ['README.md', 'CHANGELOG.md', '.github/CONTRIBUTING.md', ...paths.filter((path) => path.endsWith('.md'))];
 
 /** Lists the files that a file imports, including type imports. */
 function listImports(path: string): readonly string[] {
@@ -95,8 +86,7 @@ describe('the sources', () => {
   test('import no other folder of their own layer, except for the interface of the storage engines', () => {
     const violations = [...sources.keys()].flatMap((path) => {
       const folder = LAYER_ORDER[findLayer(path)] ?? '';
-      const siblings =
-        SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
+      const siblings = SIBLINGS.find((layer) => layer.includes(folder))?.filter((name) => name !== folder) ?? [];
       return listImports(path)
         .filter((target) => siblings.includes(LAYER_ORDER[findLayer(target)] ?? ''))
         .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
@@ -106,9 +96,7 @@ describe('the sources', () => {
   });
 
   test('are all in use', () => {
-    const unvisited = [...sources.keys()].filter(
-      (path) => ENTRY_POINTS.has(path) || !path.startsWith('src/'),
-    );
+    const unvisited = [...sources.keys()].filter((path) => ENTRY_POINTS.has(path) || !path.startsWith('src/'));
     const usedPaths = new Set<string>(unvisited);
     for (let path = unvisited.pop(); path !== undefined; path = unvisited.pop()) {
       for (const target of listImports(path)) {
@@ -122,9 +110,7 @@ describe('the sources', () => {
   test('begin with a comment that says what they are for', () => {
     const productSources = [...sources].filter(([path]) => !path.startsWith('test/'));
     expect(productSources.length).toBeGreaterThan(300);
-    expect(
-      productSources.filter(([, text]) => !/^(?:#!.*\n)?\/\*\*/.test(text)).map(([path]) => path),
-    ).toEqual([]);
+    expect(productSources.filter(([, text]) => !/^(?:#!.*\n)?\/\*\*/.test(text)).map(([path]) => path)).toEqual([]);
   });
 
   test('give a reason where they switch off a rule of the linter', () => {
@@ -151,9 +137,9 @@ describe('the sources and the documentation', () => {
     const textsWithoutCitations = texts.map(
       ([path, text]) => [path, text.replaceAll(/\b[\w/.-]+ issue #?\d+/g, '')] as const,
     );
-    expect(
-      findLines(processPattern, textsWithoutCitations).filter((line) => !line.startsWith('test/tidy')),
-    ).toEqual([]);
+    expect(findLines(processPattern, textsWithoutCitations).filter((line) => !line.startsWith('test/tidy'))).toEqual(
+      [],
+    );
   });
 
   test('contain no machine-specific paths', () => {
@@ -181,8 +167,7 @@ describe('the sources and the documentation', () => {
     );
     expect(links.length).toBeGreaterThan(80);
     const targetExists = ({ path, heading }: (typeof links)[number]): boolean =>
-      existsSync(new URL(path, root)) &&
-      (heading === undefined || listHeadings(read(path)).includes(heading));
+      existsSync(new URL(path, root)) && (heading === undefined || listHeadings(read(path)).includes(heading));
     expect(links.filter((link) => !targetExists(link))).toEqual([]);
   });
 });

@@ -50,8 +50,7 @@ export function parseProbeAddress(args: Args): { readonly probes?: string } {
 
 /** Parses a node id such as `4` or `n4`. `label` names the command in the error message. */
 export function parseNodeId(text: string, label: string): number {
-  if (text === '')
-    throw new UsageError(`"${label}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
+  if (text === '') throw new UsageError(`"${label}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
   const digits = /^n?([1-9]\d{0,9})$/.exec(text)?.[1];
   const id = Number(digits);
   if (digits !== undefined && id <= LIMITS.nodeIdMax) return id;
@@ -114,11 +113,7 @@ export function checkListenHosts(
 }
 
 /** Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped first. */
-export async function waitUntilResolvable(
-  host: string,
-  err: CliOutput,
-  stopped: Promise<void>,
-): Promise<boolean> {
+export async function waitUntilResolvable(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
   for (let attempt = 0; ; attempt++) {
     const code = await lookup(host).then(() => undefined, getErrorCode);
     // The node reports any other error when it starts to listen.

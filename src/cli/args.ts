@@ -80,9 +80,7 @@ export class Args {
     if (text === undefined) return fallback;
     const value = /^-?[0-9]{1,15}$/.test(text) ? Number(text) : Number.NaN;
     if (value >= limits.min && value <= limits.max) return value;
-    throw new UsageError(
-      `Option --${name} is "${text}", expected a whole number from ${limits.min} to ${limits.max}`,
-    );
+    throw new UsageError(`Option --${name} is "${text}", expected a whole number from ${limits.min} to ${limits.max}`);
   }
 }
 
@@ -97,11 +95,9 @@ export function checkActionArgs(
   inapplicableOptions: readonly string[],
 ): void {
   const extraArgument = args.positionals[positionalsMax];
-  if (extraArgument !== undefined)
-    throw new UsageError(`Unexpected argument "${extraArgument}" for "${action}"`);
+  if (extraArgument !== undefined) throw new UsageError(`Unexpected argument "${extraArgument}" for "${action}"`);
   const name = inapplicableOptions.find((each) => args.has(each));
-  if (name !== undefined)
-    throw new UsageError(`Option --${name} does nothing for "${action}"`, 'Leave it out');
+  if (name !== undefined) throw new UsageError(`Option --${name} does nothing for "${action}"`, 'Leave it out');
 }
 
 /** Splits every text at commas and drops empty parts. */
@@ -173,8 +169,7 @@ function readOptionValue(spec: OptionSpec, token: OptionToken): string {
   const looksLikeOption = token.inlineValue !== true && /^-./.test(token.value ?? '');
   // Node.js parses -eVALUE, but some people write -e=VALUE.
   const isShortOption = token.inlineValue === true && !token.rawName.startsWith('--');
-  if (token.value !== undefined && !looksLikeOption)
-    return token.value.replace(isShortOption ? /^=/ : '', '');
+  if (token.value !== undefined && !looksLikeOption) return token.value.replace(isShortOption ? /^=/ : '', '');
   throw new UsageError(
     `Option ${token.rawName} needs a value: ${token.rawName} ${spec.placeholder}`,
     looksLikeOption ? `For a value that begins with a dash write ${token.rawName}=${token.value}` : '',
@@ -204,10 +199,7 @@ function checkPositionalCount(syntax: Syntax, positionals: readonly string[]): v
   }
   const extraArgument = positionals[syntax.positionals.length];
   if (extraArgument === undefined) return;
-  throw new UsageError(
-    `Unexpected argument "${extraArgument}" for "${syntax.name}"`,
-    `Usage: ${formatUsage(syntax)}`,
-  );
+  throw new UsageError(`Unexpected argument "${extraArgument}" for "${syntax.name}"`, `Usage: ${formatUsage(syntax)}`);
 }
 
 /** Formats a line such as `oxide-kv get KEY [options]`. */

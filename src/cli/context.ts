@@ -59,8 +59,7 @@ export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number):
   for await (const chunk of stream) {
     const part = chunk instanceof Uint8Array ? chunk : Buffer.from(String(chunk));
     totalBytes += part.length;
-    if (totalBytes > bytesMax)
-      throw new OxideError('too_large', `The input is longer than ${bytesMax} bytes`);
+    if (totalBytes > bytesMax) throw new OxideError('too_large', `The input is longer than ${bytesMax} bytes`);
     parts.push(part);
   }
   return concatBytes(parts);

@@ -21,14 +21,8 @@ export function parseTtl(args: Args): SetOptions {
 }
 
 /** Reads the value in an argument. `-` stands for all bytes of standard input. */
-export async function readValue(
-  text: string,
-  label: string,
-  args: Args,
-  context: Context,
-): Promise<Uint8Array> {
-  if (text !== '-')
-    return args.has('base64') ? fromBase64(text, label) : encodeUtf8(checkWellFormed(text, label));
+export async function readValue(text: string, label: string, args: Args, context: Context): Promise<Uint8Array> {
+  if (text !== '-') return args.has('base64') ? fromBase64(text, label) : encodeUtf8(checkWellFormed(text, label));
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
   // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);
@@ -48,11 +42,7 @@ export interface ByteFormatOptions {
 }
 
 /** Returns `{ key: 'text' }`, or `{ keyBase64: '…' }` if base64 is requested or the bytes are not text. */
-export function createJsonField(
-  name: 'key' | 'value',
-  bytes: Uint8Array,
-  isBase64: boolean,
-): Record<string, string> {
+export function createJsonField(name: 'key' | 'value', bytes: Uint8Array, isBase64: boolean): Record<string, string> {
   const text = isBase64 ? undefined : decodeUtf8(bytes);
   if (text === undefined) return { [`${name}Base64`]: toBase64(bytes) };
   return { [name]: text };

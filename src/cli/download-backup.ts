@@ -83,11 +83,7 @@ class BackupConnection {
       { address, certificates, responseTimeoutMs: timeoutMs },
       {
         onReady: (http2) => {
-          this.#calls = new EtcdCalls(
-            http2,
-            user === undefined ? undefined : { user, password },
-            this.#socket,
-          );
+          this.#calls = new EtcdCalls(http2, user === undefined ? undefined : { user, password }, this.#socket);
           this.#resolveWait();
         },
         onOtherProtocol: () => undefined,

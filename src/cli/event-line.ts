@@ -27,8 +27,7 @@ function formatEventLine(event: ClusterEvent, startedMs: number): string {
 
 export const JSON_OPTIONS: Options = {
   '--json': 'Print one JSON line when ready; events go to standard error',
-  '--events':
-    'With --json, also print every event as a JSON line; "level" 1 marks role changes, new terms and crashes',
+  '--events': 'With --json, also print every event as a JSON line; "level" 1 marks role changes, new terms and crashes',
 };
 
 /** Prints one JSON line for each event, for `--events`. */
@@ -42,12 +41,7 @@ export function printJsonEvents(source: ClusterEventSource, out: CliOutput): voi
  * @param startedMs the wall-clock time at which the cluster's clock was 0
  * @returns a function that stops the logging
  */
-export function printEvents(
-  source: ClusterEventSource,
-  startedMs: number,
-  args: Args,
-  context: Context,
-): () => void {
+export function printEvents(source: ClusterEventSource, startedMs: number, args: Args, context: Context): () => void {
   const out = args.has('json') ? context.err : context.out;
   return source.onEvent((event) => {
     if (event.level <= 1 && !WARNING_KINDS.has(event.kind) && shouldPrintEvent(event))

@@ -60,8 +60,7 @@ export function explainError(error: unknown): ErrorReport {
   }
   if (error instanceof OxideError)
     return { exitCode: EXIT.failed, code: error.code, message: formatErrorMessage(error) };
-  if (error instanceof CorruptionError)
-    return { exitCode: EXIT.failed, code: 'corrupt', message: error.message };
+  if (error instanceof CorruptionError) return { exitCode: EXIT.failed, code: 'corrupt', message: error.message };
   // An error of the operating system, such as a deleted directory or a full disk, is not a bug.
   if (error instanceof StorageError || (error instanceof Error && 'syscall' in error))
     return { exitCode: EXIT.failed, code: 'storage_failed', message: error.message };
@@ -87,8 +86,7 @@ const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([
  * from another thread has lost its class, so bugs are recognized by the error's name.
  */
 export function convertStartError(error: unknown): unknown {
-  if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError)
-    return error;
+  if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError) return error;
   if (!(error instanceof Error) || BUG_ERROR_NAMES.has(error.name)) return error;
   return new CommandError('start_failed', error.message, { cause: error });
 }

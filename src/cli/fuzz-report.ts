@@ -15,12 +15,7 @@ export function formatProgress(totals: Totals, seedCount: number, elapsedMs: num
   return `${bar} ${totals.seeds} of ${seedCount} seeds, ${remainingSeconds} s left${failuresText}`;
 }
 
-export function describeTotals(
-  profile: ProfileName,
-  totals: Totals,
-  seconds: number,
-  jobs: number,
-): readonly string[] {
+export function describeTotals(profile: ProfileName, totals: Totals, seconds: number, jobs: number): readonly string[] {
   const seedsPerMinute = Math.round((totals.seeds / seconds) * 60);
   const hours = totals.simulatedMs / 3_600_000;
   const speedup = Math.round(totals.simulatedMs / 1000 / seconds / jobs);
@@ -66,9 +61,7 @@ export function describeFailure(
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
   const shrinkText =
-    shrinkResult === undefined
-      ? ''
-      : `, shrunk from ${failure.script.length} in ${shrinkResult.runCount} runs`;
+    shrinkResult === undefined ? '' : `, shrunk from ${failure.script.length} in ${shrinkResult.runCount} runs`;
   lines.push(`Script (${script.length} faults${shrinkText}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
   const options = [

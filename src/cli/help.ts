@@ -4,21 +4,13 @@ import type { CliCommand } from './command.ts';
 
 const WIDTH = 96;
 
-export function formatCommandHelp(
-  command: Omit<CliCommand, 'run'>,
-  usage: string = formatUsage(command),
-): string {
+export function formatCommandHelp(command: Omit<CliCommand, 'run'>, usage: string = formatUsage(command)): string {
   const lines = [`Usage: ${usage}`, ''];
   for (const paragraph of command.description) lines.push(...wrap(paragraph, WIDTH), '');
   const options = Object.entries({ ...command.options, '-h, --help': 'Show this help' });
-  lines.push(
-    'Options:',
-    ...formatColumns(options.map(([name, help]) => [name.replace(/^--/, '    --'), help])),
-    '',
-  );
+  lines.push('Options:', ...formatColumns(options.map(([name, help]) => [name.replace(/^--/, '    --'), help])), '');
   lines.push('Examples:');
-  for (const [line, explanation] of Object.entries(command.examples))
-    lines.push(`  # ${explanation}`, `  ${line}`);
+  for (const [line, explanation] of Object.entries(command.examples)) lines.push(`  # ${explanation}`, `  ${line}`);
   return `${lines.join('\n')}\n`;
 }
 

@@ -8,11 +8,7 @@ import { CommandError } from './failure.ts';
 const STREAM_BYTES_MAX = 1_073_741_824;
 
 /** Buffers standard input (`-`) or a pipe. Returns undefined for a regular file, which can be read again. */
-export async function readIfStream(
-  path: string,
-  action: string,
-  context: Context,
-): Promise<Uint8Array | undefined> {
+export async function readIfStream(path: string, action: string, context: Context): Promise<Uint8Array | undefined> {
   if (path === '-') return await context.readStdin(STREAM_BYTES_MAX);
   try {
     return statSync(path).isFile() ? undefined : await readAll(createReadStream(path), STREAM_BYTES_MAX);

@@ -14,10 +14,7 @@ export function formatInspection(report: NodeReport, lockHolder: LockHolder | un
     ['format', `${report.format ?? 'unknown'}, engine ${report.engine ?? 'unknown'}`],
   ];
   if (lockHolder !== undefined)
-    rows.push([
-      'in use',
-      `by ${formatHolder(lockHolder)}; this shows the data that were durable a moment ago`,
-    ]);
+    rows.push(['in use', `by ${formatHolder(lockHolder)}; this shows the data that were durable a moment ago`]);
   if (report.initialMembers !== undefined)
     rows.push(['initially', report.initialMembers.map((id) => `n${id}`).join(' ')]);
   if (report.members !== undefined)
@@ -124,7 +121,5 @@ function formatKey(key: string): string {
 function formatConclusion({ findings, verified, files, bytes }: NodeReport): string {
   const size = `${formatCount(files, 'file')}, ${formatBytes(bytes)}`;
   if (findings.length > 0) return `Not valid: ${formatCount(findings.length, 'problem')} in ${size}`;
-  return verified
-    ? `Valid: ${size}, every byte read`
-    : `No damage seen in ${size}; --verify reads every byte`;
+  return verified ? `Valid: ${size}, every byte read` : `No damage seen in ${size}; --verify reads every byte`;
 }

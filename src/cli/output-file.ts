@@ -84,9 +84,7 @@ export function removeOnExit(path: string): () => void {
 
 function openStandardOutput({ out, err }: Context): OutputFile {
   const throwIfFailed = (): void => {
-    const reason = out.isClosed
-      ? 'the reader has closed the pipe'
-      : out.failure && getErrorMessage(out.failure);
+    const reason = out.isClosed ? 'the reader has closed the pipe' : out.failure && getErrorMessage(out.failure);
     if (reason !== undefined)
       throw new CommandError('storage_failed', `Cannot write to standard output: ${reason}`, {
         cause: out.failure,

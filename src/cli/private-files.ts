@@ -18,9 +18,7 @@ export function warnAboutExposedSecrets(options: Options, args: Args, { env, err
   const files = {
     secret: '--secret FILE' in options ? args.text('secret') : undefined,
     'private key':
-      '--key FILE' in options
-        ? (args.text('key') ?? (isClient ? env['OXIDE_KV_KEY'] : undefined))
-        : undefined,
+      '--key FILE' in options ? (args.text('key') ?? (isClient ? env['OXIDE_KV_KEY'] : undefined)) : undefined,
   };
   for (const [label, path] of Object.entries(files)) {
     if (path !== undefined && isAccessibleToOthers(path))

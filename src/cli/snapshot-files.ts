@@ -58,8 +58,7 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
     await file.commit();
     progress.clear();
     if (args.has('json')) file.messageOutput.json({ ok: true, file: path, bytes });
-    else
-      file.messageOutput.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
+    else file.messageOutput.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
     return EXIT.ok;
   } catch (error) {
     if (signal.isStopped) return EXIT.interrupted;
@@ -88,11 +87,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   const path = args.positional(1);
   const pipedBytes = await readIfStream(path, 'restore', context);
   if (pipedBytes === undefined) checkClock(path);
-  const source = new BackupRestorer(
-    pipedBytes === undefined ? realpathSync(path) : path,
-    undefined,
-    pipedBytes,
-  );
+  const source = new BackupRestorer(pipedBytes === undefined ? realpathSync(path) : path, undefined, pipedBytes);
   const signal = context.watchSignals();
   // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
   const temporaryDirectory = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;

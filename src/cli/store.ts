@@ -42,9 +42,7 @@ export function parseClusters(args: Args, env: Context['env']): readonly (readon
       const endpoints = splitList([cluster]).map(splitEndpoint);
       if (endpoints.length === 0) throw new UsageError(`${label} is empty, expected HOST:PORT`);
       const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
-      return [
-        ...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddress(address, label)))),
-      ];
+      return [...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddress(address, label))))];
     });
 }
 
@@ -53,10 +51,7 @@ export function parseSingleCluster(args: Args, env: Context['env']): readonly st
   const [cluster = [], ...otherClusters] = parseClusters(args, env);
   if (otherClusters.length === 0) return cluster;
   const hint = `Choose one, for example with -e ${cluster.join(',')}`;
-  throw new UsageError(
-    `This command needs a single cluster, but there are ${otherClusters.length + 1}`,
-    hint,
-  );
+  throw new UsageError(`This command needs a single cluster, but there are ${otherClusters.length + 1}`, hint);
 }
 
 export function parseTimeoutMs(args: Args): number {
@@ -76,9 +71,7 @@ function parseCredentials(args: Args, env: Context['env']): Pick<ConnectOptions,
   if (text === '') return {};
   const [, user = '', password] = /^([^:]*):(.*)$/s.exec(text) ?? [];
   if (password !== undefined) return { user, password };
-  throw new UsageError(
-    `${args.has('user') ? 'Option --user' : 'OXIDE_KV_USER'} is not of the form NAME:PASSWORD`,
-  );
+  throw new UsageError(`${args.has('user') ? 'Option --user' : 'OXIDE_KV_USER'} is not of the form NAME:PASSWORD`);
 }
 
 /** Runs `use` with a client of the command's clusters, and closes it. */
@@ -90,11 +83,9 @@ export async function withStore<T>(
   const clusters = parseClusters(args, context.env);
   let client: RemoteCluster | RemoteShards | undefined;
   const findWaitReason = async (): Promise<string | undefined> => {
-    const pendingChange =
-      client !== undefined && 'pendingChange' in client ? client.pendingChange : undefined;
+    const pendingChange = client !== undefined && 'pendingChange' in client ? client.pendingChange : undefined;
     return (
-      pendingChange ??
-      (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
+      pendingChange ?? (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
     );
   };
   const stopWaiting = startWaitReporter(context, findWaitReason);
@@ -122,9 +113,7 @@ async function findUnavailableReason(
   clusters: readonly (readonly string[])[],
   options: ConnectOptions,
 ): Promise<string | undefined> {
-  const reasonsByCluster = await Promise.all(
-    clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)),
-  );
+  const reasonsByCluster = await Promise.all(clusters.map((endpoints) => listUnreadyEndpoints(endpoints, options)));
   return reasonsByCluster.find((reasons, i) => reasons.length === clusters[i]?.length)?.[0];
 }
 
@@ -138,9 +127,7 @@ export async function listUnreadyEndpoints(
       await withNode(endpoint, options, (client) => client.ready());
       return [];
     } catch (error) {
-      return [
-        sanitize(`${endpoint} is not ready: ${describeConnectFailure(error) ?? getErrorMessage(error)}`),
-      ];
+      return [sanitize(`${endpoint} is not ready: ${describeConnectFailure(error) ?? getErrorMessage(error)}`)];
     }
   });
   return (await Promise.all(checks)).flat();

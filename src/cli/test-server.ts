@@ -24,9 +24,7 @@ export function isTimeStopped(args: Args, env: Context['env']): boolean {
  * wildcard host includes IPv6, as in Go. With port 0, `localhost` means only IPv4, because two sockets would get different ports.
  */
 export function expandAddress<T extends Address>(address: T): readonly T[] {
-  const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
-    list?.some((each) => each.address === '::1'),
-  );
+  const hasIpv6 = Object.values(networkInterfaces()).some((list) => list?.some((each) => each.address === '::1'));
   if (isWildcardHost(address.host)) return [{ ...address, host: hasIpv6 ? '::' : '0.0.0.0' }];
   if (address.host !== 'localhost') return [address];
   return (hasIpv6 && address.port !== 0 ? ['127.0.0.1', '::1'] : ['127.0.0.1']).map((host) => ({

@@ -11,10 +11,7 @@ const POLL_MS_MAX = 8000;
  * @param findReason returns the current reason, or undefined while the command makes progress
  * @returns a function that stops the reports
  */
-export function startWaitReporter(
-  context: Context,
-  findReason: () => Promise<string | undefined>,
-): () => void {
+export function startWaitReporter(context: Context, findReason: () => Promise<string | undefined>): () => void {
   let timer: NodeJS.Timeout | undefined;
   let isStopped = false;
   let lastReason: string | undefined;

@@ -43,10 +43,7 @@ export function runAbortable<T>(signal: AbortSignal | undefined, run: () => Prom
 }
 
 /** Yields `items` until `options.signal`, if given, is aborted. Then the iteration throws the signal's reason. */
-export function iterateAbortable<T>(
-  options: object,
-  items: AsyncIterableIterator<T>,
-): AsyncIterableIterator<T> {
+export function iterateAbortable<T>(options: object, items: AsyncIterableIterator<T>): AsyncIterableIterator<T> {
   const signal = getValueAtPath(options, 'signal');
   // A `signal` option of another type needs no check here, because the function that created the iterator rejects it.
   if (!isAbortSignal(signal)) return items;

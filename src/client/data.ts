@@ -30,12 +30,7 @@ export function buildCasOperation(
   const lease = options === undefined ? 0n : parseLeaseOption(options, 'cas()');
   const [storedKey, newValue] = [parseData(key, 'key'), parseData(value, 'value')];
   const mustBeAbsent = expected === undefined || expected === null;
-  return createCas(
-    storedKey,
-    mustBeAbsent ? undefined : parseData(expected, 'expected value'),
-    newValue,
-    lease,
-  );
+  return createCas(storedKey, mustBeAbsent ? undefined : parseData(expected, 'expected value'), newValue, lease);
 }
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */
@@ -76,10 +71,8 @@ function describeInvalidData(data: unknown): string {
   if (data === null) return 'null: text or a Uint8Array is expected, and delete() removes a key';
   if (typeof data === 'number' || typeof data === 'bigint' || typeof data === 'boolean')
     return `a ${typeof data}: write String(${data}), and it comes back as text`;
-  const typeText =
-    typeof data === 'object' ? `${/^[AEIO]/.test(tag) ? 'an' : 'a'} ${tag}` : `a ${typeof data}`;
-  if (ArrayBuffer.isView(data))
-    return `${typeText}: write new Uint8Array(it.buffer, it.byteOffset, it.byteLength)`;
+  const typeText = typeof data === 'object' ? `${/^[AEIO]/.test(tag) ? 'an' : 'a'} ${tag}` : `a ${typeof data}`;
+  if (ArrayBuffer.isView(data)) return `${typeText}: write new Uint8Array(it.buffer, it.byteOffset, it.byteLength)`;
   return `${typeText}: ${CONVERSION_HINTS.get(tag) ?? 'text or a Uint8Array is expected'}`;
 }
 

@@ -31,8 +31,7 @@ export function fenceWrites(
           if (response.result.kind !== 'txn') return read(response);
           if (!response.result.succeeded) throw markLockLost();
           const [result] = response.result.responses;
-          if (result === undefined || result.kind === 'range')
-            throw new OxideError('unknown', 'The response is empty');
+          if (result === undefined || result.kind === 'range') throw new OxideError('unknown', 'The response is empty');
           return read({ ...response, result });
         },
       ),
@@ -40,7 +39,6 @@ export function fenceWrites(
 }
 
 function toTxnStep(operation: Operation): TxnStep {
-  if (operation.kind === 'put' || operation.kind === 'deleteRange' || operation.kind === 'txn')
-    return operation;
+  if (operation.kind === 'put' || operation.kind === 'deleteRange' || operation.kind === 'txn') return operation;
   throw new OxideError('bad_request', `The operation ${operation.kind} is not supported within a lock`);
 }

@@ -107,8 +107,7 @@ export class GrpcConnection implements NodeConnection {
     if (grpcStatus === undefined || grpcStatus.code === 0) return;
     const rejection = parseRejection(fields);
     if (rejection !== undefined) this.#socket.close(this.#recordRejection(rejection));
-    else if (grpcStatus.code === GRPC_UNIMPLEMENTED)
-      this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
+    else if (grpcStatus.code === GRPC_UNIMPLEMENTED) this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
     else this.#socket.close(new Error(`the node has ended the call: ${grpcStatus.message}`));
   }
 

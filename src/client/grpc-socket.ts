@@ -57,8 +57,7 @@ export class GrpcSocket {
     listener: GrpcSocketListener,
   ) {
     this.#responseTimeoutMs = responseTimeoutMs;
-    this.#hangUpMessage =
-      certificates?.cert === undefined ? NO_RESPONSE_MESSAGE : CERTIFICATE_REJECTED_MESSAGE;
+    this.#hangUpMessage = certificates?.cert === undefined ? NO_RESPONSE_MESSAGE : CERTIFICATE_REJECTED_MESSAGE;
     this.#listener = listener;
     const onReady = (): void => {
       this.stopTimeout();
@@ -67,8 +66,7 @@ export class GrpcSocket {
       listener.onReady(new Http2Connection(this.#socket, { role: 'client' }));
     };
     const onError = (error: Error): void => {
-      const wasResetByServer =
-        this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
+      const wasResetByServer = this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
       this.close(wasResetByServer ? new Error(this.#hangUpMessage, { cause: error }) : error);
     };
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
@@ -97,8 +95,7 @@ export class GrpcSocket {
   handleHangUp(): void {
     const receivedBytes = this.#firstBytes;
     if (receivedBytes !== undefined && receivedBytes.length > 0) this.#closeForWrongProtocol(receivedBytes);
-    else
-      this.close(new Error(receivedBytes === undefined ? 'the connection was closed' : this.#hangUpMessage));
+    else this.close(new Error(receivedBytes === undefined ? 'the connection was closed' : this.#hangUpMessage));
   }
 
   close(reason: Error): void {

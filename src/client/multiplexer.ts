@@ -53,10 +53,7 @@ export class StreamMultiplexer {
 
   /** Returns whether a request is queued or in flight. */
   has(id: number): boolean {
-    return (
-      this.#sentRequests.has(id) ||
-      this.#queuedItems.some((item) => item.kind === 'request' && item.id === id)
-    );
+    return this.#sentRequests.has(id) || this.#queuedItems.some((item) => item.kind === 'request' && item.id === id);
   }
 
   /** Abandons a request. @returns whether it was sent */
@@ -112,8 +109,7 @@ export class StreamMultiplexer {
     this.#isOpen = false;
     const items = this.#queuedItems;
     this.#queuedItems = [];
-    for (const item of items)
-      if (item.kind === 'request') this.#onOutcome(item.id, { kind: 'unsent', cause });
+    for (const item of items) if (item.kind === 'request') this.#onOutcome(item.id, { kind: 'unsent', cause });
   }
 
   /** Ends all watches, and passes `error` to their listeners. If the node still runs, the watches are cancelled there, too. */

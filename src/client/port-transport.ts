@@ -5,13 +5,7 @@
 import { OxideError } from '../lib/errors.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../net/codec.ts';
 import { type FramePort, postFrame } from '../net/frame-port.ts';
-import {
-  ENDED_WATCH,
-  type ErrorReply,
-  type WatchEvent,
-  type WatchRequest,
-  createErrorReply,
-} from '../net/protocol.ts';
+import { ENDED_WATCH, type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { isRetryable } from '../net/request-kinds.ts';
 import type { NodeId } from '../raft/entry.ts';
 import type { Attempt, ClientTransport, ClientTransportListener, TransportWatch } from './transport.ts';
@@ -83,8 +77,7 @@ export class PortTransport implements ClientTransport {
     const nodePort: NodePort = { port, multiplexer };
     this.#nodePorts.set(node, nodePort);
     port.on('message', (frame) => {
-      if (this.#nodePorts.get(node) === nodePort)
-        multiplexer.receive(NODE_FRAME_CODEC.decodeIfValid(frame) ?? []);
+      if (this.#nodePorts.get(node) === nodePort) multiplexer.receive(NODE_FRAME_CODEC.decodeIfValid(frame) ?? []);
     });
     this.#listener?.retryNow();
   }
@@ -109,8 +102,7 @@ export class PortTransport implements ClientTransport {
     if (leader === this.#leader) return;
     this.#leader = leader;
     if (leader === 0 || this.#pinnedNode !== 0) return;
-    for (const [node, nodePort] of this.#nodePorts)
-      if (node !== leader) this.#endInFlight(node, nodePort, true);
+    for (const [node, nodePort] of this.#nodePorts) if (node !== leader) this.#endInFlight(node, nodePort, true);
     this.#listener?.retryNow();
   }
 

@@ -24,12 +24,7 @@ import {
   type OpenConnection,
   ResponseTimeoutError,
 } from './node-connection.ts';
-import {
-  type StatusDocument,
-  getClusterName,
-  describeClusterMismatch,
-  parseStatusMembers,
-} from './status-document.ts';
+import { type StatusDocument, getClusterName, describeClusterMismatch, parseStatusMembers } from './status-document.ts';
 import { GrpcConnection } from './grpc-connection.ts';
 
 /** The number of leader hints that are followed without backoff. Nodes may point at each other until there is a leader. */
@@ -118,13 +113,10 @@ export class RemoteTransport implements ClientTransport {
       const mismatch = failures.find((failure) => getErrorCode(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
-      const areAllFailuresPermanent =
-        failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
-      const isLastAttempt =
-        areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
+      const areAllFailuresPermanent = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
+      const isLastAttempt = areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
       const chosenProbe = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNode) : undefined);
-      if (chosenProbe !== undefined)
-        return this.#selectEndpoint(chosenProbe.endpoint, knowsLeader(chosenProbe));
+      if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe.endpoint, knowsLeader(chosenProbe));
       const cause = failures.at(-1);
       if (isLastAttempt)
         throw new OxideError(
@@ -239,8 +231,7 @@ export class RemoteTransport implements ClientTransport {
   #requestStatus(endpoint: string): void {
     const connection = this.#getConnection(endpoint);
     // All status requests have the same id, so only one may be in flight.
-    if (!connection.has(STATUS_REQUEST_ID))
-      connection.send([{ id: STATUS_REQUEST_ID, request: { kind: 'status' } }]);
+    if (!connection.has(STATUS_REQUEST_ID)) connection.send([{ id: STATUS_REQUEST_ID, request: { kind: 'status' } }]);
   }
 
   /** Updates the leader and the members from the status that `endpoint` has sent. */
@@ -279,8 +270,7 @@ export class RemoteTransport implements ClientTransport {
   #switchTarget(endpoint: string, outcome: AttemptOutcome): boolean {
     if (this.#target !== endpoint) return false;
     if (this.#refreshMs > REFRESH_MS_MIN) this.#scheduleRefresh(REFRESH_MS_MIN);
-    const { leader } =
-      outcome.kind === 'responded' && outcome.response.kind === 'error' ? outcome.response : {};
+    const { leader } = outcome.kind === 'responded' && outcome.response.kind === 'error' ? outcome.response : {};
     const hint = leader && resolveReportedAddress(endpoint, leader.client);
     if (hint !== undefined && hint !== endpoint && tryParseAddress(hint) !== undefined) {
       this.#target = hint;
@@ -318,8 +308,7 @@ export class RemoteTransport implements ClientTransport {
   /** Closes the oldest connection, preferring one without watches. */
   #closeOldest(): void {
     const otherConnections = Array.from(this.#connections).filter(([endpoint]) => endpoint !== this.#target);
-    const [, oldest] =
-      otherConnections.find(([, { watchCount }]) => watchCount === 0) ?? otherConnections[0] ?? [];
+    const [, oldest] = otherConnections.find(([, { watchCount }]) => watchCount === 0) ?? otherConnections[0] ?? [];
     oldest?.close(new Error('too many connections'));
   }
 }

@@ -11,9 +11,7 @@ const CLIENT_FRAMES_MAX = 20;
  */
 export function rethrow(error: unknown): Promise<never> {
   if (!(error instanceof OxideError)) return Promise.reject(error);
-  return throwToCaller(
-    new OxideError(error.code, error.message, 'cause' in error ? { cause: error.cause } : {}),
-  );
+  return throwToCaller(new OxideError(error.code, error.message, 'cause' in error ? { cause: error.cause } : {}));
 }
 
 /** Works like {@link rethrow} for an error that has only one caller, and so does not copy it. */

@@ -121,9 +121,7 @@ export class PagedScan implements Scan {
     return this.#readAll().then(onFulfilled, onRejected);
   }
 
-  catch<B = never>(
-    onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<readonly KeyValue[] | B> {
+  catch<B = never>(onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null): Promise<readonly KeyValue[] | B> {
     return this.#readAll().catch(onRejected);
   }
 

@@ -5,23 +5,10 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Data, KeyValue, SetOptions, Transaction } from './api.ts';
-import {
-  decodeUtf8Lossy,
-  fromLatin1,
-  isBytes,
-  toLatin1,
-  toOwnedBuffer,
-  latin1ToOwnedBuffer,
-} from '../lib/bytes.ts';
+import { decodeUtf8Lossy, fromLatin1, isBytes, toLatin1, toOwnedBuffer, latin1ToOwnedBuffer } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { contains, createSingleKeyRange, type KeyRange, createPrefixRange } from '../lib/key-range.ts';
-import {
-  type NoOptions,
-  checkArgument,
-  checkFunction,
-  checkNoOptions,
-  runArgumentChecks,
-} from '../lib/options.ts';
+import { type NoOptions, checkArgument, checkFunction, checkNoOptions, runArgumentChecks } from '../lib/options.ts';
 import { type Validator, throwValidationError, describeValue } from '../lib/validate.ts';
 import {
   RANGE_QUERY_DEFAULTS,
@@ -110,9 +97,7 @@ export function createSnapshotView(host: TransactionHost): StoreView {
     },
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
-      const compares: Compare[] = Array.from(reads, ([key, readRevision]) =>
-        compareModRevision(key, readRevision),
-      );
+      const compares: Compare[] = Array.from(reads, ([key, readRevision]) => compareModRevision(key, readRevision));
       // The compares above cover the keys that existed. The following compares detect keys that were created since the scan.
       for (const [prefix, readRevision] of prefixes)
         compares.push(compareUnchangedSince(createPrefixRange(prefix), readRevision));
@@ -440,16 +425,10 @@ export async function runTransaction<T>(
   } finally {
     releaseQueues?.();
   }
-  throw new OxideError(
-    'overloaded',
-    `The transaction had a conflict with other writes ${attemptsMax} times in a row`,
-  );
+  throw new OxideError('overloaded', `The transaction had a conflict with other writes ${attemptsMax} times in a row`);
 }
 
-async function runAttempt<T>(
-  transaction: TransactionAttempt,
-  run: () => T | Promise<T>,
-): Promise<CommitResult<T>> {
+async function runAttempt<T>(transaction: TransactionAttempt, run: () => T | Promise<T>): Promise<CommitResult<T>> {
   const [outcome] = await Promise.allSettled([(async () => run())()]);
   const unawaitedKey = transaction.end();
   const hasFailed = outcome.status === 'rejected';

@@ -33,10 +33,7 @@ export function findNewestConfigStatus(nodes: readonly Pick<NodeView, 'status'>[
   for (const { status } of nodes) {
     if (status === undefined || status.members.length === 0) continue;
     const isNewer = newestStatus === undefined || status.raft.configIndex > newestStatus.raft.configIndex;
-    if (
-      isNewer ||
-      (status.raft.configIndex === newestStatus?.raft.configIndex && status.raft.role === 'leader')
-    )
+    if (isNewer || (status.raft.configIndex === newestStatus?.raft.configIndex && status.raft.role === 'leader'))
       newestStatus = status;
   }
   return newestStatus;

@@ -190,9 +190,7 @@ export class Cluster implements ClusterHandle {
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
     const checkedOptions = checkOptions('transferLeader()', options, TIMEOUT_VALIDATORS);
-    return this.node(
-      await this.#members.transferLeader(to === undefined ? 0 : this.node(to).id, checkedOptions),
-    );
+    return this.node(await this.#members.transferLeader(to === undefined ? 0 : this.node(to).id, checkedOptions));
   }
 
   partition(groups: readonly (readonly number[])[]): void {
@@ -513,8 +511,7 @@ export class Cluster implements ClusterHandle {
   }
 
   #emitEvents(): void {
-    if (this.#refreshTimer !== undefined)
-      this.#events.emit(this.#nodes, performance.timeOrigin + performance.now());
+    if (this.#refreshTimer !== undefined) this.#events.emit(this.#nodes, performance.timeOrigin + performance.now());
   }
 
   async #stop(): Promise<void> {

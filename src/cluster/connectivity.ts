@@ -33,11 +33,7 @@ export class ReachabilityMonitor {
   }
 
   /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
-  update(
-    peers: readonly PeerReachability[],
-    hasLeader: boolean,
-    nowMs: number,
-  ): readonly ReachabilityEvent[] {
+  update(peers: readonly PeerReachability[], hasLeader: boolean, nowMs: number): readonly ReachabilityEvent[] {
     const unreachable = peers.filter(({ failureReason }) => failureReason !== '');
     const reconnectEvents = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
       peers.some(({ id }) => id === node),
@@ -47,8 +43,7 @@ export class ReachabilityMonitor {
     this.#noMajorityReportedMs = -Infinity;
     const lostPeers = unreachable.filter(
       ({ id }) =>
-        !this.#reportedPeers.has(id) &&
-        nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS,
+        !this.#reportedPeers.has(id) && nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS,
     );
     for (const { id } of lostPeers) this.#reportedPeers.add(id);
     return [
@@ -78,9 +73,7 @@ export class ReachabilityMonitor {
     if (isTooEarly || unreachable.length === 0) return [];
     this.#noMajorityReportedMs = nowMs;
     for (const { id } of unreachable) this.#reportedPeers.add(id);
-    const reasons = unreachable.map(
-      ({ id, address, failureReason }) => `n${id} at ${address}: ${failureReason}`,
-    );
+    const reasons = unreachable.map(({ id, address, failureReason }) => `n${id} at ${address}: ${failureReason}`);
     return [{ node: this.#ownId, text: `reaches no majority: ${reasons.join('; ')}` }];
   }
 }

@@ -37,13 +37,7 @@ const RETRY_DELAY_MS_MAX = 40;
  * The mount id of a holder whose disk does not support sockets. It matches no other, so that the holder is never considered dead.
  */
 const NO_SOCKET_MOUNT_ID = 'file';
-const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set([
-  'EPERM',
-  'EOPNOTSUPP',
-  'ENOTSUP',
-  'EINVAL',
-  'ENOSYS',
-]);
+const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set(['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'EINVAL', 'ENOSYS']);
 const LOCK_NAME_PATTERN = /^LOCK\.(\d{1,15})\.([a-z0-9-]{1,64})\.[0-9a-f]{8}\.([\w.-]+)$/;
 const HOST_CHARACTERS_MAX = 40;
 
@@ -163,9 +157,7 @@ export async function findLockHolder(directory: string): Promise<LockHolder | un
 export async function isAbandoned(directory: string): Promise<boolean> {
   const mountId = readMountId(directory);
   const owners = await probeAll(directory, listLockFiles(directory));
-  return (
-    owners.length > 0 && owners.every((owner) => owner.probeResult === 'dead' && owner.mountId === mountId)
-  );
+  return owners.length > 0 && owners.every((owner) => owner.probeResult === 'dead' && owner.mountId === mountId);
 }
 
 async function contendInDirectory(directory: string, deadlineMs: number): Promise<Claim> {
@@ -236,11 +228,7 @@ function withdrawClaim(directory: string, { name, server }: Claim): void {
 }
 
 /** Returns the other contenders and holders, sorted by name, and removes the lock files of dead ones. */
-async function findContenders(
-  directory: string,
-  mountId: string,
-  ownName: string,
-): Promise<readonly Contender[]> {
+async function findContenders(directory: string, mountId: string, ownName: string): Promise<readonly Contender[]> {
   const others = listLockFiles(directory).filter(({ name }) => name !== ownName);
   const contenders = await probeAll(directory, others);
   return contenders.filter((contender) => {
@@ -274,8 +262,7 @@ function listLockFiles(directory: string): readonly LockFile[] {
  */
 function removeTemporarySockets(directory: string): void {
   for (const name of fs.list(directory)) {
-    if (name.startsWith(LOCK_PREFIX) && name.endsWith(TEMPORARY_SUFFIX))
-      removeQuietly(fs, `${directory}/${name}`);
+    if (name.startsWith(LOCK_PREFIX) && name.endsWith(TEMPORARY_SUFFIX)) removeQuietly(fs, `${directory}/${name}`);
   }
 }
 
@@ -302,14 +289,11 @@ async function contendForPipe(directory: string, deadlineMs: number): Promise<Cl
 /** Creates the error for a directory that is in use. `contender` is undefined if the other process is unknown. */
 function createInUseError(directory: string, contender: Contender | undefined): StorageError {
   const prefix = `Cannot open data directory "${directory}": `;
-  if (contender === undefined)
-    return new StorageError(`${prefix}it is in use by another process; stop that first`);
+  if (contender === undefined) return new StorageError(`${prefix}it is in use by another process; stop that first`);
   const { probeResult } = contender;
   const holderText = formatHolder(contender);
   if (probeResult === 'held' || probeResult === 'silent')
-    return new StorageError(
-      `${prefix}it is in use by ${holderText}; stop that first, or choose another directory`,
-    );
+    return new StorageError(`${prefix}it is in use by ${holderText}; stop that first, or choose another directory`);
   return new StorageError(
     `${prefix}it was in use by ${holderText}, and this machine cannot see whether that still runs; if it certainly does not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
   );

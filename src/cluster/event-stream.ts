@@ -89,9 +89,7 @@ export class EventStream {
   }
 
   #emitUntil(untilMs: number): void {
-    const events = this.#pendingEvents
-      .filter(({ atMs }) => atMs <= untilMs)
-      .toSorted((a, b) => a.atMs - b.atMs);
+    const events = this.#pendingEvents.filter(({ atMs }) => atMs <= untilMs).toSorted((a, b) => a.atMs - b.atMs);
     if (events.length === 0) return;
     this.#pendingEvents = this.#pendingEvents.filter(({ atMs }) => atMs > untilMs);
     for (const event of events.map((each) => this.#countRepetition(each))) {

@@ -79,9 +79,7 @@ export class ClusterIdentity {
         );
       const nodeDirectory = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
       if (nodeDirectory !== undefined)
-        throw new CorruptionError(
-          `Cannot open "${dataDir}": it contains ${nodeDirectory} but no ${FILE_NAME}`,
-        );
+        throw new CorruptionError(`Cannot open "${dataDir}": it contains ${nodeDirectory} but no ${FILE_NAME}`);
       const nodes = nodeCount ?? NODES_DEFAULT;
       const record: ClusterRecord = {
         cluster: name,
@@ -117,12 +115,7 @@ export class ClusterIdentity {
     try {
       const path = `${dataDir}/${FILE_NAME}`;
       if (fs.exists(path)) {
-        const existing = new ClusterIdentity(
-          fs,
-          dataDir,
-          parseRecord(readTextFile(fs, path), dataDir),
-          false,
-        );
+        const existing = new ClusterIdentity(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir), false);
         return Math.max(0, ...existing.ids);
       }
     } catch {
@@ -227,9 +220,7 @@ function isNodeDirectory(fs: FileSystem, path: string): boolean {
 function parseRecord(json: string, dataDir: string): ClusterRecord {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format > FORMAT_VERSION)
-    throw new StorageError(
-      `Cannot read "${dataDir}/${FILE_NAME}": ${describeNewerFormat(format, FORMAT_VERSION)}`,
-    );
+    throw new StorageError(`Cannot read "${dataDir}/${FILE_NAME}": ${describeNewerFormat(format, FORMAT_VERSION)}`);
   const contents = format === FORMAT_VERSION ? tryValidate(validateRecord, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes)
     throw new CorruptionError(`Cannot read "${dataDir}/${FILE_NAME}": it does not describe a cluster`);

@@ -10,12 +10,7 @@ import type { LogAction } from './network-faults.ts';
 const TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
 /** Errors after which the change may have been made, by this attempt or an earlier one. */
-const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = [
-  'unknown',
-  'change_pending',
-  'already_member',
-  'not_member',
-];
+const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = ['unknown', 'change_pending', 'already_member', 'not_member'];
 /** How long to wait for the view to show a change. */
 const VIEW_WAIT_MS = 500;
 /** The timeout for removing a node that could not catch up. */
@@ -50,10 +45,7 @@ export class Members {
       const id = await this.#startNode();
       const kind = learner ? 'addLearner' : 'add';
       try {
-        await change.commit(
-          [{ kind, node: id, address: '' }],
-          (status) => findMemberRole(status, id) !== undefined,
-        );
+        await change.commit([{ kind, node: id, address: '' }], (status) => findMemberRole(status, id) !== undefined);
         if (!learner)
           await change.waitUntil(`node ${id} could vote`, (status) => findMemberRole(status, id) === 'voter');
       } catch (error) {
@@ -68,10 +60,7 @@ export class Members {
     return this.#enqueue(timeoutMs, async (change) => {
       this.#host.logAction(id, { kind: 'remove' }, 'is being removed from the cluster');
       await change.transferLeaderAwayFrom(id);
-      await change.commit(
-        [{ kind: 'remove', node: id }],
-        (status) => findMemberRole(status, id) === undefined,
-      );
+      await change.commit([{ kind: 'remove', node: id }], (status) => findMemberRole(status, id) === undefined);
       await this.#host.discardNode(id, keepData);
     });
   }
@@ -128,10 +117,7 @@ export class Members {
     const client = this.#host.createClient(timeoutMs);
     try {
       const isGone = (status: NodeStatus): boolean => findMemberRole(status, id) === undefined;
-      await new MembershipChange(client, timeoutMs, this.#host.clock).commit(
-        [{ kind: 'remove', node: id }],
-        isGone,
-      );
+      await new MembershipChange(client, timeoutMs, this.#host.clock).commit([{ kind: 'remove', node: id }], isGone);
     } catch {
       return this.#host.logAction(
         id,
@@ -145,10 +131,7 @@ export class Members {
   }
 
   /** Runs changes one after another, because the leader accepts only one at a time. */
-  async #enqueue<T>(
-    timeoutMs: number | undefined,
-    run: (change: MembershipChange) => Promise<T>,
-  ): Promise<T> {
+  async #enqueue<T>(timeoutMs: number | undefined, run: (change: MembershipChange) => Promise<T>): Promise<T> {
     const previousChange = this.#lastChange;
     const thisChange = (async () => {
       await previousChange.catch(() => undefined);
@@ -217,8 +200,7 @@ class MembershipChange {
   async waitUntil(conditionText: string, isMet: (status: NodeStatus) => boolean): Promise<NodeStatus> {
     for (;;) {
       const reply = await this.#client.fetchStatus();
-      if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isMet(reply.status))
-        return reply.status;
+      if (reply.kind === 'status' && reply.status.raft.role === 'leader' && isMet(reply.status)) return reply.status;
       this.#checkDeadline(conditionText);
       await sleepFor(this.#clock, POLL_INTERVAL_MS);
     }
@@ -256,15 +238,13 @@ class MembershipChange {
       try {
         return await this.#client.transferLeader(to);
       } catch (error) {
-        if (!(error instanceof OxideError) || !['change_pending', 'unknown'].includes(error.code))
-          throw error;
+        if (!(error instanceof OxideError) || !['change_pending', 'unknown'].includes(error.code)) throw error;
         isOutcomeUnknown ||= error.code === 'unknown';
       }
       const { raft } = await this.fetchStatus();
       // A transfer that timed out may have succeeded late.
       if (to === 0 ? isOutcomeUnknown && raft.id !== raftBefore.id : raft.id === to) return raft.id;
-      if (isOutcomeUnknown)
-        this.#checkDeadline('leadership was transferred, which may still happen', 'unknown');
+      if (isOutcomeUnknown) this.#checkDeadline('leadership was transferred, which may still happen', 'unknown');
       else this.#checkDeadline('leadership was transferred');
       await sleepFor(this.#clock, POLL_INTERVAL_MS);
     }
@@ -273,10 +253,7 @@ class MembershipChange {
   /** Returns whether the change is in effect and committed. An uncommitted change may still be rolled back. */
   async #isCommitted(isDone: (status: NodeStatus) => boolean): Promise<boolean> {
     if (!isDone(await this.fetchStatus())) return false;
-    await this.waitUntil(
-      'the change of members was committed',
-      ({ raft }) => raft.commit >= raft.configIndex,
-    );
+    await this.waitUntil('the change of members was committed', ({ raft }) => raft.commit >= raft.configIndex);
     return isDone(await this.fetchStatus());
   }
 

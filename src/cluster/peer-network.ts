@@ -118,19 +118,13 @@ function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): F
  * members. The other address is tried too, since members may have moved. A node that waits to be added dials the nodes on its
  * command line.
  */
-function listPeers(
-  { network }: WorkerConfig,
-  contacts: readonly Contact[] | undefined,
-): readonly SocketPeer[] {
+function listPeers({ network }: WorkerConfig, contacts: readonly Contact[] | undefined): readonly SocketPeer[] {
   if (network.kind !== 'sockets') return [];
   if (contacts === undefined) return network.peers;
   const configuredAddresses = new Map(network.peers.map(({ id, address }) => [id, address]));
   return contacts.map(({ id, address, addedAtIndex }) => {
-    const knownAddresses = [configuredAddresses.get(id), tryParseAddress(address)].filter(
-      (each) => each !== undefined,
-    );
-    const [preferredAddress, fallbackAddress] =
-      addedAtIndex > 0 ? knownAddresses.toReversed() : knownAddresses;
+    const knownAddresses = [configuredAddresses.get(id), tryParseAddress(address)].filter((each) => each !== undefined);
+    const [preferredAddress, fallbackAddress] = addedAtIndex > 0 ? knownAddresses.toReversed() : knownAddresses;
     return { id, address: preferredAddress, fallbackAddress };
   });
 }

@@ -38,8 +38,7 @@ export class ClientPorts {
       const firstPort = basePort + block * nodeCount;
       const lastPort = firstPort + nodeCount - 1;
       if (lastPort > PORT_MAX) break;
-      const notice =
-        block === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
+      const notice = block === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
       const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
       let failure: ListenError | undefined;
       // The ports are reserved in order, so that of two competing clusters the one that gets the first port gets the others too.

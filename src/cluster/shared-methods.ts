@@ -41,8 +41,7 @@ export async function resetCluster(
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
     // Nodes with a failing or full disk are restarted too, because their status may be too old to show that their storage has
     // failed.
-    if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed')
-      diskFaultIds.add(id);
+    if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed') diskFaultIds.add(id);
   }
   // If all nodes were wiped, they form a new cluster.
   const wipedNodes = cluster.nodes.filter(({ isWiped }) => isWiped);

@@ -83,8 +83,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     },
     // Membership changes get a higher level here, since this process does not see the leader's events.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
-    onDown: (willRestart) =>
-      willRestart ? undefined : exit.resolve?.(node.getView(performance.now()).reason),
+    onDown: (willRestart) => (willRestart ? undefined : exit.resolve?.(node.getView(performance.now()).reason)),
     compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
   });
   events.add(options.id, {
@@ -116,9 +115,7 @@ function createPlan(options: StandaloneNodeOptions): WorkerPlan {
   const { id, addr, clientAddr, peers } = options;
   const settings = createNodeSettings(options);
   const isInitialMember = options.join !== true || options.wasInitialMember === true;
-  const initialMembers = [...(isInitialMember ? [{ id, addr }] : []), ...peers].toSorted(
-    (a, b) => a.id - b.id,
-  );
+  const initialMembers = [...(isInitialMember ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
   return {
     id,
     voters: options.join === true ? [] : initialMembers.map((member) => member.id),
@@ -161,7 +158,6 @@ function createPeerReporter(ownId: number, events: EventStream): (report: Worker
 /** Parses `host:port`, and throws `bad_request` if the text is malformed. */
 function parseAddress(text: string): Address {
   const address = tryParseAddress(text);
-  if (address === undefined)
-    throw new OxideError('bad_request', `"${text}" is not an address of the form host:port`);
+  if (address === undefined) throw new OxideError('bad_request', `"${text}" is not an address of the form host:port`);
   return address;
 }

@@ -123,11 +123,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   /** Locks the data directory, before the first start. @throws StorageError when it is in use, or contains other files */
   async lockDirectory(): Promise<void> {
     this.#lock = await DirectoryLock.takeNodeDirectory(this.directory, () =>
-      this.#emitEvent(
-        1,
-        'lock',
-        `restores the lock of "${this.directory}": another program deletes files there`,
-      ),
+      this.#emitEvent(1, 'lock', `restores the lock of "${this.directory}": another program deletes files there`),
     );
   }
 
@@ -201,8 +197,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   thaw(): void {
-    if (this.#state !== 'frozen')
-      throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
+    if (this.#state !== 'frozen') throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
     this.#worker?.thaw();
     this.#reportedUntilMs = performance.timeOrigin + performance.now();
     this.#logAction('thaw');

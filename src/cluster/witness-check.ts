@@ -62,12 +62,8 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
  */
 function findNewestConfig(fs: FileSystem, walDirectory: string, mustDecode: boolean): Entry | undefined {
   const segmentNumbers = fs.exists(walDirectory) ? listSegmentNumbers(fs, walDirectory) : [];
-  const readSegmentFile = (number: number): Uint8Array =>
-    readFile(fs, `${walDirectory}/${formatSegmentName(number)}`);
-  if (
-    !mustDecode &&
-    !segmentNumbers.some((number) => Buffer.from(readSegmentFile(number)).includes('"witnesses":'))
-  )
+  const readSegmentFile = (number: number): Uint8Array => readFile(fs, `${walDirectory}/${formatSegmentName(number)}`);
+  if (!mustDecode && !segmentNumbers.some((number) => Buffer.from(readSegmentFile(number)).includes('"witnesses":')))
     return undefined;
   const replay = createEmptyReplay();
   for (const number of segmentNumbers) {

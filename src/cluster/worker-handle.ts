@@ -77,8 +77,7 @@ export class WorkerHandle {
         this.#hasExited = true;
         // The thread's last message may still be unread, and may contain the reason.
         let received: { readonly message: StartMessage | WorkerReport } | undefined;
-        while ((received = receiveMessageOnPort(reportChannel.port1)) !== undefined)
-          this.#onMessage(received.message);
+        while ((received = receiveMessageOnPort(reportChannel.port1)) !== undefined) this.#onMessage(received.message);
         controlChannel.port1.close();
         reportChannel.port1.close();
         const stderrTail = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);

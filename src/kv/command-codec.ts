@@ -48,8 +48,7 @@ const sessionSchema: Schema<CommandSession> = checked(
     seq: seq.read(reader),
     ackedBelow: ackedBelow.read(reader),
   })),
-  ({ id, seq, ackedBelow }) =>
-    id >= 1 && seq >= 1 && ackedBelow >= 0 ? undefined : 'session numbers out of range',
+  ({ id, seq, ackedBelow }) => (id >= 1 && seq >= 1 && ackedBelow >= 0 ? undefined : 'session numbers out of range'),
 );
 const sessionIdSchema: Schema<number | undefined> = maybe(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
@@ -78,16 +77,12 @@ const commandEncoding: BinaryEncoding<Command> = {
       return encodings.sessionId.write(writer, command.id);
     }
     const { session, operation: commandOperation } = command;
-    const put =
-      commandOperation.kind === 'put' && isPlainPut(commandOperation) ? commandOperation : undefined;
+    const put = commandOperation.kind === 'put' && isPlainPut(commandOperation) ? commandOperation : undefined;
     const expected = put?.onlyIf?.value;
-    const conditionFlag =
-      put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
+    const conditionFlag = put?.onlyIf === undefined ? 0 : expected === undefined ? FLAG_ABSENT : FLAG_EXPECTED;
     writer.byte(put === undefined ? CODE_OPERATION : CODE_PUT);
     const budget = put === undefined ? command.budget : undefined;
-    writer.byte(
-      conditionFlag + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET),
-    );
+    writer.byte(conditionFlag + (session === undefined ? 0 : FLAG_SESSION) + (budget === undefined ? 0 : FLAG_BUDGET));
     if (session !== undefined) encodings.session.write(writer, session);
     if (budget !== undefined) encodings.budget.write(writer, budget);
     if (put === undefined) return encodings.operation.write(writer, commandOperation);
@@ -98,11 +93,8 @@ const commandEncoding: BinaryEncoding<Command> = {
   read(reader) {
     const code = reader.byte();
     if (code === CODE_OPEN_SESSION) return { kind: 'openSession', id: encodings.sessionId.read(reader) };
-    if (code !== CODE_PUT && code !== CODE_OPERATION)
-      throw reader.createError(`kind is 0x${code.toString(16)}`);
-    const flags = reader.flags(
-      FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET),
-    );
+    if (code !== CODE_PUT && code !== CODE_OPERATION) throw reader.createError(`kind is 0x${code.toString(16)}`);
+    const flags = reader.flags(FLAG_SESSION | (code === CODE_PUT ? FLAG_EXPECTED | FLAG_ABSENT : FLAG_BUDGET));
     const session = (flags & FLAG_SESSION) === 0 ? undefined : encodings.session.read(reader);
     if (code === CODE_PUT) return { kind: 'operation', operation: readPut(reader, flags), session };
     const budget = (flags & FLAG_BUDGET) === 0 ? undefined : encodings.budget.read(reader);

@@ -96,9 +96,7 @@ export function decodeVersionRow({ key, value }: EtcdRow): Version {
   const sub = Number(view.getBigUint64(9));
   const keyValue = KEY_VALUE.decode(value);
   if ((keyValue.version === 0) !== isTombstone)
-    throwBadRequest(
-      `Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`,
-    );
+    throwBadRequest(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);
   if (!isTombstone && keyValue.revision !== revision)
     throwBadRequest(`Cannot read row ${revision}: its value has the revision ${keyValue.revision}`);
   return { ...keyValue, revision, sub };

@@ -60,9 +60,7 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
   }
   const sorted = isSorted ? versions : versions.toSorted(createComparator(query));
   more ||= limit > 0 && sorted.length > limit;
-  const keyValues = (limit > 0 ? sorted.slice(0, limit) : sorted).map(
-    keysOnly ? toKeyValueWithoutValue : toKeyValue,
-  );
+  const keyValues = (limit > 0 ? sorted.slice(0, limit) : sorted).map(keysOnly ? toKeyValueWithoutValue : toKeyValue);
   return {
     kind: 'range',
     revision: store.readRevision,
@@ -78,12 +76,7 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
  *
  * @param isAfterWrites whether earlier steps of a transaction write to the range, so that any of its keys may have to be sorted
  */
-export function canSortValues(
-  store: RangeSource,
-  query: RangeQuery,
-  bytesMax: number,
-  isAfterWrites = false,
-): boolean {
+export function canSortValues(store: RangeSource, query: RangeQuery, bytesMax: number, isAfterWrites = false): boolean {
   if (query.sortTarget !== 'value' || query.countOnly || !(query.keysOnly || isAfterWrites)) return true;
   let remainingKeys = isAfterWrites ? Infinity : countKeysToSort(query);
   let bytes = 0;

@@ -81,8 +81,7 @@ export class SessionTable {
     }
     const response = session.responses.get(tag.seq);
     if (response !== undefined) return response;
-    const isFull =
-      session.responses.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
+    const isFull = session.responses.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
     return isFull ? { kind: 'sessionExpired', id: tag.id } : undefined;
   }
 
@@ -173,21 +172,13 @@ function dropResponse(session: Session, seq: number): void {
 
 function estimateResultBytes(result: OperationResult | TxnStepResult): number {
   if (result.kind === 'txn')
-    return result.responses.reduce(
-      (sum, response) => sum + estimateResultBytes(response),
-      RESULT_OVERHEAD_BYTES,
-    );
+    return result.responses.reduce((sum, response) => sum + estimateResultBytes(response), RESULT_OVERHEAD_BYTES);
   if (result.kind === 'put' && result.previous !== undefined)
     return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes([result.previous]);
   if (result.kind === 'deleteRange') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.previous);
-  return result.kind === 'range'
-    ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.rows)
-    : RESULT_OVERHEAD_BYTES;
+  return result.kind === 'range' ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.rows) : RESULT_OVERHEAD_BYTES;
 }
 
 function estimateKeyValueBytes(keyValues: readonly KeyValue[]): number {
-  return keyValues.reduce(
-    (sum, { key, value }) => sum + KEY_VALUE_OVERHEAD_BYTES + key.length + value.length,
-    0,
-  );
+  return keyValues.reduce((sum, { key, value }) => sum + KEY_VALUE_OVERHEAD_BYTES + key.length + value.length, 0);
 }

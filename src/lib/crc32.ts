@@ -101,8 +101,7 @@ function buildTables(polynomial: number): Tables {
     for (let bit = 0; bit < 8; bit++) crc = shiftOneBit(crc);
     return crc;
   });
-  const buildNextTable = (table: Uint32Array): Uint32Array =>
-    table.map((crc) => (crc >>> 8) ^ at(first, crc & 0xff));
+  const buildNextTable = (table: Uint32Array): Uint32Array => table.map((crc) => (crc >>> 8) ^ at(first, crc & 0xff));
   const second = buildNextTable(first);
   const third = buildNextTable(second);
   const fourth = buildNextTable(third);

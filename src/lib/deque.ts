@@ -46,8 +46,7 @@ export class Deque<T> {
 
   #grow(): void {
     const newRing: (T | undefined)[] = Array.from({ length: this.#ring.length * 2 });
-    for (let i = 0; i < this.#length; i++)
-      newRing[i] = this.#ring[(this.#head + i) & (this.#ring.length - 1)];
+    for (let i = 0; i < this.#length; i++) newRing[i] = this.#ring[(this.#head + i) & (this.#ring.length - 1)];
     this.#ring = newRing;
     this.#head = 0;
   }

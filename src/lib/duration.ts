@@ -14,7 +14,5 @@ const PART = /([0-9]{1,9}(?:\.[0-9]{1,9})?)(ms|[smhdw])/g;
 export function parseDuration(text: string): number | undefined {
   const parts = [...text.matchAll(PART)];
   if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return undefined;
-  return Math.round(
-    parts.reduce((ms, [, count, unit = '']) => ms + Number(count) * (UNITS_MS.get(unit) ?? 0), 0),
-  );
+  return Math.round(parts.reduce((ms, [, count, unit = '']) => ms + Number(count) * (UNITS_MS.get(unit) ?? 0), 0));
 }

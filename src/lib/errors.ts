@@ -110,12 +110,7 @@ export function getExhaustedResource(error: unknown): ExhaustedResource | undefi
 }
 
 /** The error codes of file systems that do not support syncing a directory. Any other code means that the sync has failed. */
-export const SYNC_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set([
-  'EINVAL',
-  'ENOTSUP',
-  'EOPNOTSUPP',
-  'ENOSYS',
-]);
+export const SYNC_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set(['EINVAL', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS']);
 
 /** A file system operation failed. If a resource was exhausted, a retry may succeed. Any other failure is final. */
 export class StorageError extends Error {

@@ -55,11 +55,7 @@ export function checkFunction(callName: string, run: unknown): void {
  *
  * @throws OxideError `bad_request` for the first option that is invalid or unknown
  */
-export function checkOptions<T extends object>(
-  callName: string,
-  options: T,
-  validators: OptionValidators<T>,
-): T;
+export function checkOptions<T extends object>(callName: string, options: T, validators: OptionValidators<T>): T;
 export function checkOptions(
   callName: string,
   options: object,
@@ -80,9 +76,7 @@ export function checkOptions(
     if (validator === undefined) {
       const nearestName = findNearestWord(name, knownNames);
       const hint =
-        nearestName === undefined
-          ? `it knows ${knownNames.join(', ') || 'none'}`
-          : `did you mean ${nearestName}?`;
+        nearestName === undefined ? `it knows ${knownNames.join(', ') || 'none'}` : `did you mean ${nearestName}?`;
       throw new OxideError('bad_request', `${callName} has no option ${name}: ${hint}`);
     }
     checkedOptions[name] = checkArgument(callName, name, value, validator);

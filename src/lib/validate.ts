@@ -67,11 +67,7 @@ export function expectList<T>(
 ): Validator<readonly T[]> {
   return (value, name) => {
     if (!Array.isArray(value) || value.length > max)
-      return throwValidationError(
-        value,
-        name,
-        max === Number.MAX_SAFE_INTEGER ? 'a list' : `a list of at most ${max}`,
-      );
+      return throwValidationError(value, name, max === Number.MAX_SAFE_INTEGER ? 'a list' : `a list of at most ${max}`);
     return value.map((each: unknown, i) => itemValidator(each, `${name}[${i}]`));
   };
 }
@@ -129,12 +125,8 @@ export function expectFields(fields: Fields): Validator<object> {
 }
 
 /** Converts a value after validating it. `convert` returns undefined to reject the value. */
-export function mapValidator<T, U>(
-  validator: Validator<U>,
-  convert: (value: U) => T | undefined,
-): Validator<T> {
-  return (value, name) =>
-    convert(validator(value, name)) ?? throwValidationError(value, name, 'a valid value');
+export function mapValidator<T, U>(validator: Validator<U>, convert: (value: U) => T | undefined): Validator<T> {
+  return (value, name) => convert(validator(value, name)) ?? throwValidationError(value, name, 'a valid value');
 }
 
 /** Returns undefined if the text is not valid JSON. */
@@ -167,9 +159,7 @@ export function throwValidationError(value: unknown, name: string, expected: str
 /** Describes any value briefly, for use in error messages. */
 export function describeValue(value: unknown): string {
   if (typeof value === 'string')
-    return JSON.stringify(
-      sanitize(value.length > SHOWN_CHARS_MAX ? `${value.slice(0, SHOWN_CHARS_MAX)}…` : value),
-    );
+    return JSON.stringify(sanitize(value.length > SHOWN_CHARS_MAX ? `${value.slice(0, SHOWN_CHARS_MAX)}…` : value));
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'function') return 'a function';

@@ -65,10 +65,9 @@ export class ListenError extends Error {
 
   constructor(address: Address, cause: unknown) {
     const code = getErrorCode(cause);
-    super(
-      `Cannot listen on ${formatAddress(address)}: ${LISTEN_FAILURES.get(code) ?? getErrorMessage(cause)}`,
-      { cause },
-    );
+    super(`Cannot listen on ${formatAddress(address)}: ${LISTEN_FAILURES.get(code) ?? getErrorMessage(cause)}`, {
+      cause,
+    });
     this.code = String(code);
   }
 }
@@ -89,8 +88,7 @@ export function describeConnectFailure(error: unknown): string | undefined {
     const code = 'code' in current ? String(current.code) : '';
     const reason = CONNECT_FAILURES.get(code);
     if (reason !== undefined) return reason;
-    current =
-      current instanceof AggregateError && current.errors.length > 0 ? current.errors[0] : current.cause;
+    current = current instanceof AggregateError && current.errors.length > 0 ? current.errors[0] : current.cause;
   }
   return undefined;
 }

@@ -11,10 +11,8 @@ export function describeCertExpiry({ cert }: Certificates, epochMs: number): str
   if (cert === undefined) return undefined;
   const { validFrom, validTo } = new X509Certificate(cert);
   const expiryMs = Date.parse(validTo);
-  if (epochMs < expiryMs - Math.min(WARNING_PERIOD_MS, (expiryMs - Date.parse(validFrom)) / 5))
-    return undefined;
+  if (epochMs < expiryMs - Math.min(WARNING_PERIOD_MS, (expiryMs - Date.parse(validFrom)) / 5)) return undefined;
   const expiryTime = new Date(expiryMs).toISOString();
-  const state =
-    epochMs < expiryMs ? `expires at ${expiryTime}` : `has expired at ${expiryTime}, and clients refuse it`;
+  const state = epochMs < expiryMs ? `expires at ${expiryTime}` : `has expired at ${expiryTime}, and clients refuse it`;
   return `Its certificate for clients ${state}: renew it, and start the node again`;
 }

@@ -2,26 +2,10 @@
  * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them between
  * threads, and client-stream.ts between processes. Client-only programs load this file, so it must not import Raft.
  */
-import {
-  type Schema,
-  bytes,
-  array,
-  presenceFlag,
-  natural,
-  optional,
-  text,
-  variants,
-} from '../lib/codec/schema.ts';
+import { type Schema, bytes, array, presenceFlag, natural, optional, text, variants } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
-import {
-  COMMAND_BYTES_MAX,
-  LIMITS,
-  type Reply,
-  type Request,
-  type WatchEvent,
-  type WatchRequest,
-} from './protocol.ts';
+import { COMMAND_BYTES_MAX, LIMITS, type Reply, type Request, type WatchEvent, type WatchRequest } from './protocol.ts';
 import { errorCode, event, leader, watch, truncatedText } from './watch-codec.ts';
 
 /** An item that a client sends. The client numbers its requests and watches from 0, and `id` is that number. */

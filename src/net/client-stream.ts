@@ -8,20 +8,8 @@ import type { HeaderField } from './http2/frames.ts';
 import { type Schema, natural, extendVariants, text, converted } from '../lib/codec/schema.ts';
 import { type ProtobufListCodec, createProtobufListCodec } from '../lib/codec/protobuf.ts';
 import { isObject, parseJson } from '../lib/validate.ts';
-import {
-  type ClientItem,
-  type NodeItem,
-  replyWithoutStatus,
-  clientItem,
-  eventItem,
-} from './client-messages.ts';
-import {
-  PREFIX_BYTES,
-  createTrailers,
-  parseGrpcStatus,
-  writePrefix,
-  encodeRequestHeaders,
-} from './grpc-frames.ts';
+import { type ClientItem, type NodeItem, replyWithoutStatus, clientItem, eventItem } from './client-messages.ts';
+import { PREFIX_BYTES, createTrailers, parseGrpcStatus, writePrefix, encodeRequestHeaders } from './grpc-frames.ts';
 import { type ErrorReply, LIMITS, type Reply, createErrorReply } from './protocol.ts';
 
 export const CLIENT_STREAM_PATH = '/oxide_kv.Clients/Talk';
@@ -54,14 +42,10 @@ export interface DocumentReply {
 /** A reply as a client in another process receives it. */
 export type RemoteReply = Exclude<Reply, { readonly kind: 'status' }> | DocumentReply;
 
-const document: Schema<DocumentReply['document']> = converted(
-  text(STATUS_CHARS_MAX),
-  JSON.stringify,
-  (json) => {
-    const parsed = parseJson(json);
-    return isObject(parsed) ? parsed : undefined;
-  },
-);
+const document: Schema<DocumentReply['document']> = converted(text(STATUS_CHARS_MAX), JSON.stringify, (json) => {
+  const parsed = parseJson(json);
+  return isObject(parsed) ? parsed : undefined;
+});
 const reply: Schema<RemoteReply> = extendVariants(replyWithoutStatus, { document: [10, { document }] });
 const CLIENT_ITEMS_CODEC = createProtobufListCodec(clientItem, ITEMS_MAX);
 const NODE_ITEMS_CODEC = createProtobufListCodec(

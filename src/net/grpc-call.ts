@@ -71,9 +71,7 @@ export function callUnary(
 export function parseFailure(fields: readonly HeaderField[]): CallFailure | undefined {
   const grpcStatus = parseGrpcStatus(fields);
   if (grpcStatus !== undefined)
-    return grpcStatus.code === 0
-      ? undefined
-      : { kind: 'failed', code: grpcStatus.code, message: grpcStatus.message };
+    return grpcStatus.code === 0 ? undefined : { kind: 'failed', code: grpcStatus.code, message: grpcStatus.message };
   const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
   // Any other HTTP status comes from a proxy, or from a server that does not speak gRPC.
   return status === '200'

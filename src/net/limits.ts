@@ -26,20 +26,15 @@ function findExceededLimit(request: Request): string | undefined {
       if (sizeProblem !== undefined) return sizeProblem;
       const command = decodeCommand(request.command);
       if (command.kind === 'openSession') return undefined;
-      if (command.budget !== undefined)
-        throw new CorruptionError('Only a leader sets the budget of an entry');
-      if (command.operation.kind === 'leaseClock')
-        throw new CorruptionError('Only a leader sets the clock of leases');
+      if (command.budget !== undefined) throw new CorruptionError('Only a leader sets the budget of an entry');
+      if (command.operation.kind === 'leaseClock') throw new CorruptionError('Only a leader sets the clock of leases');
       return checkOperationLimits(command.operation);
     }
     case 'changeMembers':
       if (request.changes.length > memberChangesMax)
         return `Request has ${request.changes.length} changes, the limit is ${memberChangesMax}`;
       return request.changes
-        .map(
-          (change) =>
-            checkNodeId(change.node) ?? checkAddressLength('address' in change ? change.address : ''),
-        )
+        .map((change) => checkNodeId(change.node) ?? checkAddressLength('address' in change ? change.address : ''))
         .find((problem) => problem !== undefined);
     case 'transferLeader':
       return request.to === 0 ? undefined : checkNodeId(request.to);
@@ -74,9 +69,7 @@ export function checkOperationLimits(operation: Operation | TxnStep): string | u
 
 function checkPutLimits({ key, value, onlyIf }: Put): string | undefined {
   const bytes = key.length + value.length + (onlyIf?.value?.length ?? 0);
-  return (
-    checkSize('Key', key.length, LIMITS.keyBytesMax) ?? checkSize('Request', bytes, LIMITS.requestBytesMax)
-  );
+  return checkSize('Key', key.length, LIMITS.keyBytesMax) ?? checkSize('Request', bytes, LIMITS.requestBytesMax);
 }
 
 function checkRangeLimits(range: KeyRange): string | undefined {

@@ -14,11 +14,7 @@ import { type Address, ListenError, isSocketPath } from './address.ts';
  * @returns the bound port, which the system chooses if `port` is 0
  * @throws ListenError when the port cannot be opened
  */
-export async function listenOn(
-  server: Server,
-  { host, port }: Address,
-  options: ListenOptions = {},
-): Promise<number> {
+export async function listenOn(server: Server, { host, port }: Address, options: ListenOptions = {}): Promise<number> {
   if (isSocketPath(host)) await removeStaleSocket(host);
   await new Promise<void>((resolve, reject) => {
     const onError = (error: unknown): void => {

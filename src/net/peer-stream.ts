@@ -207,8 +207,7 @@ export class PeerCall {
 /** Parses the handshake header of a request or response. Returns undefined if it is missing or malformed. */
 function parseHandshake(fields: readonly HeaderField[]): Handshake | undefined {
   const text = fields.find(({ name }) => name === HANDSHAKE_HEADER)?.value ?? '';
-  const [, protocol, id, run, version] =
-    /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
+  const [, protocol, id, run, version] = /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
   if (version === undefined) return undefined;
   return { protocol: Number(protocol), id: Number(id), runId: Number(run), version };
 }

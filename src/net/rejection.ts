@@ -17,10 +17,7 @@ const CODE_BY_REASON: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
 ]);
 
 /** Creates the error for a rejection, or for a result of the wrong kind. `action` names what failed, such as "write". */
-export function createRejectionError(
-  result: QueryResult | OperationResult,
-  action = 'read keys',
-): OxideError {
+export function createRejectionError(result: QueryResult | OperationResult, action = 'read keys'): OxideError {
   if (result.kind !== 'refused')
     return new OxideError('unknown', `Cannot ${action}: the response is of kind "${result.kind}"`);
   return new OxideError(
@@ -29,11 +26,7 @@ export function createRejectionError(
   );
 }
 
-function describeRejection({
-  reason,
-  revision,
-  compactedRevision,
-}: Extract<QueryResult, { kind: 'refused' }>): string {
+function describeRejection({ reason, revision, compactedRevision }: Extract<QueryResult, { kind: 'refused' }>): string {
   switch (reason) {
     case 'compacted':
       return `history before revision ${compactedRevision} was compacted meanwhile, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;

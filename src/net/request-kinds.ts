@@ -1,12 +1,6 @@
 /** Classifies requests by whether they have an effect, whether they may be retried, and how they may fail. */
 import { unreachable } from '../lib/assert.ts';
-import {
-  decodeCommand,
-  encodeCommand,
-  hasSession,
-  isDeletion,
-  isOpenSessionCommand,
-} from '../kv/command-codec.ts';
+import { decodeCommand, encodeCommand, hasSession, isDeletion, isOpenSessionCommand } from '../kv/command-codec.ts';
 import type { Command, CommandSession } from '../kv/command.ts';
 import type { Operation } from '../kv/operation.ts';
 import { CorruptionError } from '../lib/errors.ts';
@@ -24,9 +18,7 @@ export function createWriteRequest(operation: Operation, session?: CommandSessio
 }
 
 /** Decodes the operation of a write, with its session. Returns undefined for other requests and for malformed commands. */
-export function decodeWriteOperation(
-  request: Request,
-): Extract<Command, { readonly kind: 'operation' }> | undefined {
+export function decodeWriteOperation(request: Request): Extract<Command, { readonly kind: 'operation' }> | undefined {
   if (request.kind !== 'write') return undefined;
   try {
     const command = decodeCommand(request.command);
@@ -102,11 +94,7 @@ export function getEffectName({ kind }: Request): 'write' | 'change' | undefined
  * Returns the error that ends a request, for both clients and nodes. A rejection means "certainly no effect" only for its own
  * attempt. If an earlier attempt may have taken effect, the outcome is `unknown`.
  */
-export function createFinalError(
-  rejection: ErrorReply,
-  request: Request,
-  mayHaveTakenEffect: boolean,
-): ErrorReply {
+export function createFinalError(rejection: ErrorReply, request: Request, mayHaveTakenEffect: boolean): ErrorReply {
   const effect = getEffectName(request);
   if (!mayHaveTakenEffect || effect === undefined || rejection.code === 'unknown') return rejection;
   return createErrorReply('unknown', `The ${effect} may or may not have happened: ${rejection.message}`);

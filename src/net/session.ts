@@ -54,10 +54,7 @@ export class Session {
 
   /** Ends a completed or abandoned write. The store rejects a delayed attempt once a later write has acknowledged it. */
   end(seq: number): void {
-    assert(
-      seq >= this.#ackedBelow && this.#isPending[seq % WINDOW_SIZE] === true,
-      'A write must end only once',
-    );
+    assert(seq >= this.#ackedBelow && this.#isPending[seq % WINDOW_SIZE] === true, 'A write must end only once');
     this.#isPending[seq % WINDOW_SIZE] = false;
     while (this.#ackedBelow < this.#nextSeq && this.#isPending[this.#ackedBelow % WINDOW_SIZE] === false)
       this.#ackedBelow += 1;

@@ -120,10 +120,7 @@ export function dial(
   const socket =
     certificates === undefined
       ? tcpSocket.once('connect', onReady)
-      : connectTls(
-          { ...certificates, ...sniOptions, host, socket: tcpSocket, ALPNProtocols: ['h2'] },
-          onReady,
-        );
+      : connectTls({ ...certificates, ...sniOptions, host, socket: tcpSocket, ALPNProtocols: ['h2'] }, onReady);
   for (const layer of new Set([tcpSocket, socket])) {
     layer.unref();
     layer.on('error', (error) => onError(explainTlsError(error, certificates)));
@@ -134,12 +131,9 @@ export function dial(
 function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
   const reason = FAILURE_REASONS.get(getErrorCode(error));
   if (reason !== undefined)
-    return new TlsError(
-      reason === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : reason,
-      {
-        cause: error,
-      },
-    );
+    return new TlsError(reason === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : reason, {
+      cause: error,
+    });
   // A Go server without TLS closes the connection at this point. So does a server that is stopping, so another attempt may
   // succeed.
   const wasClosedInHandshake = error.message.includes('before secure TLS connection was established');

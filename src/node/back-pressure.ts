@@ -63,8 +63,7 @@ export class BackPressure {
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;
-    this.opensAtMs =
-      this.#lastUpdateMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#throttledBytesPerMs);
+    this.opensAtMs = this.#lastUpdateMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#throttledBytesPerMs);
   }
 
   get #throttledBytesPerMs(): number {

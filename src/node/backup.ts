@@ -35,8 +35,7 @@ const LEASES_PER_SLICE = 1024;
 const CLOSED_ERROR = createErrorReply('closed', 'The backup is closed');
 const DISK_FULL_MESSAGE =
   'The disk of this node is too full to sort the data for a backup: use "oxide-kv export", which needs no space on the node';
-const SNAPSHOT_INSTALLED_MESSAGE =
-  'This node installed a snapshot from the leader during the backup: try again';
+const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the leader during the backup: try again';
 
 export interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
@@ -131,10 +130,7 @@ class OpenBackup implements Backup {
       if (error instanceof OxideError) this.fail(createErrorReply(error.code, error.message));
       else if (error instanceof StorageError && error.isResourceExhausted)
         this.fail(
-          createErrorReply(
-            'unavailable',
-            getExhaustedResource(error) === 'space' ? DISK_FULL_MESSAGE : error.message,
-          ),
+          createErrorReply('unavailable', getExhaustedResource(error) === 'space' ? DISK_FULL_MESSAGE : error.message),
         );
       else this.#node.failStorage(error);
       return undefined;

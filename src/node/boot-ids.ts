@@ -40,8 +40,7 @@ export class BootIds {
     const previousBootIds = readBootIds(fs, directory);
     const bootId = { generation: (previousBootIds.at(-1)?.generation ?? 0) + 1, age: 0, run };
     const [oldestBootId, ...newerBootIds] = previousBootIds;
-    const isCreated =
-      previousBootIds.length < BOOT_IDS_MAX && this.#tryCreateFile(bootId, oldestBootId === undefined);
+    const isCreated = previousBootIds.length < BOOT_IDS_MAX && this.#tryCreateFile(bootId, oldestBootId === undefined);
     if (!isCreated && oldestBootId !== undefined) this.#rename(oldestBootId, bootId);
     this.all = isCreated ? [...previousBootIds, bootId] : [...newerBootIds, bootId];
     fs.syncDirectory(directory);
@@ -54,8 +53,7 @@ export class BootIds {
   get isPresent(): boolean {
     const { run } = defined(this.all.at(-1), 'current boot id');
     const bootIdsOnDisk = readBootIds(this.#fs, this.#directory);
-    const isSuperseded =
-      bootIdsOnDisk.some((bootId) => bootId.run === run) && bootIdsOnDisk.at(-1)?.run !== run;
+    const isSuperseded = bootIdsOnDisk.some((bootId) => bootId.run === run) && bootIdsOnDisk.at(-1)?.run !== run;
     if (!isSuperseded) return bootIdsOnDisk.at(-1)?.run === run;
     throw new StorageError(
       `Another process has started on "${this.#directory}", whose lock was removed: only one process may write there, so this one stops`,
@@ -102,9 +100,7 @@ export class BootIds {
 export function readBootIds(fs: FileSystem, path: string): readonly BootId[] {
   const bootIds = fs.list(path).flatMap((name) => {
     const [, generation, age, run] = FILE_NAME_PATTERN.exec(name) ?? [];
-    return generation === undefined
-      ? []
-      : [{ generation: Number(generation), age: Number(age), run: Number(run) }];
+    return generation === undefined ? [] : [{ generation: Number(generation), age: Number(age), run: Number(run) }];
   });
   return bootIds.toSorted((a, b) => a.generation - b.generation);
 }

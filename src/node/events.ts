@@ -160,9 +160,7 @@ export function toEventDetail(event: Event): NodeEventDetail {
     case 'transfer':
       return { kind: 'transfer', to: event.to, phase: event.phase };
     case 'snapshot':
-      return event.phase === 'installed'
-        ? { kind: 'snapshotInstalled', from: event.peer, index: event.index }
-        : NOTICE;
+      return event.phase === 'installed' ? { kind: 'snapshotInstalled', from: event.peer, index: event.index } : NOTICE;
     case 'quiesce':
     case 'stall':
     case 'corruption':

@@ -204,8 +204,7 @@ export class Handshakes {
   /** The time at which the next hello is due, or Infinity if none is. */
   get deadlineMs(): number {
     let deadlineMs = Infinity;
-    for (const peer of this.#peers.values())
-      if (needsHello(peer)) deadlineMs = Math.min(deadlineMs, peer.nextHelloMs);
+    for (const peer of this.#peers.values()) if (needsHello(peer)) deadlineMs = Math.min(deadlineMs, peer.nextHelloMs);
     return deadlineMs;
   }
 
@@ -215,8 +214,7 @@ export class Handshakes {
     for (const [id, peer] of this.#peers) {
       if (!needsHello(peer) || peer.nextHelloMs > nowMs) continue;
       duePeers.push(id);
-      peer.nextHelloMs =
-        nowMs + (peer.rejectReason === '' ? peer.helloIntervalMs : REJECTED_HELLO_INTERVAL_MS);
+      peer.nextHelloMs = nowMs + (peer.rejectReason === '' ? peer.helloIntervalMs : REJECTED_HELLO_INTERVAL_MS);
       peer.helloIntervalMs = Math.min(2 * peer.helloIntervalMs, HELLO_INTERVAL_MS_MAX);
       peer.helloAttempts += 1;
     }
@@ -270,9 +268,7 @@ export class Handshakes {
    */
   get anyRejectionText(): string | undefined {
     const { members } = this;
-    return (members.length === 0 ? [...this.#peers.keys()] : members).flatMap((id) =>
-      this.#describeRejections(id),
-    )[0];
+    return (members.length === 0 ? [...this.#peers.keys()] : members).flatMap((id) => this.#describeRejections(id))[0];
   }
 
   /** Returns one sentence for each rejection between this node and a peer, in either direction. */
@@ -316,8 +312,7 @@ export class Handshakes {
     const isNew = reason !== undefined && reason !== peer.loggedRejectReason;
     peer.rejectReason = reason ?? '';
     peer.loggedRejectReason = peer.rejectReason;
-    const rejection =
-      reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).run);
+    const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).run);
     return { rejection: rejection, isAccepted, isNew };
   }
 
@@ -376,9 +371,7 @@ export class Handshakes {
     if (from === id) return `n${from} is this node`;
     const { initialMembers } = this;
     if (hello.cluster !== cluster) {
-      const isEitherJoining = [hello, { founders: initialMembers, since: this.#ownAddedAtIndex }].some(
-        isWaitingToJoin,
-      );
+      const isEitherJoining = [hello, { founders: initialMembers, since: this.#ownAddedAtIndex }].some(isWaitingToJoin);
       const remedy = isEitherJoining ? `; ${JOIN_REMEDY}` : '';
       return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
     }
@@ -396,15 +389,12 @@ export class Handshakes {
     const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
     // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
     // connection.
-    const isWiped =
-      peer.addedAtIndex === 0 ? !hello.founders.includes(from) : hello.since < peer.addedAtIndex;
-    if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from))
-      return this.#describeWiped(from);
+    const isWiped = peer.addedAtIndex === 0 ? !hello.founders.includes(from) : hello.since < peer.addedAtIndex;
+    if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
     // The hello may describe the directory from before the member was replaced, because the hello is late or the old node is back
     // with all its data. That directory is accepted but not recorded, since the new one may still come. A new directory has
     // neither `since` nor `founders`.
-    const isFormerDirectory =
-      hello.since < peer.addedAtIndex && (hello.since > 0 || hello.founders.length > 0);
+    const isFormerDirectory = hello.since < peer.addedAtIndex && (hello.since > 0 || hello.founders.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
     if (recordedDirectory === undefined) this.#peerStore.record(from, presentedDirectory);
     else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.incarnation, incarnation))
@@ -430,11 +420,9 @@ export class Handshakes {
 
   /** Returns whether a hello comes from an old copy of the peer's directory, which lacks its newest boot id. */
   #isOutdated(from: NodeId, { addedAtIndex }: Peer, { incarnation, lives }: Hello): boolean {
-    const recordedDirectory =
-      addedAtIndex === undefined ? undefined : this.#peerStore.getDirectory(from, addedAtIndex);
+    const recordedDirectory = addedAtIndex === undefined ? undefined : this.#peerStore.getDirectory(from, addedAtIndex);
     return (
-      recordedDirectory?.incarnation === incarnation &&
-      !this.#safetyHooks.containsBootId(lives, recordedDirectory)
+      recordedDirectory?.incarnation === incarnation && !this.#safetyHooks.containsBootId(lives, recordedDirectory)
     );
   }
 
@@ -455,12 +443,7 @@ export class Handshakes {
   /** Returns the notice for a member that was removed, or undefined for any other node. */
   #describeRemoval(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const wasMember = hello.since > 0 || hello.founders.includes(from);
-    if (
-      !this.#isConfigCommitted ||
-      peer.addedAtIndex !== undefined ||
-      !wasMember ||
-      hello.since > this.#configIndex
-    )
+    if (!this.#isConfigCommitted || peer.addedAtIndex !== undefined || !wasMember || hello.since > this.#configIndex)
       return undefined;
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;
   }
@@ -494,8 +477,7 @@ export class Handshakes {
     if (addedAtIndex !== undefined) return peer;
     const nonMembers = [...this.#peers].filter(([, each]) => each.addedAtIndex === undefined);
     const [oldestNonMember] = nonMembers;
-    if (nonMembers.length > NON_MEMBERS_MAX && oldestNonMember !== undefined)
-      this.#peers.delete(oldestNonMember[0]);
+    if (nonMembers.length > NON_MEMBERS_MAX && oldestNonMember !== undefined) this.#peers.delete(oldestNonMember[0]);
     return peer;
   }
 }
@@ -518,10 +500,7 @@ function describeDuplicate(id: NodeId): string {
 }
 
 function needsHello({ isAccepted, hasAcceptedOurHello, addedAtIndex, helloAttempts }: Peer): boolean {
-  return (
-    (!isAccepted || !hasAcceptedOurHello) &&
-    (addedAtIndex !== undefined || helloAttempts < HELLO_ATTEMPTS_MAX)
-  );
+  return (!isAccepted || !hasAcceptedOurHello) && (addedAtIndex !== undefined || helloAttempts < HELLO_ATTEMPTS_MAX);
 }
 
 function areIdsEqual(a: readonly NodeId[], b: readonly NodeId[]): boolean {

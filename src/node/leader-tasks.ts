@@ -102,9 +102,7 @@ export class LeaderTasks {
   proposeFinalLeaseClock(nowMs: number): boolean {
     const { raft, machine, quota } = this.#node;
     const clockMs =
-      this.#leaderTerm !== undefined && quota.canWrite
-        ? this.#clock.takeDueCheckpoint(nowMs, true)
-        : undefined;
+      this.#leaderTerm !== undefined && quota.canWrite ? this.#clock.takeDueCheckpoint(nowMs, true) : undefined;
     if (clockMs === undefined) return false;
     const clockProposal = this.#createProposal({ kind: 'leaseClock', clockMs, applied: machine.applied });
     raft.step(nowMs, { kind: 'propose', proposals: [clockProposal] });

@@ -78,19 +78,14 @@ export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, canRestoreFromPeers, segmentBytesMax } = options;
   const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax };
   let lossRecord = readLossFile(fs, directory);
-  if (lossRecord?.truncateAt !== undefined)
-    lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncateAt);
+  if (lossRecord?.truncateAt !== undefined) lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncateAt);
   try {
     return { ...Wal.open(walOptions), loss: lossRecord, damage: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
     const walDamage = findDamage(fs, walOptions.directory);
     const loss = walDamage === undefined ? undefined : computeLoss(walDamage, lossRecord);
-    if (
-      walDamage === undefined ||
-      loss === undefined ||
-      !canRestoreFromPeers(findConfigBeforeDamage(walDamage))
-    )
+    if (walDamage === undefined || loss === undefined || !canRestoreFromPeers(findConfigBeforeDamage(walDamage)))
       throw error;
     writeLossFile(fs, directory, { ...loss, truncateAt: walDamage.truncationPoint });
     lossRecord = truncateLog(fs, directory, loss, walDamage.truncationPoint);
@@ -115,10 +110,7 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   // The log was already quarantined before a crash. The empty log that followed must not replace the quarantined files.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
   const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
-  const index = Math.max(
-    getLastIndex(replay),
-    findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base),
-  );
+  const index = Math.max(getLastIndex(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const lossRecord = { lost: { index, term: hardState.term }, vote: hardState.vote };
   writeLossFile(fs, directory, { ...lossRecord, truncateAt: truncationPoint });
@@ -144,12 +136,7 @@ export function removeLossRecord(fs: FileSystem, directory: string): void {
   fs.syncDirectory(directory);
 }
 
-function truncateLog(
-  fs: FileSystem,
-  directory: string,
-  loss: LossRecord,
-  truncationPoint: TruncationPoint,
-): LossFile {
+function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, truncationPoint: TruncationPoint): LossFile {
   quarantineDamage(fs, {
     directory: `${directory}/wal`,
     quarantineDirectory: `${directory}/damaged`,
@@ -164,10 +151,7 @@ function truncateLog(
  * Determines the lost part of the log. That part ends with the newest append after the damage. If there is no such append, its
  * end is unknown. It includes any earlier loss that has not been restored yet.
  */
-function computeLoss(
-  { recordsAfter }: WalDamage,
-  earlierLoss: LossRecord | undefined,
-): LossRecord | undefined {
+function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(recordsAfter);
   const lastRecord = records?.at(-1);
   if (records === undefined || lastRecord === undefined) return undefined;
@@ -185,9 +169,7 @@ function computeLoss(
  * loss stays on disk until the next start.
  */
 function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: LogPosition): LogIndex {
-  return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lost, lastPosition)
-    ? earlierLoss.lost.index
-    : 0;
+  return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lost, lastPosition) ? earlierLoss.lost.index : 0;
 }
 
 /** Returns the newest configuration in the log before the damage. */

@@ -19,10 +19,7 @@ export const RESTART_RECORD = 2;
 
 const hardStateSchema: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
-const WRITE_HEADER_CODEC = createCodec(
-  'write',
-  struct({ hard: hardStateSchema, hasAppend: flag, after: integer }),
-);
+const WRITE_HEADER_CODEC = createCodec('write', struct({ hard: hardStateSchema, hasAppend: flag, after: integer }));
 const WRITE_HEADER_BYTES = 33;
 const RESTART_CODEC = createCodec(
   'restart',
@@ -78,9 +75,7 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
     if (restartRecord !== undefined) return { kind: 'restart', ...restartRecord };
   }
   const header =
-    type === WRITE_RECORD
-      ? WRITE_HEADER_CODEC.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES))
-      : undefined;
+    type === WRITE_RECORD ? WRITE_HEADER_CODEC.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES)) : undefined;
   if (header === undefined) return `record of type ${type} with ${payload.length} bytes is unknown`;
   const { after, hasAppend } = header;
   if (!hasAppend) return { kind: 'write', hard: header.hard, after, entries: undefined };
@@ -147,9 +142,7 @@ export function replayAll(
     const record = decodeLogRecord(type, payload);
     const problem = typeof record === 'string' ? record : replayRecord(replay, record, computeLogEnd);
     if (problem !== undefined)
-      throw new CorruptionError(
-        `Cannot read write-ahead log of "${directory}", segment ${segment}: ${problem}`,
-      );
+      throw new CorruptionError(`Cannot read write-ahead log of "${directory}", segment ${segment}: ${problem}`);
     lastIndexBySegment.set(segment, Math.max(lastIndexBySegment.get(segment) ?? 0, getLastIndex(replay)));
   }
   return { replay, lastIndexBySegment };

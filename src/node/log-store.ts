@@ -20,14 +20,7 @@ import {
   openLog,
   removeLossRecord,
 } from './log-damage.ts';
-import {
-  RESTART_RECORD,
-  type ReplayedLog,
-  WRITE_RECORD,
-  encodeRestart,
-  encodeWrite,
-  replayAll,
-} from './log-replay.ts';
+import { RESTART_RECORD, type ReplayedLog, WRITE_RECORD, encodeRestart, encodeWrite, replayAll } from './log-replay.ts';
 
 /** The log after the newest checkpoint, as recovered. */
 export interface RecoveredLog {
@@ -101,16 +94,14 @@ export class LogStore {
   ): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { fs, directory, checkpoints, safetyHooks } = options;
     const { replay, lastIndexBySegment } = replayAll(records, directory, safetyHooks.getLastIndexAfterReplay);
-    const isIncomplete =
-      loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
+    const isIncomplete = loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
     const continuesCheckpoint = trimToCheckpoint(replay, checkpoints.position, { ...options, isIncomplete });
     const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
     const hasNewHardState = hardState !== replay.hardState;
     replay.hardState = hardState;
     const store = new LogStore(options, wal, hardState, lastIndexBySegment);
     // The next entries follow the checkpoint, and must not be read as a continuation of the dropped log.
-    if (!continuesCheckpoint || hasNewHardState)
-      store.#appendRestart(checkpoints.position, continuesCheckpoint);
+    if (!continuesCheckpoint || hasNewHardState) store.#appendRestart(checkpoints.position, continuesCheckpoint);
     wal.sync();
     const lastPosition = replay.entries.at(-1) ?? replay.base;
     const lost = loss !== undefined && RULES.mustAbstain(loss.lost, lastPosition) ? loss.lost : undefined;
@@ -157,11 +148,7 @@ export class LogStore {
     if (segment > firstSegment && !this.#lastIndexBySegment.has(segment))
       this.#appendRestart(write.snapshot?.position ?? this.#checkpoints.position, true);
     if (write.snapshot !== undefined) this.#appendRestart(write.snapshot.position, write.snapshot.keepLog);
-    this.#append(
-      WRITE_RECORD,
-      encodeWrite(this.#hardState, write.append),
-      write.append?.entries.at(-1)?.index,
-    );
+    this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
   }
 
   /** Makes every write so far durable. */
@@ -217,8 +204,7 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
   const logRange = lastIndex === base.index ? 'empty' : `${base.index + 1}–${lastIndex}`;
   const notes = [`starts with term ${hardState.term}, log ${logRange}, commit ${hardState.commit}`];
   if (tornWrite !== undefined) notes.push(`an unfinished write of ${tornWrite.bytes} bytes was cut`);
-  if (damage !== undefined)
-    notes.push(`the log was cut before damage and the rest moved to "damaged": ${damage}`);
+  if (damage !== undefined) notes.push(`the log was cut before damage and the rest moved to "damaged": ${damage}`);
   if (lost !== undefined) {
     const end = Number.isFinite(lost.index) ? `entry ${lost.index}` : `an entry behind term ${lost.term}`;
     notes.push(`it does not vote until a leader has brought its log up to ${end}`);

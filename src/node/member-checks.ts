@@ -20,10 +20,7 @@ export interface AdditionContext {
 }
 
 /** Returns the reason why an addition is invalid, with the correct command if that is known, or undefined if all are valid. */
-export function validateAdditions(
-  node: AdditionContext,
-  changes: readonly MemberChange[],
-): string | undefined {
+export function validateAdditions(node: AdditionContext, changes: readonly MemberChange[]): string | undefined {
   const additions = changes.filter((change) => 'address' in change);
   for (const addition of additions) {
     const problem = validateAddressFormat(node, addition) ?? findAdditionConflict(node, addition, additions);
@@ -55,9 +52,7 @@ function findAdditionConflict(
   const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
   const announcedAddress = hello?.address ?? '';
   const remedy =
-    announcedAddress === ''
-      ? `${formatCommand('ADDR')} with the --addr of that node`
-      : formatCommand(announcedAddress);
+    announcedAddress === '' ? `${formatCommand('ADDR')} with the --addr of that node` : formatCommand(announcedAddress);
   const { addresses } = raft.log.config;
   const owner =
     members.find((id) => isSameAddress(addresses.get(id), address)) ??

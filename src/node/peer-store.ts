@@ -60,9 +60,7 @@ export class PeerStore {
     const path = `${directory}/${FILE_NAME}`;
     const fileContents = fs.exists(path) ? readSealedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
     this.initialMembers = fileContents?.founders ?? initialMembers.toSorted((a, b) => a - b);
-    this.#peerDirectories = new Map(
-      fileContents?.peers.map(({ id, ...peerDirectory }) => [id, peerDirectory]),
-    );
+    this.#peerDirectories = new Map(fileContents?.peers.map(({ id, ...peerDirectory }) => [id, peerDirectory]));
     if (fileContents === undefined) this.#write();
   }
 
@@ -102,8 +100,7 @@ export class PeerStore {
 
   /** Forgets all nodes except `members`. The file is updated with the next write. */
   keepOnly(members: readonly NodeId[]): void {
-    for (const id of this.#peerDirectories.keys())
-      if (!members.includes(id)) this.#peerDirectories.delete(id);
+    for (const id of this.#peerDirectories.keys()) if (!members.includes(id)) this.#peerDirectories.delete(id);
   }
 
   #write(): void {

@@ -57,9 +57,7 @@ export class Peers {
 
   /** Returns the address of a node's client port, or an empty string if it is unknown. */
   getClientAddress(id: NodeId): string {
-    return id === this.#node.options.id
-      ? this.#clientAddress
-      : (this.#node.handshakes.getHello(id)?.client ?? '');
+    return id === this.#node.options.id ? this.#clientAddress : (this.#node.handshakes.getHello(id)?.client ?? '');
   }
 
   /** Returns the leader hint for clients, or undefined if `leader` is 0. */
@@ -143,8 +141,7 @@ export class Peers {
   #handleHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
     const { rejection, isAccepted, isNew } = this.#node.handshakes.handleHello(from, hello);
     if (rejection !== undefined) this.#node.outbox.add(from, rejection);
-    if (rejection !== undefined && isNew)
-      this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.why}`);
+    if (rejection !== undefined && isNew) this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.why}`);
     if (isAccepted && hello.yours > 0) this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
     if (isAccepted && !hello.settled) this.#sendHello([from]);
     this.#reportRejection();

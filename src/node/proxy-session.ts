@@ -69,10 +69,7 @@ export class ProxySession {
   /** Submits a write that has no session. */
   submit(request: WriteRequest, options: SubmitOptions, onReply: (reply: Reply) => void): void {
     if (this.#waitingWrites.push({ request, options, onReply })) this.#sendWaiting();
-    else
-      onReply(
-        createErrorReply('overloaded', `Node has ${WAITING_WRITES_MAX} writes waiting for its session`),
-      );
+    else onReply(createErrorReply('overloaded', `Node has ${WAITING_WRITES_MAX} writes waiting for its session`));
   }
 
   /** Fails the queued writes. They certainly had no effect. */

@@ -35,14 +35,11 @@ export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => v
   const notReadyReason = findNotReadyReason(node);
   if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
   node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs: READY_TIMEOUT_MS }, (reply) => {
-    const lagMessage =
-      reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
+    const lagMessage = reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
     const reason = findNotReadyReason(node) ?? lagMessage;
     onReply(
-      reason === undefined
-        ? { kind: 'ok', index: node.machine.applied }
-        : createErrorReply('unavailable', reason),
+      reason === undefined ? { kind: 'ok', index: node.machine.applied } : createErrorReply('unavailable', reason),
     );
   });
 }

@@ -30,8 +30,7 @@ export function readRecordedDamage(fs: FileSystem, directory: string): string | 
 export function recordDamage(fs: FileSystem, directory: string, reason: string): void {
   const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   if (fs.exists(`${directory}/${DAMAGE_FILE}`)) return;
-  if (fs.exists(quarantinePath))
-    for (const name of fs.list(quarantinePath)) fs.remove(`${quarantinePath}/${name}`);
+  if (fs.exists(quarantinePath)) for (const name of fs.list(quarantinePath)) fs.remove(`${quarantinePath}/${name}`);
   writeSealedJson(fs, directory, DAMAGE_FILE, { why: reason });
 }
 
@@ -45,8 +44,7 @@ export function quarantineData(options: LogOptions, reason: string): boolean {
   const { fs, directory } = options;
   const isInProgress = readRecordedDamage(fs, directory) !== undefined;
   const onBegin = (): void => recordDamage(fs, directory, reason);
-  if (!quarantineLog(isInProgress ? { ...options, canRestoreFromPeers: () => true } : options, onBegin))
-    return false;
+  if (!quarantineLog(isInProgress ? { ...options, canRestoreFromPeers: () => true } : options, onBegin)) return false;
   const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   fs.makeDirectory(quarantinePath);
   fs.syncDirectory(directory);

@@ -5,14 +5,7 @@ import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { LogEntrySummary, MemberRole, MemberStatus, NodeStatus } from '../net/protocol.ts';
 import type { Entry, NodeId } from '../raft/entry.ts';
-import {
-  type Config,
-  decodeConfig,
-  describeConfig,
-  isJoint,
-  isVoter,
-  listMembers,
-} from '../raft/membership.ts';
+import { type Config, decodeConfig, describeConfig, isJoint, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
@@ -86,9 +79,7 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   const summaries = node.raft.getLastEntries(LOG_ENTRIES_MAX).map((entry) => {
     const { index, term } = entry;
     // Entries with the same index and term are the same (Log Matching, Raft §5.3).
-    const cachedSummary = cachedEntries.find(
-      (cachedEntry) => cachedEntry.index === index && cachedEntry.term === term,
-    );
+    const cachedSummary = cachedEntries.find((cachedEntry) => cachedEntry.index === index && cachedEntry.term === term);
     return cachedSummary ?? { index, term, summary: summarizeEntry(entry) };
   });
   logSummaryCache.set(node, summaries);

@@ -96,10 +96,7 @@ export class Candidate implements RoleState {
     const isPreVote = this.kind === 'preCandidate';
     if (message.pre !== isPreVote) return core.drop(message, 'reply to another round of voting');
     if (message.granted && !core.rules.isCurrentReply(message.term, this.#term)) {
-      return core.drop(
-        message,
-        `vote for term ${message.term}, but it is now a candidate for term ${this.#term}`,
-      );
+      return core.drop(message, `vote for term ${message.term}, but it is now a candidate for term ${this.#term}`);
     }
     this.#votes.push({ from: message.from, granted: message.granted });
     const result = core.rules.electionResult(core.quorums, this.#votes);

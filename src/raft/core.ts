@@ -88,9 +88,7 @@ export class Core {
    * The pending request to transfer leadership. It outlives the leader role, because this node learns whether the target has won
    * only after it has stepped down, at `steppedDownMs`.
    */
-  pendingTransfer:
-    | { readonly id: number; readonly to: NodeId; steppedDownMs: number | undefined }
-    | undefined;
+  pendingTransfer: { readonly id: number; readonly to: NodeId; steppedDownMs: number | undefined } | undefined;
   readonly #random: DelaySource;
   readonly #ids: IdSource;
 
@@ -407,10 +405,7 @@ export class Core {
     if (this.#lostLog !== undefined) this.#clearRestoredLoss();
     const write = this.#takeWrite();
     if (!this.#heldMessages.isEmpty) {
-      this.#heldMessages.assignWrite(
-        this.#lastSeq,
-        this.rules.canSendReply(this.#lastSeq, this.#persistedSeq),
-      );
+      this.#heldMessages.assignWrite(this.#lastSeq, this.rules.canSendReply(this.#lastSeq, this.#persistedSeq));
       this.#releaseHeldMessages();
     }
     const apply = this.#takeCommitted();

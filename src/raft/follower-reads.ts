@@ -58,8 +58,7 @@ export class FollowerReads {
     if (request === undefined) return;
     this.#requests.delete(id);
     this.waitingCount -= request.ids.length;
-    for (const readId of request.ids)
-      this.#core.reportOutcome({ id: readId, ok: true, kind: 'readable', index });
+    for (const readId of request.ids) this.#core.reportOutcome({ id: readId, ok: true, kind: 'readable', index });
   }
 
   /** Resends pending requests when a heartbeat arrives, since a request or its reply may have been lost. */

@@ -211,8 +211,7 @@ export class Follower implements RoleState {
     const { from, index, round, term } = message;
     this.recordLeaderContact(from, round);
     const { acceptedTerm, index: verifiedIndex } = core.log.mark;
-    if (acceptedTerm === term && verifiedIndex >= index)
-      return core.drop(message, 'it has these entries again');
+    if (acceptedTerm === term && verifiedIndex >= index) return core.drop(message, 'it has these entries again');
     if (core.recordLoss({ index, term }))
       core.emitEvent({
         kind: 'logLoss',
@@ -241,8 +240,7 @@ export class Follower implements RoleState {
     // that term also detects conflicts with compacted entries.
     const termMax = log.term(log.commit) ?? Infinity;
     return entries.find(
-      ({ index, term }) =>
-        index <= log.commit && (term > termMax || areTermsDifferent(log.term(index), term)),
+      ({ index, term }) => index <= log.commit && (term > termMax || areTermsDifferent(log.term(index), term)),
     );
   }
 
@@ -292,9 +290,7 @@ export class Follower implements RoleState {
     log.commitTo(commit);
     if (!commitsConfig) return;
     const isRemoved = !listMembers(config).includes(this.#core.id);
-    const reason = isRemoved
-      ? 'this node is no longer a member'
-      : `the members are ${describeConfig(config)}`;
+    const reason = isRemoved ? 'this node is no longer a member' : `the members are ${describeConfig(config)}`;
     this.#core.emitEvent({ kind: 'config', index: configIndex, config, phase: 'committed', reason });
   }
 }

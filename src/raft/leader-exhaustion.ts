@@ -25,8 +25,7 @@ export class ExhaustionTracker {
   /** Whether no majority can write, so that an entry appended now would not be committed. */
   get lacksWriteQuorum(): boolean {
     const { id, isExhausted, quorums } = this.#core;
-    const isAnyExhausted =
-      isExhausted || [...this.#progress.values()].some((progress) => progress.isExhausted);
+    const isAnyExhausted = isExhausted || [...this.#progress.values()].some((progress) => progress.isExhausted);
     const canWrite = (voter: NodeId): boolean => (voter === id ? !isExhausted : this.#canWrite(voter));
     return isAnyExhausted && !isMajority(quorums, canWrite);
   }

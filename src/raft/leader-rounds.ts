@@ -147,8 +147,7 @@ export class LeaderRounds {
   freeze(): void {
     this.isFrozen = true;
     this.#transferRound = this.newestRound;
-    if (!this.#core.rules.canBaseLeaseOnRound(this.newestRound, this.#transferRound))
-      this.leaseUntilMs = -Infinity;
+    if (!this.#core.rules.canBaseLeaseOnRound(this.newestRound, this.#transferRound)) this.leaseUntilMs = -Infinity;
   }
 
   /** Resumes rounds after an aborted transfer or quiescence. No round was sent meanwhile, so missing replies do not count. */

@@ -44,9 +44,7 @@ export class LeaderStickiness {
     const { electionMs, leaseReads } = config;
     this.#core = core;
     this.#startedMs = nowMs;
-    this.#noVoteUntilMs = leaseReads
-      ? rules.noVoteUntilAfterRestart({ isFresh, nowMs, electionMs })
-      : -Infinity;
+    this.#noVoteUntilMs = leaseReads ? rules.noVoteUntilAfterRestart({ isFresh, nowMs, electionMs }) : -Infinity;
   }
 
   /** Records a message that the leader of `term` sent in `round`. */
@@ -69,11 +67,7 @@ export class LeaderStickiness {
    * @param term the term of the election
    * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
    */
-  findReasonNotToVote(
-    roleContactMs: number,
-    term: Term,
-    transfer: LeaderRound | undefined,
-  ): string | undefined {
+  findReasonNotToVote(roleContactMs: number, term: Term, transfer: LeaderRound | undefined): string | undefined {
     const { rules, nowMs, config } = this.#core;
     const { electionMs, leaseReads } = config;
     if (nowMs < this.#noVoteUntilMs) {

@@ -63,8 +63,7 @@ export class LeaderTransfer {
     const { log } = this.#core;
     if (this.#validateTarget(this.target) !== undefined) return this.#abort('it is no longer a voter');
     // The log must also be committed, so that no client's write ends with an unknown outcome.
-    const isReady =
-      this.#progress.get(this.target)?.match === log.last.index && log.commit === log.last.index;
+    const isReady = this.#progress.get(this.target)?.match === log.last.index && log.commit === log.last.index;
     if (!isReady) return;
     this.#rounds.freeze();
     this.#sendTimeoutNow(this.target);
@@ -135,8 +134,7 @@ export function reportTransferOutcome(
   if (role === 'leader' && pendingTransfer.steppedDownMs === undefined) return;
   const { id, to } = pendingTransfer;
   pendingTransfer.steppedDownMs ??= core.nowMs;
-  const isLate =
-    core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTION_TIMEOUTS * core.config.electionMs;
+  const isLate = core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTION_TIMEOUTS * core.config.electionMs;
   if (core.leader === to) {
     core.pendingTransfer = undefined;
     return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });

@@ -65,10 +65,7 @@ const ADDRESS_PATTERN = /^[^]{0,256}$/;
 export type Quorums = readonly (readonly NodeId[])[];
 
 /** Creates the first configuration of a cluster. */
-export function bootstrapConfig(
-  voters: readonly NodeId[],
-  addresses: ReadonlyMap<NodeId, string> = new Map(),
-): Config {
+export function bootstrapConfig(voters: readonly NodeId[], addresses: ReadonlyMap<NodeId, string> = new Map()): Config {
   const noNodes: readonly NodeId[] = [];
   const config = { voters: sortIds(voters), outgoing: noNodes, learners: noNodes, promoting: noNodes };
   return dropNonMembers({ ...config, addresses, since: new Map() });
@@ -89,9 +86,7 @@ export function isVoter(config: Config, id: NodeId): boolean {
   return config.voters.includes(id) || config.outgoing.includes(id);
 }
 
-export function isAddition(
-  change: MemberChange,
-): change is Extract<MemberChange, { readonly address: string }> {
+export function isAddition(change: MemberChange): change is Extract<MemberChange, { readonly address: string }> {
   return 'address' in change;
 }
 
@@ -192,9 +187,8 @@ export function decodeConfig(payload: Uint8Array): Config | undefined {
   return tryValidate(CONFIG_VALIDATOR, parseJson(decodeUtf8(payload)));
 }
 
-const SORTED_IDS: Validator<readonly NodeId[]> = mapValidator(
-  expectList(expectNatural(1), 2 * MEMBERS_MAX),
-  (ids) => (ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined),
+const SORTED_IDS: Validator<readonly NodeId[]> = mapValidator(expectList(expectNatural(1), 2 * MEMBERS_MAX), (ids) =>
+  ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined,
 );
 
 function expectNodeMap<T>(validator: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {

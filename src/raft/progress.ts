@@ -64,8 +64,7 @@ export class Progress {
 
   get isFull(): boolean {
     return (
-      this.#inflight.length >= this.#limits.inflightMessagesMax ||
-      this.#inflightBytes >= this.#limits.inflightBytesMax
+      this.#inflight.length >= this.#limits.inflightMessagesMax || this.#inflightBytes >= this.#limits.inflightBytesMax
     );
   }
 
@@ -89,11 +88,7 @@ export class Progress {
    * @param leader the base of the leader's log, and the leader's newest round
    * @returns whether `match` has grown
    */
-  recordAck(
-    match: LogIndex,
-    leader: { readonly base: LogIndex; readonly round: Round },
-    nowMs: number,
-  ): boolean {
+  recordAck(match: LogIndex, leader: { readonly base: LogIndex; readonly round: Round }, nowMs: number): boolean {
     const hasAdvanced = match > this.match;
     if (hasAdvanced) this.matchRound = leader.round;
     this.match = match;

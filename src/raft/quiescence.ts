@@ -46,12 +46,7 @@ export class Quiescence {
 
   #isCaughtUp(lastIndex: LogIndex): boolean {
     const { log } = this.#core;
-    if (
-      log.commit < lastIndex ||
-      log.durable < lastIndex ||
-      isJoint(log.config) ||
-      log.config.promoting.length > 0
-    )
+    if (log.commit < lastIndex || log.durable < lastIndex || isJoint(log.config) || log.config.promoting.length > 0)
       return false;
     // Only replies to heartbeats report that a node can write again, so heartbeats must continue while any node cannot.
     if (this.#core.isExhausted) return false;

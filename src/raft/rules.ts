@@ -116,11 +116,7 @@ export interface Rules {
    * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). The timeout counts from when the
    * last confirmed round was sent.
    */
-  hasLostQuorum(state: {
-    readonly nowMs: number;
-    readonly quorumSentMs: number;
-    readonly electionMs: number;
-  }): boolean;
+  hasLostQuorum(state: { readonly nowMs: number; readonly quorumSentMs: number; readonly electionMs: number }): boolean;
 
   /** A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft #503). */
   isDiskTooSlow(writeMs: number, storageStallMs: number): boolean;

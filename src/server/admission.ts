@@ -20,12 +20,7 @@ import {
 } from '../net/protocol.ts';
 import { decodeWriteOperation } from '../net/request-kinds.ts';
 import type { ServerLimits } from './connection.ts';
-import {
-  GUARANTEED_RESPONSE_BYTES,
-  MemoryBudget,
-  type PoolMember,
-  type ResponsePool,
-} from './memory-budget.ts';
+import { GUARANTEED_RESPONSE_BYTES, MemoryBudget, type PoolMember, type ResponsePool } from './memory-budget.ts';
 import { estimateMaxResultBytes, measureReply } from './response-bytes.ts';
 
 /** The overhead of each chunk of a request or response, which is a separate buffer. */
@@ -231,12 +226,7 @@ export class AdmissionController implements PoolMember {
   #isPollScheduled = false;
   #isClosed = false;
 
-  constructor(
-    limits: ServerLimits,
-    owner: AdmissionOwner,
-    budget: MemoryBudget,
-    pool: 'responses' | 'streams',
-  ) {
+  constructor(limits: ServerLimits, owner: AdmissionOwner, budget: MemoryBudget, pool: 'responses' | 'streams') {
     this.#limits = limits;
     this.#owner = owner;
     this.#budget = budget;
@@ -423,8 +413,7 @@ export class AdmissionController implements PoolMember {
     this.#reservedBytes += reservedBytes;
     this.#pool.usedBytes += unreadBytes + reservedBytes;
     // Small responses are measured only occasionally, which keeps them cheap.
-    if (unreadBytes <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4)
-      return;
+    if (unreadBytes <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
     this.#isPollScheduled = true;
     setImmediate(() => {
       this.#isPollScheduled = false;
@@ -454,12 +443,7 @@ export class AdmissionController implements PoolMember {
     // Work that completes synchronously re-enters this method. The outer call's loop then continues.
     if (this.#isAdmitting || !this.isWaiting) return;
     this.#isAdmitting = true;
-    while (
-      this.#sendDeferredResult() ||
-      this.#beginReread() ||
-      this.#beginWrite() ||
-      this.#grantWaitingPermit()
-    );
+    while (this.#sendDeferredResult() || this.#beginReread() || this.#beginWrite() || this.#grantWaitingPermit());
     this.#isAdmitting = false;
     if (this.isWaiting) this.#pool.add(this);
   }
@@ -511,8 +495,7 @@ export class AdmissionController implements PoolMember {
    * its strings with a local in-memory store.
    */
   #deferResult(result: DeferredResult): void {
-    if (this.#isClosed || !this.#budget.reserve(result.bytes, this.#deferredBytes))
-      return result.done(RESULT_DROPPED);
+    if (this.#isClosed || !this.#budget.reserve(result.bytes, this.#deferredBytes)) return result.done(RESULT_DROPPED);
     this.#deferredBytes += result.bytes;
     this.#deferredResults.push(result);
   }

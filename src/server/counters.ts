@@ -58,10 +58,7 @@ export class ServerMetrics {
    * Wraps a service so that it counts the requests of all protocols. If `findOverload` returns an error, that error replaces the
    * reply to a readiness request.
    */
-  instrument(
-    service: NodeService,
-    findOverload: () => ErrorReply | undefined = () => undefined,
-  ): NodeService {
+  instrument(service: NodeService, findOverload: () => ErrorReply | undefined = () => undefined): NodeService {
     return {
       get summary() {
         return service.summary;

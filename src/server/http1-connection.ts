@@ -49,12 +49,7 @@ export class Http1Connection implements Connection {
    * @param socket a socket that has not been read yet
    * @param route serves each request
    */
-  constructor(
-    socket: FairSocket,
-    host: ConnectionHost,
-    context: Context,
-    route: typeof serveHttp = serveHttp,
-  ) {
+  constructor(socket: FairSocket, host: ConnectionHost, context: Context, route: typeof serveHttp = serveHttp) {
     this.#route = route;
     this.#socket = socket;
     this.#host = host;
@@ -85,8 +80,7 @@ export class Http1Connection implements Connection {
     this.#client.admission.poll();
     this.#endIfLate();
     const idleState = this.#idleTimeout.check();
-    const isReceivingHeaders =
-      this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
+    const isReceivingHeaders = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
     this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputClockMs) : undefined;
     const isLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
     // Node.js stops reading when too many requests queue behind a response that never ends. It then misses the client's

@@ -68,22 +68,16 @@ export class Http2ClientConnection implements Connection {
     if (summary.leader !== 0) this.#leaderSeenAtMs = nowMs();
     // The test server has already waited for an election on its own clock when it reports no leader.
     const isLeaderless =
-      nowMs() - this.#leaderSeenAtMs > NO_LEADER_TIMEOUT_MS ||
-      (summary.leader === 0 && testControls !== undefined);
+      nowMs() - this.#leaderSeenAtMs > NO_LEADER_TIMEOUT_MS || (summary.leader === 0 && testControls !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
     for (const request of this.#httpRequests) if (request.isLate) request.fail(READ_TIMED_OUT);
     this.#client.admission.poll();
     const { partialFrameId } = this.#http2;
-    if (partialFrameId === undefined || partialFrameId !== this.#partialInput)
-      this.#partialInputSinceMs = inputClockMs;
+    if (partialFrameId === undefined || partialFrameId !== this.#partialInput) this.#partialInputSinceMs = inputClockMs;
     this.#partialInput = partialFrameId;
     const isLate = inputClockMs - this.#partialInputSinceMs > limits.lineMs;
     const isDrained = this.#finishBeganAtMs !== undefined && this.#openStreamCount === 0;
-    if (
-      idleState === 'stalled' ||
-      isLate ||
-      (isDrained && nowMs() - (this.#finishBeganAtMs ?? 0) > limits.lingerMs)
-    )
+    if (idleState === 'stalled' || isLate || (isDrained && nowMs() - (this.#finishBeganAtMs ?? 0) > limits.lingerMs))
       this.destroy();
     else if (idleState === 'idle' && this.#isIdle) this.finish();
   }
@@ -112,16 +106,14 @@ export class Http2ClientConnection implements Connection {
       stream.reset(Http2Code.refusedStream);
       return IGNORE_STREAM;
     }
-    const getHeader = (headerName: string): string | undefined =>
-      fields.find(({ name }) => name === headerName)?.value;
+    const getHeader = (headerName: string): string | undefined => fields.find(({ name }) => name === headerName)?.value;
     const origin = getHeader('origin');
     this.#client.context.authority = getHeader(':authority');
     // The gateway rejects requests from web pages, whatever content type they claim.
     const isGrpc = origin === undefined && getHeader('content-type')?.startsWith('application/grpc') === true;
     if (isGrpc && getHeader(':path') === CLIENT_STREAM_PATH)
       return this.#trackListener(this.#calls, this.#openNativeCall(stream, getHeader), reservedBytes);
-    if (isGrpc)
-      return this.#trackListener(this.#calls, new GrpcCall(stream, getHeader, this.#client), reservedBytes);
+    if (isGrpc) return this.#trackListener(this.#calls, new GrpcCall(stream, getHeader, this.#client), reservedBytes);
     const request = { method: getHeader(':method') ?? '', path: getHeader(':path') ?? '', origin };
     const response = new Http2Response(stream, request.method === 'HEAD');
     const listener = serveHttp(request, response, this.#client);
@@ -135,11 +127,7 @@ export class Http2ClientConnection implements Connection {
   }
 
   /** Keeps a listener in its set, and its memory reserved, until its stream is closed. */
-  #trackListener<L extends StreamListener>(
-    listeners: Set<L>,
-    listener: L,
-    reservedBytes: number,
-  ): StreamListener {
+  #trackListener<L extends StreamListener>(listeners: Set<L>, listener: L, reservedBytes: number): StreamListener {
     listeners.add(listener);
     this.#openStreamCount += 1;
     return {

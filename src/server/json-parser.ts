@@ -119,12 +119,10 @@ class Parser {
     if (end < 0) this.#fail('a string without its closing quote', start);
     this.#position = end + 1;
     const raw = this.#text.slice(start + 1, end);
-    if (!raw.includes('\\'))
-      return CONTROL_CHAR.test(raw) ? this.#fail('a control character in a string', start) : raw;
+    if (!raw.includes('\\')) return CONTROL_CHAR.test(raw) ? this.#fail('a control character in a string', start) : raw;
     // `JSON.parse` decodes the escape sequences.
     const value = parseJsonText(`"${raw}"`);
-    if (typeof value !== 'string')
-      return this.#fail('a control character or an invalid escape in a string', start);
+    if (typeof value !== 'string') return this.#fail('a control character or an invalid escape in a string', start);
     // The text itself is well-formed, so only an escape sequence can produce half of a surrogate pair.
     return SURROGATE.test(value) ? this.#fail('a lone surrogate in a string', start) : value;
   }
@@ -145,8 +143,7 @@ class Parser {
     const digits = match[0];
     this.#position += digits.length;
     const value = Number(digits);
-    if (digits.length > NUMBER_CHARS_MAX || !Number.isFinite(value))
-      this.#fail('a number out of range', start);
+    if (digits.length > NUMBER_CHARS_MAX || !Number.isFinite(value)) this.#fail('a number out of range', start);
     const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
     return this.#largeIntegersAsStrings && isRounded ? digits : value;
   }

@@ -2,9 +2,8 @@
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 
-const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE, OPEN_BRACKET, CLOSE_BRACKET] = Array.from(
-  '"\\{}[]',
-  (char) => char.charCodeAt(0),
+const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE, OPEN_BRACKET, CLOSE_BRACKET] = Array.from('"\\{}[]', (char) =>
+  char.charCodeAt(0),
 );
 const SPACES: ReadonlySet<number> = new Set(Array.from(' \t\r\n', (char) => char.charCodeAt(0)));
 
@@ -45,8 +44,7 @@ export class JsonSplitter {
       if (this.#depth === 0) {
         start = i;
         if (SPACES.has(byte)) continue;
-        if (byte !== OPEN_BRACE)
-          throw new OxideError('bad_request', 'Cannot parse JSON: a message must begin with {');
+        if (byte !== OPEN_BRACE) throw new OxideError('bad_request', 'Cannot parse JSON: a message must begin with {');
       }
       this.#scanByte(byte);
       if (this.#depth > 0) continue;

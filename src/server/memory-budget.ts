@@ -134,8 +134,7 @@ export class ResponsePool {
 
   /** Registers a member until {@link remove}. While a member waits, the pool polls all of them. */
   add(member: PoolMember): void {
-    if (!this.#members.has(member))
-      this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
+    if (!this.#members.has(member)) this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
     if (!member.isWaiting || this.#isPollScheduled) return;
     this.#isPollScheduled = true;
     setTimeout(() => this.#pollAll(), this.#pollMs).unref();

@@ -17,11 +17,7 @@ type Sample = readonly [labels: Labels, value: number];
 type MetricType = 'gauge' | 'counter' | 'histogram';
 
 /** Renders the whole page. `node` is undefined for a node without counters. */
-export function formatMetrics(
-  status: NodeStatus,
-  node: NodeMetrics | undefined,
-  server: ServerMetrics,
-): string {
+export function formatMetrics(status: NodeStatus, node: NodeMetrics | undefined, server: ServerMetrics): string {
   return [
     ...formatRaftMetrics(status),
     ...formatStorageMetrics(status),
@@ -42,23 +38,14 @@ function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): read
     ...formatGauge('etcd_server_is_leader', 'Whether the node leads', Number(raft.role === 'leader')),
     ...formatGauge('etcd_server_is_learner', 'Whether the node is a learner', Number(isLearner(memberRole))),
     ...formatGauge('etcd_server_proposals_committed_total', 'Last committed entry of the log', raft.commit),
-    ...formatGauge(
-      'etcd_server_proposals_applied_total',
-      'Last entry that the node has applied',
-      raft.applied,
-    ),
+    ...formatGauge('etcd_server_proposals_applied_total', 'Last entry that the node has applied', raft.applied),
     ...formatFamily('etcd_server_id', 'gauge', 'The id of the node', [[{ server_id: raft.id }, 1]]),
     ...formatFamily('etcd_server_version', 'gauge', 'Version of the etcd API that the node serves', [
       [{ server_version: ETCD_VERSION }, 1],
     ]),
     ...formatFamily('oxide_kv_info', 'gauge', 'The version of the program', [[{ version }, 1]]),
     ...formatGauge('oxide_kv_raft_term', 'The term of the node', raft.term),
-    ...formatFamily(
-      'oxide_kv_peer_lag_entries',
-      'gauge',
-      'Entries that a peer lags behind this leader',
-      lags,
-    ),
+    ...formatFamily('oxide_kv_peer_lag_entries', 'gauge', 'Entries that a peer lags behind this leader', lags),
   ];
 }
 
@@ -69,16 +56,8 @@ function formatStorageMetrics(status: NodeStatus): readonly string[] {
     freeBytes === undefined
       ? []
       : [
-          ...formatGauge(
-            'oxide_kv_disk_free_bytes',
-            'Free space on the disk of the data directory',
-            freeBytes,
-          ),
-          ...formatGauge(
-            'etcd_server_quota_backend_bytes',
-            'Data, log and free space',
-            usedBytes + freeBytes,
-          ),
+          ...formatGauge('oxide_kv_disk_free_bytes', 'Free space on the disk of the data directory', freeBytes),
+          ...formatGauge('etcd_server_quota_backend_bytes', 'Data, log and free space', usedBytes + freeBytes),
         ];
   return [
     ...formatGauge('etcd_mvcc_db_total_size_in_bytes', 'Data and log', usedBytes),
@@ -86,11 +65,7 @@ function formatStorageMetrics(status: NodeStatus): readonly string[] {
     ...formatGauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'Data and log; all is in use', usedBytes),
     ...formatGauge('etcd_debugging_mvcc_keys_total', 'Keys', status.keys),
     ...formatGauge('etcd_debugging_mvcc_current_revision', 'Revision of the last write', status.revision),
-    ...formatGauge(
-      'etcd_debugging_mvcc_compact_revision',
-      'Oldest readable revision',
-      status.compactedRevision,
-    ),
+    ...formatGauge('etcd_debugging_mvcc_compact_revision', 'Oldest readable revision', status.compactedRevision),
     ...freeSpaceLines,
     ...formatGauge('oxide_kv_storage_ok', 'Whether the node can write to its disk', Number(storage === 'ok')),
     ...formatGauge('oxide_kv_problems', 'Problems that "oxide-kv status" lists', problems.length),
@@ -102,9 +77,7 @@ function formatNodeMetrics(
   { raft, members }: NodeStatus,
 ): readonly string[] {
   const peers = members.filter(({ id }) => id !== raft.id);
-  const roundTripSeries = peers.map(
-    ({ id }) => [{ To: id }, roundTripTimes.get(id) ?? new Histogram()] as const,
-  );
+  const roundTripSeries = peers.map(({ id }) => [{ To: id }, roundTripTimes.get(id) ?? new Histogram()] as const);
   const collectSamples = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
     peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NO_TRAFFIC)[name]]);
   const [sentSamples, receivedSamples, failureSamples] = [
@@ -115,39 +88,25 @@ function formatNodeMetrics(
   return [
     ...formatCounter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChangeCount),
     ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log', [[{}, syncDurations]]),
-    ...formatHistogram(
-      'etcd_disk_backend_commit_duration_seconds',
-      'Batches of entries applied to the store',
-      [[{}, applyDurations]],
-    ),
+    ...formatHistogram('etcd_disk_backend_commit_duration_seconds', 'Batches of entries applied to the store', [
+      [{}, applyDurations],
+    ]),
     ...formatFamily('etcd_network_peer_sent_bytes_total', 'counter', 'Bytes sent to a peer', sentSamples),
-    ...formatFamily(
-      'etcd_network_peer_received_bytes_total',
-      'counter',
-      'Bytes received from a peer',
-      receivedSamples,
-    ),
+    ...formatFamily('etcd_network_peer_received_bytes_total', 'counter', 'Bytes received from a peer', receivedSamples),
     ...formatFamily(
       'etcd_network_peer_sent_failures_total',
       'counter',
       'Batches dropped because a peer is unreachable or does not read',
       failureSamples,
     ),
-    ...formatHistogram(
-      'etcd_network_peer_round_trip_time_seconds',
-      'Round-trip time of heartbeats',
-      roundTripSeries,
-    ),
+    ...formatHistogram('etcd_network_peer_round_trip_time_seconds', 'Round-trip time of heartbeats', roundTripSeries),
   ];
 }
 
 function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
   const writes = requests.write.counters;
   const writeOutcomes = [...writes.outcomeCounts];
-  const failedCount = writeOutcomes.reduce(
-    (sum, [outcome, count]) => sum + (outcome === 'ok' ? 0 : count),
-    0,
-  );
+  const failedCount = writeOutcomes.reduce((sum, [outcome, count]) => sum + (outcome === 'ok' ? 0 : count), 0);
   const kinds = Object.entries(requests);
   const outcomes = kinds.map(([kind, { counters }]) =>
     Array.from(counters.outcomeCounts, ([outcome, count]): Sample => [{ kind, outcome }, count]),
@@ -155,17 +114,8 @@ function formatRequestMetrics({ requests }: ServerMetrics): readonly string[] {
   const durationSeries = kinds.map(([kind, { durations }]) => [{ kind }, durations] as const);
   return [
     ...formatGauge('etcd_server_proposals_pending', 'Pending client writes', writes.pendingCount),
-    ...formatCounter(
-      'etcd_server_proposals_failed_total',
-      'Writes of clients that ended in an error',
-      failedCount,
-    ),
-    ...formatFamily(
-      'oxide_kv_requests_total',
-      'counter',
-      'Answered requests, of all protocols',
-      outcomes.flat(),
-    ),
+    ...formatCounter('etcd_server_proposals_failed_total', 'Writes of clients that ended in an error', failedCount),
+    ...formatFamily('oxide_kv_requests_total', 'counter', 'Answered requests, of all protocols', outcomes.flat()),
     ...formatHistogram('oxide_kv_request_duration_seconds', 'Latency of requests', durationSeries),
   ];
 }
@@ -185,12 +135,7 @@ function formatCallMetrics(metrics: ServerMetrics): readonly string[] {
   }
   return [
     ...formatFamily('grpc_server_started_total', 'counter', "Calls of etcd's API", startedSamples),
-    ...formatFamily(
-      'grpc_server_handled_total',
-      'counter',
-      "Calls of etcd's API that have ended",
-      handledSamples,
-    ),
+    ...formatFamily('grpc_server_handled_total', 'counter', "Calls of etcd's API that have ended", handledSamples),
   ];
 }
 
@@ -214,18 +159,8 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
       total.receivedBytes,
     ),
     ...formatCounter('etcd_network_client_grpc_sent_bytes_total', 'Bytes sent to clients', total.sentBytes),
-    ...formatFamily(
-      'oxide_kv_client_connections',
-      'gauge',
-      'Open connections, by address',
-      connectionSamples,
-    ),
-    ...formatFamily(
-      'oxide_kv_client_received_bytes_total',
-      'counter',
-      'Bytes received, by address',
-      receivedSamples,
-    ),
+    ...formatFamily('oxide_kv_client_connections', 'gauge', 'Open connections, by address', connectionSamples),
+    ...formatFamily('oxide_kv_client_received_bytes_total', 'counter', 'Bytes received, by address', receivedSamples),
     ...formatFamily('oxide_kv_client_sent_bytes_total', 'counter', 'Bytes sent, by address', sentSamples),
     ...formatCounter('oxide_kv_connections_refused_total', 'Connections beyond the limits', rejectedCount),
   ];
@@ -248,12 +183,7 @@ function formatCounter(name: string, help: string, value: number): readonly stri
   return formatFamily(name, 'counter', help, [[{}, value]]);
 }
 
-function formatFamily(
-  name: string,
-  kind: MetricType,
-  help: string,
-  samples: readonly Sample[],
-): readonly string[] {
+function formatFamily(name: string, kind: MetricType, help: string, samples: readonly Sample[]): readonly string[] {
   return [...formatHeader(name, kind, help), ...samples.map((sample) => formatSample(name, sample))];
 }
 
@@ -270,10 +200,7 @@ function formatHistogram(
       sum += count;
       lines.push(formatSample(`${name}_bucket`, [{ ...labels, le: BUCKET_SECONDS[bucket] ?? '+Inf' }, sum]));
     });
-    lines.push(
-      formatSample(`${name}_sum`, [labels, sumSeconds]),
-      formatSample(`${name}_count`, [labels, sum]),
-    );
+    lines.push(formatSample(`${name}_sum`, [labels, sumSeconds]), formatSample(`${name}_count`, [labels, sum]));
   }
   return lines;
 }

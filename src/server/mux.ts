@@ -78,8 +78,7 @@ export class MuxConnection implements Connection {
   #readFirstBytes(): void {
     if (this.#firstBytes.length === 0) this.#waitingSinceMs = this.#host.nowMs();
     const parts = [this.#firstBytes];
-    for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read())
-      parts.push(part);
+    for (let part: Buffer | null = this.#socket.read(); part !== null; part = this.#socket.read()) parts.push(part);
     this.#firstBytes = Buffer.concat(parts);
     const protocol = detectProtocol(this.#firstBytes.toString('latin1', 0, 16));
     if (protocol !== undefined) this.#startProtocol(protocol);

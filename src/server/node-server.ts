@@ -72,15 +72,11 @@ export class NodeServer {
       keepAlive: true,
       keepAliveInitialDelay: KEEP_ALIVE_MS,
     });
-    const port = await retryWhilePortInUse(portWaitMs, () =>
-      listenOn(listener, options, { backlog: BACKLOG }),
-    );
+    const port = await retryWhilePortInUse(portWaitMs, () => listenOn(listener, options, { backlog: BACKLOG }));
     const server = new NodeServer(listener, port, options, handshaker);
     try {
       for (const address of [probes].flat())
-        server.#probePorts.push(
-          await retryWhilePortInUse(portWaitMs, () => ProbePort.listen(address, server.#host)),
-        );
+        server.#probePorts.push(await retryWhilePortInUse(portWaitMs, () => ProbePort.listen(address, server.#host)));
       return server;
     } catch (error) {
       await server.close();
@@ -88,12 +84,7 @@ export class NodeServer {
     }
   }
 
-  private constructor(
-    server: Server,
-    port: number,
-    options: ServerSettings,
-    handshaker: Handshaker | undefined,
-  ) {
+  private constructor(server: Server, port: number, options: ServerSettings, handshaker: Handshaker | undefined) {
     const { connectionsPerAddress = SERVER_LIMITS.connectionsPerAddressMax } = options;
     const limits = { ...SERVER_LIMITS, connectionsPerAddressMax: connectionsPerAddress, ...options.limits };
     this.port = port;
@@ -138,14 +129,9 @@ export class NodeServer {
     this.#resolveIfEmpty();
     for (const connection of this.#connections.keys()) connection.finish();
     const lingerTimer = setTimeout(() => {
-      for (const connection of [...this.#connections.keys(), ...this.#rejectedConnections])
-        connection.destroy();
+      for (const connection of [...this.#connections.keys(), ...this.#rejectedConnections]) connection.destroy();
     }, lingerMs);
-    await Promise.all([
-      portClosed,
-      connectionsClosed,
-      ...this.#probePorts.map((probePort) => probePort.close()),
-    ]);
+    await Promise.all([portClosed, connectionsClosed, ...this.#probePorts.map((probePort) => probePort.close())]);
     clearTimeout(lingerTimer);
     clearInterval(this.#sweepTimer);
   }
@@ -166,11 +152,9 @@ export class NodeServer {
   #accept(socket: Socket): void {
     if (this.#closePromise !== undefined) return void socket.destroy();
     const { connectionsMax, connectionsPerAddressMax } = this.#host.limits;
-    if (this.#connections.size >= connectionsMax)
-      return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
+    if (this.#connections.size >= connectionsMax) return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
     const address = this.#addressCounts.add(socket);
-    if (address === undefined)
-      return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
+    if (address === undefined) return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
     this.#host.metrics.traffic.add(socket);
     const connection = new MuxConnection(socket, this.#host);
     this.#connections.set(connection, address);
@@ -233,10 +217,7 @@ export class AddressCounts {
   }
 
   /** Counts a connection. Returns the address to pass to {@link remove}, or undefined if that address has reached its limit. */
-  add({
-    remoteAddress = '',
-    localAddress = '',
-  }: Pick<Socket, 'remoteAddress' | 'localAddress'>): string | undefined {
+  add({ remoteAddress = '', localAddress = '' }: Pick<Socket, 'remoteAddress' | 'localAddress'>): string | undefined {
     if (remoteAddress === localAddress) return '';
     const count = this.#counts.get(remoteAddress) ?? 0;
     if (count >= this.#perAddressMax) return undefined;

@@ -12,8 +12,7 @@ import type { Connection, ConnectionHost } from './connection.ts';
 import { encodeReply } from './json-lines/replies.ts';
 import type { FairSocket } from './turns.ts';
 
-const MESSAGE =
-  'This port requires TLS: use https://, or give the client the certificate authority of the store';
+const MESSAGE = 'This port requires TLS: use https://, or give the client the certificate authority of the store';
 const REJECTION = createErrorReply('bad_request', MESSAGE);
 const BODY = JSON.stringify({ error: MESSAGE, code: CODES.failedPrecondition.grpc, message: MESSAGE });
 const TEXT_REPLIES = {
@@ -89,9 +88,7 @@ function findFirstRequest(input: Buffer): { readonly id: number; readonly isGrpc
     const id = input.readUInt32BE(offset + 5);
     const payload = input.subarray(offset + FRAME_HEADER_BYTES, end);
     try {
-      const fields = new FieldReader().read(
-        unwrapPayload(FrameType.headers, input.readUInt8(offset + 4), id, payload),
-      );
+      const fields = new FieldReader().read(unwrapPayload(FrameType.headers, input.readUInt8(offset + 4), id, payload));
       const type = fields.find(({ name }) => name === 'content-type')?.value ?? '';
       return { id, isGrpc: type.startsWith('application/grpc') };
     } catch (error) {

@@ -63,12 +63,7 @@ export class ProbePort {
     }
     const { service, forward, metrics, scheduler } = this.#host;
     const context = new Context(service, forward, {}, metrics);
-    const connection = new Http1Connection(
-      new FairSocket(socket, scheduler),
-      this.#host,
-      context,
-      serveProbe,
-    );
+    const connection = new Http1Connection(new FairSocket(socket, scheduler), this.#host, context, serveProbe);
     this.#connections.add(connection);
     socket.once('close', () => this.#connections.delete(connection));
   }

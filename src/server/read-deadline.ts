@@ -25,10 +25,7 @@ export class ReadDeadline {
   /** Whether a request has stalled or is too slow. Each byte received extends the deadline by a millisecond. */
   get isLate(): boolean {
     const startedAtMs = this.#startedAtMs ?? Infinity;
-    const timeoutStartMs = Math.max(
-      startedAtMs,
-      Math.min(this.#lastChunkAtMs, startedAtMs + this.#receivedBytes),
-    );
+    const timeoutStartMs = Math.max(startedAtMs, Math.min(this.#lastChunkAtMs, startedAtMs + this.#receivedBytes));
     return this.#nowMs() - timeoutStartMs > this.#admission.limits.lineMs;
   }
 

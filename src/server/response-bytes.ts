@@ -49,8 +49,7 @@ function measureResult(result: OperationResult | QueryResult): number {
   if (result.kind === 'put') return measureKeyValue(result.previous);
   if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureKeyValue);
   if (result.kind === 'deleteRange') return sum(result.previous, measureKeyValue);
-  if (result.kind === 'txn')
-    return sum(result.responses, (step) => KEY_VALUE_OVERHEAD_BYTES + measureResult(step));
+  if (result.kind === 'txn') return sum(result.responses, (step) => KEY_VALUE_OVERHEAD_BYTES + measureResult(step));
   if (result.kind === 'leases') return KEY_VALUE_OVERHEAD_BYTES * result.ids.length;
   if (result.kind === 'leaseTimeToLive')
     return sum(result.lease?.keys ?? [], (key) => KEY_VALUE_OVERHEAD_BYTES + key.length);

@@ -20,8 +20,7 @@ export class SecureConnection implements Connection {
     this.#openedAtMs = host.nowMs();
     // The handshake goes through the scheduler, because it computes an expensive signature and many clients may connect at once.
     host.scheduler.run(() => {
-      if (!socket.destroyed)
-        host.handshaker?.begin(socket, (tlsSocket) => (this.#inner = createConnection(tlsSocket)));
+      if (!socket.destroyed) host.handshaker?.begin(socket, (tlsSocket) => (this.#inner = createConnection(tlsSocket)));
     });
   }
 

@@ -133,10 +133,7 @@ export class FairSocket extends Duplex {
     this.#socket.write(chunk, encoding, done);
   }
 
-  override _writev(
-    parts: { chunk: Uint8Array | string; encoding: BufferEncoding }[],
-    done: WriteCallback,
-  ): void {
+  override _writev(parts: { chunk: Uint8Array | string; encoding: BufferEncoding }[], done: WriteCallback): void {
     this.#socket.cork();
     for (const [i, { chunk, encoding }] of parts.entries())
       this.#socket.write(chunk, encoding, i === parts.length - 1 ? done : undefined);

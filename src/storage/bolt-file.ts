@@ -113,8 +113,7 @@ class TreeBuilder {
     // bbolt cannot delete from a branch page with a single child. The last child of a full branch page therefore moves to the
     // next page, so that the next page starts with two children.
     const carriedCount = this.#contentKind === 'branch' ? 1 : 0;
-    if (this.#pageBytes + bytes > PAGE_BYTES && this.#keyValues.length > 2 * carriedCount)
-      this.#endPage(carriedCount);
+    if (this.#pageBytes + bytes > PAGE_BYTES && this.#keyValues.length > 2 * carriedCount) this.#endPage(carriedCount);
     this.#keyValues.push(keyValue);
     this.#pageBytes += bytes;
   }
@@ -168,18 +167,12 @@ class PageWriter {
   /** @param layout the result of the first pass. Without it, pages are only counted. */
   constructor(layout?: FileLayout) {
     this.#layout = layout;
-    for (const transaction of [0, 1])
-      this.add('meta', 0, PAGE_BYTES, (bytes) => writeMeta(bytes, transaction, layout));
+    for (const transaction of [0, 1]) this.add('meta', 0, PAGE_BYTES, (bytes) => writeMeta(bytes, transaction, layout));
     this.add('freeList', 0, PAGE_BYTES, () => undefined);
   }
 
   /** Adds a page, followed by overflow pages if its content needs them. Returns its page number. */
-  add(
-    kind: keyof typeof PAGE_FLAGS,
-    elementCount: number,
-    bytes: number,
-    write: (page: Uint8Array) => void,
-  ): number {
+  add(kind: keyof typeof PAGE_FLAGS, elementCount: number, bytes: number, write: (page: Uint8Array) => void): number {
     const pageNumber = this.nextPageNumber;
     const pageSpan = Math.ceil(bytes / PAGE_BYTES);
     this.nextPageNumber += pageSpan;
@@ -219,11 +212,7 @@ class PageWriter {
 }
 
 /** Writes the elements, keys and values of a page after its header. */
-function writeElements(
-  page: Uint8Array,
-  contentKind: PageContentKind,
-  keyValues: readonly BoltKeyValue[],
-): void {
+function writeElements(page: Uint8Array, contentKind: PageContentKind, keyValues: readonly BoltKeyValue[]): void {
   const view = createView(page);
   let elementOffset = PAGE_HEADER_BYTES;
   let offset = PAGE_HEADER_BYTES + keyValues.length * ELEMENT_BYTES;

@@ -119,11 +119,9 @@ export class BoltReader {
       }
       const keyOffset = elementOffset + view.getUint32(elementOffset + 4, true);
       const valueOffset = keyOffset + view.getUint32(elementOffset + 8, true);
-      if (keyOffset !== end)
-        throw this.#createError(offset + elementOffset, 'a row does not follow the one before it');
+      if (keyOffset !== end) throw this.#createError(offset + elementOffset, 'a row does not follow the one before it');
       end = valueOffset + view.getUint32(elementOffset + 12, true);
-      if (end > bytes.length)
-        throw this.#createError(offset + elementOffset, 'a row is longer than its page');
+      if (end > bytes.length) throw this.#createError(offset + elementOffset, 'a row is longer than its page');
       yield {
         key: bytes.subarray(keyOffset, valueOffset),
         value: bytes.subarray(valueOffset, end),
@@ -137,10 +135,7 @@ export class BoltReader {
     const offset = pageNumber * pageBytes;
     this.#pagesLeft -= 1;
     if (pageNumber < 2 || pageNumber >= pageCount || this.#pagesLeft < 0)
-      throw this.#createError(
-        Math.min(offset, this.bytes),
-        'a page number is out of range, or the pages form a cycle',
-      );
+      throw this.#createError(Math.min(offset, this.bytes), 'a page number is out of range, or the pages form a cycle');
     const header = this.#read(offset, PAGE_HEADER_BYTES);
     const pageSpan = 1 + createView(header).getUint32(12, true);
     this.#pagesLeft -= pageSpan - 1;
@@ -170,8 +165,7 @@ export class BoltReader {
     if (bytes.length < META_BYTES + 8) return undefined;
     const view = createView(bytes);
     const isChecksumValid = view.getBigUint64(META_BYTES, true) === fnv64(bytes.subarray(0, META_BYTES));
-    if (view.getUint32(0, true) !== MAGIC || view.getUint32(4, true) !== VERSION || !isChecksumValid)
-      return undefined;
+    if (view.getUint32(0, true) !== MAGIC || view.getUint32(4, true) !== VERSION || !isChecksumValid) return undefined;
     return {
       pageBytes: view.getUint32(8, true),
       root: readUint64(view, 16),

@@ -10,14 +10,7 @@
  *   lsm/          the engine `lsm`: lsm/lsm-store.ts
  */
 import { StorageError, getErrorCode } from '../lib/errors.ts';
-import {
-  expectBoolean,
-  expectNatural,
-  expectEnum,
-  allowMissing,
-  expectFields,
-  expectText,
-} from '../lib/validate.ts';
+import { expectBoolean, expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';
 import { TEMPORARY_SUFFIX, getParentPath } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readSealedJson, writeSealedJson } from './sealed-json.ts';

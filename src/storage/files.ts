@@ -43,12 +43,7 @@ const SYNC_INTERVAL_BYTES = 1024 * 1024;
  * Creates or replaces `directory/name` atomically, so that a crash leaves the old file or the complete new one. The file is
  * durable on return.
  */
-export function replaceFile(
-  fs: FileSystem,
-  directory: string,
-  name: string,
-  chunks: Iterable<Uint8Array>,
-): void {
+export function replaceFile(fs: FileSystem, directory: string, name: string, chunks: Iterable<Uint8Array>): void {
   const steps = replaceInSteps(fs, directory, name, chunks);
   while (steps.next().done !== true);
 }

@@ -160,13 +160,7 @@ class NodeFile implements File {
       const descriptor = this.#getDescriptor();
       let writtenBytes = 0;
       while (writtenBytes < bytes.length) {
-        const count = writeSync(
-          descriptor,
-          bytes,
-          writtenBytes,
-          bytes.length - writtenBytes,
-          offset + writtenBytes,
-        );
+        const count = writeSync(descriptor, bytes, writtenBytes, bytes.length - writtenBytes, offset + writtenBytes);
         if (count === 0) throw new Error(`only ${writtenBytes} of ${bytes.length} bytes were written`);
         writtenBytes += count;
       }

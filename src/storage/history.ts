@@ -9,10 +9,7 @@ import { type History, type Version, isTombstone } from './version-engine.ts';
 const ITEMS_PER_STEP = 4096;
 
 /** Sorts in short steps, with a bottom-up merge sort. It overwrites `items`, which serves as one of its two buffers. */
-export function* sortInSteps<T>(
-  items: T[],
-  compare: (a: T, b: T) => number,
-): Generator<undefined, readonly T[]> {
+export function* sortInSteps<T>(items: T[], compare: (a: T, b: T) => number): Generator<undefined, readonly T[]> {
   let source = items;
   let target = [...items];
   for (let start = 0; start < items.length; start += ITEMS_PER_STEP) {
@@ -39,8 +36,7 @@ function* mergeRuns<T>(
   let right = middle;
   const endIndex = Math.min(end, source.length);
   for (let i = start; i < endIndex; i++) {
-    const isFromLeft =
-      right >= endIndex || (left < middle && compare(at(source, left), at(source, right)) <= 0);
+    const isFromLeft = right >= endIndex || (left < middle && compare(at(source, left), at(source, right)) <= 0);
     target[i] = at(source, isFromLeft ? left++ : right++);
     if ((i + 1) % ITEMS_PER_STEP === 0) yield undefined;
   }

@@ -8,12 +8,7 @@
  */
 import { assert, defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
-import {
-  type IncomingCheckpoint,
-  type SnapshotIdentity,
-  formatIncomingPrefix,
-  sliceNewBytes,
-} from './checkpoint.ts';
+import { type IncomingCheckpoint, type SnapshotIdentity, formatIncomingPrefix, sliceNewBytes } from './checkpoint.ts';
 import type { File, FileSystem } from './fs.ts';
 import { formatHex32 } from './wal/record.ts';
 import { type SnapshotFields, SnapshotFile, type VerifyResult } from './snapshot-file.ts';

@@ -10,13 +10,7 @@ import type { KeyRange } from '../lib/key-range.ts';
 import { buildHistoryInMemory } from './history.ts';
 import { OpenIterator } from './open-iterator.ts';
 import { SortedKeys } from './sorted-keys.ts';
-import {
-  type History,
-  type EngineStats,
-  type Version,
-  type VersionEngine,
-  isTombstone,
-} from './version-engine.ts';
+import { type History, type EngineStats, type Version, type VersionEngine, isTombstone } from './version-engine.ts';
 
 /** The measured memory that a version takes besides its key and value. */
 const VERSION_OVERHEAD_BYTES = 320;
@@ -75,8 +69,7 @@ export class MemoryEngine implements VersionEngine {
   put(version: Version): void {
     const { key, revision, sub } = version;
     assert(Number.isSafeInteger(revision) && revision > 0, 'Revision out of range');
-    const isInOrder =
-      revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
+    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
     assert(isInOrder, 'Versions must be put in revision order');
     const previous = this.#newestByKey.get(key);
     assert(previous === undefined || previous.revision < revision, 'A revision changes a key at most once');
@@ -211,25 +204,18 @@ export class MemoryEngine implements VersionEngine {
     for (const key of this.#keys.iterateFrom(start)) {
       if (end !== undefined && key >= end) return;
       let version = this.#newestByKey.get(key);
-      for (; version !== undefined && version.revision > revision; version = version.previous)
-        onSkip?.(version);
+      for (; version !== undefined && version.revision > revision; version = version.previous) onSkip?.(version);
       if (version === undefined) continue;
       if (isTombstone(version)) onSkip?.(version);
       else yield version;
     }
   }
 
-  *#changes(
-    start: string,
-    end: string | undefined,
-    afterRevision: number,
-    upToRevision: number,
-  ): Iterator<Version> {
+  *#changes(start: string, end: string | undefined, afterRevision: number, upToRevision: number): Iterator<Version> {
     for (const key of this.#keys.iterateFrom(start)) {
       if (end !== undefined && key >= end) return;
       let version = this.get(key, upToRevision);
-      for (; version !== undefined && version.revision > afterRevision; version = version.previous)
-        yield version;
+      for (; version !== undefined && version.revision > afterRevision; version = version.previous) yield version;
     }
   }
 
@@ -247,11 +233,7 @@ export class MemoryEngine implements VersionEngine {
           // The newest version at or below the horizon is the last one needed.
           isLast = version === undefined || version.revision <= horizon;
           const isAfterFreeze = version?.revision === lastRevision && version.sub > lastSub;
-          if (
-            version !== undefined &&
-            !isAfterFreeze &&
-            (version.revision > horizon || !isTombstone(version))
-          ) {
+          if (version !== undefined && !isAfterFreeze && (version.revision > horizon || !isTombstone(version))) {
             piece.push(version);
             bytes += key.length + version.value.length;
           }

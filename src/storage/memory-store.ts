@@ -80,10 +80,7 @@ export class MemoryStore implements CheckpointStore {
   install(incoming: IncomingCheckpoint): Checkpoint {
     assert(this.#writer === undefined, 'Cannot install a checkpoint while writing one');
     assert(incoming instanceof IncomingSnapshot, 'Expected a checkpoint that this store received');
-    assert(
-      incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1),
-      'The checkpoint index must increase',
-    );
+    assert(incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
     const file = this.#snapshots.install(incoming);
     try {
       this.newestCheckpoint = this.#load(file);

@@ -29,8 +29,7 @@ export class OverlayFileSystem implements FileSystem {
         throw createSystemError('create', path, 'ENOENT', 'no such file or directory');
       return this.#openContent(path, { bytes: new Uint8Array(0) }, mode);
     }
-    if (this.#directories.has(path))
-      throw createSystemError('open', path, 'EISDIR', 'it is not a regular file');
+    if (this.#directories.has(path)) throw createSystemError('open', path, 'EISDIR', 'it is not a regular file');
     if (!this.#files.has(path)) {
       if (mode === 'read') return this.#base.open(path, 'read');
       return this.#openContent(path, { bytes: readFile(this.#base, path) }, mode);
@@ -162,8 +161,7 @@ class OverlayFile implements File {
   }
 
   #getContent(action: string): Content {
-    if (this.#content === undefined)
-      throw new StorageError(`Cannot ${action} "${this.#path}": the file is closed`);
+    if (this.#content === undefined) throw new StorageError(`Cannot ${action} "${this.#path}": the file is closed`);
     return this.#content;
   }
 }

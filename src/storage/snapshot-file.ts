@@ -113,10 +113,7 @@ export class SnapshotFile {
    * @param options.action the prefix of every error message
    * @param options.expected the log position according to the file's name, or to the peer that sent the file
    */
-  constructor(
-    file: File,
-    options: { readonly errorPrefix: string; readonly expectedPosition: Partial<SnapshotMeta> },
-  ) {
+  constructor(file: File, options: { readonly errorPrefix: string; readonly expectedPosition: Partial<SnapshotMeta> }) {
     this.#file = file;
     this.#errorPrefix = options.errorPrefix;
     this.#expectedPosition = options.expectedPosition;
@@ -139,9 +136,7 @@ export class SnapshotFile {
   verifyNext(): boolean {
     const result = this.verify();
     if (result.kind === 'damaged')
-      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(
-        `${this.#errorPrefix}: ${result.reason}`,
-      );
+      throw new (this.#isIntact ? CorruptionError : DiskDamageError)(`${this.#errorPrefix}: ${result.reason}`);
     if (result.kind === 'newerFormat') throw new StorageError(`${this.#errorPrefix}: ${result.reason}`);
     return result.kind === 'valid';
   }
@@ -216,8 +211,7 @@ export class SnapshotFile {
 
   #decodeLine(parts: readonly Uint8Array[], lineNumber: number): string {
     const text = decodeUtf8(parts.length === 1 ? at(parts, 0) : concatBytes(parts));
-    if (text === undefined)
-      throw new CorruptionError(`${this.#errorPrefix}: line ${lineNumber} is not UTF-8`);
+    if (text === undefined) throw new CorruptionError(`${this.#errorPrefix}: line ${lineNumber} is not UTF-8`);
     return text;
   }
 
@@ -230,11 +224,9 @@ export class SnapshotFile {
     const length = Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start);
     const bytes = this.#file.read(start, length);
     if (bytes.length < length) return createDamagedResult(`it ends at ${start + bytes.length}`);
-    if (verifiedSlices === 0)
-      this.#header = parseObject(bytes.subarray(0, Math.max(0, bytes.indexOf(NEWLINE))));
+    if (verifiedSlices === 0) this.#header = parseObject(bytes.subarray(0, Math.max(0, bytes.indexOf(NEWLINE))));
     const bodyEnd = Math.max(0, Math.min(length, this.#endLine.start - start));
-    for (let i = bytes.indexOf(NEWLINE); i >= 0 && i < bodyEnd; i = bytes.indexOf(NEWLINE, i + 1))
-      this.#lineCount += 1;
+    for (let i = bytes.indexOf(NEWLINE); i >= 0 && i < bodyEnd; i = bytes.indexOf(NEWLINE, i + 1)) this.#lineCount += 1;
     const bodyChecksum = crc32(bytes, 0, bodyEnd, at(this.#checksums, verifiedSlices));
     if (start <= this.#endLine.start) this.#bodyChecksum = bodyChecksum;
     this.#checksums.push(crc32(bytes, bodyEnd, length, bodyChecksum));
@@ -272,8 +264,7 @@ export class SnapshotFile {
     const { index, term } = this.#header;
     if (index !== (this.#expectedPosition.index ?? index))
       return createDamagedResult(`its header names snapshot ${index}`);
-    if (term !== (this.#expectedPosition.term ?? term))
-      return createDamagedResult(`its header names term ${term}`);
+    if (term !== (this.#expectedPosition.term ?? term)) return createDamagedResult(`its header names term ${term}`);
     return { kind: 'valid' };
   }
 }

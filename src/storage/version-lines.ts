@@ -36,11 +36,7 @@ export function formatVersion({ key, value, revision, sub, created, version, lea
  *
  * @throws CorruptionError if a line is invalid or out of order
  */
-export function* readVersions(
-  lines: Iterable<string>,
-  stateLines: number,
-  state: string[],
-): IterableIterator<Version> {
+export function* readVersions(lines: Iterable<string>, stateLines: number, state: string[]): IterableIterator<Version> {
   let lineNumber = 0;
   let previous: Version | undefined;
   for (const line of lines) {
@@ -82,11 +78,7 @@ export function parseVersion(line: string, lineNumber: number): Version {
 }
 
 function isLease(value: unknown): value is string {
-  return (
-    typeof value === 'string' &&
-    /^-?\d{1,19}$/.test(value) &&
-    BigInt(value) === BigInt.asIntN(64, BigInt(value))
-  );
+  return typeof value === 'string' && /^-?\d{1,19}$/.test(value) && BigInt(value) === BigInt.asIntN(64, BigInt(value));
 }
 
 function createCorruptionError(lineNumber: number, reason: string): CorruptionError {

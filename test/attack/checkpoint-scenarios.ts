@@ -84,8 +84,7 @@ function createRecover(kind: StoreKind): (fs: FileSystem) => string {
     const store = kind.open(fs);
     try {
       const leftover = kind.describeLeftovers(store, fs.list(DIRECTORY));
-      if (leftover !== undefined)
-        throw new Violation(`${leftover} left over in ${fs.list(DIRECTORY).join(' ')}`);
+      if (leftover !== undefined) throw new Violation(`${leftover} left over in ${fs.list(DIRECTORY).join(' ')}`);
       return formatContents(store);
     } finally {
       store.close();
@@ -94,8 +93,7 @@ function createRecover(kind: StoreKind): (fs: FileSystem) => string {
 }
 
 function runUntilDone(isDone: () => boolean): void {
-  for (let steps = 0; !isDone(); steps++)
-    if (steps > STEPS_MAX) throw new Violation('the operation never finishes');
+  for (let steps = 0; !isDone(); steps++) if (steps > STEPS_MAX) throw new Violation('the operation never finishes');
 }
 
 /** Writes a checkpoint. Like a node, it retries after a failure with what the engine holds at that time. */
@@ -169,12 +167,7 @@ function receive(
 }
 
 /** Receives and installs the sender's checkpoint, unless the store already has one that is as new. */
-function install(
-  store: CheckpointStore,
-  oracle: Oracle,
-  sender: Sender,
-  onBeforeInstall: () => void = () => {},
-): void {
+function install(store: CheckpointStore, oracle: Oracle, sender: Sender, onBeforeInstall: () => void = () => {}): void {
   if ((store.newestCheckpoint?.meta.index ?? 0) >= sender.identity.index) return;
   onBeforeInstall();
   oracle.addCandidate(sender.contents);
@@ -288,22 +281,17 @@ function createCommonScenarios(kind: StoreKind): readonly Scenario[] {
         runWithStore(kind, fs, (store) => install(store, oracle, getSender()));
       },
     },
-    createScenario(
-      kind,
-      'receiving abandoned for another checkpoint',
-      createSetUp(kind, [1]),
-      (store, oracle) => {
-        oracle.runWithRetries(() => {
-          const otherSender = { ...getSender(), identity: { ...getSender().identity, index: 8 } };
-          const switchSender = (incoming: IncomingCheckpoint): void => {
-            incoming.close();
-            store.receive(getSender().identity).close();
-          };
-          receive(store, otherSender, switchSender, 2);
-        });
-        install(store, oracle, getSender());
-      },
-    ),
+    createScenario(kind, 'receiving abandoned for another checkpoint', createSetUp(kind, [1]), (store, oracle) => {
+      oracle.runWithRetries(() => {
+        const otherSender = { ...getSender(), identity: { ...getSender().identity, index: 8 } };
+        const switchSender = (incoming: IncomingCheckpoint): void => {
+          incoming.close();
+          store.receive(getSender().identity).close();
+        };
+        receive(store, otherSender, switchSender, 2);
+      });
+      install(store, oracle, getSender());
+    }),
   ];
 }
 

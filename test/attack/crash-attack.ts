@@ -104,12 +104,7 @@ class CrashAttack {
     };
   }
 
-  #checkCrashStates(
-    oracle: Oracle,
-    image: Image,
-    recording: RecordingFileSystem,
-    statesPerEffect: number,
-  ): void {
+  #checkCrashStates(oracle: Oracle, image: Image, recording: RecordingFileSystem, statesPerEffect: number): void {
     const initial = { image, inodes: recording.initialInodes };
     const { shouldIgnoreSyncs = false } = this.#limits;
     const effects = recording.effects.filter(

@@ -48,16 +48,14 @@ class PendingDisk {
 
   sync(inode: number): void {
     const isSynced = (change: Change): boolean => change.kind !== 'names' && change.inode === inode;
-    for (const change of this.pendingChanges)
-      if (isSynced(change)) applyToFile(this.#contents, change, 'kept');
+    for (const change of this.pendingChanges) if (isSynced(change)) applyToFile(this.#contents, change, 'kept');
     this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
   syncDirectory(directory: string): void {
     const isSynced = (change: Change): boolean =>
       change.kind === 'names' && change.changes.some(({ path }) => getParentDirectory(path) === directory);
-    for (const change of this.pendingChanges)
-      if (isSynced(change)) applyNames(this.#names, this.#directories, change);
+    for (const change of this.pendingChanges) if (isSynced(change)) applyNames(this.#names, this.#directories, change);
     this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
@@ -187,9 +185,7 @@ function generateOutcomes(pending: readonly Change[], random: Random): readonly 
     for (let i = 0; i < RANDOM_COMBINATIONS; i++)
       combinations.push(pending.map(() => (random.chance(0.5) ? 'kept' : 'lost')));
   }
-  const tearsByChange = pending.map((change) =>
-    change.kind === 'write' ? generateTears(change.bytes, random) : [],
-  );
+  const tearsByChange = pending.map((change) => (change.kind === 'write' ? generateTears(change.bytes, random) : []));
   for (const [i, tears] of tearsByChange.entries()) {
     for (const tear of tears) {
       combinations.push(fillWith('kept').with(i, tear), fillWith('lost').with(i, tear));
@@ -198,8 +194,7 @@ function generateOutcomes(pending: readonly Change[], random: Random): readonly 
     }
   }
   if (tearsByChange.filter((tears) => tears.length > 0).length > 1) {
-    for (let i = 0; i < TEARS_MAX; i++)
-      combinations.push(tearsByChange.map((tears) => pickOutcome(tears, random)));
+    for (let i = 0; i < TEARS_MAX; i++) combinations.push(tearsByChange.map((tears) => pickOutcome(tears, random)));
   }
   return combinations;
 }

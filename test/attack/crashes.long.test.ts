@@ -20,8 +20,6 @@ describe('power cuts', { timeout: TIMEOUT_MS }, () => {
   });
 
   test('detects a store that never syncs', () => {
-    expect(attackByCrashes(BROKEN_SCENARIO, CRASH_SAMPLE).violations.join()).toContain(
-      'lost what was acknowledged',
-    );
+    expect(attackByCrashes(BROKEN_SCENARIO, CRASH_SAMPLE).violations.join()).toContain('lost what was acknowledged');
   });
 });

@@ -47,9 +47,7 @@ function recoverPeerStore(fs: FileSystem): string {
 }
 
 function formatPeers(peerStore: PeerStore): string {
-  const incarnations = [1, 2, 3, 4].map(
-    (id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-',
-  );
+  const incarnations = [1, 2, 3, 4].map((id) => peerStore.getDirectory(id, id === 4 ? 17 : 0)?.incarnation ?? '-');
   return `${peerStore.initialMembers.join()} ${incarnations.join()}`;
 }
 
@@ -108,9 +106,7 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
       for (const [id, since, incarnation] of peers) {
         incarnations = incarnations.with(id - 1, incarnation);
         oracle.addCandidate(`1,2,3 ${incarnations.join()}`);
-        oracle.runWithRetries(() =>
-          peerStore.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }),
-        );
+        oracle.runWithRetries(() => peerStore.record(id, { since, incarnation, generation: 1, age: 0, run: 7 }));
         oracle.markDurable();
         if (formatPeers(peerStore) !== `1,2,3 ${incarnations.join()}`)
           throw new Violation('the peer store lost a record');

@@ -10,13 +10,7 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { type Entry } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
-import {
-  type MessageBody,
-  SoloNode,
-  createDisk,
-  createPutEntries,
-  createSnapshotPart,
-} from '../node/solo.ts';
+import { type MessageBody, SoloNode, createDisk, createPutEntries, createSnapshotPart } from '../node/solo.ts';
 import { MEMORY_NODE, TREE_NODE } from './node-scenarios.ts';
 import { Violation } from './oracle.ts';
 
@@ -206,9 +200,7 @@ class ExhaustionAttack {
     const { term, vote, match } = this.#acknowledged;
     if (message.kind === 'voteReply' && message.granted && !message.pre) {
       if (message.term < term || (message.term === term && vote !== 0 && vote !== to))
-        throw new Violation(
-          `the node votes for n${to} in term ${message.term}, after n${vote} in term ${term}`,
-        );
+        throw new Violation(`the node votes for n${to} in term ${message.term}, after n${vote} in term ${term}`);
       this.#acknowledged = { term: message.term, vote: to, match };
     } else if (message.kind === 'appendReply') {
       this.#matchIndex = message.match;
@@ -217,7 +209,6 @@ class ExhaustionAttack {
         vote: message.term > term ? 0 : vote,
         match: Math.max(match, message.match),
       };
-    } else if (message.kind === 'appendReject')
-      this.#matchIndex = Math.min(message.hint.index, message.rejected - 1);
+    } else if (message.kind === 'appendReject') this.#matchIndex = Math.min(message.hint.index, message.rejected - 1);
   }
 }

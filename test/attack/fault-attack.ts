@@ -3,12 +3,7 @@
  * report the error or recover. It must never return wrong data, fail in another way, or lose anything that it has acknowledged.
  * SQLite calls this "anomaly testing".
  */
-import {
-  type Call,
-  type CrashFileSystem,
-  type Fault,
-  type CallInterceptor,
-} from '../../src/sim/engine/disk.ts';
+import { type Call, type CrashFileSystem, type Fault, type CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
 import { createInitialImage } from './crash-attack.ts';
 import { type Image, restoreDisk } from './images.ts';
@@ -80,8 +75,7 @@ class FaultAttack {
     for (const kind of FAULT_KINDS) {
       for (const isPermanent of [false, true]) {
         // Each pass starts at a different offset, so that a stride above 1 does not always hit the same calls.
-        for (let n = 1 + (passIndex++ % stride); n <= callCount; n += stride)
-          this.#runWithFault(n, kind, isPermanent);
+        for (let n = 1 + (passIndex++ % stride); n <= callCount; n += stride) this.#runWithFault(n, kind, isPermanent);
       }
     }
     const { name } = this.#scenario;
@@ -153,8 +147,7 @@ class FaultInjector {
     }: { readonly firstFaultyCall: number; readonly isPermanent: boolean; readonly callsMax: number },
   ) {
     this.intercept = (call) => {
-      if (call.number > firstFaultyCall + callsMax)
-        throw new Violation(`more than ${callsMax} calls follow the fault`);
+      if (call.number > firstFaultyCall + callsMax) throw new Violation(`more than ${callsMax} calls follow the fault`);
       if (call.number < firstFaultyCall || (call.number > firstFaultyCall && !isPermanent)) return undefined;
       const fault = kind.createFault(call);
       if (fault !== undefined) this.firstFailedCall ??= `${call.kind} ${call.path}`;

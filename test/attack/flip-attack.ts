@@ -82,11 +82,7 @@ class FlipAttack {
     let truncationCount = 0;
     for (let end = 0; end < length; end += stride) {
       truncationCount += 1;
-      this.#checkDamagedFile(
-        this.#bytes.slice(0, end),
-        legalAfterTruncation,
-        () => `cut at ${end} of ${length} bytes`,
-      );
+      this.#checkDamagedFile(this.#bytes.slice(0, end), legalAfterTruncation, () => `cut at ${end} of ${length} bytes`);
     }
     return {
       target: name,
@@ -107,8 +103,7 @@ class FlipAttack {
     try {
       const contents = recover(fs);
       if (contents === this.#originalContents) this.#unchangedCount += 1;
-      else if (!legalContents.includes(contents))
-        throw new Violation(`wrong contents: ${contents.slice(0, 300)}`);
+      else if (!legalContents.includes(contents)) throw new Violation(`wrong contents: ${contents.slice(0, 300)}`);
       else if (bytes.length < this.#bytes.length) this.#shortenedByCutCount += 1;
       else this.#shortenedByFlipCount += 1;
     } catch (error) {

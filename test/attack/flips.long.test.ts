@@ -10,14 +10,8 @@ describe('bit rot', { timeout: 120_000 }, () => {
   test.each(createFlipTargets())('$name', (target) => {
     const result = attackByFlips(target, STRIDE);
     expect(result.violations).toEqual([]);
-    const {
-      rejectedCount,
-      shortenedByFlipCount,
-      shortenedByCutCount,
-      unchangedCount,
-      flipCount,
-      truncationCount,
-    } = result;
+    const { rejectedCount, shortenedByFlipCount, shortenedByCutCount, unchangedCount, flipCount, truncationCount } =
+      result;
     expect(rejectedCount + shortenedByFlipCount + shortenedByCutCount + unchangedCount).toBe(
       flipCount + truncationCount,
     );

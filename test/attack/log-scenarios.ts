@@ -26,9 +26,7 @@ function open(fs: FileSystem): { readonly wal: Wal; readonly records: readonly T
 
 /** Formats records as the contents to compare, with long texts abbreviated. */
 function formatRecords(records: readonly TextRecord[]): string {
-  return JSON.stringify(
-    records.map(({ text }) => (text.length > 20 ? `${text.slice(0, 20)}+${text.length}` : text)),
-  );
+  return JSON.stringify(records.map(({ text }) => (text.length > 20 ? `${text.slice(0, 20)}+${text.length}` : text)));
 }
 
 function recover(fs: FileSystem): string {
@@ -150,8 +148,7 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
   ),
   createScenario('batches', makeDirectory, (log) => {
     for (const batch of [0, 1, 2, 3]) {
-      for (let i = 0; i < 7; i++)
-        log.put(`${batch}.${i}:`.padEnd(20 + ((i * 397 + batch * 811) % 1100), 'r'));
+      for (let i = 0; i < 7; i++) log.put(`${batch}.${i}:`.padEnd(20 + ((i * 397 + batch * 811) % 1100), 'r'));
       log.sync();
     }
   }),

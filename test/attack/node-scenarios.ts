@@ -176,12 +176,7 @@ function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
   node.stop();
 }
 
-function createScenario(
-  kind: StoreKind,
-  name: string,
-  rounds: number,
-  runSteps: (client: Client) => void,
-): Scenario {
+function createScenario(kind: StoreKind, name: string, rounds: number, runSteps: (client: Client) => void): Scenario {
   return {
     name: `${kind.name}: ${name}`,
     setUp: (fs) => prepare(kind, fs, rounds),
@@ -238,7 +233,4 @@ export function createExampleNode(bytes: number): {
   return { fs, path, recover: createRecover(kind), contents };
 }
 
-export const NODE_SCENARIOS: readonly Scenario[] = [
-  ...createScenarios(MEMORY_NODE),
-  ...createScenarios(TREE_NODE),
-];
+export const NODE_SCENARIOS: readonly Scenario[] = [...createScenarios(MEMORY_NODE), ...createScenarios(TREE_NODE)];

@@ -25,8 +25,7 @@ export function formatError(error: unknown): string {
 export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): void {
   const lastAllowedCall = fs.callCount + callsMax;
   fs.intercept = ({ number }) => {
-    if (number > lastAllowedCall)
-      throw new Violation(`the storage makes more than ${callsMax} calls and never ends`);
+    if (number > lastAllowedCall) throw new Violation(`the storage makes more than ${callsMax} calls and never ends`);
     return undefined;
   };
 }

@@ -104,8 +104,7 @@ async function compareSystems(directory: string): Promise<void> {
   for (const inFlight of values['in-flight'].split(',').map(Number)) {
     const runs = new Map<string, Measurement[]>([...systems.keys()].map((system) => [system, []]));
     for (let round = 0; round < rounds; round++) {
-      for (const [system, write] of systems)
-        runs.get(system)?.push(await measure(write, { inFlight, seconds }));
+      for (const [system, write] of systems) runs.get(system)?.push(await measure(write, { inFlight, seconds }));
     }
     for (const [system, measured] of runs) rows.push({ system, inFlight, measured: findMedian(measured) });
     printRows(rows.filter((row) => row.inFlight === inFlight));
@@ -115,9 +114,7 @@ async function compareSystems(directory: string): Promise<void> {
   await etcdClient?.close();
   await etcd?.close();
   if (values.json)
-    process.stdout.write(
-      `${JSON.stringify({ machine: describeMachine(), settings, etcd: version ?? null, rows })}\n`,
-    );
+    process.stdout.write(`${JSON.stringify({ machine: describeMachine(), settings, etcd: version ?? null, rows })}\n`);
 }
 
 function printRows(rows: readonly Row[]): void {

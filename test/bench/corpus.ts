@@ -92,8 +92,7 @@ function addRarePaths(profile: ProfileName, seeds: readonly number[]): void {
       seedsByPath.set(path, [...(seedsByPath.get(path) ?? []), seed]);
   const rarestPaths = [...seedsByPath].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_PATHS_MAX);
   const pathsBySeed = new Map<number, string[]>();
-  for (const [path, [seed = 0]] of rarestPaths)
-    pathsBySeed.set(seed, [...(pathsBySeed.get(seed) ?? []), path]);
+  for (const [path, [seed = 0]] of rarestPaths) pathsBySeed.set(seed, [...(pathsBySeed.get(seed) ?? []), path]);
   for (const [seed, paths] of pathsBySeed) addEntry({ profile, seed, showed: paths.join('; ') });
 }
 
@@ -104,8 +103,7 @@ function parseProfile(name: string): ProfileName {
 }
 
 if (values.find) replaceStaleEntries();
-else if (values.rare !== undefined)
-  addRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
+else if (values.rare !== undefined) addRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
 else if (values.add !== undefined) {
   const profile = parseProfile(values.add);
   const mutantField = values.broken === undefined ? {} : { broken: values.broken };

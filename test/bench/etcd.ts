@@ -86,18 +86,10 @@ export class Etcd {
   async #findLeader(): Promise<boolean> {
     for (const id of [1, 2, 3]) {
       try {
-        const status: unknown = JSON.parse(
-          await this.#post(CLIENT_PORT_BASE + id, '/v3/maintenance/status', {}),
-        );
-        if (typeof status !== 'object' || status === null || !('leader' in status) || !('header' in status))
-          continue;
+        const status: unknown = JSON.parse(await this.#post(CLIENT_PORT_BASE + id, '/v3/maintenance/status', {}));
+        if (typeof status !== 'object' || status === null || !('leader' in status) || !('header' in status)) continue;
         const { leader, header } = status;
-        if (
-          typeof header !== 'object' ||
-          header === null ||
-          !('member_id' in header) ||
-          header.member_id !== leader
-        )
+        if (typeof header !== 'object' || header === null || !('member_id' in header) || header.member_id !== leader)
           continue;
         this.#leaderPort = CLIENT_PORT_BASE + id;
         return true;

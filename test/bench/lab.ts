@@ -40,8 +40,7 @@ const { values, positionals } = parseArgs({
 });
 
 const isChosen = ({ name }: Fixture): boolean => new RegExp(values.only).test(name);
-const findMedian = (numbers: readonly number[]): number =>
-  numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
+const findMedian = (numbers: readonly number[]): number => numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 
 function printRow(isAsExpected: boolean, ...cells: readonly string[]): void {
   process.stdout.write(`${isAsExpected ? 'ok   ' : 'WRONG'} ${cells.join(' | ')}\n`);
@@ -57,9 +56,7 @@ async function measureBug(fixture: Fixture, isAsExpected: (result: LabResult) =>
     const { user, system } = process.cpuUsage(cpuAtStart);
     cpuTimesMs.push((user + system) / 1000);
   }
-  const stepCounts = results.map(({ outcome }) =>
-    outcome.kind === 'failed' ? outcome.failure.steps.length : 0,
-  );
+  const stepCounts = results.map(({ outcome }) => (outcome.kind === 'failed' ? outcome.failure.steps.length : 0));
   printRow(
     results.every(isAsExpected) && findMedian(cpuTimesMs) <= MEDIAN_CPU_MAX_MS,
     fixture.name,
@@ -117,6 +114,5 @@ else if (positionals.some((name) => !PARTS.has(name))) {
   process.stderr.write(HELP);
   process.exitCode = 64;
 } else {
-  for (const [name, measure] of PARTS)
-    if (positionals.length === 0 || positionals.includes(name)) await measure();
+  for (const [name, measure] of PARTS) if (positionals.length === 0 || positionals.includes(name)) await measure();
 }

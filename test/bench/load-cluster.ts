@@ -157,9 +157,7 @@ export async function loadCluster(
   const { term } = cluster.view();
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
-  sampler.start(
-    () => `${writers.acknowledgedCount} keys, ${computeRate(writers.acknowledgedCount, startedMs)}/s`,
-  );
+  sampler.start(() => `${writers.acknowledgedCount} keys, ${computeRate(writers.acknowledgedCount, startedMs)}/s`);
   await writers.writeUntil(keys.count);
   const putsPerSecond = computeRate(writers.acknowledgedCount, startedMs);
   const elections = cluster.view().term - term;
@@ -188,19 +186,14 @@ export async function loadCluster(
 }
 
 /** Puts all keys and restarts a follower. Then a follower misses as many puts again, and catches up under load. */
-export async function timeRestarts(
-  options: ClusterLoadOptions,
-  log: (line: string) => void,
-): Promise<RestartResult> {
+export async function timeRestarts(options: ClusterLoadOptions, log: (line: string) => void): Promise<RestartResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
   const settings = createSettings(options);
   const { cluster, client, listEvents } = await startCluster(settings);
   const sampler = new ResidentMemorySampler(log);
   const writers = new Writers(client, keys, options.inFlight);
   const startedMs = performance.now();
-  sampler.start(
-    () => `${writers.acknowledgedCount} keys, ${computeRate(writers.acknowledgedCount, startedMs)}/s`,
-  );
+  sampler.start(() => `${writers.acknowledgedCount} keys, ${computeRate(writers.acknowledgedCount, startedMs)}/s`);
   await writers.writeUntil(keys.count);
   const putsPerSecond = computeRate(writers.acknowledgedCount, startedMs);
   const leader = await cluster.leader();

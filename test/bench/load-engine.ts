@@ -108,11 +108,7 @@ class Checkpointer {
       if (this.#writer.advance()) this.#writer = undefined;
     }
     // A node also accepts no more writes until the pressure has dropped.
-    while (
-      this.#writer === undefined &&
-      store.engine.pressurePercent >= 100 &&
-      store.engine.doBackgroundWork()
-    );
+    while (this.#writer === undefined && store.engine.pressurePercent >= 100 && store.engine.doBackgroundWork());
   }
 
   /** Makes everything durable, up to `index`. */

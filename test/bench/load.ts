@@ -46,10 +46,7 @@ try {
       report(await loadCluster(options, printProgress));
       break;
     case 'restart':
-      printResult(
-        { machine: describeMachine(), settings, ...(await timeRestarts(options, printProgress)) },
-        args.json,
-      );
+      printResult({ machine: describeMachine(), settings, ...(await timeRestarts(options, printProgress)) }, args.json);
       break;
     default:
       printProgress('--what needs engine, cluster or restart');

@@ -22,9 +22,7 @@ export async function measure(
   options: { readonly inFlight: number; readonly seconds: number },
 ): Promise<Measurement> {
   const value = new Uint8Array(VALUE_BYTES).fill(118);
-  const keys = Array.from({ length: KEY_COUNT }, (_, i) =>
-    new TextEncoder().encode(`key-${i}`.padEnd(KEY_BYTES, '.')),
-  );
+  const keys = Array.from({ length: KEY_COUNT }, (_, i) => new TextEncoder().encode(`key-${i}`.padEnd(KEY_BYTES, '.')));
   const latenciesMs: number[] = [];
   const startedMs = performance.now();
   const startedCpu = process.cpuUsage();

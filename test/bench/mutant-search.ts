@@ -114,11 +114,6 @@ export function searchMutants(
 }
 
 function formatRow({ name, profile, seeds, cpuSeconds, invariant, script }: CaughtMutant): string {
-  const cells = [
-    name.padEnd(33),
-    profile.padEnd(10),
-    String(seeds).padStart(6),
-    cpuSeconds.toFixed(2).padStart(8),
-  ];
+  const cells = [name.padEnd(33), profile.padEnd(10), String(seeds).padStart(6), cpuSeconds.toFixed(2).padStart(8)];
   return `${cells.join(' ')}  ${invariant.padEnd(28)} ${script.join(', ') || 'no fault needed'}`;
 }

@@ -50,9 +50,7 @@ async function compare(versions: readonly string[]): Promise<boolean> {
     return hash === undefined || hash.includes(' ') || otherHashes.some((other) => other.get(name) !== hash);
   });
   for (const name of mismatches.slice(0, 20))
-    process.stdout.write(
-      `${name}: ${hashesByBinary.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`,
-    );
+    process.stdout.write(`${name}: ${hashesByBinary.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`);
   const seedCounts = SEEDS.map(({ profile, count }) => `${profile} ${count}`).join(', ');
   process.stdout.write(
     `${runNames.length - mismatches.length} of ${runNames.length} seeds, each run twice, equal on ${names.join(' and ')} (${seedCounts})\n`,

@@ -12,20 +12,12 @@ describe('parseAddress()', () => {
     },
   );
 
-  test.each([
-    '',
-    '9001',
-    ':9001',
-    'host:',
-    'host:0',
-    'host:65536',
-    'host:9001x',
-    '::1:9001',
-    'a b:1',
-    'http://a:1',
-  ])('rejects "%s"', (text) => {
-    expect(() => parseAddress(text, 'It')).toThrow(`It is "${text}", expected HOST:PORT`);
-  });
+  test.each(['', '9001', ':9001', 'host:', 'host:0', 'host:65536', 'host:9001x', '::1:9001', 'a b:1', 'http://a:1'])(
+    'rejects "%s"',
+    (text) => {
+      expect(() => parseAddress(text, 'It')).toThrow(`It is "${text}", expected HOST:PORT`);
+    },
+  );
 });
 
 test('resolveReportedAddress() replaces a wildcard host with the host of the node that reported it', () => {

@@ -91,20 +91,15 @@ describe('Args.integer()', () => {
     ['1', 1],
     ['10', 10],
   ])('reads %s', (text, value) => {
-    expect(readArgs(SYNTAX, ['k', `--timeout=${text}`]).integer('timeout', { min: 1, max: 10 }, 7)).toBe(
-      value,
-    );
+    expect(readArgs(SYNTAX, ['k', `--timeout=${text}`]).integer('timeout', { min: 1, max: 10 }, 7)).toBe(value);
   });
 
-  test.each(['0', '11', '-1', '1.5', '1e1', '0x5', ' 5', 'five', '9007199254740993'])(
-    'rejects "%s"',
-    (text) => {
-      const args = readArgs(SYNTAX, ['k', `--timeout=${text}`]);
-      expect(() => args.integer('timeout', { min: 1, max: 10 }, 7)).toThrow(
-        `Option --timeout is "${text}", expected a whole number from 1 to 10`,
-      );
-    },
-  );
+  test.each(['0', '11', '-1', '1.5', '1e1', '0x5', ' 5', 'five', '9007199254740993'])('rejects "%s"', (text) => {
+    const args = readArgs(SYNTAX, ['k', `--timeout=${text}`]);
+    expect(() => args.integer('timeout', { min: 1, max: 10 }, 7)).toThrow(
+      `Option --timeout is "${text}", expected a whole number from 1 to 10`,
+    );
+  });
 
   test('returns the default when the option is absent', () => {
     expect(readArgs(SYNTAX, ['k']).integer('timeout', { min: 1, max: 10 }, undefined)).toBeUndefined();

@@ -21,12 +21,7 @@ afterAll(() => {
 function start(basePort: number, id: number, addressId = id): CliProcess {
   const getAddress = (node: number): string => `127.0.0.1:${basePort + 2 * node}`;
   const peers = [1, 2, 3].filter((other) => other !== id).map((other) => `${other}=${getAddress(other)}`);
-  const addressArgs = [
-    '--addr',
-    getAddress(addressId),
-    '--client-addr',
-    `127.0.0.1:${basePort + 2 * addressId + 1}`,
-  ];
+  const addressArgs = ['--addr', getAddress(addressId), '--client-addr', `127.0.0.1:${basePort + 2 * addressId + 1}`];
   const dataArgs = ['--data', join(directory, addressId === id ? `n${id}` : 'copy'), '--engine', 'lsm'];
   const node = new CliProcess([
     'node',
@@ -79,9 +74,7 @@ test('a copy is rejected beside its original, an outdated copy is rejected or ca
   await second.stop('SIGKILL');
   copyDirectory('copy', 'n2');
   const nodeWithLostEntries = start(basePort, 2);
-  await nodeWithLostEntries.waitForOutput(
-    /has lost log entries up to \d+ that it had acknowledged: reported by n3/,
-  );
+  await nodeWithLostEntries.waitForOutput(/has lost log entries up to \d+ that it had acknowledged: reported by n3/);
   await nodeWithLostEntries.waitForOutput(/votes again: the lost entries are restored/);
   await nodeWithLostEntries.stop('SIGTERM');
 
@@ -92,9 +85,7 @@ test('a copy is rejected beside its original, an outdated copy is rejected or ca
   await restartedNode.stop('SIGTERM');
   copyDirectory('copy', 'n2');
   const outdatedNode = start(basePort, 2);
-  await outdatedNode.waitForOutput(
-    /is refused by n1: n2 runs on an old copy of its data directory, or twice/,
-  );
+  await outdatedNode.waitForOutput(/is refused by n1: n2 runs on an old copy of its data directory, or twice/);
   await write('e');
   const status = await runCli(['status', '-e', endpoints.join()]);
   expect(status.out).toMatch(/n2: It is refused by n3: n2 runs on an old copy .* "oxide-kv member remove 2"/);

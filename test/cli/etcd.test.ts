@@ -34,9 +34,7 @@ async function start(line: string, env: Record<string, string> = {}): Promise<Fa
     signals.dispatchEvent(new Event('stop'));
     expect(await exitCode).toBe(0);
   });
-  await expect
-    .poll(() => context.errSink.text + context.outSink.text, { interval: 5 })
-    .toContain(READY_MESSAGE);
+  await expect.poll(() => context.errSink.text + context.outSink.text, { interval: 5 }).toContain(READY_MESSAGE);
   return context;
 }
 
@@ -144,9 +142,7 @@ describe('a server', () => {
       /"name":"one".*"clientURLs":\["https:\/\/etcd.example:1"\]/,
     );
     expect(await send(`http://127.0.0.1:${port}/v3/kv/put`, {}, '{"key":"YQ=="}')).toContain('revision');
-    expect(await send(`http://127.0.0.1:${port + 2}/v3/kv/put`, {}, '{"key":"YQ=="}')).not.toContain(
-      'revision',
-    );
+    expect(await send(`http://127.0.0.1:${port + 2}/v3/kv/put`, {}, '{"key":"YQ=="}')).not.toContain('revision');
     for (const message of [
       'data stay in memory',
       'ignored flags: --data-dir --listen-peer-urls --unsafe-no-fsync',
@@ -175,9 +171,7 @@ describe('a server', () => {
     );
     expect(await send(`${httpsUrl}/health`, { ca: CA_CERT, ...NODE_CERT })).toContain('"true"');
     for (const client of [{}, UNTRUSTED_CERT])
-      await expect(send(`${httpsUrl}/health`, { ca: CA_CERT, ...client })).rejects.toThrow(
-        /alert|hang up|ECONNRESET/,
-      );
+      await expect(send(`${httpsUrl}/health`, { ca: CA_CERT, ...client })).rejects.toThrow(/alert|hang up|ECONNRESET/);
     expect(await send(`${httpUrl}/health`)).toContain('"true"');
   });
 
@@ -227,16 +221,8 @@ describe('a server', () => {
   });
 
   test.each([
-    [
-      run,
-      '--listen-client-urls http://127.0.0.1:FREE,http://localhost:TAKEN',
-      'bind: address already in use',
-    ],
-    [
-      run,
-      '--listen-client-urls http://127.0.0.1:FREE --listen-metrics-urls http://127.0.0.1:TAKEN',
-      'is taken',
-    ],
+    [run, '--listen-client-urls http://127.0.0.1:FREE,http://localhost:TAKEN', 'bind: address already in use'],
+    [run, '--listen-client-urls http://127.0.0.1:FREE --listen-metrics-urls http://127.0.0.1:TAKEN', 'is taken'],
     [runKv, 'serve --test --client-port TAKEN', 'is taken'],
   ])('fails if a port is taken, and frees its other ports (%#)', async (program, line, message) => {
     const port = await findFreePorts(2);

@@ -93,11 +93,8 @@ describe('oxide-kv export and import', () => {
 
   test('many keys and large values are transferred in batches and pages', async () => {
     const largeValue = 'x'.repeat(700_000);
-    const lines = Array.from({ length: 1000 }, (_, i) =>
-      JSON.stringify({ key: `many/${i}`, value: `v${i}` }),
-    );
-    for (const name of ['a', 'b', 'c'])
-      lines.push(JSON.stringify({ key: `many/${name}`, value: largeValue }));
+    const lines = Array.from({ length: 1000 }, (_, i) => JSON.stringify({ key: `many/${i}`, value: `v${i}` }));
+    for (const name of ['a', 'b', 'c']) lines.push(JSON.stringify({ key: `many/${name}`, value: largeValue }));
     const imported = await runCommand(['import', '-', '--json'], lines.join('\n'));
     expect(JSON.parse(imported.out)).toEqual({ ok: true, lines: 1003, keys: 1003, skipped: 0, set: 1003 });
     const { code, out, err } = await runCommand(['export', '-', '--prefix', 'many/']);
@@ -127,9 +124,7 @@ describe('oxide-kv export and import', () => {
     await client.set('time/brief', '1', { ttlMs: 60_000 });
     await client.set('time/stays', '1');
     await client.set('later', '1'); // This write marks the earlier writes as committed.
-    const [remainingTtlMs, absentTtlMs] = parseTtls(
-      (await runCommand(['export', '-', '--prefix', 'time/'])).out,
-    );
+    const [remainingTtlMs, absentTtlMs] = parseTtls((await runCommand(['export', '-', '--prefix', 'time/'])).out);
     expect(remainingTtlMs).toBeGreaterThan(30_000);
     expect(remainingTtlMs).toBeLessThanOrEqual(60_000);
     expect(absentTtlMs).toBeUndefined();
@@ -211,17 +206,12 @@ describe('oxide-kv export and import', () => {
   test('writes to the file behind symbolic links', async () => {
     await client.set('link/a', '1');
     const [link, innerLink, target] = ['link', 'first', 'target'].map((name) => join(folder, name));
-    if (link === undefined || innerLink === undefined || target === undefined)
-      throw new Error('Expected three paths');
+    if (link === undefined || innerLink === undefined || target === undefined) throw new Error('Expected three paths');
     symlinkSync('first', link);
     symlinkSync(target, innerLink);
     for (const prefix of ['link/', 'none/']) {
       expect((await runCommand(['export', link, '--prefix', prefix])).code).toBe(0);
-      expect([link, innerLink, target].map((path) => lstatSync(path).isSymbolicLink())).toEqual([
-        true,
-        true,
-        false,
-      ]);
+      expect([link, innerLink, target].map((path) => lstatSync(path).isSymbolicLink())).toEqual([true, true, false]);
       expect(readFileSync(target, 'utf8')).toBe(prefix === 'link/' ? '{"key":"link/a","value":"1"}\n' : '');
     }
   });
@@ -263,9 +253,7 @@ describe('oxide-kv export and import', () => {
       const context = createFakeContext({ env: { OXIDE_KV_ENDPOINT: endpoint } });
       context.outSink.breakPipe();
       expect(await run(argv, context)).toBe(1);
-      expect(context.errSink.text).toBe(
-        'oxide-kv: Cannot write to standard output: the reader has closed the pipe\n',
-      );
+      expect(context.errSink.text).toBe('oxide-kv: Cannot write to standard output: the reader has closed the pipe\n');
     },
   );
 
@@ -299,10 +287,7 @@ describe('oxide-kv export and import', () => {
     );
   });
 
-  test.each([['export'], ['import'], ['export a b'], ['import a --prefx x']])(
-    '%s is a usage error',
-    async (line) => {
-      expect((await runCommand(line.split(' '))).code).toBe(64);
-    },
-  );
+  test.each([['export'], ['import'], ['export a b'], ['import a --prefx x']])('%s is a usage error', async (line) => {
+    expect((await runCommand(line.split(' '))).code).toBe(64);
+  });
 });

@@ -63,10 +63,7 @@ export interface CommandResult {
 }
 
 /** Runs one command line to its end. A child process takes ten times as long, so use `processes.ts` only where one is needed. */
-export async function runInProcess(
-  argv: readonly string[],
-  options: FakeContextOptions = {},
-): Promise<CommandResult> {
+export async function runInProcess(argv: readonly string[], options: FakeContextOptions = {}): Promise<CommandResult> {
   const context = createFakeContext(options);
   const code = await run(argv, context);
   return { code, out: context.outSink.text, err: context.errSink.text };

@@ -57,9 +57,7 @@ describe('oxide-kv inspect', () => {
     const path = createDirectory('lsm', 'lsm');
     const { code, out } = await inspect([path]);
     expect(code).toBe(0);
-    expect(out).toContain(
-      '  tree        lsm/MANIFEST-000001\n    checkpoint: index 4, term 1, lsm/000002.state',
-    );
+    expect(out).toContain('  tree        lsm/MANIFEST-000001\n    checkpoint: index 4, term 1, lsm/000002.state');
     expect(out).toMatch(/ {4}L0: 1 table, \d+ B, 3 versions, keys "apple" to "\ufffd", revisions 1 to 3\n/);
     expect(out).toMatch(/ {2}No damage seen in 8 files, [\d.]+ KiB; --verify reads every byte\n$/);
     const json = await inspect([path, '--verify', '--json']);
@@ -106,9 +104,7 @@ describe('oxide-kv inspect', () => {
     const { code, out } = await inspect([path]);
     lock.release();
     expect(code).toBe(0);
-    expect(out).toContain(
-      `in use      by process ${process.pid}; this shows the data that were durable a moment ago`,
-    );
+    expect(out).toContain(`in use      by process ${process.pid}; this shows the data that were durable a moment ago`);
     expect(out).toContain('4 bytes at the end: still being written');
   });
 

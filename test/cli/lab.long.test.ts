@@ -21,9 +21,7 @@ function createNodeFile(source?: string): string {
 function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
   const context = createFakeContext({ isTty: true });
   const controller = new AbortController();
-  const stopped = new Promise<void>((resolve) =>
-    controller.signal.addEventListener('abort', () => resolve()),
-  );
+  const stopped = new Promise<void>((resolve) => controller.signal.addEventListener('abort', () => resolve()));
   const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
   const exitCode = run(['lab', ...args], { ...context, watchSignals });
   const interrupt = (): Promise<number> => {

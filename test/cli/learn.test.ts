@@ -22,9 +22,7 @@ async function startLearn(args: readonly string[], options: FakeContextOptions):
 
 test('serves the page on loopback until Ctrl-C, and says why a second server cannot start', async () => {
   const learn = new CliProcess(['learn', '--port', '0']);
-  const [, address = '', port = ''] = await learn.waitForOutput(
-    /^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/,
-  );
+  const [, address = '', port = ''] = await learn.waitForOutput(/^Open (http:\/\/127\.0\.0\.1:(\d+)\/)\nPress Ctrl-C/);
   expect(await (await fetch(address)).text()).toContain('<title>');
   expect((await runInProcess(['learn', '--port', port])).err).toMatch(/EADDRINUSE.*another --host or --port/);
   expect(await learn.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });

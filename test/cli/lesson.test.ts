@@ -37,10 +37,7 @@ test('check exits with 1 if the solution has an unnecessary action, also with --
 });
 
 test.each([
-  [
-    ['lesson', 'check', '-'],
-    'Cannot read the level: -, line 5: There is no condition "leadr n2": did you mean',
-  ],
+  [['lesson', 'check', '-'], 'Cannot read the level: -, line 5: There is no condition "leadr n2": did you mean'],
   [['lesson', 'check', 'no-such-file'], 'Cannot read the level: ENOENT'],
   [['lesson', 'check'], '"lesson" needs FILE'],
 ])('%j says what is wrong, and exits with 64', async (argv, message) => {

@@ -10,12 +10,7 @@ import { command as node } from '../../src/cli/commands/node.ts';
 import { command as set } from '../../src/cli/commands/set.ts';
 import { explainError, convertStartError, UsageError } from '../../src/cli/failure.ts';
 import { CLI_COMMANDS } from '../../src/cli/main.ts';
-import {
-  DEFAULT_ENDPOINT,
-  parseSingleCluster,
-  parseClusters,
-  convertConnectError,
-} from '../../src/cli/store.ts';
+import { DEFAULT_ENDPOINT, parseSingleCluster, parseClusters, convertConnectError } from '../../src/cli/store.ts';
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { type CommandResult, createFakeContext, runInProcess } from './fake-context.ts';
 
@@ -28,8 +23,7 @@ describe('help', () => {
     for (const line of ['help', '--help', '-h']) {
       const { code, out, err } = await runLine(line);
       expect({ code, err }).toEqual({ code: 0, err: '' });
-      for (const [name, summary] of CLI_COMMANDS)
-        expect(out).toMatch(new RegExp(`^  ${name} +${summary}$`, 'm'));
+      for (const [name, summary] of CLI_COMMANDS) expect(out).toMatch(new RegExp(`^  ${name} +${summary}$`, 'm'));
     }
   });
 
@@ -72,9 +66,7 @@ describe('help', () => {
 
 describe('run()', () => {
   test('--version prints the version of the package', async () => {
-    const manifest: unknown = JSON.parse(
-      readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
-    );
+    const manifest: unknown = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8'));
     const { code, out } = await runLine('--version');
     expect(code).toBe(0);
     expect(manifest).toHaveProperty('version', out.trimEnd());
@@ -116,10 +108,7 @@ describe('run()', () => {
     ['serve --events', /--events needs --json/],
     ['serve --host 0.0.0.0', /Refused to listen on 0.0.0.0.*\nAdd --insecure-listen/],
     ['serve --host ::', /Refused to listen on ::/],
-    [
-      'serve --host 127.0.0.1:9001',
-      /--host is "127.0.0.1:9001", expected a name or an address without a port/,
-    ],
+    ['serve --host 127.0.0.1:9001', /--host is "127.0.0.1:9001", expected a name or an address without a port/],
     ['serve --data ', /--data is empty, expected DIR/],
     ['serve --client-port 65536', /expected a whole number from 0 to 65535/],
     ['demo --nodes 0', /--nodes is "0"/],
@@ -207,9 +196,7 @@ describe('endpoints', () => {
     expect(parseClusters(parseSetArgs('-e', 'a:1,b:2+c:3'), {})).toEqual(shards);
     expect(parseClusters(parseSetArgs(), { OXIDE_KV_ENDPOINT: 'a:1, b:2 + c:3' })).toEqual(shards);
     expect(() => parseClusters(parseSetArgs('-e', 'a:1+'), {})).toThrow('Option --endpoint is empty');
-    expect(() => parseEndpoints(['-e', 'a:1+c:3'])).toThrow(
-      'This command needs a single cluster, but there are 2',
-    );
+    expect(() => parseEndpoints(['-e', 'a:1+c:3'])).toThrow('This command needs a single cluster, but there are 2');
   });
 
   test('only a refused connection gets the hint to start a store', () => {
@@ -231,9 +218,7 @@ describe('data', () => {
     const bytes = new Uint8Array([0, 255, 10, 1, 2]);
     const context = createFakeContext({ stdin: bytes });
     expect(await readValue('é', 'VALUE', parseSetArgs(), context)).toEqual(new Uint8Array([0xc3, 0xa9]));
-    expect(await readValue('AP8K', 'VALUE', parseSetArgs('--base64'), context)).toEqual(
-      new Uint8Array([0, 255, 10]),
-    );
+    expect(await readValue('AP8K', 'VALUE', parseSetArgs('--base64'), context)).toEqual(new Uint8Array([0, 255, 10]));
     expect(await readValue('-', 'VALUE', parseSetArgs(), context)).toEqual(bytes);
     const base64Context = createFakeContext({ stdin: Buffer.from('AP8K\nAQI=\n') });
     expect(await readValue('-', 'VALUE', parseSetArgs('--base64'), base64Context)).toEqual(bytes);
@@ -276,9 +261,7 @@ function parseLocalNode(...extraArgs: readonly string[]): StandaloneNodeOptions 
 }
 
 function parseAddresses(...extraArgs: readonly string[]): readonly unknown[] {
-  const options = parseNodeOptions(
-    readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...extraArgs]),
-  );
+  const options = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...extraArgs]));
   expect([options.addr, options.clientAddr]).toEqual(['kv-0:8001', 'kv-0:9001']);
   return [options.listen, options.clientListen];
 }
@@ -303,9 +286,7 @@ describe('node: parseNodeOptions()', () => {
     expect(parseNodeLine('--id 2 --peers b:1 c:1').clusterName).toBeUndefined();
     expect(parseNodeLine('--cluster blue-1 --id 2 --peers 1=b:1,3=c:1').clusterName).toBe('blue-1');
     expect(parseNodeLine('--cluster blue-1').clusterName).toBe('blue-1');
-    expect(() => parseNodeLine('--cluster blue-1 --id 2 --peers b:1 c:1')).toThrow(
-      'Option --cluster needs ids',
-    );
+    expect(() => parseNodeLine('--cluster blue-1 --id 2 --peers b:1 c:1')).toThrow('Option --cluster needs ids');
     for (const name of ['a,b', '1=a', '.a', 'x'.repeat(65)]) {
       expect(() => parseNodeLine(`--cluster ${name}`)).toThrow(
         `Option --cluster is "${name}", expected 1 to 64 letters`,
@@ -318,9 +299,7 @@ describe('node: parseNodeOptions()', () => {
     expect(options).toMatchObject({ join: true, id: 4 });
     // The peers keep the ids of the initial members, which did not count this node.
     expect(options.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
-    expect(parseNodeLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([
-      { id: 7, addr: 'b:1' },
-    ]);
+    expect(parseNodeLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([{ id: 7, addr: 'b:1' }]);
     expect(parseNodeLine('--peers b:1').join).toBe(false);
     const rejections: readonly (readonly [string, string])[] = [
       ['--join --peers 1=b:1', 'Peers with ids need --id for this node too'],

@@ -50,21 +50,15 @@ describe('CliOutput', () => {
 });
 
 describe('formatSafeJson()', () => {
-  test.each([
-    'plain',
-    'ESC \u001b',
-    'C1 \u009b',
-    'bidi \u202e',
-    'tag \u{e0041}',
-    '"\\\n',
-    '\ud800',
-    'é 你 😀',
-  ])('is safe for a terminal and parses back: %j', (text) => {
-    const json = formatSafeJson({ text });
-    // oxlint-disable-next-line no-control-regex -- the test checks that no control characters are printed
-    expect(json).not.toMatch(/[\u0000-\u001f\u007f-\u009f\u202e\u{e0041}]/u);
-    expect(JSON.parse(json)).toEqual({ text });
-  });
+  test.each(['plain', 'ESC \u001b', 'C1 \u009b', 'bidi \u202e', 'tag \u{e0041}', '"\\\n', '\ud800', 'é 你 😀'])(
+    'is safe for a terminal and parses back: %j',
+    (text) => {
+      const json = formatSafeJson({ text });
+      // oxlint-disable-next-line no-control-regex -- the test checks that no control characters are printed
+      expect(json).not.toMatch(/[\u0000-\u001f\u007f-\u009f\u202e\u{e0041}]/u);
+      expect(JSON.parse(json)).toEqual({ text });
+    },
+  );
 });
 
 describe('findNearestWord()', () => {

@@ -15,38 +15,26 @@ import { BIN, CliProcess } from './processes.ts';
 const directory = await mkdtemp(join(tmpdir(), 'oxide-kv-cli-'));
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
-test.each(['node', 'serve'])(
-  '%s exits with an error when its disk has failed permanently',
-  async (command) => {
-    const port = await findFreePorts(2);
-    const data = join(directory, `failing-${command}`);
-    const isNode = command === 'node';
-    const clientAddress = `127.0.0.1:${isNode ? port + 1 : port}`;
-    const addressArgs = isNode
-      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', clientAddress]
-      : ['--nodes', '1', '--client-port', String(port)];
-    const server = new CliProcess([command, '--json', '--data', data, ...addressArgs]);
-    await server.waitForOutput(/"event":"ready"/);
-    const env = { OXIDE_KV_ENDPOINT: clientAddress };
-    expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
-    await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
-    expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
-    const expectedOutput = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
-    expect(await server.finished).toMatchObject({ exitStatus: 1, out: expectedOutput });
-  },
-);
+test.each(['node', 'serve'])('%s exits with an error when its disk has failed permanently', async (command) => {
+  const port = await findFreePorts(2);
+  const data = join(directory, `failing-${command}`);
+  const isNode = command === 'node';
+  const clientAddress = `127.0.0.1:${isNode ? port + 1 : port}`;
+  const addressArgs = isNode
+    ? ['--addr', `127.0.0.1:${port}`, '--client-addr', clientAddress]
+    : ['--nodes', '1', '--client-port', String(port)];
+  const server = new CliProcess([command, '--json', '--data', data, ...addressArgs]);
+  await server.waitForOutput(/"event":"ready"/);
+  const env = { OXIDE_KV_ENDPOINT: clientAddress };
+  expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
+  await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
+  expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
+  const expectedOutput = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
+  expect(await server.finished).toMatchObject({ exitStatus: 1, out: expectedOutput });
+});
 
 test('a server stops when the npx process that started it is killed', async () => {
-  const argv = [
-    process.execPath,
-    BIN,
-    'serve',
-    '--json',
-    '--client-port',
-    '0',
-    '--data',
-    join(directory, 'npx'),
-  ];
+  const argv = [process.execPath, BIN, 'serve', '--json', '--client-port', '0', '--data', join(directory, 'npx')];
   // The server must not be the shell's last command, or the shell would replace itself with it.
   const npx = spawn('sh', ['-c', '"$@"; exit', 'sh', ...argv], {
     env: { ...process.env, npm_command: 'exec' },
@@ -95,16 +83,13 @@ test('node: an address may change with --cluster, and without it the data direct
 test.each([
   ['node', '--addr', 'kv-0.not-yet.invalid:8001'],
   ['serve', '--host', 'kv-0.not-yet.invalid'],
-])(
-  '%s waits until its host name resolves, as in a new container, and can be stopped meanwhile',
-  async (...argv) => {
-    const server = new CliProcess([...argv, '--insecure-listen', '--data', join(directory, 'never')]);
-    await until('the server waits for its host name', () =>
-      server.err.includes('the name "kv-0.not-yet.invalid" can be resolved'),
-    );
-    expect(await server.stop()).toMatchObject({ exitStatus: 0, out: '' });
-  },
-);
+])('%s waits until its host name resolves, as in a new container, and can be stopped meanwhile', async (...argv) => {
+  const server = new CliProcess([...argv, '--insecure-listen', '--data', join(directory, 'never')]);
+  await until('the server waits for its host name', () =>
+    server.err.includes('the name "kv-0.not-yet.invalid" can be resolved'),
+  );
+  expect(await server.stop()).toMatchObject({ exitStatus: 0, out: '' });
+});
 
 test('node: a fourth process joins with the cluster name and one address, and replaces one of the three members', async () => {
   const basePort = await findFreePorts(8);
@@ -113,15 +98,10 @@ test('node: a fourth process joins with the cluster name and one address, and re
   const env = { OXIDE_KV_ENDPOINT: [1, 2, 3, 4].map(getClientAddress).join(',') };
   const start = (id: number, ...extraArgs: readonly string[]): CliProcess =>
     new CliProcess(
-      [
-        'node',
-        '--addr',
-        getPeerAddress(id),
-        '--client-addr',
-        getClientAddress(id),
-        '--id',
-        String(id),
-      ].concat(['--cluster', 'green', '--data', join(directory, `green-${id}`)], extraArgs),
+      ['node', '--addr', getPeerAddress(id), '--client-addr', getClientAddress(id), '--id', String(id)].concat(
+        ['--cluster', 'green', '--data', join(directory, `green-${id}`)],
+        extraArgs,
+      ),
     );
   const startInitialMember = (id: number): CliProcess =>
     start(id, '--peers', ...[1, 2, 3].map((other) => `${other}=${getPeerAddress(other)}`));
@@ -144,9 +124,7 @@ test('node: a fourth process joins with the cluster name and one address, and re
     );
     // The wording depends on whether the new node has become the leader by now.
     await fourth.waitForOutput(/is committed: (?:the members are|a majority holds it:) n2 n3 n4\n/);
-    expect(
-      await runInProcess(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: getClientAddress(4) } }),
-    ).toMatchObject({
+    expect(await runInProcess(['get', 'k'], { env: { OXIDE_KV_ENDPOINT: getClientAddress(4) } })).toMatchObject({
       out: 'v',
     });
     // The removed node comes back, and learns why its peers ignore it.
@@ -159,9 +137,7 @@ test('node: a fourth process joins with the cluster name and one address, and re
     nodes.set(2, second);
     expect((await nodes.get(3)?.stop('SIGKILL'))?.exitStatus).toBe('SIGKILL');
     const remainingMembersEnv = { OXIDE_KV_ENDPOINT: [2, 4].map(getClientAddress).join(',') };
-    expect(
-      await runInProcess(['set', 'k', 'w', '--timeout', '20000'], { env: remainingMembersEnv }),
-    ).toMatchObject({
+    expect(await runInProcess(['set', 'k', 'w', '--timeout', '20000'], { env: remainingMembersEnv })).toMatchObject({
       code: 0,
     });
   } finally {
@@ -182,10 +158,7 @@ test('a server stops cleanly when its terminal closes, and keeps running under n
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
     const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolvePath(`data-${i}`)}`;
-    pty.sendKeys(
-      `${commandLine} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`,
-      'Enter',
-    );
+    pty.sendKeys(`${commandLine} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`, 'Enter');
   }
   await until(
     'both servers are ready',

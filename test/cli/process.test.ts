@@ -248,16 +248,7 @@ describe('serve', () => {
     ]);
     expect(strictResult).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
     expect(strictResult.err).toContain(String(port));
-    const args = [
-      'serve',
-      '--json',
-      '--nodes',
-      '1',
-      '--data',
-      join(directory, 'next'),
-      '--client-port',
-      String(port),
-    ];
+    const args = ['serve', '--json', '--nodes', '1', '--data', join(directory, 'next'), '--client-port', String(port)];
     const secondServer = new CliProcess(args);
     const { nodes } = await waitForReadyLine(secondServer);
     expect(nodes[0]?.client).not.toBe(`127.0.0.1:${port}`);
@@ -279,13 +270,7 @@ describe('serve', () => {
   });
 
   test('a data directory in use is rejected in one sentence', async () => {
-    const second = await runInProcess([
-      'serve',
-      '--data',
-      dataDir,
-      '--client-port',
-      String(await findFreePorts(3)),
-    ]);
+    const second = await runInProcess(['serve', '--data', dataDir, '--client-port', String(await findFreePorts(3))]);
     expect(second).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
   });
 
@@ -314,15 +299,7 @@ test('node: three processes form a cluster, and two of them continue without the
   const env = { OXIDE_KV_ENDPOINT: clients.join(',') };
   const start = (i: number, ...extraArgs: readonly string[]): CliProcess =>
     new CliProcess(
-      [
-        'node',
-        '--json',
-        ...extraArgs,
-        '--addr',
-        addresses[i] ?? '',
-        '--client-addr',
-        clients[i] ?? '',
-      ].concat(
+      ['node', '--json', ...extraArgs, '--addr', addresses[i] ?? '', '--client-addr', clients[i] ?? ''].concat(
         ['--data', join(directory, `node-${i}`), '--peers'],
         addresses.filter((_, other) => other !== i),
       ),
@@ -347,9 +324,7 @@ test('node: three processes form a cluster, and two of them continue without the
     expect(await runInProcess(['set', 'k', 'w'], { env })).toMatchObject({ code: 0 });
     expect(await runInProcess(['get', 'k'], { env })).toMatchObject({ code: 0, out: 'w' });
     const { out } = await runInProcess(['status'], { env });
-    expect(out).toMatch(
-      new RegExp(`^n[0-9] n[0-9]: It cannot reach n${leader} at ${addresses[leader - 1]}: `, 'm'),
-    );
+    expect(out).toMatch(new RegExp(`^n[0-9] n[0-9]: It cannot reach n${leader} at ${addresses[leader - 1]}: `, 'm'));
     const survivors = nodes.filter((_, i) => i !== leader - 1);
     const results = await Promise.all(survivors.map((node) => node.stop('SIGTERM')));
     expect(results.map(({ exitStatus }) => exitStatus)).toEqual([0, 0]);

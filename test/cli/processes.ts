@@ -4,9 +4,7 @@ import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
 /** The path of the built command. It resolves both from the compiled tools and from the sources. */
-export const BIN: string = fileURLToPath(
-  new URL('dist/bin/oxide-kv.js', import.meta.resolve('oxide-kv/package.json')),
-);
+export const BIN: string = fileURLToPath(new URL('dist/bin/oxide-kv.js', import.meta.resolve('oxide-kv/package.json')));
 const LINES_MAX = 200;
 
 const runningChildren = new Set<ChildProcessWithoutNullStreams>();
@@ -49,10 +47,7 @@ export class CliProcess {
   ) {
     const { OXIDE_KV_ENDPOINT: _, npm_command: __, ...inheritedEnv } = process.env;
     const { filesMax } = options;
-    const command = [
-      ...(options.program === undefined ? [process.execPath, BIN] : [options.program]),
-      ...args,
-    ];
+    const command = [...(options.program === undefined ? [process.execPath, BIN] : [options.program]), ...args];
     const [program = '', ...rest] =
       filesMax === undefined ? command : ['sh', '-c', `ulimit -n ${filesMax}; exec "$@"`, 'sh', ...command];
     this.child = spawn(program, rest, {
@@ -102,8 +97,7 @@ export class CliProcess {
         const match = pattern.exec(this.out);
         if (match !== null) return match;
         const failure = this.#hasExited ? 'Ended' : this.#hasTimedOut ? `${timeoutMs} ms` : undefined;
-        if (failure !== undefined)
-          throw new Error(`${failure} without ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
+        if (failure !== undefined) throw new Error(`${failure} without ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
         await new Promise<void>((resolve) => {
           this.#wakeWaiter = resolve;
         });

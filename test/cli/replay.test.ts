@@ -40,14 +40,9 @@ test('exits with 1 if the run differs, and names the version that recorded it', 
   const sameVersion = await replay(await encodeRun({ ...decodedRun, position }), '--json');
   expect(sameVersion.code).toBe(1);
   expect(sameVersion.out).toContain('The run has diverged before 0.400 s');
-  const olderVersion = await replay(
-    await encodeRun({ ...decodedRun, version: '0.0.7', position }),
-    '--plain',
-  );
+  const olderVersion = await replay(await encodeRun({ ...decodedRun, version: '0.0.7', position }), '--plain');
   expect(olderVersion.code).toBe(1);
-  expect(olderVersion.err).toMatch(
-    /^oxide-kv: This run was made by oxide-kv 0\.0\.7, .*"npx oxide-kv@0\.0\.7 replay"/,
-  );
+  expect(olderVersion.err).toMatch(/^oxide-kv: This run was made by oxide-kv 0\.0\.7, .*"npx oxide-kv@0\.0\.7 replay"/);
 });
 
 test.each([

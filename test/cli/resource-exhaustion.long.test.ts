@@ -70,8 +70,7 @@ async function writeWithRetry(client: Client, key: string): Promise<string> {
 async function waitForMessage(process: CliProcess, pattern: RegExp): Promise<void> {
   const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
   while (!pattern.test(process.out + process.err)) {
-    if (performance.now() > deadlineMs)
-      throw new Error(`No output matches ${pattern}: ${process.out}${process.err}`);
+    if (performance.now() > deadlineMs) throw new Error(`No output matches ${pattern}: ${process.out}${process.err}`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }
@@ -151,9 +150,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       expect(await writeWithRetry(firstClient, 'again')).toBe('ok');
       await Promise.all(clients.map(expectAllReadable));
       expect(await firstClient.get('refused')).toContain('not_found');
-      expect(server.out, 'no leader steps down because of the full disk').not.toMatch(
-        /able to write|finished a write/,
-      );
+      expect(server.out, 'no leader steps down because of the full disk').not.toMatch(/able to write|finished a write/);
     },
     90_000,
   );

@@ -19,9 +19,7 @@ const resolveFile = (name: string): string => join(directory, name);
 
 /** Returns the addresses on which a node with a secret listens for peers and for clients. */
 function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
-  const options = parseNodeOptions(
-    readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]),
-  );
+  const options = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]));
   return [options.listen, options.clientAddr, options.clientListen];
 }
 
@@ -39,13 +37,7 @@ describe('node --secret', () => {
     ['short', /^oxide-kv: The secret in ".*short" has 31 bytes, expected at least 32\n/],
     ['missing', /^oxide-kv: Cannot read the secret: ENOENT/],
   ])('rejects a %s secret, and prints the command that creates one', async (name, message) => {
-    const { code, err } = await runInProcess([
-      'node',
-      '--addr',
-      '127.0.0.1:8001',
-      '--secret',
-      resolveFile(name),
-    ]);
+    const { code, err } = await runInProcess(['node', '--addr', '127.0.0.1:8001', '--secret', resolveFile(name)]);
     expect(code).toBe(64);
     expect(err).toMatch(message);
     expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${resolveFile(name)})`);
@@ -53,11 +45,7 @@ describe('node --secret', () => {
 
   test('opens the peer port to other machines, and keeps the client port local', () => {
     expect(parseListenAddresses()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
-    expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual([
-      '0.0.0.0:8001',
-      '127.0.0.1:9001',
-      '127.0.0.1:9001',
-    ]);
+    expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
     expect(parseListenAddresses('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
     expect(() => parseListenAddresses('--client-addr', 'kv-0:9001')).toThrow('Refused to listen on kv-0');
     expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
@@ -130,11 +118,8 @@ test('proto prints a schema with which another protobuf library decodes a batch'
   const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Talk'] ?? {};
   expect([requestStream, responseStream, requestType]).toEqual([true, true, 'Batch']);
   const batch = root.lookupType('Batch');
-  const decodedBatch = batch.toObject(
-    batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)),
-    {
-      longs: Number,
-    },
-  );
+  const decodedBatch = batch.toObject(batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)), {
+    longs: Number,
+  });
   expect(decodedBatch).toMatchObject({ crc32: expect.any(Number), envelopes: [{ forward: { id: 7 } }] });
 });

@@ -16,9 +16,7 @@ test('serve --test serves probes at --listen-metrics-urls, and commands at the c
   });
   await expect.poll(() => context.outSink.text).toContain(`"client":"127.0.0.1:${port}"`);
   expect((await fetch(`http://127.0.0.1:${port + 1}/readyz`)).status).toBe(200);
-  expect((await fetch(`http://127.0.0.1:${port + 1}/do`, { method: 'POST', body: 'run 1s' })).status).toBe(
-    404,
-  );
+  expect((await fetch(`http://127.0.0.1:${port + 1}/do`, { method: 'POST', body: 'run 1s' })).status).toBe(404);
   const response = await fetch(`http://127.0.0.1:${port}/do`, { method: 'POST', body: 'run 1s' });
   expect(response.status).toBe(200);
   signals.dispatchEvent(new Event('stop'));

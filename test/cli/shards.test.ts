@@ -28,11 +28,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-async function runCommand(
-  argv: readonly string[],
-  endpoint = `${a}+${b}`,
-  stdin = '',
-): Promise<CommandResult> {
+async function runCommand(argv: readonly string[], endpoint = `${a}+${b}`, stdin = ''): Promise<CommandResult> {
   return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });
 }
 
@@ -147,9 +143,7 @@ describe('while a cluster is down', () => {
     const unavailableKeys = KEYS.filter((_, i) => results[i]?.code !== 0);
     expect(unavailableKeys).toHaveLength(3);
     const err = `oxide-kv: Cannot reach ${b}: connection refused. For the state of the nodes, run \`oxide-kv status\`\n`;
-    expect(results.filter(({ code }) => code !== 0)).toEqual(
-      unavailableKeys.map(() => ({ code: 69, out: '', err })),
-    );
+    expect(results.filter(({ code }) => code !== 0)).toEqual(unavailableKeys.map(() => ({ code: 69, out: '', err })));
 
     const client = await connect(`${b}+${a}`, { wait: false });
     const [availableKey = '', unavailableKey = ''] = [

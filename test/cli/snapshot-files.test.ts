@@ -83,17 +83,7 @@ describe('oxide-kv snapshot', () => {
         });
         await cluster.stop();
         if (round === 3) break;
-        await runCommand([
-          'snapshot',
-          'restore',
-          `${data}.db`,
-          '--data',
-          data,
-          '--nodes',
-          '1',
-          '--engine',
-          engine,
-        ]);
+        await runCommand(['snapshot', 'restore', `${data}.db`, '--data', data, '--nodes', '1', '--engine', engine]);
         cluster = await Cluster.start({ dataDir: data, clientPorts: true });
       }
     },
@@ -101,9 +91,7 @@ describe('oxide-kv snapshot', () => {
 
   test('the clusters of a sharded store are saved and restored one by one', LONG, async () => {
     const keys = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
-    const originalClusters = await Promise.all(
-      [1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })),
-    );
+    const originalClusters = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
     const writer = await connect(originalClusters.map((cluster) => cluster.node(1).client).join('+'));
     for (const key of keys) await writer.set(key, key);
     await writer.close();
@@ -129,9 +117,9 @@ describe('oxide-kv snapshot', () => {
     const olderBackup = readFileSync(path);
     await cluster.client().set('newer', '1');
     const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
-    expect(
-      await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => signal }),
-    ).toBe(130);
+    expect(await run(['snapshot', 'save', path], { ...createFakeContext({ env }), watchSignals: () => signal })).toBe(
+      130,
+    );
     expect(readFileSync(path).equals(olderBackup)).toBe(true);
     expect(readdirSync(folder).filter((name) => name.startsWith('kept'))).toEqual(['kept.db']);
     await cluster.stop();
@@ -142,16 +130,7 @@ describe('oxide-kv snapshot', () => {
     makeLongWhere(/lsm/),
     async (engine) => {
       const data = join(folder, `restored-${engine}`);
-      const result = await runCommand([
-        'snapshot',
-        'restore',
-        file,
-        '--data',
-        data,
-        '--engine',
-        engine,
-        '--json',
-      ]);
+      const result = await runCommand(['snapshot', 'restore', file, '--data', data, '--engine', engine, '--json']);
       expect(result).toMatchObject({ code: 0, err: '' });
       expect(JSON.parse(result.out)).toMatchObject({
         ok: true,
@@ -203,8 +182,7 @@ describe('oxide-kv snapshot', () => {
 
   test('restore takes a pipe and symbolic links, and prints a command that can be pasted', async () => {
     const [link, target, data] = ['latest', "it's a", 'data'].map((name) => join(folder, name));
-    if (link === undefined || target === undefined || data === undefined)
-      throw new Error('Expected three paths');
+    if (link === undefined || target === undefined || data === undefined) throw new Error('Expected three paths');
     symlinkSync('backup.db', link);
     symlinkSync(target, data);
     const { code, out } = await runCommand(['snapshot', 'restore', link, '--data', data, '--nodes', '1']);
@@ -234,9 +212,7 @@ describe('oxide-kv snapshot', () => {
     writeFileSync(futureBackup, readFileSync(file));
     const tomorrowSeconds = Date.now() / 1000 + 86_400;
     utimesSync(futureBackup, tomorrowSeconds, tomorrowSeconds);
-    expect(
-      await runCommand(['snapshot', 'restore', futureBackup, '--data', join(folder, 'early')]),
-    ).toMatchObject({
+    expect(await runCommand(['snapshot', 'restore', futureBackup, '--data', join(folder, 'early')])).toMatchObject({
       code: 1,
       err: expect.stringMatching(/the file is newer; set the clock first\n$/),
     });
@@ -268,9 +244,9 @@ describe('oxide-kv snapshot', () => {
     expect(code).toBe(1);
     expect(err).toMatch(/^oxide-kv: Cannot restore ".*bad.snapshot": its SHA-256 is wrong\n$/);
     expect(readdirSync(folder).filter((name) => name.startsWith('nowhere'))).toEqual([]);
-    expect(
-      (await runCommand(['snapshot', 'restore', join(folder, 'no'), '--data', targetDirectory])).err,
-    ).toMatch(/ENOENT/);
+    expect((await runCommand(['snapshot', 'restore', join(folder, 'no'), '--data', targetDirectory])).err).toMatch(
+      /ENOENT/,
+    );
   });
 
   test.each([['snapshot keep'], ['snapshot save'], ['snapshot restore x'], ['snapshot restore x --nodes 0']])(

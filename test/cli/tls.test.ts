@@ -100,8 +100,7 @@ test('a server warns of an expired certificate, and keeps reporting it while it 
   ]);
   onTestFinished(async () => void (await server.stop()));
   const [, address = ''] = await server.waitForOutput(/ -e (\S+) --ca CA/);
-  const problem =
-    'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
+  const problem = 'Its certificate for clients has expired at 2020-01-02T00:00:00.000Z, and clients refuse it';
   expect(server.err).toContain(`Warning: ${problem}: renew it, and start the node again`);
   // The request skips certificate verification, as Prometheus can be configured to do.
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -114,37 +113,20 @@ test('a server warns of an expired certificate, and keeps reporting it while it 
 test.each([
   [['--cert', resolvePath('node.pem')], 'TLS needs --cert and --key'],
   [['--client-ca', resolvePath('ca.pem')], 'TLS needs --cert and --key'],
-  [
-    ['--cert', resolvePath('node.pem'), '--key', resolvePath('other.key')],
-    'it belongs to another certificate',
-  ],
+  [['--cert', resolvePath('node.pem'), '--key', resolvePath('other.key')], 'it belongs to another certificate'],
   [['--listen-metrics-urls', 'https://127.0.0.1:2381'], 'expected one http://HOST:PORT'],
   [['--cert', resolvePath('node.key'), '--key', resolvePath('node.key')], 'Cannot use the certificate'],
 ])('serve rejects %j', async (args, reason) => {
-  const { exitStatus, err } = await runCli([
-    'serve',
-    '--client-port',
-    '0',
-    '--data',
-    resolvePath('never'),
-    ...args,
-  ]);
-  expect([exitStatus, err]).toEqual([
-    expect.toSatisfy((code) => code !== 0),
-    expect.stringContaining(reason),
-  ]);
+  const { exitStatus, err } = await runCli(['serve', '--client-port', '0', '--data', resolvePath('never'), ...args]);
+  expect([exitStatus, err]).toEqual([expect.toSatisfy((code) => code !== 0), expect.stringContaining(reason)]);
 });
 
 test('--client-ca lets a node open its client port to other machines, but not its peer port', () => {
   const tls = ['--cert', resolvePath('node.pem'), '--key', resolvePath('node.key')];
   const parseOptions = (addr: string, ...args: readonly string[]): StandaloneNodeOptions =>
-    parseNodeOptions(
-      readArgs(nodeCommand, ['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...args]),
-    );
+    parseNodeOptions(readArgs(nodeCommand, ['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...args]));
   expect(() => parseOptions('127.0.0.1:8001')).toThrow('Refused to listen on 10.0.0.1');
   const { tls: tlsOptions } = parseOptions('127.0.0.1:8001', '--client-ca', resolvePath('ca.pem'));
   expect(tlsOptions).toEqual({ ...NODE_CERT, ca: CA_CERT });
-  expect(() => parseOptions('10.0.0.1:8001', '--client-ca', resolvePath('ca.pem'))).toThrow(
-    'Refused to listen',
-  );
+  expect(() => parseOptions('10.0.0.1:8001', '--client-ca', resolvePath('ca.pem'))).toThrow('Refused to listen');
 });

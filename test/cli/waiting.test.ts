@@ -65,10 +65,7 @@ const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
   withServer(async ({ service, port, run, hasWaited }) => {
     service.intercept = (request) => {
       if (request.kind === 'status' || hasWaited()) return undefined;
-      return createErrorReply(
-        'unavailable',
-        request.kind === 'ready' ? 'It knows no leader' : 'No leader is known',
-      );
+      return createErrorReply('unavailable', request.kind === 'ready' ? 'It knows no leader' : 'No leader is known');
     };
     const args = argv.filter((word) => word !== undefined);
     const { out, err } = await run(...args, ...(args[0] === 'export' ? [] : ['--json']));
@@ -80,15 +77,11 @@ const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
 test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no leader', expectWaitReport);
 
 // This test runs alone, because the command must get a response from the node within its first second.
-test('status --wait reports after a second that there is no leader', () =>
-  expectWaitReport('status', '--wait', '10s'));
+test('status --wait reports after a second that there is no leader', () => expectWaitReport('status', '--wait', '10s'));
 
 test.concurrent('a membership change waits for the one in progress, and reports that it is waiting', () =>
   withServer(async ({ service, run, hasWaited }) => {
-    const pendingError = createErrorReply(
-      'change_pending',
-      'The membership change at index 7 is not complete yet',
-    );
+    const pendingError = createErrorReply('change_pending', 'The membership change at index 7 is not complete yet');
     service.intercept = ({ kind }) => (kind === 'changeMembers' && !hasWaited() ? pendingError : undefined);
     const [addResult, promoteResult] = await Promise.all([
       run('member', 'add', '3', '127.0.0.1:8003'),

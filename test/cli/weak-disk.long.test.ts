@@ -54,15 +54,11 @@ test(
       expect(server.out).not.toContain('cannot sync');
       expect(await runCli(command, { env })).toMatchObject({
         exitStatus: 1,
-        err: expect.stringContaining(
-          `it was in use by process ${server.child.pid}, and this machine cannot see`,
-        ),
+        err: expect.stringContaining(`it was in use by process ${server.child.pid}, and this machine cannot see`),
       });
       expect(await server.stop()).toMatchObject({ exitStatus: 0 });
     }
-    const locks = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) =>
-      /LOCK/.test(name),
-    );
+    const locks = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) => /LOCK/.test(name));
     expect(locks).toEqual([]);
   },
 );

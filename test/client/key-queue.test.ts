@@ -6,10 +6,7 @@ import { FAKE_CLOCK, Outcome, useFakeTimers, advanceTime } from './support.ts';
 useFakeTimers();
 
 /** Joins the queues of some keys. The result shows whether the wait is over, and lets the test leave the queues. */
-function enqueue(
-  queues: KeyQueues,
-  ...keys: readonly string[]
-): { readonly hasBegun: () => boolean; end: () => void } {
+function enqueue(queues: KeyQueues, ...keys: readonly string[]): { readonly hasBegun: () => boolean; end: () => void } {
   const turn = { hasBegun: () => outcome.value !== undefined, end: () => {} };
   const outcome = new Outcome(queues.acquire(keys, FAKE_CLOCK).then((end) => (turn.end = end)));
   return turn;

@@ -93,9 +93,7 @@ describe('a client of one cluster', () => {
     await expect.poll(() => blue.openWatchCount).toBe(1);
     await server.close();
     await openServerAt(getServerEndpoint(server), green);
-    await expect(kv.set('a', '2')).rejects.toThrow(
-      `${getServerEndpoint(server)} belongs to another cluster now`,
-    );
+    await expect(kv.set('a', '2')).rejects.toThrow(`${getServerEndpoint(server)} belongs to another cluster now`);
     expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;

@@ -19,9 +19,7 @@ function createNodeWithOneChange(): FakeService {
       lease: 0n,
       value: VALUE,
     };
-    return count === 0
-      ? { kind: 'changes', revision, changes: [{ ...keyValue, previous: keyValue }] }
-      : undefined;
+    return count === 0 ? { kind: 'changes', revision, changes: [{ ...keyValue, previous: keyValue }] } : undefined;
   };
   return service;
 }

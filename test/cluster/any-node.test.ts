@@ -72,9 +72,7 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   stopping.abort();
   await writers;
   const total = writeCounts.reduce((sum, count) => sum + count, 0);
-  await until('both watches have received all changes', () =>
-    watchedChanges.every(({ length }) => length >= total),
-  );
+  await until('both watches have received all changes', () => watchedChanges.every(({ length }) => length >= total));
   expect(at(watchedChanges, 1)).toEqual(at(watchedChanges, 0));
   for (const [i, count] of writeCounts.entries())
     expect(at(watchedChanges, 0).filter((change) => change.startsWith(`w${i}=`))).toEqual(

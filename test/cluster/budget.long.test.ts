@@ -57,9 +57,7 @@ test('reset() deletes in batches', async () => {
 });
 
 test('a sharded client and a direct client both clear a shard in batches, and keep its shard marker', async () => {
-  const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map(
-    createStoreClient,
-  );
+  const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map(createStoreClient);
   const client = sharded(stores);
   await client.get('a');
   for (const cleaner of [client, at(stores, 0)]) {

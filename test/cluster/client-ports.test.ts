@@ -5,14 +5,7 @@ import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/stan
 import { at } from '../../src/lib/assert.ts';
 import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
-import {
-  listFollowers,
-  sendLine,
-  sharedCluster,
-  startCluster,
-  temporaryDirectory,
-  until,
-} from './support.ts';
+import { listFollowers, sendLine, sharedCluster, startCluster, temporaryDirectory, until } from './support.ts';
 
 describe('Cluster servers', () => {
   const getCluster = sharedCluster({ clientPorts: true });
@@ -34,45 +27,38 @@ describe('Cluster servers', () => {
     expect(await cluster.client().getText('a')).toBe('by 3');
   });
 
-  test(
-    'without forwarding, a follower responds that it is not the leader, and names the leader',
-    LONG,
-    async () => {
-      const cluster = await startCluster({
-        nodes: 2,
-        clientPorts: { basePort: await findFreePorts(2), forward: false },
-      });
-      const leader = await cluster.leader();
-      const [follower] = listFollowers(cluster);
-      const address = follower?.client ?? '';
-      await until('the follower knows where the leader listens', async () => {
-        const response = await sendLine(address, { Set: { key: 'a', value: '1' } });
-        return JSON.stringify(response).includes(leader.client);
-      });
-      expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
-        error: 'Not a leader. Please connect to the leader node.',
-        code: 'not_leader',
-        leader: { id: leader.id, client: leader.client },
-      });
-      expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({
-        status: 'ok',
-      });
-      // A client that knows only a follower finds the leader from that response.
-      const client = await connect([address]);
-      onTestFinished(() => client.close());
-      expect(await client.getText('a')).toBe('1');
-    },
-  );
+  test('without forwarding, a follower responds that it is not the leader, and names the leader', LONG, async () => {
+    const cluster = await startCluster({
+      nodes: 2,
+      clientPorts: { basePort: await findFreePorts(2), forward: false },
+    });
+    const leader = await cluster.leader();
+    const [follower] = listFollowers(cluster);
+    const address = follower?.client ?? '';
+    await until('the follower knows where the leader listens', async () => {
+      const response = await sendLine(address, { Set: { key: 'a', value: '1' } });
+      return JSON.stringify(response).includes(leader.client);
+    });
+    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({
+      error: 'Not a leader. Please connect to the leader node.',
+      code: 'not_leader',
+      leader: { id: leader.id, client: leader.client },
+    });
+    expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({
+      status: 'ok',
+    });
+    // A client that knows only a follower finds the leader from that response.
+    const client = await connect([address]);
+    onTestFinished(() => client.close());
+    expect(await client.getText('a')).toBe('1');
+  });
 
   test('serve probes at a separate address, with one port per node', async () => {
     const port = await findFreePorts(2);
     const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
     const fetchReadyz = async (i: number): Promise<string> =>
       fetch(`http://127.0.0.1:${port + i}/readyz`).then((response) => response.text());
-    await until(
-      'both are ready',
-      async () => (await fetchReadyz(0)) === 'ok\n' && (await fetchReadyz(1)) === 'ok\n',
-    );
+    await until('both are ready', async () => (await fetchReadyz(0)) === 'ok\n' && (await fetchReadyz(1)) === 'ok\n');
     await cluster.node(1).crash();
     await expect(fetchReadyz(0)).rejects.toThrow('fetch failed');
     await cluster.node(1).restart();

@@ -70,21 +70,17 @@ describe('Cluster.reset()', () => {
   test.each([
     ['on threads', () => startCluster()],
     ['in virtual time', () => SimulatedCluster.start()],
-  ])(
-    'replaces a wiped node, so that any other node may fail: %s',
-    makeLongWhere(/threads/),
-    async (_where, start) => {
-      const cluster = await start();
-      const client = cluster.client();
-      await client.set('a', '1');
-      await cluster.node(1).wipe();
-      await cluster.reset();
-      expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
-      await (await cluster.leader()).crash();
-      await client.set('a', '2');
-      await cluster.stop();
-    },
-  );
+  ])('replaces a wiped node, so that any other node may fail: %s', makeLongWhere(/threads/), async (_where, start) => {
+    const cluster = await start();
+    const client = cluster.client();
+    await client.set('a', '1');
+    await cluster.node(1).wipe();
+    await cluster.reset();
+    expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
+    await (await cluster.leader()).crash();
+    await client.set('a', '2');
+    await cluster.stop();
+  });
 });
 
 /** Opens a client over one transport, with an empty store. */
@@ -153,16 +149,7 @@ describe.each(listTransports(() => currentCluster))('a client over %s', (_transp
 
   test('treats the names of built-in JavaScript properties as ordinary keys', async () => {
     await using client = await openEmptyStore(open);
-    const hostileKeys = [
-      '__proto__',
-      'constructor',
-      'hasOwnProperty',
-      'toString',
-      'then',
-      '\0',
-      '\u202e',
-      "'; --",
-    ];
+    const hostileKeys = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'then', '\0', '\u202e', "'; --"];
     for (const key of hostileKeys) expect(await client.get(key)).toBeUndefined();
     for (const key of hostileKeys) await client.set(key, `value of ${key}`);
     for (const key of hostileKeys) expect(await client.getText(key)).toBe(`value of ${key}`);

@@ -33,11 +33,7 @@ test('ReachabilityMonitor reports a lost peer and its return, but ignores a quic
       [peersWithOneDown, true],
       [[peer(2)], true],
     ]),
-  ).toEqual([
-    '4 n3 is gone: h3:1: connection refused',
-    '6 n3 is back',
-    '8 n3 is gone: h3:1: connection refused',
-  ]);
+  ).toEqual(['4 n3 is gone: h3:1: connection refused', '6 n3 is back', '8 n3 is gone: h3:1: connection refused']);
 });
 
 test('ReachabilityMonitor reports why there is no majority, once and then every minute', () => {

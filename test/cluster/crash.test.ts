@@ -106,9 +106,7 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '2');
     await victim.restart();
     await until('every other node rejects the wiped node', () => {
-      const rejections = events.filter(
-        ({ kind, text }) => kind === 'rejectPeer' && text.includes(`n${victim.id}`),
-      );
+      const rejections = events.filter(({ kind, text }) => kind === 'rejectPeer' && text.includes(`n${victim.id}`));
       return new Set(rejections.map(({ node }) => node)).size === 2;
     });
     const rejection = events.find(({ kind }) => kind === 'rejectPeer')?.text;

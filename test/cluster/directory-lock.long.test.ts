@@ -9,15 +9,7 @@ import { temporaryDirectory, collectEvents, startCluster, until } from './suppor
 import { requireKernel } from '../support/requirements.ts';
 
 /** Runs a command in separate process and network namespaces, like a container. It needs root or user namespaces. */
-const [UNSHARE, ...UNSHARE_ARGS] = [
-  'unshare',
-  '-p',
-  '-n',
-  '-u',
-  '-f',
-  '--mount-proc',
-  '--kill-child',
-] as const;
+const [UNSHARE, ...UNSHARE_ARGS] = ['unshare', '-p', '-n', '-u', '-f', '--mount-proc', '--kill-child'] as const;
 const needsContainers = requireKernel([UNSHARE], () =>
   execFileSync(UNSHARE, [...UNSHARE_ARGS, 'true'], { stdio: 'pipe' }),
 );
@@ -34,8 +26,7 @@ describe('DirectoryLock.take()', () => {
       const responses = await Promise.all(contenders.map(({ contender }) => contender.take(directory)));
       const rejections = responses.filter((response) => response !== 'taken');
       expect(rejections, responses.join('\n')).toHaveLength(contenders.length - 1);
-      for (const rejection of rejections)
-        expect(rejection).toMatch(/: it is in use by process \d+; stop that first/);
+      for (const rejection of rejections) expect(rejection).toMatch(/: it is in use by process \d+; stop that first/);
       expect(listLocks(directory)).toHaveLength(1);
     }
   });

@@ -46,8 +46,7 @@ describe('DirectoryLock.take()', () => {
     onTestFinished(() => locks.forEach((lock) => lock.release()));
     writeFileSync(`${directory}/data`, '');
     rmSync(deletedDirectory, { recursive: true });
-    for (const each of [emptiedDirectory, directory])
-      for (const name of listLocks(each)) rmSync(`${each}/${name}`);
+    for (const each of [emptiedDirectory, directory]) for (const name of listLocks(each)) rmSync(`${each}/${name}`);
     await until('the lock is back', () => restoredDirectories.length > 0);
     expect(await tryLock(directory)).toContain(`in use by process ${process.pid}`);
     expect(restoredDirectories).toEqual([directory]);

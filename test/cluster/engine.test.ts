@@ -86,9 +86,7 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   expect(hasEvent('are set aside in "damaged-data": Cannot read table')).toBe(true);
   await client.set('after', 'all');
   await awaitConvergence(cluster);
-  await until('every node has all keys', () =>
-    cluster.view().nodes.every(({ status }) => status?.keys === 51),
-  );
+  await until('every node has all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 51));
   expect(readdirSync(`${dataDir}/node-${leader}/damaged-data`).join()).toMatch(/\.sst/);
   // The node is a full member again.
   await cluster.transferLeader(leader);
@@ -200,9 +198,7 @@ describe('ThreadCompactor', () => {
     await until('the merge has begun', () => listTables().length > tablesBefore.length + 2);
     await node.terminate();
     const tablesAfter = listTables();
-    expect(tablesAfter.length).toBeLessThan(
-      tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0),
-    );
+    expect(tablesAfter.length).toBeLessThan(tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
     await new Promise((resolve) => setTimeout(resolve, 200));
     expect(listTables()).toEqual(tablesAfter);
     const reopened = new LsmStore({
@@ -211,9 +207,7 @@ describe('ThreadCompactor', () => {
       options: TINY_OPTIONS,
     });
     reopened.removeOrphans();
-    expect([...reopened.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(
-      100,
-    );
+    expect([...reopened.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)]).toHaveLength(100);
     reopened.close();
   });
 

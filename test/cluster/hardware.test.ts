@@ -31,10 +31,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     await until('the disk is full', () => getStatus(cluster, node.id)?.storage === 'full');
     expect(getStatus(cluster, node.id)?.raft.durable).toBeLessThan(index);
     node.setDisk('healthy');
-    await until(
-      'the follower has applied the write',
-      () => (getStatus(cluster, node.id)?.raft.applied ?? 0) >= index,
-    );
+    await until('the follower has applied the write', () => (getStatus(cluster, node.id)?.raft.applied ?? 0) >= index);
     await until('the follower has free space', () => getStatus(cluster, node.id)?.storage === 'ok');
   });
 
@@ -120,12 +117,8 @@ describe('clocks', () => {
     await until('the old leader steps down', () =>
       listEventsSinceFault().some(({ node, kind }) => node === leader.id && kind === 'role'),
     );
-    const leaderRoleEvent = listEventsSinceFault().find(
-      ({ node, kind }) => node === leader.id && kind === 'role',
-    );
-    const peerRoleEvent = listEventsSinceFault().find(
-      ({ node, kind }) => node !== leader.id && kind === 'role',
-    );
+    const leaderRoleEvent = listEventsSinceFault().find(({ node, kind }) => node === leader.id && kind === 'role');
+    const peerRoleEvent = listEventsSinceFault().find(({ node, kind }) => node !== leader.id && kind === 'role');
     expect(leaderRoleEvent?.atMs).toBeGreaterThan(peerRoleEvent?.atMs ?? Infinity);
     expect(at(listEventsSinceFault(), 0)).toMatchObject({ node: leader.id, kind: 'clock' });
   });

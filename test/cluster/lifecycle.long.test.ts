@@ -5,14 +5,7 @@ import { Cluster } from '../../src/cluster/cluster.ts';
 import { readBootIds } from '../../src/node/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { connect } from '../../src/client/connect.ts';
-import {
-  awaitConvergence,
-  runProgram,
-  sharedCluster,
-  startCluster,
-  temporaryDirectory,
-  until,
-} from './support.ts';
+import { awaitConvergence, runProgram, sharedCluster, startCluster, temporaryDirectory, until } from './support.ts';
 
 const getCluster = sharedCluster();
 
@@ -75,9 +68,7 @@ describe('Cluster.start() and stop()', () => {
       await (await Cluster.start({ nodes: 1, dataDir: ${JSON.stringify(dataDir)} })).stop();
       console.log('done');
     `);
-    expect(out).toMatch(
-      /^Cannot create a temporary directory in "\/missing": ENOENT.*; set TMPDIR.*\ndone\n$/,
-    );
+    expect(out).toMatch(/^Cannot create a temporary directory in "\/missing": ENOENT.*; set TMPDIR.*\ndone\n$/);
     expect(readdirSync(directory)).toEqual([]);
   });
 

@@ -139,9 +139,7 @@ describe('Cluster.start() rejects', () => {
     flipBit(segment, Math.floor(statSync(segment).size / 2));
     const error: unknown = await Cluster.start({ nodes: 1, dataDir }).catch((reason: unknown) => reason);
     expect(error).toMatchObject({ name: 'StartError', code: 'CorruptionError' });
-    expect(String(error)).toMatch(
-      /Cannot open segment ".*\/000001\.wal": damaged at offset \d+: checksum is/,
-    );
+    expect(String(error)).toMatch(/Cannot open segment ".*\/000001\.wal": damaged at offset \d+: checksum is/);
     flipBit(segment, Math.floor(statSync(segment).size / 2));
     const reopened = await startCluster({ nodes: 1, dataDir });
     expect(await reopened.client().scan('k', { limit: 1 })).toHaveLength(1);
@@ -153,13 +151,9 @@ describe('Cluster.start() rejects', () => {
     await new Promise<void>((resolve) => server.listen(basePort + 1, '127.0.0.1', resolve));
     onTestFinished(() => void server.close());
     const strictStart = Cluster.start({ nodes: 2, clientPorts: { basePort, strict: true } });
-    await expect(strictStart).rejects.toThrow(
-      `Cannot listen on 127.0.0.1:${basePort + 1}: the port is taken`,
-    );
+    await expect(strictStart).rejects.toThrow(`Cannot listen on 127.0.0.1:${basePort + 1}: the port is taken`);
     const cluster = await startCluster({ nodes: 2, clientPorts: { basePort } });
-    expect(cluster.nodes.map((node) => node.client)).toEqual(
-      [2, 3].map((offset) => `127.0.0.1:${basePort + offset}`),
-    );
+    expect(cluster.nodes.map((node) => node.client)).toEqual([2, 3].map((offset) => `127.0.0.1:${basePort + offset}`));
     expect(collectEvents(cluster).find(({ kind }) => kind === 'ports')?.text).toContain(
       `using ${basePort + 2}–${basePort + 3}`,
     );
@@ -222,9 +216,7 @@ describe('pending calls settle:', () => {
     await client.set('a', '1');
     for (const node of cluster.nodes) node.freeze();
     const startedMs = performance.now();
-    const codes = await Promise.all(
-      [client.set('a', '2'), client.get('a')].map((request) => catchErrorCode(request)),
-    );
+    const codes = await Promise.all([client.set('a', '2'), client.get('a')].map((request) => catchErrorCode(request)));
     expect(codes).toEqual(['unknown', 'unavailable']);
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(1_490);
     for (const node of cluster.nodes) node.thaw();

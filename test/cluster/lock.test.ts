@@ -97,9 +97,7 @@ describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open
     await sleep(50);
     controller.abort(new Error('no longer needed'));
     await expect(waiting).rejects.toThrow('no longer needed');
-    await expect(client.lock('given up', () => 'mine', { signal: controller.signal })).rejects.toThrow(
-      'no longer',
-    );
+    await expect(client.lock('given up', () => 'mine', { signal: controller.signal })).rejects.toThrow('no longer');
     await holder.close();
     expect(await client.lock('given up', () => 'free')).toBe('free');
     await client.close();
@@ -216,9 +214,7 @@ describe.each([
   ['shards', 2],
 ])('work that outlives its lock, over %s', (_, clusterCount) => {
   const open = async (): Promise<ClusterClient> => {
-    const clusters = await Promise.all(
-      Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })),
-    );
+    const clusters = await Promise.all(Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1 })));
     const clients = clusters.map((each) => each.client());
     const client = clusterCount === 1 ? at(clients, 0) : sharded(clients);
     onTestFinished(async () => {

@@ -60,9 +60,7 @@ describe('Cluster.addNode()', () => {
     await cluster.promoteNode(learner.id);
     await awaitVoters(cluster, [1, 2]);
     await learner.crash();
-    expect(await catchErrorCode(cluster.client({ timeoutMs: 500 }).set('a', '3'))).toMatch(
-      /unknown|unavailable/,
-    );
+    expect(await catchErrorCode(cluster.client({ timeoutMs: 500 }).set('a', '3'))).toMatch(/unknown|unavailable/);
   });
 
   test('rejects after the cluster has stopped', async () => {
@@ -82,9 +80,7 @@ describe('Cluster.removeNode()', () => {
     const client = cluster.client();
     await client.set('a', '1');
     const leader = await cluster.leader();
-    const [deadId = 0, ...remainingIds] = cluster.nodes
-      .filter((node) => node.id !== leader.id)
-      .map(({ id }) => id);
+    const [deadId = 0, ...remainingIds] = cluster.nodes.filter((node) => node.id !== leader.id).map(({ id }) => id);
     await cluster.node(deadId).crash();
     await cluster.removeNode(deadId, { keepData: false });
     expect(existsSync(join(dataDir, `node-${deadId}`))).toBe(false);
@@ -117,10 +113,7 @@ describe('Cluster.removeNode()', () => {
       const reply = await sendLine(leader.client, { RemoveNode: { node_id: followerId } });
       return JSON.stringify(reply).startsWith('{"status":"ok"');
     });
-    await until(
-      'the view shows the removal',
-      () => cluster.view().nodes[followerId - 1]?.memberRole === 'none',
-    );
+    await until('the view shows the removal', () => cluster.view().nodes[followerId - 1]?.memberRole === 'none');
     expect(cluster.view().quorum).toBe(2);
     await cluster.removeNode(followerId);
     expect(cluster.nodes).toHaveLength(2);
@@ -140,9 +133,7 @@ describe('Cluster.replaceNode()', () => {
     await wipedNode?.wipe();
     await wipedNode?.restart();
     await until('the wiped node is rejected', () =>
-      events.some(
-        ({ node, text }) => node === wipedNode?.id && /^is refused by n\d: n\d is on a new data/.test(text),
-      ),
+      events.some(({ node, text }) => node === wipedNode?.id && /^is refused by n\d: n\d is on a new data/.test(text)),
     );
     const addedNode = await cluster.replaceNode(wipedNode?.id ?? 0, { keepData: false });
     expect(addedNode.id).toBe(4);
@@ -169,16 +160,10 @@ describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
     await until('the target leads', () => cluster.view().leader === target?.id);
     expect((await cluster.transferLeader()).id).not.toBe(target?.id);
     const { index } = await cluster.client().write('a', '1');
-    await until(
-      'node 1 has applied the write',
-      () => (cluster.view().nodes[0]?.status?.raft.applied ?? 0) >= index,
-    );
+    await until('node 1 has applied the write', () => (cluster.view().nodes[0]?.status?.raft.applied ?? 0) >= index);
     const snapshotIndex = await cluster.node(1).compact();
     expect(snapshotIndex).toBeGreaterThanOrEqual(index);
-    await until(
-      'the log is compacted',
-      () => cluster.view().nodes[0]?.status?.raft.first === snapshotIndex + 1,
-    );
+    await until('the log is compacted', () => cluster.view().nodes[0]?.status?.raft.first === snapshotIndex + 1);
     const record: unknown = JSON.parse(readFileSync(join(cluster.dataDir, 'cluster.json'), 'utf8'));
     expect(record).toMatchObject({ format: 2, nodes: 3, nextId: 4, removed: [], engine: 'memory' });
   });

@@ -68,9 +68,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     await using client = await open();
     await client.set('stock', '10');
     expect(await client.transaction((tx) => tx.getText('stock'))).toBe('10');
-    expect(await client.transaction((tx) => Promise.all([tx.getText('stock'), tx.get('no')]))).toHaveLength(
-      2,
-    );
+    expect(await client.transaction((tx) => Promise.all([tx.getText('stock'), tx.get('no')]))).toHaveLength(2);
     const failed = client.transaction(async (tx) => {
       await Promise.all([tx.get('stock'), Promise.reject(new Error('sold out'))]);
     });
@@ -138,22 +136,19 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
 });
 
 describe.each(CLIENTS)('A watch over %s', (_name, open) => {
-  test.each([[{}], [{ after: 0 }], [{ after: 1 }]])(
-    'reports that its client is closed: %o',
-    async (options) => {
-      const client = await open();
-      await client.get('a');
-      const openWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
-      const next = openWatch.next();
-      await client.close();
-      expect((await next).done, 'Closing the client ends an open watch').toBe(true);
-      const lateWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
-      await expect(lateWatch.next()).rejects.toMatchObject({
-        code: 'closed',
-        message: 'The client was closed',
-      });
-    },
-  );
+  test.each([[{}], [{ after: 0 }], [{ after: 1 }]])('reports that its client is closed: %o', async (options) => {
+    const client = await open();
+    await client.get('a');
+    const openWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
+    const next = openWatch.next();
+    await client.close();
+    expect((await next).done, 'Closing the client ends an open watch').toBe(true);
+    const lateWatch = client.watch('{a}', options)[Symbol.asyncIterator]();
+    await expect(lateWatch.next()).rejects.toMatchObject({
+      code: 'closed',
+      message: 'The client was closed',
+    });
+  });
 });
 
 /** A method name and invalid arguments that untyped JavaScript may pass. */
@@ -193,10 +188,7 @@ function addTitles(calls: readonly Call[]): readonly [string, Call][] {
   return calls.map((call, i) => [`${call[0]}() ${i}`, call]);
 }
 
-async function callWrongly(
-  target: object,
-  [method, ...args]: readonly [string, ...unknown[]],
-): Promise<void> {
+async function callWrongly(target: object, [method, ...args]: readonly [string, ...unknown[]]): Promise<void> {
   const result: unknown = Reflect.apply(Reflect.get(target, method), target, args);
   await (method === 'watch' ? Reflect.get(Object(result), 'next').call(result) : result);
 }
@@ -216,8 +208,7 @@ describe.each(CLIENTS)(
     test.each(addTitles(INVALID_CLIENT_CALLS))('%s', async (_title, call) => {
       await using client = await open();
       await expectCallerInStack(client, call);
-      if (call[0] !== 'lock')
-        await client.lock('lock', (_signal, _token, store) => expectCallerInStack(store, call));
+      if (call[0] !== 'lock') await client.lock('lock', (_signal, _token, store) => expectCallerInStack(store, call));
     });
 
     test.each(addTitles(INVALID_TRANSACTION_CALLS))('in a transaction: %s', async (_title, call) => {

@@ -89,11 +89,7 @@ describe('Cluster.partition()', () => {
     cluster.heal();
     await awaitConvergence(cluster);
     const readers = cluster.nodes.map(({ id }) => cluster.client({ node: id }));
-    expect(await Promise.all(readers.map((reader) => reader.getText('a')))).toEqual([
-      'after',
-      'after',
-      'after',
-    ]);
+    expect(await Promise.all(readers.map((reader) => reader.getText('a')))).toEqual(['after', 'after', 'after']);
   });
 
   test('without a majority blocks all requests, and everything works after heal()', LONG, async () => {
@@ -101,9 +97,7 @@ describe('Cluster.partition()', () => {
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
     cluster.partition([[1], [2], [3]]);
-    await until('nobody leads', () =>
-      cluster.view().nodes.every((node) => node.status?.raft.role !== 'leader'),
-    );
+    await until('nobody leads', () => cluster.view().nodes.every((node) => node.status?.raft.role !== 'leader'));
     const { term } = cluster.view();
     expect(await catchErrorCode(client.get('a'))).toBe('unavailable');
     expect(await catchErrorCode(client.set('a', '2'))).not.toBe('none');
@@ -154,8 +148,7 @@ describe('Cluster.link()', () => {
   test('with 30 % loss everywhere lets writes continue, and keeps the term from growing rapidly', async () => {
     const cluster = await getCluster();
     const { term } = cluster.view();
-    for (const from of [1, 2, 3])
-      for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { loss: 0.3 });
+    for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { loss: 0.3 });
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'loss', lanes: 8 });
     await sleep(1500);
@@ -197,8 +190,7 @@ describe('Cluster.link()', () => {
     const client = cluster.client();
     await client.set('a', '1');
     const { term } = cluster.view();
-    for (const from of [1, 2, 3])
-      for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 20 });
+    for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 20 });
     const ledger = new Ledger();
     const startMs = performance.now();
     await client.set('a', '2');
@@ -219,14 +211,10 @@ describe('Cluster.link()', () => {
   test('rejects faults that are out of range', async () => {
     const cluster = await getCluster();
     expect(() => cluster.link(1, 2, { loss: 1.5 })).toThrow('loss is 1.5, expected a number from 0 to 1');
-    expect(() => cluster.link(1, 2, { delayMs: -1 })).toThrow(
-      'delayMs is -1, expected a number from 0 to 60000',
-    );
+    expect(() => cluster.link(1, 2, { delayMs: -1 })).toThrow('delayMs is -1, expected a number from 0 to 60000');
     expect(() => cluster.link(1, 1, {})).toThrow('Node 1 has no link to itself');
     expect(() => cluster.partition(JSON.parse('[1,2]'))).toThrow('partition() takes groups of nodes');
-    await expect(cluster.leader(JSON.parse('5000'))).rejects.toThrow(
-      'leader() takes its options as an object',
-    );
+    await expect(cluster.leader(JSON.parse('5000'))).rejects.toThrow('leader() takes its options as an object');
     await expect(cluster.client().scan('a', JSON.parse('5'))).rejects.toThrow('scan() takes its options');
     expect(() => cluster.link(1, 4, {})).toThrow('There is no node 4');
   });

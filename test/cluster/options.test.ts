@@ -3,12 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { checkOptions } from '../../src/lib/options.ts';
-import {
-  ADD_VALIDATORS,
-  CLIENT_VALIDATORS,
-  LINK_VALIDATORS,
-  checkClusterOptions,
-} from '../../src/cluster/options.ts';
+import { ADD_VALIDATORS, CLIENT_VALIDATORS, LINK_VALIDATORS, checkClusterOptions } from '../../src/cluster/options.ts';
 
 /** The options are given as JSON to bypass the type checker. */
 test.each([
@@ -49,11 +44,7 @@ test.each([
   ['{"port":9001}', '{}', 'Cannot connect: an object is not an endpoint, expected HOST:PORT'],
   ['["127.0.0.1:1,nowhere"]', '{}', 'Cannot connect: "nowhere" is not an endpoint, expected HOST:PORT'],
   ['"127.0.0.1:1"', '{"timeout":5}', 'connect() has no option timeout: did you mean timeoutMs?'],
-  [
-    '"127.0.0.1:1"',
-    '{"timeoutMs":"5"}',
-    'connect(): timeoutMs is "5", expected a number from 1 to 2147483647',
-  ],
+  ['"127.0.0.1:1"', '{"timeoutMs":"5"}', 'connect(): timeoutMs is "5", expected a number from 1 to 2147483647'],
 ])('connect(%s, %s) is rejected', async (endpoints, options, message) => {
   const connecting = connect(JSON.parse(endpoints), JSON.parse(options));
   await expect(connecting).rejects.toMatchObject({ code: 'bad_request', message });
@@ -82,12 +73,8 @@ test('the other methods validate their options too', () => {
     'addNode(): learner is 1, expected true or false',
   );
   const withBigint: object = { node: 1n };
-  expect(() => checkOptions('client()', withBigint, CLIENT_VALIDATORS)).toThrow(
-    'node is 1n, expected a whole number',
-  );
+  expect(() => checkOptions('client()', withBigint, CLIENT_VALIDATORS)).toThrow('node is 1n, expected a whole number');
   const withFunction: object = { node: () => 1 };
-  expect(() => checkOptions('client()', withFunction, CLIENT_VALIDATORS)).toThrow(
-    'node is a function, expected',
-  );
+  expect(() => checkOptions('client()', withFunction, CLIENT_VALIDATORS)).toThrow('node is a function, expected');
   expect(() => checkOptions('link()', { loss: 0.2, delayMs: 5 }, LINK_VALIDATORS)).not.toThrow();
 });

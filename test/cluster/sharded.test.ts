@@ -29,9 +29,7 @@ async function openShards(): Promise<{
 const KEYS = Array.from({ length: 12 }, (_, i) => `key/${i}`);
 
 async function listKeys(clients: readonly StoreClient[]): Promise<readonly (readonly string[])[]> {
-  return Promise.all(
-    clients.map(async (client) => (await client.scan('')).map(({ key }) => key.toString('latin1'))),
-  );
+  return Promise.all(clients.map(async (client) => (await client.scan('')).map(({ key }) => key.toString('latin1'))));
 }
 
 describe('sharded()', () => {
@@ -60,10 +58,7 @@ describe('sharded()', () => {
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'v')));
     const sortedKeys = KEYS.toSorted();
     expect((await store.scan('')).map(({ key }) => String(key))).toEqual(sortedKeys);
-    expect((await store.scan('key/1', { limit: 2 })).map(({ key }) => String(key))).toEqual([
-      'key/1',
-      'key/10',
-    ]);
+    expect((await store.scan('key/1', { limit: 2 })).map(({ key }) => String(key))).toEqual(['key/1', 'key/10']);
     const nextPage = await store.scan('', { after: sortedKeys[3] ?? '', limit: 3 });
     expect(nextPage.map(({ key }) => String(key))).toEqual(sortedKeys.slice(4, 7));
     expect(await store.clear('key/1')).toBe(3);
@@ -206,9 +201,7 @@ describe('sharded()', () => {
     const attempts = buffers.map((key) => store.cas(key, undefined, key));
     for (const buffer of buffers) buffer.write('z');
     expect((await Promise.all(attempts)).filter((isSet) => isSet)).toHaveLength(1);
-    expect((await store.scan('')).map(({ key, value }) => `${String(key)}=${String(value)}`)).toEqual([
-      'k=k',
-    ]);
+    expect((await store.scan('')).map(({ key, value }) => `${String(key)}=${String(value)}`)).toEqual(['k=k']);
   });
 
   test('rejects keys that are reserved for the commit protocol', async () => {

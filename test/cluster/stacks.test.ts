@@ -51,9 +51,7 @@ describe.each([
     await (await connect(endpoint)).close();
     client = hasReachedStore
       ? await connectWithRetries(endpoint, { timeoutMs: 1000 })
-      : sharded(
-          await Promise.all(endpoint.split('+').map((each) => connectWithRetries(each, { timeoutMs: 1000 }))),
-        );
+      : sharded(await Promise.all(endpoint.split('+').map((each) => connectWithRetries(each, { timeoutMs: 1000 }))));
     await stop();
   });
 

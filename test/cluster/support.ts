@@ -139,10 +139,7 @@ const PACKAGE = new URL('../../dist/src/index.js', import.meta.url).href;
  * @param prelude code that runs before the package is imported
  * @returns the program's output, once it has exited by itself
  */
-export function runProgram(
-  program: string,
-  prelude = '',
-): Promise<{ readonly code: number; readonly out: string }> {
+export function runProgram(program: string, prelude = ''): Promise<{ readonly code: number; readonly out: string }> {
   const text = `${prelude}\nconst { Cluster, connect } = await import(${JSON.stringify(PACKAGE)});\n${program}`;
   const args = ['--input-type=module', '--eval', text];
   return new Promise((resolve) => {

@@ -17,68 +17,64 @@ afterAll(() => cluster.stop());
 
 const TRANSPORTS = listTransports(() => cluster);
 
-describe.each(TRANSPORTS)(
-  'set() with ttlMs, over %s',
-  makeLongWhere(/TCP|a real etcd/),
-  (_transport, open) => {
-    test('expires a key after its time to live and not before, unless it is set again', async () => {
-      const client = await open();
-      const beginMs = performance.now();
-      const first = await client.set('brief', '1', { ttlMs: 400 });
-      await client.set('renewed', '1', { ttlMs: 400 });
-      await client.set('kept', '1', { ttlMs: 400 });
-      expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(first);
-      await client.set('kept', '2');
-      while ((await client.get('brief')) !== undefined) await sleep(5);
-      expect(performance.now() - beginMs).toBeGreaterThan(400);
-      await sleep(100);
-      expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
-      await client.close();
-    });
+describe.each(TRANSPORTS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real etcd/), (_transport, open) => {
+  test('expires a key after its time to live and not before, unless it is set again', async () => {
+    const client = await open();
+    const beginMs = performance.now();
+    const first = await client.set('brief', '1', { ttlMs: 400 });
+    await client.set('renewed', '1', { ttlMs: 400 });
+    await client.set('kept', '1', { ttlMs: 400 });
+    expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(first);
+    await client.set('kept', '2');
+    while ((await client.get('brief')) !== undefined) await sleep(5);
+    expect(performance.now() - beginMs).toBeGreaterThan(400);
+    await sleep(100);
+    expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
+    await client.close();
+  });
 
-    test('cas() takes ttlMs too, and keeps the key’s time to live without it', async () => {
-      const client = await open();
-      expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
-      expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
-      expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 1000 })).toBe(true);
-      expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
-      while ((await client.get('swapped')) !== undefined) await sleep(5);
-      await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
-      await client.close();
-    });
+  test('cas() takes ttlMs too, and keeps the key’s time to live without it', async () => {
+    const client = await open();
+    expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
+    expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
+    expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 1000 })).toBe(true);
+    expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
+    while ((await client.get('swapped')) !== undefined) await sleep(5);
+    await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
+    await client.close();
+  });
 
-    test.each<[unknown, string]>([
-      [{ ttlMs: 0 }, 'set(): ttlMs is 0, expected a number from 1 to 9000000000000'],
-      [{ ttlMs: -5 }, 'ttlMs is -5'],
-      [{ ttlMs: Number.NaN }, 'ttlMs is NaN'],
-      [{ ttlMs: 1e13 }, 'ttlMs is 10000000000000'],
-      [{ ttlMs: '30s' }, 'ttlMs is "30s"'],
-      [{ ttl: 30 }, 'set() has no option ttl: did you mean ttlMs?'],
-      [30, 'set() takes its options as an object, and got 30'],
-    ])('rejects %o', async (options, message) => {
-      const client = await open();
-      const set = (...args: [string, string]): Promise<number> => client.set(...args);
-      await expect(Reflect.apply(set, undefined, ['k', 'v', options])).rejects.toMatchObject({
-        code: 'bad_request',
-        message: expect.stringContaining(message),
-      });
-      await client.close();
+  test.each<[unknown, string]>([
+    [{ ttlMs: 0 }, 'set(): ttlMs is 0, expected a number from 1 to 9000000000000'],
+    [{ ttlMs: -5 }, 'ttlMs is -5'],
+    [{ ttlMs: Number.NaN }, 'ttlMs is NaN'],
+    [{ ttlMs: 1e13 }, 'ttlMs is 10000000000000'],
+    [{ ttlMs: '30s' }, 'ttlMs is "30s"'],
+    [{ ttl: 30 }, 'set() has no option ttl: did you mean ttlMs?'],
+    [30, 'set() takes its options as an object, and got 30'],
+  ])('rejects %o', async (options, message) => {
+    const client = await open();
+    const set = (...args: [string, string]): Promise<number> => client.set(...args);
+    await expect(Reflect.apply(set, undefined, ['k', 'v', options])).rejects.toMatchObject({
+      code: 'bad_request',
+      message: expect.stringContaining(message),
     });
+    await client.close();
+  });
 
-    test('has the same limits as a plain set and as a set in a transaction', async () => {
-      const client = await open();
-      const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
-      const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
-      await expect(client.set('k', largeValue, { ttlMs: 1000 })).rejects.toMatchObject(rejection);
-      await expect(client.transaction((tx) => tx.set('k', largeValue))).rejects.toMatchObject(rejection);
-      const oversized = client.transaction((tx) => {
-        for (const key of ['a', 'b']) tx.set(key, largeValue.slice(1), { ttlMs: 1000 });
-      });
-      await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
-      await client.close();
+  test('has the same limits as a plain set and as a set in a transaction', async () => {
+    const client = await open();
+    const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
+    const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
+    await expect(client.set('k', largeValue, { ttlMs: 1000 })).rejects.toMatchObject(rejection);
+    await expect(client.transaction((tx) => tx.set('k', largeValue))).rejects.toMatchObject(rejection);
+    const oversized = client.transaction((tx) => {
+      for (const key of ['a', 'b']) tx.set(key, largeValue.slice(1), { ttlMs: 1000 });
     });
-  },
-);
+    await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
+    await client.close();
+  });
+});
 
 test('deleting or overwriting a key removes its time to live', async () => {
   const client = createStoreClient(cluster);
@@ -103,42 +99,37 @@ test('a key that is set repeatedly leaves only one lease, as seen through etcd�
 });
 
 describe.each(TRANSPORTS)('bytes that a client returns, over %s', (_transport, open) => {
-  test.each([10, 100, 100_000])(
-    'convert to text on request, and have their own memory: %d',
-    async (length) => {
-      const client = await open();
-      const json = JSON.stringify({ text: 'é'.repeat(length) });
-      await client.clear('json/');
-      await client.set('json/a', json);
-      const buffers: Buffer[] = [];
-      const collect = (...bytes: readonly (Buffer | undefined)[]): void => {
-        for (const each of bytes) buffers.push(each ?? Buffer.from('absent'));
-      };
-      collect(await client.get('json/a'));
-      for await (const { key, value } of client.scan('json/')) collect(value, key);
-      for await (const { key, value } of client.watch('json/', { after: 0 })) {
-        collect(value, key);
-        break;
-      }
-      const returnedBytes = await client.transaction(async (tx) => {
-        tx.set('json/b', json);
-        collect(await tx.get('json/a'), await tx.get('json/b'));
-        for (const { key, value } of await tx.scan('json/')) collect(value, key);
-        return tx.get('json/b');
-      });
-      collect(returnedBytes);
-      const texts = buffers.map(String);
-      expect(texts.filter((text) => text === json)).toHaveLength(8);
-      expect(texts.filter((text) => text !== json)).toEqual(['json/a', 'json/a', 'json/a', 'json/b']);
-      expect(
-        buffers.every((bytes) => Buffer.isBuffer(bytes) && bytes.buffer.byteLength === bytes.length),
-      ).toBe(true);
-      // Modifying the returned bytes must affect nothing else.
-      returnedBytes?.fill(0);
-      expect(await client.getText('json/b')).toBe(json);
-      await client.close();
-    },
-  );
+  test.each([10, 100, 100_000])('convert to text on request, and have their own memory: %d', async (length) => {
+    const client = await open();
+    const json = JSON.stringify({ text: 'é'.repeat(length) });
+    await client.clear('json/');
+    await client.set('json/a', json);
+    const buffers: Buffer[] = [];
+    const collect = (...bytes: readonly (Buffer | undefined)[]): void => {
+      for (const each of bytes) buffers.push(each ?? Buffer.from('absent'));
+    };
+    collect(await client.get('json/a'));
+    for await (const { key, value } of client.scan('json/')) collect(value, key);
+    for await (const { key, value } of client.watch('json/', { after: 0 })) {
+      collect(value, key);
+      break;
+    }
+    const returnedBytes = await client.transaction(async (tx) => {
+      tx.set('json/b', json);
+      collect(await tx.get('json/a'), await tx.get('json/b'));
+      for (const { key, value } of await tx.scan('json/')) collect(value, key);
+      return tx.get('json/b');
+    });
+    collect(returnedBytes);
+    const texts = buffers.map(String);
+    expect(texts.filter((text) => text === json)).toHaveLength(8);
+    expect(texts.filter((text) => text !== json)).toEqual(['json/a', 'json/a', 'json/a', 'json/b']);
+    expect(buffers.every((bytes) => Buffer.isBuffer(bytes) && bytes.buffer.byteLength === bytes.length)).toBe(true);
+    // Modifying the returned bytes must affect nothing else.
+    returnedBytes?.fill(0);
+    expect(await client.getText('json/b')).toBe(json);
+    await client.close();
+  });
 });
 
 /** Calls a method with arbitrary arguments, as untyped JavaScript may. */
@@ -187,9 +178,7 @@ test.each([
   ['removeNode', [9]],
 ])('%s() of a remote client rejects unknown options', async (method, args) => {
   const client = await connect([cluster.node(1).client]);
-  await expect(callMethod(client, method, ...args, { keep: true })).rejects.toThrow(
-    `${method}() has no option keep: `,
-  );
+  await expect(callMethod(client, method, ...args, { keep: true })).rejects.toThrow(`${method}() has no option keep: `);
   await client.close();
 });
 
@@ -270,11 +259,7 @@ describe('transaction()', () => {
     });
     await Promise.all(transfers);
     expect(await total).toBe(300);
-    expect(await Promise.all(accounts.map((account) => client.getText(account)))).toEqual([
-      '100',
-      '100',
-      '100',
-    ]);
+    expect(await Promise.all(accounts.map((account) => client.getText(account)))).toEqual(['100', '100', '100']);
   });
 
   test.each<[string, () => Promise<unknown>]>([
@@ -409,10 +394,7 @@ describe('watch()', () => {
     await client.set('live/before', '0');
     const watching = (async () => {
       for await (const { key, value, revision } of client.watch('live/')) {
-        received.push([
-          Buffer.from(key).toString(),
-          value === undefined ? undefined : Buffer.from(value).toString(),
-        ]);
+        received.push([Buffer.from(key).toString(), value === undefined ? undefined : Buffer.from(value).toString()]);
         revisions.push(revision);
         if (value === undefined) return;
       }
@@ -453,23 +435,20 @@ describe('watch()', () => {
     expect(received).toEqual(['now/a a0', 'now/b b0', 'now/c later']);
   });
 
-  test.each(['in this process', 'over TCP'])(
-    'does not block other requests of a client %s',
-    async (where) => {
-      const addresses = cluster.nodes.map((node) => node.client);
-      const client = where === 'over TCP' ? await connect(addresses) : cluster.client();
-      const idleWatch = client.watch('never/')[Symbol.asyncIterator]();
-      const idleResult = idleWatch.next();
-      const changes = client.watch('soon/');
-      for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, where);
-      const receivedKeys: string[] = [];
-      for await (const { key } of changes) if (receivedKeys.push(Buffer.from(key).toString()) === 3) break;
-      expect(receivedKeys).toEqual(['soon/0', 'soon/1', 'soon/2']);
-      await idleWatch.return?.();
-      expect(await idleResult).toEqual({ done: true, value: undefined });
-      await client.close();
-    },
-  );
+  test.each(['in this process', 'over TCP'])('does not block other requests of a client %s', async (where) => {
+    const addresses = cluster.nodes.map((node) => node.client);
+    const client = where === 'over TCP' ? await connect(addresses) : cluster.client();
+    const idleWatch = client.watch('never/')[Symbol.asyncIterator]();
+    const idleResult = idleWatch.next();
+    const changes = client.watch('soon/');
+    for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, where);
+    const receivedKeys: string[] = [];
+    for await (const { key } of changes) if (receivedKeys.push(Buffer.from(key).toString()) === 3) break;
+    expect(receivedKeys).toEqual(['soon/0', 'soon/1', 'soon/2']);
+    await idleWatch.return?.();
+    expect(await idleResult).toEqual({ done: true, value: undefined });
+    await client.close();
+  });
 
   test.each(TRANSPORTS)('ends with its signal, over %s, and throws its reason', async (_transport, open) => {
     const client = await open();

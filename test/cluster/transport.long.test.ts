@@ -13,33 +13,30 @@ import {
   runProgram,
 } from './support.ts';
 
-test.each(['memory', 'lsm'] as const)(
-  'lagging and new members get a snapshot of the %s engine',
-  async (engine) => {
-    const cluster = await startCluster({ transport: 'tcp', engine });
-    const events = collectEvents(cluster);
-    const expectSnapshot = async (id: number): Promise<void> => {
-      await until(`n${id} is sent a snapshot`, () =>
-        events.some(({ text }) => text.includes(`sends n${id} its snapshot`)),
-      );
-      expect(await cluster.client({ node: id }).getText('z')).toHaveLength(700_000);
-    };
-    const laggingNode = defined(listFollowers(cluster)[0], 'follower');
-    await laggingNode.crash();
-    for (const key of ['x', 'y', 'z']) await cluster.client().set(key, key.repeat(700_000));
-    for (const node of cluster.nodes.filter((each) => each !== laggingNode)) {
-      await node.compact();
-    }
-    await laggingNode.restart();
-    await expectSnapshot(laggingNode.id);
-    await expectSnapshot((await cluster.addNode()).id);
-    await cluster.node(1).wipe();
-    await expectSnapshot((await cluster.replaceNode(1)).id);
-    await cluster.removeNode(2);
-    await awaitVoters(cluster, [3, 4, 5]);
-    await expectReplication(cluster, '1');
-  },
-);
+test.each(['memory', 'lsm'] as const)('lagging and new members get a snapshot of the %s engine', async (engine) => {
+  const cluster = await startCluster({ transport: 'tcp', engine });
+  const events = collectEvents(cluster);
+  const expectSnapshot = async (id: number): Promise<void> => {
+    await until(`n${id} is sent a snapshot`, () =>
+      events.some(({ text }) => text.includes(`sends n${id} its snapshot`)),
+    );
+    expect(await cluster.client({ node: id }).getText('z')).toHaveLength(700_000);
+  };
+  const laggingNode = defined(listFollowers(cluster)[0], 'follower');
+  await laggingNode.crash();
+  for (const key of ['x', 'y', 'z']) await cluster.client().set(key, key.repeat(700_000));
+  for (const node of cluster.nodes.filter((each) => each !== laggingNode)) {
+    await node.compact();
+  }
+  await laggingNode.restart();
+  await expectSnapshot(laggingNode.id);
+  await expectSnapshot((await cluster.addNode()).id);
+  await cluster.node(1).wipe();
+  await expectSnapshot((await cluster.replaceNode(1)).id);
+  await cluster.removeNode(2);
+  await awaitVoters(cluster, [3, 4, 5]);
+  await expectReplication(cluster, '1');
+});
 
 test('a data directory is reopened on other ports, and with the other transport', async () => {
   const dataDir = temporaryDirectory();

@@ -8,14 +8,7 @@ import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
 import { LONG, makeLongWhere } from '../support/long.ts';
-import {
-  catchErrorCode,
-  collectEvents,
-  expectReplication,
-  sharedCluster,
-  startCluster,
-  until,
-} from './support.ts';
+import { catchErrorCode, collectEvents, expectReplication, sharedCluster, startCluster, until } from './support.ts';
 
 const HOST = '127.0.0.1';
 

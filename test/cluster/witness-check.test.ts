@@ -14,10 +14,7 @@ import { startCluster, temporaryDirectory } from './support.ts';
 /** Writes the files of a fixture into a new directory. */
 function unpackFixture(name: string): string {
   const packed = readFileSync(new URL(`../fixtures/data/witness-${name}.json.gz`, import.meta.url));
-  const files = expectList(expectPair(expectText(), expectText()))(
-    JSON.parse(gunzipSync(packed).toString()),
-    'files',
-  );
+  const files = expectList(expectPair(expectText(), expectText()))(JSON.parse(gunzipSync(packed).toString()), 'files');
   const directory = temporaryDirectory();
   for (const [path, content] of files) {
     mkdirSync(dirname(join(directory, path)), { recursive: true });

@@ -132,9 +132,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           let callsLeft = n;
           fs.intercept = ({ kind }) => {
             callsLeft -= 1;
-            return callsLeft > 0
-              ? undefined
-              : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
+            return callsLeft > 0 ? undefined : { kind: kind === 'sync' ? 'dropPages' : 'error', errno: 'ENOSPC' };
           };
           const failure = catchStorageError(() => store.install(incoming));
           isPastLastCall = failure === undefined;
@@ -212,13 +210,11 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
       );
     const crashedAgainFs = crashedFs.crash(new Random(0), 'worst');
     const store = open(crashedAgainFs);
-    if (!isEqual(readContents(store), contents))
-      expect.fail(`${options.seed}: the recovered state was not durable`);
+    if (!isEqual(readContents(store), contents)) expect.fail(`${options.seed}: the recovered state was not durable`);
     saveCheckpoint(store, { index: 20, term: 3 }, ['next']);
     const next = open(crashedAgainFs.crash(new Random(0), 'worst'));
     expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
-    if (next.engine.stats.kind === 'memory')
-      expect(collectResults(next.engine)).toEqual(contents.readResults);
+    if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(contents.readResults);
   }
 }
 
@@ -277,8 +273,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
   };
   const checkContents = (event: string): void => {
     const contents = readContents(store, durableState.horizon);
-    if (!isEqual(contents, durableState.contents))
-      expect(contents, `${name}: ${event}`).toEqual(durableState.contents);
+    if (!isEqual(contents, durableState.contents)) expect(contents, `${name}: ${event}`).toEqual(durableState.contents);
   };
   const restart = (): void => {
     fs = fs.crash(random);

@@ -35,8 +35,7 @@ import { failNthCall } from '../support/disk-faults.ts';
 const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 
 export function checkpointStoreConformance(name: string, createStore: StoreFactory): void {
-  const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore =>
-    createStore(fs, DIRECTORY, new Random(seed));
+  const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore => createStore(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
   const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'worst'));
   /** Creates a store with some history and a checkpoint at index 5. */
@@ -90,8 +89,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         // Continue the current revision, and then write both existing and new keys.
         writer.put('later', encodeUtf8('x'));
         writeRandomVersions(writer, random, 100);
-        for (let isDone = false; !isDone; isDone = checkpoint.advance())
-          writeRandomVersions(writer, random, 3);
+        for (let isDone = false; !isDone; isDone = checkpoint.advance()) writeRandomVersions(writer, random, 3);
         expect(store.engine.get('later', NOW)?.value).toBe('x');
         if (lastIndex === 7) {
           expected = collectResults(store.engine);
@@ -145,8 +143,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         if (isDone) break;
         checkpoint.abort();
       }
-      if (store.newestCheckpoint?.meta.index === 5)
-        expect(store.newestCheckpoint).toEqual(firstContents.newest);
+      if (store.newestCheckpoint?.meta.index === 5) expect(store.newestCheckpoint).toEqual(firstContents.newest);
       const currentResults = collectResults(store.engine);
       saveCheckpoint(store, { index: 7, term: 1 }, ['seven']);
       expect(collectResults(store.engine)).toEqual(currentResults);
@@ -175,8 +172,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       writeRandomVersions(writer, new Random('lost'), 50);
       store.beginCheckpoint({ index: 6, term: 1 }, ['never']).advance();
       const reopenedStore = reopenAfterCrash(fs);
-      if (reopenedStore.newestCheckpoint?.meta.index === 5)
-        expect(readContents(reopenedStore)).toEqual(firstContents);
+      if (reopenedStore.newestCheckpoint?.meta.index === 5) expect(readContents(reopenedStore)).toEqual(firstContents);
       // Replaying the log writes the same versions again.
       writeRandomVersions(new VersionWriter([reopenedStore.engine], 200), new Random('lost'), 50);
       expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(firstContents.readResults.length);

@@ -42,9 +42,7 @@ export function fileSystemConformance(name: string, createSubject: () => FileSys
       expect(file.size()).toBe(0);
       file.close();
       expect(() => fs.open(resolvePath('a'), 'create')).toThrow(StorageError);
-      expect(() => fs.open(resolvePath('a'), 'create')).toThrow(
-        /^Cannot create ".*\/a": EEXIST: file already exists$/,
-      );
+      expect(() => fs.open(resolvePath('a'), 'create')).toThrow(/^Cannot create ".*\/a": EEXIST: file already exists$/);
     });
 
     test('open(read) and open(readWrite) reject a missing file and a directory', () => {

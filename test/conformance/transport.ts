@@ -69,26 +69,21 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
         fixture.transport(1).send(2, [createNumberedEnvelope(i)]);
         fixture.transport(2).send(1, [createNumberedEnvelope(1000 + i)]);
       }
-      await eventually(() =>
-        expect([receivedNumbers(1).length, receivedNumbers(2).length]).toEqual([500, 500]),
-      );
+      await eventually(() => expect([receivedNumbers(1).length, receivedNumbers(2).length]).toEqual([500, 500]));
       expect(receivedNumbers(2)).toEqual(Array.from({ length: 500 }, (_, i) => i));
       expect(receivedNumbers(1)).toEqual(Array.from({ length: 500 }, (_, i) => 1000 + i));
       expect(new Set(fixture.received(2).map(({ from }) => from))).toEqual(new Set([1]));
     });
 
     test('delivers the envelopes of consecutive send() calls in order', async () => {
-      fixture
-        .transport(1)
-        .send(2, [createNumberedEnvelope(1), createNumberedEnvelope(2), createNumberedEnvelope(3)]);
+      fixture.transport(1).send(2, [createNumberedEnvelope(1), createNumberedEnvelope(2), createNumberedEnvelope(3)]);
       fixture.transport(1).send(2, [createNumberedEnvelope(4)]);
       await eventually(() => expect(receivedNumbers(2)).toEqual([1, 2, 3, 4]));
     });
 
     test('carries frames of many megabytes unchanged', async () => {
       const sizes = [1_048_576, 3, 1_000_000, 1_048_575];
-      for (const [i, size] of sizes.entries())
-        fixture.transport(1).send(2, [createNumberedEnvelope(i, size)]);
+      for (const [i, size] of sizes.entries()) fixture.transport(1).send(2, [createNumberedEnvelope(i, size)]);
       const largeEnvelopes = Array.from({ length: 9 }, (_, i) => createNumberedEnvelope(10 + i, 1_048_576));
       fixture.transport(1).send(2, largeEnvelopes);
       await eventually(() => expect(receivedNumbers(2)).toHaveLength(sizes.length + largeEnvelopes.length));
@@ -97,10 +92,8 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
         .concat(largeEnvelopes);
       for (const [i, { envelope }] of fixture.received(2).entries()) {
         const expected = sentEnvelopes[i];
-        if (envelope.kind !== 'forward' || envelope.request.kind !== 'write')
-          throw new Error('Not what was sent');
-        if (expected?.kind !== 'forward' || expected.request.kind !== 'write')
-          throw new Error('Nothing was sent');
+        if (envelope.kind !== 'forward' || envelope.request.kind !== 'write') throw new Error('Not what was sent');
+        if (expected?.kind !== 'forward' || expected.request.kind !== 'write') throw new Error('Nothing was sent');
         expect(envelope.id).toBe(expected.id);
         expect(Buffer.compare(envelope.request.command, expected.request.command)).toBe(0);
       }

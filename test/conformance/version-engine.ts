@@ -279,10 +279,7 @@ export function describeVersionEngine(
         if (step.done === true) {
           const history = step.value;
           expect(
-            Array.from(
-              history.versions(),
-              (version) => `of ${history.keyCount} keys: ${describeVersion(version)}`,
-            ),
+            Array.from(history.versions(), (version) => `of ${history.keyCount} keys: ${describeVersion(version)}`),
           ).toEqual(expected);
           history.versions().return?.();
           history.close();
@@ -386,9 +383,5 @@ export function describeVersionEngine(
     });
   });
 
-  describeEngineEquivalence(
-    `${name} and a list of all versions`,
-    { a: createEngine, b: createModelEngine },
-    size,
-  );
+  describeEngineEquivalence(`${name} and a list of all versions`, { a: createEngine, b: createModelEngine }, size);
 }

@@ -109,12 +109,7 @@ const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
     'keysVisitedMax',
     21,
   ],
-  [
-    'nested compares',
-    txn(PUT_X, txn(createTxn([compareUnchangedSince(K_PREFIX, 99)], []))),
-    'keysVisitedMax',
-    11,
-  ],
+  ['nested compares', txn(PUT_X, txn(createTxn([compareUnchangedSince(K_PREFIX, 99)], []))), 'keysVisitedMax', 11],
   [
     'the failure branch',
     { ...createTxn([compareUnchangedSince(K_PREFIX, 0)], []), failure: [PUT_X, readRange()] },
@@ -147,9 +142,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
     expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'refused', reason });
     expect(replica.machine.formatStateLines()).toEqual(linesBefore);
-    expect(replica.apply(operation, { [limit]: cost })).toEqual(
-      new Replica(engine).fill(10).apply(operation),
-    );
+    expect(replica.apply(operation, { [limit]: cost })).toEqual(new Replica(engine).fill(10).apply(operation));
   });
 
   it('limits the number of different revisions that one transaction reads', () => {
@@ -204,9 +197,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
       txn(putSharingLease('e', 'b'), putWithTtl('b')),
     ])
       expect(replica.apply(operation, {})).toMatchObject(rejection);
-    expect(replica.apply(txn(putWithTtl('b'), putWithTtl('c'), putSharingLease('e', 'a')), {}).kind).toBe(
-      'txn',
-    );
+    expect(replica.apply(txn(putWithTtl('b'), putWithTtl('c'), putSharingLease('e', 'a')), {}).kind).toBe('txn');
     expect(replica.apply({ ...putWithTtl('d'), ignoreValue: true }, {}).kind).toBe('put');
     expect(leases.count).toBe(LEASES_MAX);
     // An entry without a budget is not limited, so it may overfill the table. Existing keys can still be set again after that.
@@ -273,11 +264,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
 describe('the budget', () => {
   it('gives the same results on both engines, whatever they have compacted', () => {
     const random = new Random('budgets');
-    const [reference, ...compactingReplicas] = [
-      new Replica('memory'),
-      new Replica('memory'),
-      new Replica('lsm'),
-    ];
+    const [reference, ...compactingReplicas] = [new Replica('memory'), new Replica('memory'), new Replica('lsm')];
     const reasons = new Set<string>();
     for (let i = 0; i < 3000; i++) {
       const operation = generateOperation(random, reference.machine.store.revision);
@@ -327,9 +314,7 @@ describe('the budget', () => {
       getSpy.mockClear();
       const result = machine.changes({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });
       if (result.kind !== 'changes') expect.fail(result.reason);
-      expect(getSpy.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual(
-        [],
-      );
+      expect(getSpy.mock.calls.filter(([key, revision]) => revision === 31 && keys.includes(key))).toEqual([]);
       keys.push(...result.changes.map(({ key }) => key));
       position = { after: result.revision, skip: result.skip ?? 0 };
     }

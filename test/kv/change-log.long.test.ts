@@ -59,8 +59,7 @@ describe('ChangeLog', () => {
         apply(machine, operation);
         model.apply(operation);
         if (random.chance(0.3)) engine.doBackgroundWork();
-        if (random.chance(0.05))
-          watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
+        if (random.chance(0.05)) watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
         // Simulate an installed snapshot, which keeps the versions but clears the recent changes in memory.
         if (random.chance(0.02)) machine.restore(machine.applied, machine.formatStateLines());
         for (const watch of watches) {

@@ -1,12 +1,7 @@
 import { createLogCommand } from '../support/requests.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
-import {
-  PLACEHOLDER_SESSION,
-  decodeCommand,
-  encodeCommand,
-  writeSession,
-} from '../../src/kv/command-codec.ts';
+import { PLACEHOLDER_SESSION, decodeCommand, encodeCommand, writeSession } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { concatBytes, equalBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
@@ -92,21 +87,16 @@ describe('encodeCommand(), decodeCommand()', () => {
 describe('encodeCommand()', () => {
   it('rejects a key that is not latin-1, and session numbers that are not safe integers', () => {
     expect(() => encodeCommand(createLogCommand(createDelete('Ā')))).toThrow('latin-1');
-    expect(() => encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, seq: 0 }))).toThrow(
-      'session numbers',
+    expect(() => encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, seq: 0 }))).toThrow('session numbers');
+    expect(() => encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, ackedBelow: 2 ** 53 }))).toThrow(
+      'safe range',
     );
-    expect(() =>
-      encodeCommand(createLogCommand(createDelete('k'), { ...SESSION, ackedBelow: 2 ** 53 })),
-    ).toThrow('safe range');
   });
 });
 
 describe('decodeCommand()', () => {
   it('throws a CorruptionError for every truncation of a command that has no value', () => {
-    for (const command of [
-      createLogCommand(createDelete('key')),
-      createLogCommand(createDelete('key'), SESSION),
-    ]) {
+    for (const command of [createLogCommand(createDelete('key')), createLogCommand(createDelete('key'), SESSION)]) {
       const bytes = encodeCommand(command);
       for (let length = 0; length < bytes.length; length++) {
         expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
@@ -130,11 +120,7 @@ describe('decodeCommand()', () => {
     ['bytes after a deletion', [0x15, 0, 0x12, 2, 0, 0, 0, 0, 0, 0], 'bytes after its end'],
     ['a key length beyond the end of the input', [0x11, 0, 2, 0, 0, 0, 0x61], 'too many'],
     ['a huge key length', [0x11, 0, 0xff, 0xff, 0xff, 0xff], 'too many'],
-    [
-      'session 0',
-      [0x15, 1, ...Array.from({ length: 24 }, () => 0), 0, 0, 0, 0],
-      'session numbers out of range',
-    ],
+    ['session 0', [0x15, 1, ...Array.from({ length: 24 }, () => 0), 0, 0, 0, 0], 'session numbers out of range'],
     [
       'session numbers beyond the safe integer range',
       [0x15, 1, ...Array.from({ length: 24 }, () => 0xff), 0, 0, 0, 0],

@@ -19,9 +19,7 @@ describe('describeCommand()', () => {
     expect(encodeAndDescribe(createLogCommand(createCas('x', '1', '2')))).toBe('cas x 1→2');
     expect(encodeAndDescribe(createLogCommand(createCas('x', undefined, '2')))).toBe('cas x ∅→2');
     expect(encodeAndDescribe({ kind: 'openSession', id: undefined })).toBe('open session');
-    expect(encodeAndDescribe(createLogCommand(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe(
-      'größe=🦀',
-    );
+    expect(encodeAndDescribe(createLogCommand(createPut(textToLatin1('größe'), textToLatin1('🦀'))))).toBe('größe=🦀');
   });
 
   it('shortens keys and values', () => {
@@ -30,9 +28,7 @@ describe('describeCommand()', () => {
     expect(encodeAndDescribe(createLogCommand(createPut('a-very-long-key-indeed', value)))).toBe(
       'a-very-long…=0123456789…',
     );
-    expect(encodeAndDescribe(createLogCommand(createCas('a-long-key', value, value)))).toBe(
-      'cas a-long-… 0123…→0123…',
-    );
+    expect(encodeAndDescribe(createLogCommand(createCas('a-long-key', value, value)))).toBe('cas a-long-… 0123…→0123…');
   });
 
   it('stays within 24 characters for any bytes', () => {

@@ -60,8 +60,7 @@ test('the hash matches etcd at each revision and after compactions', () => {
 });
 
 test('the hash of a store without keys covers the versions that survived compaction', () => {
-  const deleteAllKeys = (): void =>
-    apply({ kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: false });
+  const deleteAllKeys = (): void => apply({ kind: 'deleteRange', range: { start: '', end: undefined }, prevKv: false });
   expect(readHashes(0)).toEqual([1_084_519_789]);
   apply(createPut('h', '1'));
   apply(createPut('h', '2'));

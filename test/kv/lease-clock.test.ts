@@ -1,17 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import {
-  LeaseClock,
-  CHECKPOINT_MS_MAX,
-  CHECKPOINT_MS_MIN,
-  REVOKE_RETRY_MS,
-} from '../../src/kv/lease-clock.ts';
+import { LeaseClock, CHECKPOINT_MS_MAX, CHECKPOINT_MS_MIN, REVOKE_RETRY_MS } from '../../src/kv/lease-clock.ts';
 import { type Lease, LeaseTable } from '../../src/kv/leases.ts';
-import type {
-  LeaseClockCheckpoint,
-  LeaseGrant,
-  LeaseKeepAlive,
-  LeaseRevoke,
-} from '../../src/kv/operation.ts';
+import type { LeaseClockCheckpoint, LeaseGrant, LeaseKeepAlive, LeaseRevoke } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { scaleIterations } from '../support/iterations.ts';
@@ -115,8 +105,7 @@ class LeaseCluster {
     const leader = at(this.replicas, this.leaderIndex);
     this.apply(leader, this.commitIndex);
     for (const each of this.replicas)
-      if (each !== leader && random.chance(0.6))
-        this.apply(each, random.int(each.appliedIndex, this.commitIndex));
+      if (each !== leader && random.chance(0.6)) this.apply(each, random.int(each.appliedIndex, this.commitIndex));
     if (!this.isLeaderPromoted && leader.appliedIndex === this.log.length) {
       leader.clock.promote(leader.toLocalMs(this.nowMs), 500);
       leader.believesItLeads = true;
@@ -130,8 +119,7 @@ class LeaseCluster {
     const { random, log } = this;
     const { clock, appliedIndex } = leader;
     const timeMs = leader.toLocalMs(this.nowMs);
-    for (const id of clock.takeExpired(timeMs, 3))
-      log.push({ kind: 'leaseRevoke', id, applied: appliedIndex });
+    for (const id of clock.takeExpired(timeMs, 3)) log.push({ kind: 'leaseRevoke', id, applied: appliedIndex });
     const clockMs = clock.takeDueCheckpoint(timeMs);
     if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, applied: appliedIndex });
     const id = BigInt(random.int(1, LEASE_COUNT));

@@ -56,8 +56,7 @@ function checkCodec<T>(codec: Codec<T>, value: T): void {
   const bytes = codec.encode(value);
   expect(codec.decode(bytes)).toEqual(value);
   for (let length = 0; length < bytes.length; length++) {
-    if (!isRejected(codec, bytes.subarray(0, length)))
-      expect.fail(`accepted a truncation to ${length} bytes`);
+    if (!isRejected(codec, bytes.subarray(0, length))) expect.fail(`accepted a truncation to ${length} bytes`);
   }
   expect(isRejected(codec, concatBytes([bytes, Uint8Array.of(0)]))).toBe(true);
   for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
@@ -76,9 +75,7 @@ function generateSamples(count: number): {
 } {
   const random = new Random('codec');
   const machine = new StateMachine(new ModelEngine());
-  const samples = { operations: [], queries: [], results: [], queryResults: [] } as ReturnType<
-    typeof generateSamples
-  >;
+  const samples = { operations: [], queries: [], results: [], queryResults: [] } as ReturnType<typeof generateSamples>;
   for (let i = 0; i < count; i++) {
     const operation = generateOperation(random, machine.store.revision);
     const response = machine.apply(i + 1, encodeCommand(createLogCommand(operation)));
@@ -189,9 +186,9 @@ describe('the codecs of operations, queries and results', () => {
     const nestingLevel = Uint8Array.of(0x13, 0, 0, 0, 0, 1, 0, 0, 0);
     const deeplyNestedBytes = concatBytes(Array.from({ length: 100_000 }, () => nestingLevel));
     expect(() => OPERATION.decode(deeplyNestedBytes)).toThrow(OxideError);
-    expect(() =>
-      QUERY.decode(OPERATION.encode({ kind: 'txn', compares: [], success: [PUT], failure: [] })),
-    ).toThrow('a transaction that writes');
+    expect(() => QUERY.decode(OPERATION.encode({ kind: 'txn', compares: [], success: [PUT], failure: [] }))).toThrow(
+      'a transaction that writes',
+    );
   });
 
   it('encode an operation in a log entry with or without a session, and report invalid entries as corruption', () => {
@@ -228,9 +225,7 @@ function txn(success: Txn['success'], failure: Txn['failure'] = []): Txn {
 
 describe('checkOperation()', () => {
   it('allows TXN_OPERATIONS_MAX steps in a list, minus the steps of its enclosing lists', () => {
-    expect(
-      checkOperation(txn(createPuts(TXN_OPERATIONS_MAX), createPuts(TXN_OPERATIONS_MAX))),
-    ).toBeUndefined();
+    expect(checkOperation(txn(createPuts(TXN_OPERATIONS_MAX), createPuts(TXN_OPERATIONS_MAX)))).toBeUndefined();
     expect(checkOperation(txn(createPuts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
     expect(checkOperation(txn([], createPuts(TXN_OPERATIONS_MAX + 1)))).toBe('tooManyOperations');
     expect(checkOperation(txn([txn(createPuts(TXN_OPERATIONS_MAX - 1))]))).toBeUndefined();

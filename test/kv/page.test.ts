@@ -16,10 +16,7 @@ class TestStore {
   readonly machine = new StateMachine(new MemoryEngine());
 
   set(key: string, value: Uint8Array): void {
-    this.machine.apply(
-      this.machine.applied + 1,
-      encodeCommand(createLogCommand(createPut(key, toLatin1(value)))),
-    );
+    this.machine.apply(this.machine.applied + 1, encodeCommand(createLogCommand(createPut(key, toLatin1(value)))));
   }
 
   /** Reads one page, and passes the query and the result through their codecs. */
@@ -66,9 +63,7 @@ describe('a page query', () => {
       { key: 'a', createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: encodeUtf8('1') },
       { key: 'b', createRevision: 3, modRevision: 3, version: 1, lease: 0n, value: encodeUtf8('2') },
     ]);
-    expect(store.readPage('a', 'b', 0).rows).toMatchObject([
-      { createRevision: 2, modRevision: 4, version: 2 },
-    ]);
+    expect(store.readPage('a', 'b', 0).rows).toMatchObject([{ createRevision: 2, modRevision: 4, version: 2 }]);
     expect(store.readPage('b', 'a', 0)).toMatchObject({ rows: [], more: false });
   });
 

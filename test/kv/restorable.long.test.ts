@@ -69,10 +69,7 @@ class Replica {
     const { machine: original } = this;
     const pageQuery = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
     const pageJson = JSON.stringify(original.query(pageQuery), (_, value: unknown) => toJsonValue(value));
-    const writer = this.#store.beginCheckpoint(
-      { index: original.applied, term: 1 },
-      original.formatStateLines(),
-    );
+    const writer = this.#store.beginCheckpoint({ index: original.applied, term: 1 }, original.formatStateLines());
     while (!writer.advance());
     this.#store.close();
     this.#store = this.#open();
@@ -80,9 +77,7 @@ class Replica {
     this.machine.restore(original.applied, this.#store.newestCheckpoint?.state ?? []);
     expect(this.machine.stateHash()).toBe(original.stateHash());
     expect(this.machine.sessionCount).toBe(original.sessionCount);
-    expect(JSON.stringify(this.machine.query(pageQuery), (_, value: unknown) => toJsonValue(value))).toBe(
-      pageJson,
-    );
+    expect(JSON.stringify(this.machine.query(pageQuery), (_, value: unknown) => toJsonValue(value))).toBe(pageJson);
   }
 
   #open(): CheckpointStore {
@@ -175,8 +170,7 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
     for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, ONE_DAY_TTL);
     // Keys that share a single-key lease get leases of their own, although the table is full.
     const [sharedLease = 0n] = replica.machine.leases.ids();
-    for (let i = 0; i < 3; i++)
-      for (const lease of [sharedLease, ONE_DAY_TTL]) replica.putMany(`more/${i}`, lease);
+    for (let i = 0; i < 3; i++) for (const lease of [sharedLease, ONE_DAY_TTL]) replica.putMany(`more/${i}`, lease);
     expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);
     applyRandomCommands(replica, new Random(kind), 500);
     replica.expectRestorable();

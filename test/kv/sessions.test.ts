@@ -64,8 +64,7 @@ describe('a session', () => {
   });
 
   it('has the id that the leader gave it, and is opened once', () => {
-    for (let i = 0; i < 2; i++)
-      expect(apply({ kind: 'openSession', id: 77 })).toEqual({ kind: 'session', id: 77 });
+    for (let i = 0; i < 2; i++) expect(apply({ kind: 'openSession', id: 77 })).toEqual({ kind: 'session', id: 77 });
     expect(machine.sessionCount).toBe(1);
   });
 
@@ -139,9 +138,7 @@ describe('a session', () => {
   it('drops acknowledged responses immediately, however far ackedBelow jumps', () => {
     const id = openSession();
     for (const seq of [1, 2, 1_000_000]) putInSession(id, seq, 'a');
-    expect(putInSession(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(
-      createPutResponse(5, 5),
-    );
+    expect(putInSession(id, Number.MAX_SAFE_INTEGER, 'b', Number.MAX_SAFE_INTEGER)).toEqual(createPutResponse(5, 5));
     const lines = [...machine.formatStateLines()];
     expect(lines.at(-1)).toMatch(
       `{"session":1,"ackedBelow":${Number.MAX_SAFE_INTEGER},"answers":[{"seq":${Number.MAX_SAFE_INTEGER},"index":5,"result":"`,
@@ -164,8 +161,7 @@ describe('a session', () => {
 
   it('is reported as expired at SESSION_RESPONSES_MAX responses, until some are acknowledged', () => {
     const id = openSession();
-    for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++)
-      expect(putInSession(id, seq, 'a').kind).toBe('done');
+    for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++) expect(putInSession(id, seq, 'a').kind).toBe('done');
     const nextSeq = SESSION_RESPONSES_MAX + 1;
     expect(putInSession(id, nextSeq, 'b').kind).toBe('sessionExpired');
     expect(readStoredValue()).toBe('a');

@@ -91,8 +91,7 @@ describe('StateMachine', () => {
     for (let i = 0; i < 600; i++) {
       const operation = generateOperation(random, machine.store.revision);
       const id = sessionIds.at(random.int(0, Math.max(0, sessionIds.length - 1)));
-      const session =
-        id === undefined ? undefined : { id, seq: random.int(1, 40), ackedBelow: random.int(0, 9) };
+      const session = id === undefined ? undefined : { id, seq: random.int(1, 40), ackedBelow: random.int(0, 9) };
       const command: Command = random.chance(0.02)
         ? { kind: 'openSession', id: undefined }
         : createLogCommand(operation, random.chance(0.5) ? session : undefined);
@@ -205,8 +204,7 @@ describe('StateMachine', () => {
       for (let offset = 0; offset < line.length; offset++) {
         const changedLine = `${line.slice(0, offset)}~${line.slice(offset + 1)}`;
         const hasFreeText = /"(?:keyList|hash)"/.test(line);
-        if (!hasFreeText)
-          expect(restoreFrom(lines.with(i, changedLine)), changedLine).toThrow(CorruptionError);
+        if (!hasFreeText) expect(restoreFrom(lines.with(i, changedLine)), changedLine).toThrow(CorruptionError);
       }
     }
     expect(restoreFrom([])).toThrow(CorruptionError);

@@ -67,9 +67,7 @@ describe('crc32Combine', () => {
     const wholeCrc = crc32(bytes);
     for (let splitOffset = 0; splitOffset <= bytes.length; splitOffset++) {
       const secondCrc = crc32(bytes, splitOffset);
-      expect(crc32Combine(crc32(bytes, 0, splitOffset), secondCrc, bytes.length - splitOffset)).toBe(
-        wholeCrc,
-      );
+      expect(crc32Combine(crc32(bytes, 0, splitOffset), secondCrc, bytes.length - splitOffset)).toBe(wholeCrc);
     }
   });
 

@@ -24,9 +24,7 @@ describe('Deque', () => {
     expect(deque.shift()).toBe(0);
     expect(deque.push(limit)).toBe(true);
     expect(deque.push(-1)).toBe(false);
-    expect(Array.from({ length: limit }, () => deque.shift())).toEqual(
-      Array.from({ length: limit }, (_, i) => i + 1),
-    );
+    expect(Array.from({ length: limit }, () => deque.shift())).toEqual(Array.from({ length: limit }, (_, i) => i + 1));
   });
 
   test('behaves like an array for any sequence of calls', () => {

@@ -4,9 +4,7 @@ import { BUCKET_SECONDS, Histogram } from '../../src/lib/histogram.ts';
 test('a histogram counts each time in the first bucket whose limit it does not exceed', () => {
   const histogram = new Histogram();
   for (const ms of [0, 0.1, 0.11, 1.6, 13_107.2, 20_000]) histogram.add(ms);
-  const nonEmptyBuckets = [...histogram.counts].flatMap((count, bucket) =>
-    count === 0 ? [] : [[bucket, count]],
-  );
+  const nonEmptyBuckets = [...histogram.counts].flatMap((count, bucket) => (count === 0 ? [] : [[bucket, count]]));
   expect(nonEmptyBuckets).toEqual([
     [0, 2],
     [1, 1],

@@ -17,11 +17,7 @@ describe('InFlight', () => {
       let nextKey = firstKey;
       for (let i = 0; i < 1000; i++) {
         const [oldestKey = firstKey] = model.keys();
-        const key = random.pick([
-          oldestKey,
-          random.int(Math.max(firstKey, nextKey - 200), nextKey),
-          nextKey + 1000,
-        ]);
+        const key = random.pick([oldestKey, random.int(Math.max(firstKey, nextKey - 200), nextKey), nextKey + 1000]);
         const hasKey = model.has(key);
         if (inFlight.has(key) !== hasKey) differences.push(`seed ${seed}: has ${key}`);
         if (inFlight.get(key) !== model.get(key)) differences.push(`seed ${seed}: get ${key}`);
@@ -38,8 +34,7 @@ describe('InFlight', () => {
         if (inFlight.size !== model.size) differences.push(`seed ${seed}: size after ${i}`);
       }
       const sortedEntries = [...model].toSorted(([a], [b]) => a - b);
-      if (JSON.stringify([...inFlight]) !== JSON.stringify(sortedEntries))
-        differences.push(`seed ${seed}: order`);
+      if (JSON.stringify([...inFlight]) !== JSON.stringify(sortedEntries)) differences.push(`seed ${seed}: order`);
     }
     expect(differences).toEqual([]);
   });

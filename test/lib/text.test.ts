@@ -34,29 +34,18 @@ describe('sanitize', () => {
     expect(sanitize(text)).toBe(expected);
   });
 
-  test.each([
-    'I ❤️ you',
-    'می‌خواهم',
-    'क्‍ष',
-    '👩‍💻',
-    '1️⃣',
-    '葛󠄀',
-    'Grüße',
-    '日本語',
-    '𝄞 and 😀',
-    'e\u0301',
-    '⟨U+202E⟩',
-    '␛',
-  ])('leaves %j alone', (text) => {
-    expect(sanitize(text)).toBe(text);
-  });
+  test.each(['I ❤️ you', 'می‌خواهم', 'क्‍ष', '👩‍💻', '1️⃣', '葛󠄀', 'Grüße', '日本語', '𝄞 and 😀', 'e\u0301', '⟨U+202E⟩', '␛'])(
+    'leaves %j alone',
+    (text) => {
+      expect(sanitize(text)).toBe(text);
+    },
+  );
 
   test('is idempotent, and leaves no control, bidi control or surrogate, for every code unit', () => {
     const failingCodes: number[] = [];
     for (let code = 0; code <= 0xffff; code++) {
       const sanitized = sanitize(`<${String.fromCharCode(code)}>`);
-      const isSafe =
-        sanitized.isWellFormed() && !/\p{Cc}|\p{Cs}|\p{Zl}|\p{Zp}|\p{Bidi_Control}/u.test(sanitized);
+      const isSafe = sanitized.isWellFormed() && !/\p{Cc}|\p{Cs}|\p{Zl}|\p{Zp}|\p{Bidi_Control}/u.test(sanitized);
       if (!isSafe || sanitize(sanitized) !== sanitized) failingCodes.push(code);
     }
     expect(failingCodes).toEqual([]);

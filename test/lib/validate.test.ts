@@ -51,9 +51,7 @@ describe('a validator', () => {
   });
 
   test('can be derived from another validator', () => {
-    const expectEvenAndHalve = mapValidator(expectNatural(), (value) =>
-      value % 2 === 0 ? value / 2 : undefined,
-    );
+    const expectEvenAndHalve = mapValidator(expectNatural(), (value) => (value % 2 === 0 ? value / 2 : undefined));
     expect(expectEvenAndHalve(8, 'it')).toBe(4);
     expect(() => expectEvenAndHalve(7, 'it')).toThrow('it is 7');
   });

@@ -42,9 +42,7 @@ export class HistoryClients {
     this.#clients = options.clients;
     this.#onAcknowledged = options.onAcknowledged;
     this.#clientLoops = Promise.all(
-      options.clients.map((client, i) =>
-        this.#runClientLoop(client, new Random(`${options.seed}/client ${i}`)),
-      ),
+      options.clients.map((client, i) => this.#runClientLoop(client, new Random(`${options.seed}/client ${i}`))),
     );
     // `stop()` reports the error.
     this.#clientLoops.catch(() => undefined);
@@ -126,11 +124,7 @@ function createScan(group: KeyGroup): Action {
 }
 
 /** Runs an action, records the values that it observed in the group, and returns the action with its results. */
-async function executeAndTrack(
-  client: ClusterClient,
-  group: KeyGroup,
-  requestedAction: Action,
-): Promise<Action> {
+async function executeAndTrack(client: ClusterClient, group: KeyGroup, requestedAction: Action): Promise<Action> {
   const completedAction = await execute(client, group, requestedAction);
   const steps = completedAction.kind === 'txn' ? completedAction.steps : [completedAction];
   for (const step of steps) {
@@ -158,9 +152,7 @@ async function execute(client: ClusterClient, group: KeyGroup, requestedAction: 
       };
     case 'txn': {
       const keyValues = await client.scan(group.prefix);
-      const valuesByKey = new Map(
-        keyValues.map((keyValue) => [decodeText(keyValue.key), decodeText(keyValue.value)]),
-      );
+      const valuesByKey = new Map(keyValues.map((keyValue) => [decodeText(keyValue.key), decodeText(keyValue.value)]));
       // Unexpected keys go to the checker as well.
       const keys = new Set([...group.keys, ...valuesByKey.keys()]);
       return {

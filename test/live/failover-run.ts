@@ -37,10 +37,7 @@ const SLOW_FAILOVER_MS = 1000;
 const EVENTS_MAX = 40;
 
 /** Runs all rounds. `log` receives a line after each round, and the events of slow rounds. */
-export async function measureFailover(
-  options: FailoverOptions,
-  log: (line: string) => void,
-): Promise<FailoverResult> {
+export async function measureFailover(options: FailoverOptions, log: (line: string) => void): Promise<FailoverResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
   const failoverTimesMs: number[] = [];
@@ -100,8 +97,7 @@ async function waitForCatchUp(cluster: ClusterHandle, id: number): Promise<void>
     // The crashed thread's last status remains until the new thread reports. It has an older term.
     const isFresh = nodeRaft !== undefined && nodeRaft.term === leaderRaft?.term;
     if (isFresh && nodeRaft.applied > leaderRaft.applied - LAG_ENTRIES_MAX) return;
-    if (performance.now() > deadlineMs)
-      throw new Error(`Node ${id} has not caught up within ${CATCH_UP_MS_MAX} ms`);
+    if (performance.now() > deadlineMs) throw new Error(`Node ${id} has not caught up within ${CATCH_UP_MS_MAX} ms`);
     await sleep(50);
   }
 }

@@ -56,8 +56,6 @@ export class HistoryChecker {
     const lines = explanation.lines.map(
       ({ operation, text }, i) => `  #${i + 1} ${text}: ${formatOperation(operation)}`,
     );
-    return [
-      [`${keys.join(', ')}: no order of operations explains: ${explanation.reason}`, ...lines].join('\n'),
-    ];
+    return [[`${keys.join(', ')}: no order of operations explains: ${explanation.reason}`, ...lines].join('\n')];
   }
 }

@@ -72,8 +72,7 @@ export class Ledger {
    */
   checkRead(key: string, value: string | undefined, minSeq: number): string | undefined {
     const outcomes = this.#histories.get(key)?.outcomes ?? [];
-    if (value === undefined)
-      return minSeq > 0 ? `${key} is absent, write ${minSeq} was acknowledged` : undefined;
+    if (value === undefined) return minSeq > 0 ? `${key} is absent, write ${minSeq} was acknowledged` : undefined;
     const seq = parseSeq(key, value);
     if (seq === undefined) return `${key} holds "${value.slice(0, 60)}", which nobody wrote there`;
     if (seq < minSeq) return `${key} holds write ${seq}, write ${minSeq} was acknowledged`;

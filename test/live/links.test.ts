@@ -10,8 +10,7 @@ import {
   listOutgoingLinks,
 } from './links.ts';
 
-const formatLinks = (links: readonly Link[]): readonly string[] =>
-  links.map(({ from, to }) => `${from}>${to}`);
+const formatLinks = (links: readonly Link[]): readonly string[] => links.map(({ from, to }) => `${from}>${to}`);
 
 describe('partitions of three nodes', () => {
   test.each([
@@ -26,15 +25,6 @@ describe('partitions of three nodes', () => {
   });
 
   test('a bridge partition splits five nodes into two pairs that cannot reach each other', () => {
-    expect(formatLinks(listBridgeLinks(2, 5))).toEqual([
-      '0>3',
-      '0>4',
-      '1>3',
-      '1>4',
-      '3>0',
-      '3>1',
-      '4>0',
-      '4>1',
-    ]);
+    expect(formatLinks(listBridgeLinks(2, 5))).toEqual(['0>3', '0>4', '1>3', '1>4', '3>0', '3>1', '4>0', '4>1']);
   });
 });

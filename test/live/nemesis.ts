@@ -130,12 +130,7 @@ async function suspendNodes(context: AttackContext): Promise<string> {
 }
 
 /** Chooses a kind of partition, and returns its name and the links to cut. */
-function choosePartition({
-  random,
-  leader,
-  followers,
-  nodes,
-}: AttackContext): readonly [string, readonly Link[]] {
+function choosePartition({ random, leader, followers, nodes }: AttackContext): readonly [string, readonly Link[]] {
   const { count } = nodes;
   if (count === 1) return ['nobody', []];
   const follower = at(followers, random.int(0, followers.length - 1));

@@ -189,15 +189,12 @@ export class NodeProcesses {
 }
 
 /** Reads a node's Raft role and term. Returns undefined if the node does not respond. */
-async function readStatus(
-  endpoint: string,
-): Promise<{ readonly role: string; readonly term: number } | undefined> {
+async function readStatus(endpoint: string): Promise<{ readonly role: string; readonly term: number } | undefined> {
   try {
     const client = await connect([endpoint], { timeoutMs: STATUS_TIMEOUT_MS });
     try {
       const { raft } = await client.status();
-      if (typeof raft !== 'object' || raft === null || !('role' in raft) || !('term' in raft))
-        return undefined;
+      if (typeof raft !== 'object' || raft === null || !('role' in raft) || !('term' in raft)) return undefined;
       return { role: String(raft.role), term: Number(raft.term) };
     } finally {
       await client.close();

@@ -31,8 +31,7 @@ export class OutageTracker {
 
   report(nowMs: number): OutageReport {
     const currentGapMs = nowMs - this.#lastWriteMs;
-    const durationsMs =
-      currentGapMs >= OUTAGE_MS_MIN ? [...this.#durationsMs, currentGapMs] : this.#durationsMs;
+    const durationsMs = currentGapMs >= OUTAGE_MS_MIN ? [...this.#durationsMs, currentGapMs] : this.#durationsMs;
     const totalMs = durationsMs.reduce((sum, ms) => sum + ms, 0);
     const percent = (100 * totalMs) / Math.max(1, nowMs - this.#startedMs);
     return { windowMs: summarize(durationsMs), percent: Number(percent.toFixed(1)) };

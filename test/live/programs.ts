@@ -21,18 +21,14 @@ for (const program of [ETCD3, KEYV, KUBERNETES, PATRONI]) {
   if (!program.name.includes(args.text('only'))) continue;
   const missingCommands = findMissingCommands(program);
   if (missingCommands.length > 0) {
-    printProgress(
-      `LEFT OUT  ${program.name}: there is no ${missingCommands.join(', ')} here (${program.installHint})`,
-    );
+    printProgress(`LEFT OUT  ${program.name}: there is no ${missingCommands.join(', ')} here (${program.installHint})`);
     continue;
   }
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-programs-'));
   const random = new Random('programs');
   const nodes = await NodeProcesses.start({ nodeCount: 3, directory, snapshotEntries: 10_000, random });
   try {
-    printProgress(
-      `ok        ${program.name}: ${await program.run(nodes, mkdtempSync(join(directory, 'program-')))}`,
-    );
+    printProgress(`ok        ${program.name}: ${await program.run(nodes, mkdtempSync(join(directory, 'program-')))}`);
   } catch (error) {
     process.exitCode = 1;
     printProgress(`FAILED    ${program.name}: ${getErrorMessage(error)}`);

@@ -44,10 +44,7 @@ const STALL_PROBE_MS = 10;
 const LIGHT_LOAD_WRITES = 16;
 
 /** Runs all three phases. `log` receives a line after each phase, and the events of a phase with elections or pre-votes. */
-export async function countElections(
-  options: QuietOptions,
-  log: (line: string) => void,
-): Promise<QuietResult> {
+export async function countElections(options: QuietOptions, log: (line: string) => void): Promise<QuietResult> {
   const cluster = await Cluster.start({ nodes: options.nodes, seed: options.seed });
   const ledger = new Ledger();
   const phases: PhaseResult[] = [];
@@ -62,10 +59,7 @@ export async function countElections(
             seed: `${options.seed}/${name}`,
             lanes: inflight,
           });
-    const phase = await measurePhase(
-      { cluster, ledger, name, seconds: options.seconds / 3, shouldFreeze },
-      log,
-    );
+    const phase = await measurePhase({ cluster, ledger, name, seconds: options.seconds / 3, shouldFreeze }, log);
     await writers?.stop();
     violations.push(...(writers?.violations ?? []));
     phases.push(phase);

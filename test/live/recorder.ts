@@ -7,12 +7,7 @@ import { type WriteStream, createWriteStream } from 'node:fs';
 import { once } from 'node:events';
 import { assert, at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
-import {
-  type Action,
-  type Operation,
-  type Outcome,
-  formatOperation,
-} from '../../src/sim/linearizability/history.ts';
+import { type Action, type Operation, type Outcome, formatOperation } from '../../src/sim/linearizability/history.ts';
 
 export const HISTORY_PREFIX = 'history/';
 /** The number of groups that clients work on at any time. */
@@ -111,9 +106,7 @@ export class Recorder {
   /** Removes and returns the groups that were retired before `untilMs` and have no operation in flight. */
   takeCompleteGroups(untilMs: number): readonly KeyGroup[] {
     const isComplete = (group: KeyGroup): boolean =>
-      group.operations.length === group.startedCount &&
-      group.retiredAtMs !== undefined &&
-      group.retiredAtMs < untilMs;
+      group.operations.length === group.startedCount && group.retiredAtMs !== undefined && group.retiredAtMs < untilMs;
     const complete = this.#retiredGroups.filter(isComplete);
     this.#retiredGroups = this.#retiredGroups.filter((group) => !isComplete(group));
     return complete;
@@ -122,8 +115,7 @@ export class Recorder {
   /** Removes and returns all groups. No operation may be in flight. */
   takeAllGroups(): readonly KeyGroup[] {
     const groups = [...this.#retiredGroups.splice(0), ...this.#activeGroups.splice(0)];
-    for (const group of groups)
-      assert(group.operations.length === group.startedCount, 'An operation has not ended');
+    for (const group of groups) assert(group.operations.length === group.startedCount, 'An operation has not ended');
     return groups;
   }
 

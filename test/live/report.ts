@@ -12,8 +12,7 @@ export interface Percentiles {
 /** Computes nearest-rank percentiles, rounded to whole units. They are zero if there are no values. */
 export function summarize(values: readonly number[]): Percentiles {
   const sorted = values.toSorted((a, b) => a - b);
-  const getPercentile = (fraction: number): number =>
-    Math.round(sorted[Math.ceil(fraction * sorted.length) - 1] ?? 0);
+  const getPercentile = (fraction: number): number => Math.round(sorted[Math.ceil(fraction * sorted.length) - 1] ?? 0);
   return { count: sorted.length, p50: getPercentile(0.5), p99: getPercentile(0.99), max: getPercentile(1) };
 }
 
@@ -104,11 +103,7 @@ function exitWithUsageError(message: string): never {
   process.exit(64);
 }
 
-function formatHelp(
-  name: string,
-  description: string,
-  options: Readonly<Record<string, ValueOption>>,
-): string {
+function formatHelp(name: string, description: string, options: Readonly<Record<string, ValueOption>>): string {
   const lines = Object.entries(options).map(
     ([option, { help: helpText, value }]) =>
       `  --${option.padEnd(12)} ${helpText}${value === '' ? '' : ` (default ${value})`}`,

@@ -42,10 +42,7 @@ test('appendResult() adds one line per run, and the totals sum the runs of one c
 
 test('the totals keep commits apart, and readResults() rejects a line that is not an object', () => {
   const path = createResultsPath();
-  writeFileSync(
-    path,
-    '{"campaign":"torture","commit":"a"}\n{"campaign":"torture","commit":"b","seconds":36}\n',
-  );
+  writeFileSync(path, '{"campaign":"torture","commit":"a"}\n{"campaign":"torture","commit":"b","seconds":36}\n');
   expect(computeTotals(readResults(path)).map(({ commit: name, hours }) => [name, hours])).toEqual([
     ['a', 0],
     ['b', 0.01],

@@ -21,9 +21,7 @@ const DEATH_CHANCE = 0.01;
 const TIMEOUT_MS = 3000;
 
 const endMs = performance.now() + 1000 * args.number('seconds');
-const clusters = await Promise.all(
-  Array.from({ length: args.number('shards') }, () => Cluster.start({ nodes: 3 })),
-);
+const clusters = await Promise.all(Array.from({ length: args.number('shards') }, () => Cluster.start({ nodes: 3 })));
 const counts = new Map<string, number>();
 const countEvent = (event: string): void => void counts.set(event, (counts.get(event) ?? 0) + 1);
 const randomInt = (n: number): number => Math.floor(Math.random() * n);
@@ -92,17 +90,16 @@ const createIncrementTask = (store: ClusterClient) => async (): Promise<void> =>
 };
 
 /** Goes off duty only while the other client is on duty. Write skew would leave nobody on duty. */
-const createShiftTask =
-  (store: ClusterClient, ownName: string, otherName: string) => async (): Promise<void> => {
-    const pair = randomInt(ON_CALL_PAIR_COUNT);
-    await store.transaction(async (tx) => {
-      const ownState = await tx.getText(`duty/${pair}/${ownName}`);
-      const otherState = await tx.getText(`duty/${pair}/${otherName}`);
-      if (ownState === 'off' && otherState === 'off') countEvent('NOBODY ON DUTY');
-      tx.set(`duty/${pair}/${ownName}`, ownState === 'on' && otherState === 'on' ? 'off' : 'on');
-    });
-    countEvent('shifts');
-  };
+const createShiftTask = (store: ClusterClient, ownName: string, otherName: string) => async (): Promise<void> => {
+  const pair = randomInt(ON_CALL_PAIR_COUNT);
+  await store.transaction(async (tx) => {
+    const ownState = await tx.getText(`duty/${pair}/${ownName}`);
+    const otherState = await tx.getText(`duty/${pair}/${otherName}`);
+    if (ownState === 'off' && otherState === 'off') countEvent('NOBODY ON DUTY');
+    tx.set(`duty/${pair}/${ownName}`, ownState === 'on' && otherState === 'on' ? 'off' : 'on');
+  });
+  countEvent('shifts');
+};
 
 const createAuditTask = (store: ClusterClient) => async (): Promise<void> => {
   const keys = Array.from({ length: ACCOUNT_COUNT }, (_, i) => `account/${i}`);
@@ -133,8 +130,7 @@ const stores = Array.from({ length: 6 }, () => new ShardedClient(createClients()
 const getStore = (i: number): ShardedClient => at(stores, i);
 await getStore(0).transaction((tx) => {
   for (let i = 0; i < ACCOUNT_COUNT; i++) tx.set(`account/${i}`, '100');
-  for (let i = 0; i < ON_CALL_PAIR_COUNT; i++)
-    for (const name of ['a', 'b']) tx.set(`duty/${i}/${name}`, 'on');
+  for (let i = 0; i < ON_CALL_PAIR_COUNT; i++) for (const name of ['a', 'b']) tx.set(`duty/${i}/${name}`, 'on');
 });
 await Promise.all(
   [
@@ -170,9 +166,6 @@ const isRight =
   leftOver.length === 0 &&
   counted >= certainCount &&
   counted <= certainCount + uncertainCount;
-printResult(
-  { machine: describeMachine(), ...Object.fromEntries(counts), counted, leftOver, isRight },
-  args.json,
-);
+printResult({ machine: describeMachine(), ...Object.fromEntries(counts), counted, leftOver, isRight }, args.json);
 await Promise.all(clusters.map((cluster) => cluster.stop()));
 process.exit(isRight ? 0 : 1);

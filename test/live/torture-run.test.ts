@@ -146,10 +146,7 @@ function createFakeClient(store: {
   };
 }
 
-async function runTorture(
-  flaw: Flaw,
-  history: string = '',
-): Promise<{ result: TortureResult; output: string }> {
+async function runTorture(flaw: Flaw, history: string = ''): Promise<{ result: TortureResult; output: string }> {
   const logLines: string[] = [];
   const baseOptions = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
   const listener = { log: (line: string) => void logLines.push(line), showStatus: () => undefined };
@@ -190,17 +187,14 @@ test.each([
   ['applies writes twice', /was acknowledged|no order/],
   ['reports applied writes as failed', /which was rejected|no order/],
   ['exits unexpectedly', /^node 1 ended by itself$/],
-] as const)(
-  'torture() of a store that %s reports the violation and keeps the evidence',
-  async (flaw, pattern) => {
-    const { result, output } = await runTorture(flaw);
-    expect(result.violations.join('\n')).toMatch(pattern);
-    expect(result.cycles).toBeLessThan(30);
-    expect(output).toContain('WRONG: ');
-    expect(output).toContain('  a recent event');
-    expect(result.kept).toHaveLength(2);
-  },
-);
+] as const)('torture() of a store that %s reports the violation and keeps the evidence', async (flaw, pattern) => {
+  const { result, output } = await runTorture(flaw);
+  expect(result.violations.join('\n')).toMatch(pattern);
+  expect(result.cycles).toBeLessThan(30);
+  expect(output).toContain('WRONG: ');
+  expect(output).toContain('  a recent event');
+  expect(result.kept).toHaveLength(2);
+});
 
 test('torture() stops early with a partial result when it is aborted', async () => {
   const controller = new AbortController();

@@ -148,10 +148,7 @@ class TortureRun {
   }
 
   async run(): Promise<Omit<TortureResult, 'kept'>> {
-    const statusTimer = setInterval(
-      () => this.#listener.showStatus(this.#formatStatus()),
-      STATUS_INTERVAL_MS,
-    );
+    const statusTimer = setInterval(() => this.#listener.showStatus(this.#formatStatus()), STATUS_INTERVAL_MS);
     const onAcknowledged = (): void => this.#outages.recordWrite(performance.now());
     try {
       const seed = String(this.#options.seed);
@@ -270,13 +267,9 @@ class TortureRun {
     this.#recordViolations(this.#checker.checkDeferred(() => this.#signal.aborted));
   }
 
-  async #readThroughEveryNode<T>(
-    read: (reader: ClusterClient, node: number) => Promise<T>,
-  ): Promise<readonly T[]> {
+  async #readThroughEveryNode<T>(read: (reader: ClusterClient, node: number) => Promise<T>): Promise<readonly T[]> {
     const nodes = Array.from({ length: this.#options.nodes }, (_, node) => node);
-    const readers = await Promise.all(
-      nodes.map((node) => this.#target.connectToNode(node, CHECK_TIMEOUT_MS)),
-    );
+    const readers = await Promise.all(nodes.map((node) => this.#target.connectToNode(node, CHECK_TIMEOUT_MS)));
     try {
       return await Promise.all(readers.map(read));
     } finally {

@@ -45,11 +45,7 @@ export class Writers {
     this.#writeLoops = Promise.all(
       clients.flatMap((client, writer) =>
         Array.from({ length: lanes }, (_, lane) =>
-          this.#runWriteLoop(
-            client,
-            `${KEY_PREFIX}${writer}/${lane}`,
-            new Random(`${seed}/${writer}/${lane}`),
-          ),
+          this.#runWriteLoop(client, `${KEY_PREFIX}${writer}/${lane}`, new Random(`${seed}/${writer}/${lane}`)),
         ),
       ),
     );
@@ -101,9 +97,7 @@ export class Writers {
       if (previousSeq === undefined) await client.set(key, value);
       else if (!(await client.cas(key, buildValue(key, previousSeq), value))) {
         // No other client writes this key, so the comparison fails only if our own write was lost or applied twice.
-        this.#violations.push(
-          `${key}: write ${seq} does not find write ${previousSeq}, which was acknowledged`,
-        );
+        this.#violations.push(`${key}: write ${seq} does not find write ${previousSeq}, which was acknowledged`);
         ledger.finishWrite(key, seq, 'rejected');
         return 'rejected';
       }

@@ -5,12 +5,7 @@ import { EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 
 test.each([
   ['valid for a century, three weeks before it expires', NODE_CERT, '2119-12-10', undefined],
-  [
-    'valid for a century, ten days before it expires',
-    NODE_CERT,
-    '2119-12-22',
-    'expires at 2120-01-01T00:00:00.000Z',
-  ],
+  ['valid for a century, ten days before it expires', NODE_CERT, '2119-12-22', 'expires at 2120-01-01T00:00:00.000Z'],
   ['valid for a day, six hours before it expires', EXPIRED_CERT, '2020-01-01T18:00Z', undefined],
   [
     'valid for a day, one hour before it expires',

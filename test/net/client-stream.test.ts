@@ -67,15 +67,12 @@ test('an older client decodes an error code of a later version as `unknown`', ()
   expect(decodeNodeItems(payload)).toMatchObject([{ reply: { kind: 'error', code: 'unknown' } }]);
 });
 
-test.each(['test', 'Zürich\n', '\ud800', ''])(
-  'a client of cluster %j is accepted only by that cluster',
-  (cluster) => {
-    const findHeader = (name: string): string | undefined =>
-      new FieldReader().read(encodeCallHeaders(cluster)).find((field) => field.name === name)?.value;
-    expect([acceptsCluster(cluster, findHeader), acceptsCluster('other', findHeader)]).toEqual([true, false]);
-    expect(acceptsCluster(cluster, () => undefined)).toBe(true);
-  },
-);
+test.each(['test', 'Zürich\n', '\ud800', ''])('a client of cluster %j is accepted only by that cluster', (cluster) => {
+  const findHeader = (name: string): string | undefined =>
+    new FieldReader().read(encodeCallHeaders(cluster)).find((field) => field.name === name)?.value;
+  expect([acceptsCluster(cluster, findHeader), acceptsCluster('other', findHeader)]).toEqual([true, false]);
+  expect(acceptsCluster(cluster, () => undefined)).toBe(true);
+});
 
 test('a call has all pseudo-header fields that HTTP/2 servers require', () => {
   const names = new FieldReader().read(encodeCallHeaders('a')).map(({ name }) => name);

@@ -14,14 +14,7 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
 import { ENVELOPES_CODEC, CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../src/net/codec.ts';
-import type {
-  Envelope,
-  NodeStatus,
-  Reply,
-  Request,
-  SnapshotOutcome,
-  WatchEvent,
-} from '../../src/net/protocol.ts';
+import type { Envelope, NodeStatus, Reply, Request, SnapshotOutcome, WatchEvent } from '../../src/net/protocol.ts';
 import { COMMAND_BYTES_MAX, LIMITS } from '../../src/net/protocol.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import type { Message } from '../../src/raft/messages.ts';
@@ -360,12 +353,9 @@ describe('FROM_CLIENT', () => {
     const value = new Uint8Array(LIMITS.requestBytesMax - LIMITS.keyBytesMax).fill(2);
     const request = createWriteRequest(createPut(toLatin1(key), toLatin1(value)));
     const [item] =
-      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) ??
-      [];
+      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) ?? [];
     const decodedRequest = item?.kind === 'request' ? item.request : undefined;
-    expect(decodedRequest?.kind === 'write' && equalBytes(decodedRequest.command, request.command)).toBe(
-      true,
-    );
+    expect(decodedRequest?.kind === 'write' && equalBytes(decodedRequest.command, request.command)).toBe(true);
   });
 
   it.each<[string, Request]>([
@@ -385,9 +375,7 @@ describe('FROM_CLIENT', () => {
     const validItem: ClientItem = { kind: 'request', id: 1, request: { kind: 'status' } };
     expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([validItem]))).toEqual([validItem]);
     expect(
-      CLIENT_FRAME_CODEC.decodeIfValid(
-        CLIENT_FRAME_CODEC.encode([validItem, { kind: 'request', id: 2, request }]),
-      ),
+      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([validItem, { kind: 'request', id: 2, request }])),
     ).toBeUndefined();
   });
 });
@@ -404,17 +392,17 @@ describe('FROM_NODE', () => {
     const addresses = new Map(ids.map((id) => [id, 'x'.repeat(LIMITS.addressCharsMax)]));
     const config = { ...bootstrapConfig(ids), addresses };
     const reply: Reply = { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, config } } };
-    expect(
-      NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }])),
-    ).toEqual([{ kind: 'reply', id: 1, reply }]);
+    expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }]))).toEqual([
+      { kind: 'reply', id: 1, reply },
+    ]);
   });
 
   it('truncates an error message that is too long, so that the reply still arrives', () => {
     const reply: Reply = { kind: 'error', code: 'unknown', message: 'x'.repeat(TEXT_CHARS_MAX + 1) };
     const message = 'x'.repeat(TEXT_CHARS_MAX);
-    expect(
-      NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }])),
-    ).toEqual([{ kind: 'reply', id: 1, reply: { ...reply, message } }]);
+    expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }]))).toEqual([
+      { kind: 'reply', id: 1, reply: { ...reply, message } },
+    ]);
   });
 });
 
@@ -501,9 +489,9 @@ describe('ENVELOPES.decodeIfValid()', () => {
   it('accepts the same frames without the invalid field', () => {
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
-    expect(
-      ENVELOPES_CODEC.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3)),
-    ).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3))).toHaveLength(
+      1,
+    );
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(8, 5, 3, 3))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
@@ -517,10 +505,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['a frame that announces four billion envelopes', [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff]],
     ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
     ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
-    [
-      'a varint that does not end in time',
-      [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3],
-    ],
+    ['a varint that does not end in time', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3]],
     ['an unsafe integer', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
   ])('rejects %s', (_, raw) => {
     expect(ENVELOPES_CODEC.decode(Uint8Array.of(ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
@@ -589,8 +574,7 @@ function createFuzzTarget<T>(
       if (decoded === undefined) return false;
       const encoded = encode(decoded);
       const reencoded = encode(decode(encoded) ?? []);
-      if (Buffer.compare(encoded, reencoded) !== 0)
-        expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
+      if (Buffer.compare(encoded, reencoded) !== 0) expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
       const typeError = findTypeError(decoded);
       if (typeError !== undefined) expect.fail(`${typeError}: ${Buffer.from(bytes).toString('hex')}`);
       return true;
@@ -601,8 +585,7 @@ function createFuzzTarget<T>(
 function mutate(random: Random, seeds: readonly Uint8Array[]): Uint8Array {
   if (random.chance(0.1)) {
     const bytes = Uint8Array.from({ length: random.int(0, 60) }, () => random.int(0, 255));
-    if (bytes.length > 5 && random.chance(0.9))
-      bytes.set([random.int(0x21, 0x23), random.int(0, 3), 0, 0, 0]);
+    if (bytes.length > 5 && random.chance(0.9)) bytes.set([random.int(0x21, 0x23), random.int(0, 3), 0, 0, 0]);
     return bytes;
   }
   const bytes = Uint8Array.from(seeds.at(random.int(0, seeds.length - 1)) ?? []);

@@ -50,9 +50,7 @@ describe('in Protobuf', () => {
   test('missing fields are zero, unknown fields are skipped, and the last duplicate wins', () => {
     const zero = { TTL: 0, ID: 0n };
     expect(LeaseGrantRequest.decode(fromHex(''))).toEqual(zero);
-    expect(LeaseGrantRequest.decode(fromHex('1801 21 0102030405060708 2a03010203 35 01020304'))).toEqual(
-      zero,
-    );
+    expect(LeaseGrantRequest.decode(fromHex('1801 21 0102030405060708 2a03010203 35 01020304'))).toEqual(zero);
     expect(LeaseGrantRequest.decode(fromHex('0801 0802'))).toEqual({ TTL: 2, ID: 0n });
   });
 
@@ -90,13 +88,9 @@ describe('in JSON', () => {
   });
 
   test('accepts both spellings of a field, integers with or without quotes, and enums by number', () => {
-    const expected = RangeRequest.decode(
-      RangeRequest.encode({ range_end: 'b', limit: 5, sort_order: 'DESCEND' }),
-    );
+    const expected = RangeRequest.decode(RangeRequest.encode({ range_end: 'b', limit: 5, sort_order: 'DESCEND' }));
     expect(RangeRequest.fromJson({ range_end: 'Yg==', limit: '5', sort_order: 'DESCEND' })).toEqual(expected);
-    expect(RangeRequest.fromJson({ rangeEnd: 'Yg', limit: 5, sortOrder: 2, key: null, x: 1 })).toEqual(
-      expected,
-    );
+    expect(RangeRequest.fromJson({ rangeEnd: 'Yg', limit: 5, sortOrder: 2, key: null, x: 1 })).toEqual(expected);
   });
 
   test.each([

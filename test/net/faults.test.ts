@@ -28,15 +28,10 @@ describe('LinkTable', () => {
       for (let to = 1; to <= NODES_MAX; to++) links.set(from, to, { ...HEALTHY, delayMs: from * 100 + to });
     }
     for (let from = 1; from <= NODES_MAX; from++) {
-      for (let to = 1; to <= NODES_MAX; to++)
-        expect(links.sampleDelayMs(from, to, random)).toBe(from * 100 + to);
+      for (let to = 1; to <= NODES_MAX; to++) expect(links.sampleDelayMs(from, to, random)).toBe(from * 100 + to);
     }
     links.set(1, 2, { ...HEALTHY, blocked: true });
-    expect([links.isBlocked(1, 2), links.isBlocked(2, 1), links.isBlocked(1, 1)]).toEqual([
-      true,
-      false,
-      false,
-    ]);
+    expect([links.isBlocked(1, 2), links.isBlocked(2, 1), links.isBlocked(1, 1)]).toEqual([true, false, false]);
   });
 
   test('a cut takes precedence over a delay, and healing the link removes both', () => {

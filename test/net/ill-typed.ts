@@ -4,8 +4,7 @@ import { makeEntry } from '../../src/raft/entry.ts';
 /** These fields may hold any number. All other number fields are safe non-negative integers. */
 const FLOAT_FIELDS = new Set(['deadlineMs', 'leaseUntilMs']);
 /** These fields of queries and results may be negative, because the store validates them. */
-const SIGNED_FIELD_PATTERN =
-  /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
+const SIGNED_FIELD_PATTERN = /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
 
 const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(
   makeEntry({ term: 1, index: 1, kind: 'noop', payload: new Uint8Array(0) }),
@@ -26,8 +25,7 @@ export function findTypeError(value: unknown, name = ''): string | undefined {
   // Entries are made by raft/entry.ts, from bytes that it has checked.
   if (prototype === ENTRY_PROTOTYPE) return undefined;
   if (value instanceof Map) return findTypeError([...value], name);
-  if (prototype !== Object.prototype && prototype !== Array.prototype)
-    return `${name} has an unexpected prototype`;
+  if (prototype !== Object.prototype && prototype !== Array.prototype) return `${name} has an unexpected prototype`;
   for (const [key, child] of Object.entries(value)) {
     const typeError = findTypeError(child, key);
     if (typeError !== undefined) return typeError;

@@ -53,9 +53,7 @@ const CASES: readonly {
   },
   {
     name: 'set at both limits',
-    request: createWriteRequest(
-      createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax)),
-    ),
+    request: createWriteRequest(createPut('k'.repeat(keyBytesMax), 'v'.repeat(requestBytesMax - keyBytesMax))),
     error: undefined,
   },
   {
@@ -75,16 +73,12 @@ const CASES: readonly {
   },
   {
     name: 'cas, whole request at the limit',
-    request: createWriteRequest(
-      createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001)),
-    ),
+    request: createWriteRequest(createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_001))),
     error: undefined,
   },
   {
     name: 'cas, whole request over the limit',
-    request: createWriteRequest(
-      createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000)),
-    ),
+    request: createWriteRequest(createCas('k', 'v'.repeat(1_000_000), 'v'.repeat(requestBytesMax - 1_000_000))),
     error: 'Request has 1572865 bytes, the limit is 1572864',
   },
   { name: 'openSession', request: OPEN_SESSION, error: undefined },
@@ -125,8 +119,7 @@ const CASES: readonly {
 function isDecodable(request: LeaderRequest): boolean {
   try {
     return (
-      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) !==
-      undefined
+      CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([{ kind: 'request', id: 1, request }])) !== undefined
     );
   } catch (error) {
     if (error instanceof AssertionError) return false;

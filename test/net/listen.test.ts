@@ -11,9 +11,7 @@ test('listenOn() says why a port cannot be opened, whether the system or Node.js
   const expectedError = { name: 'ListenError', code: 'EADDRINUSE' };
   await expect(listenOn(secondServer, { host: HOST, port })).rejects.toMatchObject(expectedError);
   const outOfRangeAttempt = listenOn(createServer(), { host: HOST, port: 65_536 });
-  await expect(outOfRangeAttempt).rejects.toThrow(
-    `Cannot listen on ${HOST}:65536: the highest port is 65535`,
-  );
+  await expect(outOfRangeAttempt).rejects.toThrow(`Cannot listen on ${HOST}:65536: the highest port is 65535`);
   // The second server can listen once the port is released.
   await promisify(server.close.bind(server))();
   expect(await listenOn(secondServer, { host: HOST, port })).toBe(port);

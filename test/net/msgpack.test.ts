@@ -16,9 +16,7 @@ import { generateValue } from '../support/any-value.ts';
 const plainPackr = new Packr({ useRecords: false });
 const pack = (value: unknown): Uint8Array => new Uint8Array(plainPackr.pack(value));
 const parseHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.replaceAll(' ', ''), 'hex'));
-const ENTRIES = [8, 9].map((index) =>
-  makeEntry({ index, term: 3, kind: 'command', payload: encodeUtf8('x') }),
-);
+const ENTRIES = [8, 9].map((index) => makeEntry({ index, term: 3, kind: 'command', payload: encodeUtf8('x') }));
 const ACK: Envelope = { kind: 'snapshotAck', term: 1, transfer: 2, offset: 3 };
 
 function describeKind(sample: Envelope): string {
@@ -51,8 +49,7 @@ describe('a frame', () => {
       expect(toLatin1(ENVELOPES_CODEC.encode(decoded))).toBe(toLatin1(ENVELOPES_CODEC.encode([sample])));
     }
     for (const sample of SAMPLE_BY_KIND.values())
-      if (describeKind(sample) !== 'raft append')
-        expect(unpackFrame(packFrame([sample]))).toStrictEqual([sample]);
+      if (describeKind(sample) !== 'raft append') expect(unpackFrame(packFrame([sample]))).toStrictEqual([sample]);
   });
 
   test('is standard MessagePack, with the entries as the bytes that the log holds', () => {

@@ -34,11 +34,7 @@ function corruptBytes(random: Random, bytes: Uint8Array, start: number): void {
 }
 
 /** Feeds corrupted input to one end of a call, and returns the number of batches that it accepted. */
-function feedCorruptedInput(
-  random: Random,
-  role: 'server' | 'client',
-  batches: readonly Uint8Array[],
-): number {
+function feedCorruptedInput(random: Random, role: 'server' | 'client', batches: readonly Uint8Array[]): number {
   const wire = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   let acceptedCount = 0;
   const call = new PeerCall(Object.assign(wire, { bytesRead: 1 }), role, {

@@ -13,9 +13,7 @@ import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
 const ownCodec = createProtobufCodec(envelope);
-const protobufjsType = protobuf
-  .parse(generateProtoFile('oxide_kv', 'Envelope', envelope))
-  .root.lookupType('Envelope');
+const protobufjsType = protobuf.parse(generateProtoFile('oxide_kv', 'Envelope', envelope)).root.lookupType('Envelope');
 
 describe('the .proto file of the messages between nodes', () => {
   test('lets protobufjs decode what we encode', () => {

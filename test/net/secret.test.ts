@@ -6,12 +6,7 @@ import { connect as connectSecurely } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { Secret } from '../../src/net/secret.ts';
-import {
-  describeTransport,
-  eventually,
-  readEnvelopeNumber,
-  createNumberedEnvelope,
-} from '../conformance/transport.ts';
+import { describeTransport, eventually, readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { HOST, TestNode, openRig } from './test-node.ts';
@@ -28,9 +23,7 @@ afterEach(async () => {
 });
 
 /** Starts nodes 1 and 2, which dial each other. Each has its own secret, or none. */
-async function startPair(
-  ...secrets: readonly (Uint8Array | undefined)[]
-): Promise<readonly [TestNode, TestNode]> {
+async function startPair(...secrets: readonly (Uint8Array | undefined)[]): Promise<readonly [TestNode, TestNode]> {
   const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
   const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });
   const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { secret: secrets[1] });
@@ -50,12 +43,7 @@ async function recordTraffic(callee: TestNode, port: number): Promise<Buffer> {
   });
   proxy.listen(proxyPort, HOST);
   await once(proxy, 'listening');
-  const caller = await TestNode.open(
-    2,
-    await findFreePorts(1),
-    { id: 1, port: proxyPort },
-    { secret: SECRET },
-  );
+  const caller = await TestNode.open(2, await findFreePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
   await eventually(() => {
     caller.transport.send(1, [createNumberedEnvelope(7)]);
     expect(callee.received.length).toBeGreaterThan(0);
@@ -90,9 +78,7 @@ describe('a secret', () => {
       const [first, second] = await startPair(SECRET, secret);
       await eventually(() => {
         expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([firstReason]);
-        expect(second.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([
-          secondReason,
-        ]);
+        expect(second.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([secondReason]);
         expect(first.authFailures).toContain(rejectionReason);
       });
       first.transport.send(2, [createNumberedEnvelope(1)]);
@@ -150,9 +136,7 @@ describe('a secret', () => {
 test('a node issues no session ticket, even to a peer that asks for one', async () => {
   const port = await findFreePorts(1);
   const secret = new Secret(SECRET);
-  const server = createServer((socket) =>
-    secret.accept(socket, () => undefined).on('error', () => undefined),
-  );
+  const server = createServer((socket) => secret.accept(socket, () => undefined).on('error', () => undefined));
   await once(server.listen(port, HOST), 'listening');
   const psk = createHash('sha256').update(SECRET).digest();
   const peer = connectSecurely({

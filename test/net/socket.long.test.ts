@@ -90,12 +90,7 @@ interface FakePeer {
   readonly received: (Handshake | readonly Envelope[] | undefined)[];
 }
 
-async function connectAsNode(
-  port: number,
-  id: number,
-  runId: number = 5,
-  protocol: number = 6,
-): Promise<FakePeer> {
+async function connectAsNode(port: number, id: number, runId: number = 5, protocol: number = 6): Promise<FakePeer> {
   const received: FakePeer['received'] = [];
   const peer = new PeerCall(await openSocket(port), 'client', {
     onHandshake: (handshake) => {
@@ -121,11 +116,7 @@ describe('SocketTransport with untrusted connections', () => {
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
     ['a call to another method', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), VALID_MESSAGE], []],
     ['data without a call', [PREFACE, buildSettings(), VALID_MESSAGE], []],
-    [
-      'a second call',
-      [HANDSHAKE, VALID_MESSAGE, encodeHandshake(3).subarray(PREFACE.length), VALID_MESSAGE],
-      [7],
-    ],
+    ['a second call', [HANDSHAKE, VALID_MESSAGE, encodeHandshake(3).subarray(PREFACE.length), VALID_MESSAGE], [7]],
     ['another version', [encodeHandshake(2, 5, 1)], []],
     ['the id of this node', [encodeHandshake(1), VALID_MESSAGE], []],
     ['an id that is not a number', [encodeHandshake('2x'), VALID_MESSAGE], []],
@@ -135,33 +126,20 @@ describe('SocketTransport with untrusted connections', () => {
     ['id 0', [encodeHandshake(0), VALID_MESSAGE], []],
     ['an oversized handshake', [encodeCall('9'.repeat(70_000)), VALID_MESSAGE], []],
     ['a flipped bit', [HANDSHAKE, VALID_MESSAGE, flippedBitMessage, VALID_MESSAGE], [7]],
-    [
-      'a wrong checksum',
-      [HANDSHAKE, buildFrame(FrameType.data, 0, 1, badChecksumMessage), VALID_MESSAGE],
-      [],
-    ],
+    ['a wrong checksum', [HANDSHAKE, buildFrame(FrameType.data, 0, 1, badChecksumMessage), VALID_MESSAGE], []],
     ['a huge length', [HANDSHAKE, VALID_MESSAGE, encodeLengthPrefix(0xffff_ffff), VALID_MESSAGE], [7]],
     [
       'a length just over the limit',
       [HANDSHAKE, encodeMessage(HELLO, createNumberedEnvelope(8)), encodeLengthPrefix(64 * 1024 * 1024 + 1)],
       [-1, 8],
     ],
-    [
-      'a large message before the hello',
-      [HANDSHAKE, VALID_MESSAGE, encodeLengthPrefix(1024 * 1024 + 1)],
-      [7],
-    ],
+    ['a large message before the hello', [HANDSHAKE, VALID_MESSAGE, encodeLengthPrefix(1024 * 1024 + 1)], [7]],
     [
       'a message that is not a batch',
       [
         HANDSHAKE,
         VALID_MESSAGE,
-        buildFrame(
-          FrameType.data,
-          0,
-          1,
-          concatBytes([encodeLengthPrefix(8).subarray(9, 14), encodeUtf8('no frame')]),
-        ),
+        buildFrame(FrameType.data, 0, 1, concatBytes([encodeLengthPrefix(8).subarray(9, 14), encodeUtf8('no frame')])),
         VALID_MESSAGE,
       ],
       [7],
@@ -204,9 +182,7 @@ describe('SocketTransport with untrusted connections', () => {
     // The newest connections can still send their handshake.
     silentSockets.at(-1)?.write(concatBytes([encodeHandshake(7), VALID_MESSAGE]));
     await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2, 7]));
-    await eventually(() =>
-      expect(silentSockets.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160),
-    );
+    await eventually(() => expect(silentSockets.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160));
   });
 
   test('accepts a node that is not a peer, and responds on that node’s connection', async () => {
@@ -361,16 +337,12 @@ describe('SocketTransport', () => {
     first.transport.send(2, [createNumberedEnvelope(1)]);
     // The last messages on a closing connection still arrive.
     first.transport.setPeers([createLocalPeer(3, ports[2])]);
-    await eventually(() =>
-      expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]),
-    );
+    await eventually(() => expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]));
     await eventually(() => expect(third.connectedPeers).toEqual([1]));
     first.transport.setPeers([{ id: 3, address: undefined }]);
     first.transport.send(3, [createNumberedEnvelope(2)]);
     first.transport.send(2, [createNumberedEnvelope(3)]);
-    await eventually(() =>
-      expect(third.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2]),
-    );
+    await eventually(() => expect(third.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2]));
     expect(second.received).toHaveLength(1);
     expect(third.connectedPeers).toEqual([1]);
   });
@@ -389,9 +361,7 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], undefined);
     cleanups.push(() => first.transport.close());
     const peerAtAlternative = await TestNode.open(2, ports[2], undefined);
-    first.transport.setPeers([
-      { ...createLocalPeer(2, ports[1]), fallbackAddress: { host: HOST, port: ports[2] } },
-    ]);
+    first.transport.setPeers([{ ...createLocalPeer(2, ports[1]), fallbackAddress: { host: HOST, port: ports[2] } }]);
     await eventually(() => expect(peerAtAlternative.connectedPeers).toEqual([1]));
     await peerAtAlternative.transport.close();
     const peerAtMain = await TestNode.open(2, ports[1], undefined);
@@ -410,26 +380,17 @@ describe('SocketTransport', () => {
     cleanups.push(() => movedPeer.transport.close());
     await eventually(() => expect(first.connectedPeers).toEqual([2]));
     first.transport.send(2, [createNumberedEnvelope(1)]);
-    await eventually(() =>
-      expect(movedPeer.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]),
-    );
+    await eventually(() => expect(movedPeer.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]));
     expect(first.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
   test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
     const linkProxy = await LinkProxy.listen(ports[1], new Random('link'));
-    const first = await TestNode.open(
-      1,
-      ports[0],
-      { id: 2, port: linkProxy.port },
-      { shouldSendHello: true },
-    );
+    const first = await TestNode.open(1, ports[0], { id: 2, port: linkProxy.port }, { shouldSendHello: true });
     const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { shouldSendHello: true });
     for (const { transport } of [first, second]) cleanups.push(() => transport.close());
-    await eventually(() =>
-      expect([first.connectedPeers.length, second.connectedPeers.length]).toEqual([2, 2]),
-    );
+    await eventually(() => expect([first.connectedPeers.length, second.connectedPeers.length]).toEqual([2, 2]));
     await linkProxy.close();
     await eventually(() => expect(first.disconnectedPeers).toEqual([2]));
     await eventually(() => {
@@ -451,10 +412,7 @@ describe('SocketTransport', () => {
       expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['', '']),
     );
     await eventually(() =>
-      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([
-        'no answer',
-        '',
-      ]),
+      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['no answer', '']),
     );
     expect(third.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
@@ -474,10 +432,7 @@ describe('SocketTransport', () => {
     );
     first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
     await eventually(() => expect(acceptedSockets.length).toBeGreaterThan(2));
-    expect(first.transport.reachability).toMatchObject([
-      { failureReason: 'no answer' },
-      { failureReason: '' },
-    ]);
+    expect(first.transport.reachability).toMatchObject([{ failureReason: 'no answer' }, { failureReason: '' }]);
     expect(first.disconnectedPeers).not.toContain(3);
     expect(third.disconnectedPeers).toEqual([]);
   });
@@ -488,16 +443,8 @@ describe('SocketTransport', () => {
       encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': '7 2 5 0.9.0' }),
       /^it runs version 0\.9\.0, which is incompatible with version [\d.]+ here$/,
     ],
-    [
-      'another node',
-      encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }),
-      /^n3 answers there$/,
-    ],
-    [
-      'a plain gRPC server',
-      encodeOpeningFrames({ ':status': '200', 'grpc-status': '12' }),
-      /^no node answers there/,
-    ],
+    ['another node', encodeOpeningFrames({ ':status': '200', 'oxide-kv-peer': '4 3 5 0.9.0' }), /^n3 answers there$/],
+    ['a plain gRPC server', encodeOpeningFrames({ ':status': '200', 'grpc-status': '12' }), /^no node answers there/],
     [
       'a client port',
       encodeUtf8('{"status":"error","code":"bad_request","message":"Cannot read request"}\n'),

@@ -72,11 +72,7 @@ function completeSessionOpening(fixture: RequestFixture, replyIndexes: readonly 
 }
 
 /** Dispatches pending requests, and returns the session fields and the request id of each write that is forwarded. */
-function dispatchWrites(
-  fixture: RequestFixture,
-  nowMs: number,
-  leader = N2,
-): readonly Partial<ForwardedWrite>[] {
+function dispatchWrites(fixture: RequestFixture, nowMs: number, leader = N2): readonly Partial<ForwardedWrite>[] {
   return fixture
     .dispatch(nowMs, leader, false)
     .forwards.map(({ id, request }) => ({ ...decodeWriteOperation(request)?.session, requestId: id }));
@@ -147,10 +143,7 @@ describe('a write that the node may retry', () => {
     submitWrites(fixture, 2);
     fixture.dispatch(0, N2, false);
     fixture.requests.expire(500);
-    expect(fixture.replies.map(([reply]) => getErrorCodeOrKind(reply))).toEqual([
-      'unavailable',
-      'unavailable',
-    ]);
+    expect(fixture.replies.map(([reply]) => getErrorCodeOrKind(reply))).toEqual(['unavailable', 'unavailable']);
   });
 
   test('fails when the node stops, whether or not it was sent', () => {
@@ -223,9 +216,7 @@ class Writer {
     if (outcome === undefined) return;
     if (outcome === 'lost') throw new Error('The node of the writer is gone');
     if (!` ${this.#network.host(this.#node).keyValueText} `.includes(` ${this.pendingKeyValue} `))
-      throw new Error(
-        `n${this.#node} responds ${outcome.kind} to ${this.pendingKeyValue} before applying it`,
-      );
+      throw new Error(`n${this.#node} responds ${outcome.kind} to ${this.pendingKeyValue} before applying it`);
     this.responses.push(outcome);
     this.#longestWaitMs = this.longestWaitMs;
     this.#pendingWrite = this.#write();
@@ -243,15 +234,11 @@ test.each(Array.from({ length: 4 }, (_, i) => i + 1))(
       const changes: string[] = [];
       const watch = network
         .host(node)
-        .running.watch(
-          { range: createPrefixRange('w'), after: 0, prevKv: false },
-          { forward: true },
-          (event) => {
-            if (event.kind !== 'changes') return;
-            changes.push(...event.changes.map(({ key, value }) => `${key}=${toLatin1(value)}`));
-            pendingAcks.push(() => watch.requestMore());
-          },
-        );
+        .running.watch({ range: createPrefixRange('w'), after: 0, prevKv: false }, { forward: true }, (event) => {
+          if (event.kind !== 'changes') return;
+          changes.push(...event.changes.map(({ key, value }) => `${key}=${toLatin1(value)}`));
+          pendingAcks.push(() => watch.requestMore());
+        });
       return changes;
     });
     const pendingAcks: (() => void)[] = [];

@@ -123,9 +123,7 @@ describe('Requests under back-pressure', () => {
     const readId = fixture.submit(GET);
     expect(fixture.dispatch(0, SELF, true, createRejectingBackPressure()).leaseReads).toEqual([readId]);
     const laterWriteId = fixture.submit(SET);
-    expect(fixture.dispatch(0, SELF, true, new BackPressure(0)).proposals.map(({ id }) => id)).toEqual([
-      laterWriteId,
-    ]);
+    expect(fixture.dispatch(0, SELF, true, new BackPressure(0)).proposals.map(({ id }) => id)).toEqual([laterWriteId]);
   });
 
   test('holds writes in order during a pause, sets a deadline for its end, and still serves reads', () => {

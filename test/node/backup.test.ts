@@ -45,10 +45,7 @@ function startWithHistory(storage: StorageChoice): {
   return { network, write };
 }
 
-function queryHash(
-  network: NodeNetwork,
-  query: { readonly kind: 'hash'; readonly revision: number },
-): QueryResult {
+function queryHash(network: NodeNetwork, query: { readonly kind: 'hash'; readonly revision: number }): QueryResult {
   const reply = network.submitAndWait(1, { kind: 'query', query });
   return reply.kind === 'read' ? reply.result : expect.fail(reply.kind);
 }
@@ -122,9 +119,7 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
     // etcd forgets leases with negative ids, so the lease of a single key gets another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
-    const meta = new Map(
-      Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]),
-    );
+    const meta = new Map(Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]));
     const encodedRevision120 = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
     expect(Object.fromEntries(meta)).toMatchObject({
       confState: '{"voters":[1],"learners":[],"auto_leave":false}',

@@ -44,9 +44,7 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
   const { commit } = solo.node.status().raft;
   const heartbeat = { kind: 'raft', message: { kind: 'heartbeat', term, from: 1, to: 2, commit, round: 0 } };
   const envelopesToN2 = sentMessages.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
-  expect(envelopesToN2.filter((envelope) => isDeepStrictEqual(envelope, heartbeat)).length).toBeGreaterThan(
-    1,
-  );
+  expect(envelopesToN2.filter((envelope) => isDeepStrictEqual(envelope, heartbeat)).length).toBeGreaterThan(1);
 
   // The followers are silent for as long as the leader was busy, and it stays leader.
   for (let i = 0; i < 10; i++) solo.runTurns(100);

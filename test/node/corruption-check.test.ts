@@ -51,8 +51,7 @@ class Replicas {
     while (this.#pendingMessages.length > 0) {
       const messages = this.#pendingMessages;
       this.#pendingMessages = [];
-      for (const { from, to, message } of messages)
-        this.#runOnNode(to, (check) => check.receive(from, message));
+      for (const { from, to, message } of messages) this.#runOnNode(to, (check) => check.receive(from, message));
     }
   }
 
@@ -81,21 +80,18 @@ describe('CorruptionCheck', () => {
     expect([replicas.reports, replicas.corruptNodes]).toEqual([[], []]);
   });
 
-  test.each([1, 2, 3])(
-    'n%i detects its corruption when its state differs from that of the other two',
-    (corruptId) => {
-      const replicas = new Replicas(['right', 'right', 'right'].with(corruptId - 1, 'wrong'));
-      for (const id of [1, 2, 3]) replicas.apply(id, 10);
-      replicas.startCheckIfDue(0, 10);
-      replicas.deliver();
-      expect(replicas.corruptNodes).toEqual([corruptId]);
-      const others = [1, 2, 3].filter((id) => id !== corruptId);
-      for (const id of others)
-        expect(replicas.reports).toContain(
-          `n${id}: Its state differs from that of n${corruptId} at entry 10: one of them is wrong`,
-        );
-    },
-  );
+  test.each([1, 2, 3])('n%i detects its corruption when its state differs from that of the other two', (corruptId) => {
+    const replicas = new Replicas(['right', 'right', 'right'].with(corruptId - 1, 'wrong'));
+    for (const id of [1, 2, 3]) replicas.apply(id, 10);
+    replicas.startCheckIfDue(0, 10);
+    replicas.deliver();
+    expect(replicas.corruptNodes).toEqual([corruptId]);
+    const others = [1, 2, 3].filter((id) => id !== corruptId);
+    for (const id of others)
+      expect(replicas.reports).toContain(
+        `n${id}: Its state differs from that of n${corruptId} at entry 10: one of them is wrong`,
+      );
+  });
 
   test('two nodes that differ both report a problem, and neither stops, since neither has a majority', () => {
     const replicas = new Replicas(['right', 'wrong']);
@@ -104,9 +100,7 @@ describe('CorruptionCheck', () => {
     replicas.deliver();
     expect(replicas.corruptNodes).toEqual([]);
     expect(replicas.reports).toHaveLength(2);
-    expect(replicas.checks.get(2)?.problem).toBe(
-      'Its state differs from that of n1 at entry 10: one of them is wrong',
-    );
+    expect(replicas.checks.get(2)?.problem).toBe('Its state differs from that of n1 at entry 10: one of them is wrong');
   });
 
   test('runs every ten seconds, and only after writes', () => {

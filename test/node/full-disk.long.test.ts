@@ -58,9 +58,7 @@ describe('Node without space for its log', () => {
     expect(withoutHandshakes(solo.runTurns())).toEqual([]);
     expect(solo.node.deadlineMs).toBeLessThanOrEqual(solo.nowMs + 200);
     solo.fs.capacityBytes = Infinity;
-    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([
-      { message: { kind: 'appendReply', match: 2 } },
-    ]);
+    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 2 } }]);
     const restarted = new SoloNode({ fs: solo.fs, seed: 2 });
     expect(restarted.node.status().raft.last).toEqual({ index: 2, term: 1 });
   });
@@ -105,9 +103,7 @@ describe('Node without space for its log', () => {
     expect(withoutHandshakes(solo.runTurns())).toEqual([]);
     expect(countSegments()).toBe(2);
     solo.fs.capacityBytes = Infinity;
-    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([
-      { message: { kind: 'appendReply', match: 3 } },
-    ]);
+    expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
     const firstRecordType = solo.fs.peekFile('data/wal/000002.wal')[24 + 8];
     expect(firstRecordType, 'type of the first record').toBe(2);
   });
@@ -140,9 +136,7 @@ describe('Node without space for a snapshot', () => {
   test('aborts an incoming snapshot, and accepts it when it is sent again', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = (call) =>
-      call.path.includes('snapshots') && call.kind === 'write'
-        ? { kind: 'error', errno: 'ENOSPC' }
-        : undefined;
+      call.path.includes('snapshots') && call.kind === 'write' ? { kind: 'error', errno: 'ENOSPC' } : undefined;
     solo.deliver(2, createSnapshotPart(1, { index: 30, term: 1 }));
     solo.runTurns();
     expect(solo.node.status()).toMatchObject({ storage: 'full', snapshotIndex: 0 });
@@ -188,8 +182,7 @@ describe('a cluster with a full disk', () => {
     expect(network.submitAndWait(fullNode, putRequest('by the disks of others')).kind).toBe('done');
     const isReplaced = (): boolean => network.leader !== undefined && network.leader.id !== fullNode;
     expect(network.runUntil(isReplaced, 5000)).toBe(true);
-    for (let i = 0; i < 20; i++)
-      expect(network.submitAndWait(otherNode, putRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 20; i++) expect(network.submitAndWait(otherNode, putRequest(`k${i}`)).kind).toBe('done');
     const node = host.running;
     expect(node.status()).toMatchObject({ storage: 'full', raft: { role: 'follower' } });
     host.fs.capacityBytes = Infinity;
@@ -280,9 +273,7 @@ describe('Node without space to install a received snapshot', () => {
     expect(solo.node.status().raft).toMatchObject({ applied: 0, commit: 32 });
     solo.fs.intercept = undefined;
     const sentEnvelopes = withoutHandshakes(solo.runTurns(200));
-    expect(sentEnvelopes).toContainEqual(
-      expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }),
-    );
+    expect(sentEnvelopes).toContainEqual(expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }));
     expect(solo.node.status()).toMatchObject({
       snapshotIndex: 30,
       keys: 2,
@@ -290,41 +281,36 @@ describe('Node without space to install a received snapshot', () => {
     });
   });
 
-  test.each(['EMFILE', 'ENOMEM'] as const)(
-    'installs the snapshot even if any one call fails with %s',
-    (errno) => {
-      let runCount = 0;
-      for (let failingCall = 1, hasTriedEveryCall = false; !hasTriedEveryCall; failingCall++) {
-        const solo = new SoloNode().completeHandshakes();
-        let callsUntilFailure = failingCall;
-        // A failed sync would be final.
-        solo.fs.intercept = ({ kind }) =>
-          kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --callsUntilFailure === 0
-            ? { kind: 'error', errno }
-            : undefined;
-        for (let attempt = 0; attempt < 3; attempt++) {
-          solo.deliver(2, createSnapshotPart(1, { index: 30, term: 1 }));
-          solo.runTurns(1500);
-        }
-        hasTriedEveryCall = callsUntilFailure > 0;
-        solo.fs.intercept = undefined;
-        // The engine has read only part of the snapshot, and a restart reads the rest.
-        const { node } = solo.node.mustRestart ? new SoloNode({ fs: solo.fs }) : solo;
-        expect(node.status(), `call ${failingCall}`).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
-        runCount += 1;
+  test.each(['EMFILE', 'ENOMEM'] as const)('installs the snapshot even if any one call fails with %s', (errno) => {
+    let runCount = 0;
+    for (let failingCall = 1, hasTriedEveryCall = false; !hasTriedEveryCall; failingCall++) {
+      const solo = new SoloNode().completeHandshakes();
+      let callsUntilFailure = failingCall;
+      // A failed sync would be final.
+      solo.fs.intercept = ({ kind }) =>
+        kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --callsUntilFailure === 0
+          ? { kind: 'error', errno }
+          : undefined;
+      for (let attempt = 0; attempt < 3; attempt++) {
+        solo.deliver(2, createSnapshotPart(1, { index: 30, term: 1 }));
+        solo.runTurns(1500);
       }
-      expect(runCount).toBeGreaterThan(10);
-    },
-  );
+      hasTriedEveryCall = callsUntilFailure > 0;
+      solo.fs.intercept = undefined;
+      // The engine has read only part of the snapshot, and a restart reads the rest.
+      const { node } = solo.node.mustRestart ? new SoloNode({ fs: solo.fs }) : solo;
+      expect(node.status(), `call ${failingCall}`).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
+      runCount += 1;
+    }
+    expect(runCount).toBeGreaterThan(10);
+  });
 
   test('installs the snapshot only once if just the log write after it lacked space', () => {
     const solo = createNodeWithSnapshot(({ kind, path }) => kind === 'write' && path.includes('/wal/'));
     expect(solo.node.status()).toMatchObject({ snapshotIndex: 30, raft: { applied: 30 } });
     solo.fs.intercept = undefined;
     const sentEnvelopes = withoutHandshakes(solo.runTurns(200));
-    expect(sentEnvelopes).toContainEqual(
-      expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }),
-    );
+    expect(sentEnvelopes).toContainEqual(expect.objectContaining({ kind: 'snapshotEnd', outcome: 'installed' }));
     expect(solo.node.status()).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
     expect(new SoloNode({ fs: solo.fs, seed: 2 }).node.status().raft.first).toBe(31);
   });
@@ -396,9 +382,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     expect(running.status()).toMatchObject({ storage: 'ok', keys: 5 });
     expect(running.status().freeBytes).toBeGreaterThan(100_000);
     expect(running.status().problems).toEqual([
-      expect.stringMatching(
-        /^Its disk is nearly full: "[^"]+" has 0\.\d MiB left, and 0\.\d MiB of it are reserved /,
-      ),
+      expect.stringMatching(/^Its disk is nearly full: "[^"]+" has 0\.\d MiB left, and 0\.\d MiB of it are reserved /),
     ]);
   });
 

@@ -93,11 +93,7 @@ describe('an initial member that lost its disk', () => {
       [9, add(2)],
     ]);
     expect(
-      getRejectReason(
-        openHandshakes(createDurableDisk(), { config: readdedConfig, index: 9 }),
-        2,
-        joiningHello,
-      ),
+      getRejectReason(openHandshakes(createDurableDisk(), { config: readdedConfig, index: 9 }), 2, joiningHello),
     ).toBeUndefined();
   });
 
@@ -152,8 +148,7 @@ describe('Handshakes', () => {
   test('resends a hello after a heartbeat interval, and then backs off', () => {
     const handshakes = openHandshakes(createDurableDisk());
     const sendTimesMs: number[] = [];
-    for (let nowMs = 0; nowMs < 1000; nowMs++)
-      if (handshakes.takeDuePeers(nowMs).includes(2)) sendTimesMs.push(nowMs);
+    for (let nowMs = 0; nowMs < 1000; nowMs++) if (handshakes.takeDuePeers(nowMs).includes(2)) sendTimesMs.push(nowMs);
     expect(sendTimesMs).toEqual([0, 50, 150, 350, 550, 750, 950]);
     expect(handshakes.deadlineMs).toBe(1150);
     handshakes.onConnected(2);
@@ -244,17 +239,11 @@ describe('Handshakes', () => {
             'stop it, and if there is no newer one, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
         expect(instance.isAccepted(2)).toBe(false);
-        expect(instance.listProblems(0)).toEqual([
-          expect.stringMatching(/^It refuses n2: n2 runs on an old copy/),
-        ]);
+        expect(instance.listProblems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
       }
-    expect(
-      getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5, 6, 12) }),
-    ).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5, 6, 12) })).toBeUndefined();
     // This is a late hello from an earlier process.
-    expect(
-      getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5) }),
-    ).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5) })).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.listProblems(0)).toEqual([]);
   });
@@ -266,9 +255,7 @@ describe('Handshakes', () => {
     const copiedBootId = { generation: 1, age: 2, run: 7 };
     expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId] })).toBeDefined();
     const nextBootId = { generation: 2, age: 0, run: 8 };
-    expect(
-      getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId, nextBootId] }),
-    ).toBeDefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId, nextBootId] })).toBeDefined();
     expect(
       getRejectReason(handshakes, 2, { ...createHello(2), lives: [{ ...copiedBootId, age: 3 }, nextBootId] }),
     ).toBeUndefined();
@@ -381,9 +368,7 @@ describe('Handshakes', () => {
       expect(() => openHandshakes(fs), `bit ${bit}`).toThrow(/^Cannot read "data\/peers.json": /);
     }
     fs.overwriteFile('data/peers.json', original);
-    expect(getRejectReason(openHandshakes(fs), 2, createHello(2, 'second'))).toContain(
-      'is on a new data directory',
-    );
+    expect(getRejectReason(openHandshakes(fs), 2, createHello(2, 'second'))).toContain('is on a new data directory');
   });
 
   test('accepts a node id with many digits', () => {
@@ -422,9 +407,7 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.takeDuePeers(0)).toContain(4);
     handshakes.handleHello(4, joiningHello);
     const restarted = openHandshakes(crashWorstCase(fs), { config: applyChanges([[10, add(4)]]), index: 10 });
-    expect(getRejectReason(restarted, 4, { ...joiningHello, incarnation: 'other' })).toContain(
-      'a new data directory',
-    );
+    expect(getRejectReason(restarted, 4, { ...joiningHello, incarnation: 'other' })).toContain('a new data directory');
     expect(getRejectReason(restarted, 4, joiningHello)).toBeUndefined();
   });
 

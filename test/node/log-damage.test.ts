@@ -68,10 +68,7 @@ function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore
 function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
   const write = { after: from - 1, entries: createPutEntries(term, from, to) };
   const hardState = { term, vote: 0, commit: 0 };
-  store.write(
-    { seq: to, mark: { acceptedTerm: term, index: to }, hardState, append: write },
-    segmentBytesMax,
-  );
+  store.write({ seq: to, mark: { acceptedTerm: term, index: to }, hardState, append: write }, segmentBytesMax);
   store.sync();
 }
 
@@ -168,35 +165,32 @@ describe('LogStore.open() of a damaged log', () => {
     },
   );
 
-  test.each([2, 3, 4])(
-    'keeps the entries after the snapshot during a repair, with commit index %i',
-    (commit) => {
-      const fs = createDiskWithFourEntries();
-      damageRecord(fs, 1);
-      const checkpoints = { position: { index: 0, term: 0 } };
-      const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
-      // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
-      for (let index = 2; index <= 4; index++) {
-        const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
-        const write = { after: index - 1, entries: createPutEntries(2, index, index) };
-        store.write(
-          { seq: index, mark: { acceptedTerm: 3, index }, hardState, append: write },
-          index === 3 ? 1 : Infinity,
-        );
-      }
-      checkpoints.position = { index: 2, term: 2 };
-      store.compact(2);
-      store.close();
-      expect(fs.list('data/wal')).toEqual(['000002.wal']);
-      const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
-      opened.store.close();
-      expect(opened.recovered).toMatchObject({
-        hardState: { commit },
-        entries: [{ index: 3 }, { index: 4 }],
-        lost: { term: 3 },
-      });
-    },
-  );
+  test.each([2, 3, 4])('keeps the entries after the snapshot during a repair, with commit index %i', (commit) => {
+    const fs = createDiskWithFourEntries();
+    damageRecord(fs, 1);
+    const checkpoints = { position: { index: 0, term: 0 } };
+    const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
+    // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
+    for (let index = 2; index <= 4; index++) {
+      const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
+      const write = { after: index - 1, entries: createPutEntries(2, index, index) };
+      store.write(
+        { seq: index, mark: { acceptedTerm: 3, index }, hardState, append: write },
+        index === 3 ? 1 : Infinity,
+      );
+    }
+    checkpoints.position = { index: 2, term: 2 };
+    store.compact(2);
+    store.close();
+    expect(fs.list('data/wal')).toEqual(['000002.wal']);
+    const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
+    opened.store.close();
+    expect(opened.recovered).toMatchObject({
+      hardState: { commit },
+      entries: [{ index: 3 }, { index: 4 }],
+      lost: { term: 3 },
+    });
+  });
 
   test('loses nothing more in a power cut at any call', () => {
     for (let callNumber = 1; ; callNumber++) {
@@ -239,14 +233,11 @@ describe('Node with a damaged log', () => {
     damageRecord(solo.fs, 1);
     const restarted = new SoloNode({ fs: solo.fs, seed: 2 }).completeHandshakes();
     const events = restarted.node.takeEvents().map(({ text }) => text);
-    expect(events.join()).toMatch(
-      /cut before damage.*does not vote until a leader has brought its log up to entry 4/,
-    );
+    expect(events.join()).toMatch(/cut before damage.*does not vote until a leader has brought its log up to entry 4/);
     restarted.deliverRaft(2, { kind: 'vote', term: 4, pre: false, last: { index: 1, term: 1 } });
     const sentMessages = restarted.runTurns(60_000);
     const grantedVotes = sentMessages.filter(
-      ({ envelope }) =>
-        envelope.kind === 'raft' && envelope.message.kind === 'voteReply' && envelope.message.granted,
+      ({ envelope }) => envelope.kind === 'raft' && envelope.message.kind === 'voteReply' && envelope.message.granted,
     );
     expect(grantedVotes).toEqual([]);
     expect(restarted.node.status().raft.role).toBe('follower');

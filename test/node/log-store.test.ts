@@ -128,16 +128,8 @@ function createWrite(fields: Omit<Write, 'seq' | 'mark'>): Write {
   return { seq, mark: { acceptedTerm: 0, index: 0 }, ...fields };
 }
 
-function append(
-  store: Replica,
-  term: number,
-  from: number,
-  to: number,
-  hardState: HardState = HARD_STATE,
-): void {
-  store.write(
-    createWrite({ hardState, append: { after: from - 1, entries: createEntries(term, from, to) } }),
-  );
+function append(store: Replica, term: number, from: number, to: number, hardState: HardState = HARD_STATE): void {
+  store.write(createWrite({ hardState, append: { after: from - 1, entries: createEntries(term, from, to) } }));
   store.sync();
 }
 
@@ -155,10 +147,7 @@ function formatRange(term: number, from: number, to: number): readonly string[] 
 }
 
 /** Installs a peer's snapshot of an empty state machine, and returns its serialized state. */
-function installSnapshot(
-  { checkpoints }: Replica,
-  { index, term }: LogPosition,
-): readonly string[] | undefined {
+function installSnapshot({ checkpoints }: Replica, { index, term }: LogPosition): readonly string[] | undefined {
   const bytes = buildSnapshotBytes({ index, term, config: toPlainConfig(CONFIG) }, EMPTY_STATE);
   const machine = new StateMachine(checkpoints.engine);
   checkpoints.install(deliverSnapshot(checkpoints, { index, term }, bytes), machine);
@@ -331,10 +320,7 @@ describe('LogStore', () => {
         fs.intercept = undefined;
         const recovered = recover(fs.crash(new Random(call), 'best'));
         const { commit } = recovered.hardState;
-        expect(formatLog(recovered).slice(0, commit)).toEqual([
-          ...formatRange(1, 1, 5),
-          ...formatRange(2, 6, commit),
-        ]);
+        expect(formatLog(recovered).slice(0, commit)).toEqual([...formatRange(1, 1, 5), ...formatRange(2, 6, commit)]);
         recoveredCommit = commit;
       }
     },

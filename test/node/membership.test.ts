@@ -66,12 +66,7 @@ function runUntilVoters(cluster: NodeNetwork, voters: readonly number[]): void {
       .every(({ running }) => {
         const { config, configIndex, commit, applied } = running.status().raft;
         const hasOnlyVoters = config.outgoing.length === 0 && config.learners.length === 0;
-        return (
-          hasOnlyVoters &&
-          String(config.voters) === String(voters) &&
-          commit >= configIndex &&
-          applied === commit
-        );
+        return hasOnlyVoters && String(config.voters) === String(voters) && commit >= configIndex && applied === commit;
       });
   expect(cluster.runUntil(hasConverged, 10_000)).toBe(true);
 }
@@ -148,14 +143,8 @@ describe('a membership change', () => {
     expect(changeMembers(cluster, 1, add(4)).kind).toBe('ok');
     const invalidChanges: readonly (readonly [MemberChange, string])[] = [
       [{ kind: 'add', node: 5, address: 'host-4:1' }, 'host-4:1 is the address of n4; '],
-      [
-        { kind: 'add', node: 5, address: 'host-2:9' },
-        'host-2:9 is the client port of n2, not a peer address; ',
-      ],
-      [
-        { kind: 'addLearner', node: 5, address: 'host-5:9' },
-        'host-5:9 is the client port of n5, not a peer address; ',
-      ],
+      [{ kind: 'add', node: 5, address: 'host-2:9' }, 'host-2:9 is the client port of n2, not a peer address; '],
+      [{ kind: 'addLearner', node: 5, address: 'host-5:9' }, 'host-5:9 is the client port of n5, not a peer address; '],
     ];
     for (const node of [1, 2, 4])
       for (const [invalidChange, problem] of invalidChanges)
@@ -201,9 +190,9 @@ describe('a membership change', () => {
     expect(cluster.runUntil(() => submission.outcome !== undefined, 10_000)).toBe(true);
     expect(submission.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
     const retryReply = changeMembers(cluster, contactNode, add(4));
-    expect(
-      retryReply.kind === 'ok' || (retryReply.kind === 'error' && retryReply.code === 'already_member'),
-    ).toBe(true);
+    expect(retryReply.kind === 'ok' || (retryReply.kind === 'error' && retryReply.code === 'already_member')).toBe(
+      true,
+    );
     cluster.start(leader);
     runUntilVoters(cluster, [1, 2, 3, 4]);
   });
@@ -247,9 +236,7 @@ describe('a membership change', () => {
     expect(changeMembers(cluster, pickOtherNode(offlineNode), add(4)).kind).toBe('ok');
     runUntilVoters(cluster, [1, 2, 3, 4]);
     for (let i = 0; i < 60; i++) set(cluster, 4, 'k', `${i}`);
-    expect(
-      cluster.runUntil(() => readStatus(cluster, cluster.runUntilElected().id).raft.first > 20, 5000),
-    ).toBe(true);
+    expect(cluster.runUntil(() => readStatus(cluster, cluster.runUntilElected().id).raft.first > 20, 5000)).toBe(true);
     cluster.start(offlineNode);
     runUntilVoters(cluster, [1, 2, 3, 4]);
     expect(readStatus(cluster, offlineNode).raft.first).toBeGreaterThan(1);
@@ -327,9 +314,7 @@ describe('compact', () => {
     const cluster = new NodeNetwork({ nodes: 1, seed: 22 });
     const submissions = [1, 2, 3].map(() => cluster.submit(1, { kind: 'compact' }));
     cluster.run(3000);
-    expect(submissions.map(({ outcome }) => outcome)).toEqual(
-      submissions.map(() => ({ kind: 'ok', index: 0 })),
-    );
+    expect(submissions.map(({ outcome }) => outcome)).toEqual(submissions.map(() => ({ kind: 'ok', index: 0 })));
   });
 });
 
@@ -420,9 +405,7 @@ describe('a node that lost its directory', () => {
     cluster.wipe(wipedNode);
     cluster.start(wipedNode);
     cluster.run(cluster.nowMs + 3000);
-    expect(takeEventTexts(cluster, wipedNode, 'rejectedByPeer')[0]).toContain(
-      `remove n${wipedNode} and add it again`,
-    );
+    expect(takeEventTexts(cluster, wipedNode, 'rejectedByPeer')[0]).toContain(`remove n${wipedNode} and add it again`);
     expect(countVoteRequests(cluster, wipedNode, () => cluster.run(cluster.nowMs + 3000))).toBe(0);
     expect(readStatus(cluster, wipedNode).raft.commit).toBe(0);
     expect(changeMembers(cluster, leader, remove(wipedNode)).kind).toBe('ok');
@@ -462,10 +445,7 @@ describe('a node that lost its directory', () => {
     const { messages } = cluster;
     messages.startCopying(
       ({ from, to, envelope }) =>
-        from === wipedNode &&
-        to === leader &&
-        envelope.kind === 'raft' &&
-        envelope.message.kind === 'appendReply',
+        from === wipedNode && to === leader && envelope.kind === 'raft' && envelope.message.kind === 'appendReply',
     );
     for (let i = 0; i < 50; i++) set(cluster, leader, `k${i}`);
     messages.stopHolding();
@@ -473,9 +453,7 @@ describe('a node that lost its directory', () => {
     expect(lateMessages).toHaveLength(1);
     cluster.wipe(wipedNode);
     expect(changeMembers(cluster, leader, remove(wipedNode)).kind).toBe('ok');
-    expect(changeMembers(cluster, leader, { kind: 'addLearner', node: wipedNode, address: '' }).kind).toBe(
-      'ok',
-    );
+    expect(changeMembers(cluster, leader, { kind: 'addLearner', node: wipedNode, address: '' }).kind).toBe('ok');
     messages.deliver(lateMessages);
     cluster.run(cluster.nowMs + 100);
     const progress = readStatus(cluster, leader).raft.peers.find(({ id }) => id === wipedNode);
@@ -494,8 +472,7 @@ describe('hellos', () => {
       const cluster = new NodeNetwork({ nodes: 3, seed: 17 });
       let count = 0;
       cluster.messages.startDropping(
-        ({ from, to, envelope }) =>
-          from === 1 && to === 2 && envelope.kind === 'hello' && count++ === lostIndex,
+        ({ from, to, envelope }) => from === 1 && to === 2 && envelope.kind === 'hello' && count++ === lostIndex,
       );
       cluster.run(3000);
       expect(cluster.leader).toBeDefined();
@@ -545,9 +522,7 @@ test('a node that waits to be added still withholds its vote after contact with 
   joiningNode.runTurns();
   joiningNode.runTurns(10_000);
   joiningNode.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 5, term: 1 } });
-  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([
-    { message: { kind: 'voteReply', granted: false } },
-  ]);
+  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
 });
 
 /** Connects a node to node 3. Returns the `since` field of each hello that it sends, which is the index at which it was added. */

@@ -21,8 +21,7 @@ describe('Node with a snapshot from a leader', () => {
 
   test('stops cleanly if the snapshot cannot be saved while committed entries wait after it', () => {
     const solo = new SoloNode().completeHandshakes();
-    solo.fs.intercept = (call) =>
-      call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
+    solo.fs.intercept = (call) => (call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined);
     const prev = { index: 0, term: 0 };
     const entries = createPutEntries(1, 1, 5);
     solo.deliverRaft(2, { kind: 'append', term: 1, prev, entries, commit: 0, round: 1 });
@@ -140,9 +139,7 @@ describe('Node whose disk fails', () => {
     expect(pendingRead).toMatchObject([{ code: 'storage_failed' }]);
     expect(writeDuringFailure).toMatchObject([{ code: 'unknown' }]);
     expect(writeAfterFailure).toMatchObject([{ code: 'storage_failed' }]);
-    expect(solo.submit({ kind: 'status' })).toMatchObject([
-      { kind: 'status', status: { storage: 'failed' } },
-    ]);
+    expect(solo.submit({ kind: 'status' })).toMatchObject([{ kind: 'status', status: { storage: 'failed' } }]);
   });
 
   test('responds to forwarded requests, even if the failure was in a snapshot', () => {
@@ -150,8 +147,7 @@ describe('Node whose disk fails', () => {
     const term = solo.becomeLeader();
     for (let i = 0; i < 10; i++) solo.submit(SET);
     solo.runTurns();
-    solo.fs.intercept = (call) =>
-      call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined;
+    solo.fs.intercept = (call) => (call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined);
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
     const responses = [...withoutHandshakes(solo.runTurns()), ...withoutHandshakes(solo.runTurns())].filter(
@@ -259,9 +255,7 @@ describe('Node and forwarded requests', () => {
     solo.deliver(3, createHello(3), { kind: 'forward', id: 8, request: SET });
     solo.runTurns();
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 3, round: 0 });
-    const responseIds = solo
-      .runTurns()
-      .flatMap(({ envelope }) => (envelope.kind === 'forwarded' ? [envelope.id] : []));
+    const responseIds = solo.runTurns().flatMap(({ envelope }) => (envelope.kind === 'forwarded' ? [envelope.id] : []));
     expect(responseIds).toEqual([8]);
   });
 
@@ -325,8 +319,7 @@ describe('a cluster on slow links', () => {
       network.run(network.nowMs + 1000);
       network.afterTurn = (host) => {
         const { id } = host;
-        for (const { kind, text } of host.takeEvents())
-          if (kind === 'role') roleChanges.push(`n${id}: ${text}`);
+        for (const { kind, text } of host.takeEvents()) if (kind === 'role') roleChanges.push(`n${id}: ${text}`);
       };
       for (const host of network.hosts) host.takeEvents();
       for (let i = 0; i < 500; i++) {
@@ -368,8 +361,7 @@ describe('a cluster whose leader has a disk failure', () => {
     network.cutPower(failedNode, 'worst');
     expect(network.start(failedNode)).toBe(true);
     const hasCaughtUp = (): boolean =>
-      network.host(failedNode).running.status().raft.applied ===
-      network.host(otherNode).running.status().raft.applied;
+      network.host(failedNode).running.status().raft.applied === network.host(otherNode).running.status().raft.applied;
     expect(network.runUntil(hasCaughtUp, 5000)).toBe(true);
     expect(extractValue(network.submitAndWait(failedNode, createGetRequest('k')))).toBe('again');
   });
@@ -414,11 +406,9 @@ describe('Node that leads and commits slowly', () => {
     const term = solo.becomeLeader();
     const { raft } = solo.node.status();
     const getLastIndex = (): number => solo.node.status().raft.last.index;
-    const acknowledge = (match: number): void =>
-      solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
+    const acknowledge = (match: number): void => solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
-    for (let i = 0; i < 100; i++)
-      solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
+    for (let i = 0; i < 100; i++) solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeKeyLeaseTtl(1000))));
     solo.runTurns();
     const lastWriteIndex = getLastIndex();
     acknowledge(lastWriteIndex);

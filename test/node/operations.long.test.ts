@@ -19,10 +19,7 @@ test.each(['memory', 'lsm'] as const)(
       // Each entry and each version takes a megabyte. The LSM engine keeps few of its versions in memory.
       const { raft, engine } = network.host(1).running.status();
       const loggedEntries = Math.min(i, raft.last.index - raft.first);
-      peakMegabytes = Math.max(
-        peakMegabytes,
-        loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0),
-      );
+      peakMegabytes = Math.max(peakMegabytes, loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));
     }
     expect(peakMegabytes).toBeGreaterThan(30);
     expect(peakMegabytes).toBeLessThan(120);

@@ -128,9 +128,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const { network, leader, follower } = startCluster({ storage });
     const write = (id: number, request: Request): Reply | undefined => {
       let reply: Reply | undefined;
-      network
-        .host(id)
-        .running.submit(request, { forward: true, repeat: true }, (response) => (reply = response));
+      network.host(id).running.submit(request, { forward: true, repeat: true }, (response) => (reply = response));
       network.run(network.nowMs + 1000);
       return reply;
     };
@@ -141,8 +139,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(ids.size).toBe(2);
     for (const id of ids) {
       const request = createWriteRequest(put('b', '1'), { id, seq: 2, ackedBelow: 0 });
-      for (const node of [leader, follower])
-        expect(write(node, request)).toMatchObject({ code: 'session_expired' });
+      for (const node of [leader, follower]) expect(write(node, request)).toMatchObject({ code: 'session_expired' });
     }
     for (const id of [leader, follower]) write(id, createWriteRequest(put('a', '2')));
     expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 4 }] });

@@ -79,8 +79,7 @@ test('a removed node is not ready, and neither is a node that waits to be added'
       message: 'This node waits to be added to a cluster',
     });
   expect(
-    cluster.submitAndWait(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: follower }] })
-      .kind,
+    cluster.submitAndWait(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: follower }] }).kind,
   ).toBe('ok');
   expect(checkReadiness(cluster, follower)).not.toBe('');
   cluster.run(cluster.nowMs + 1000);

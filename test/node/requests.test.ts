@@ -265,10 +265,7 @@ describe('Requests on a follower', () => {
     fixture.requests.onForwardedReply(2, id, createGetReply(encodeUtf8('theirs')), 5);
     fixture.submit(GET, false);
     expect(fixture.dispatch(6, N2, false)).toEqual(EMPTY_DISPATCH);
-    expect(fixture.replies).toMatchObject([
-      [{ kind: 'read' }],
-      [{ kind: 'error', code: 'not_leader', leader: N2 }],
-    ]);
+    expect(fixture.replies).toMatchObject([[{ kind: 'read' }], [{ kind: 'error', code: 'not_leader', leader: N2 }]]);
   });
 
   test('requests the read index from the next leader if the first one is lost', () => {
@@ -425,30 +422,27 @@ describe('Requests that time out', () => {
     { stage: 'readable', request: GET, outcome: 'unavailable' },
     { stage: 'forwarded', request: PUT, outcome: 'unknown' },
     { stage: 'forwarded', request: GET, outcome: 'unavailable' },
-  ])(
-    '$request.kind that times out in the stage $stage has the outcome $outcome',
-    ({ stage, request, outcome }) => {
-      const fixture = new RequestFixture();
-      const id = fixture.submit(request);
-      const isLeader = !['parked', 'forwarded'].includes(stage);
-      fixture.dispatch(0, stage === 'parked' ? undefined : isLeader ? SELF : N2, isLeader);
-      if (stage === 'committed') fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 5 }, 0);
-      if (stage === 'readable') fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 5 }, 0);
-      expect(fixture.requests.deadlineMs).toBe(stage === 'parked' ? 20 : 500);
-      fixture.requests.expire(499);
-      expect(fixture.outcome).toBeUndefined();
-      fixture.requests.expire(500);
-      expect(fixture.outcome).toBe(outcome);
-      // Any response that arrives now is too late.
-      fixture.requests.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 501);
-      fixture.requests.onApplied(5, createPutResult(5));
-      fixture.serveReads(createMachine(5), () => 0);
-      fixture.dispatch(502, N2, false);
-      fixture.requests.failAll(createErrorReply('closed'));
-      expect(fixture.soleReplies).toHaveLength(1);
-      expect(fixture.requests.deadlineMs).toBe(Infinity);
-    },
-  );
+  ])('$request.kind that times out in the stage $stage has the outcome $outcome', ({ stage, request, outcome }) => {
+    const fixture = new RequestFixture();
+    const id = fixture.submit(request);
+    const isLeader = !['parked', 'forwarded'].includes(stage);
+    fixture.dispatch(0, stage === 'parked' ? undefined : isLeader ? SELF : N2, isLeader);
+    if (stage === 'committed') fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 5 }, 0);
+    if (stage === 'readable') fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 5 }, 0);
+    expect(fixture.requests.deadlineMs).toBe(stage === 'parked' ? 20 : 500);
+    fixture.requests.expire(499);
+    expect(fixture.outcome).toBeUndefined();
+    fixture.requests.expire(500);
+    expect(fixture.outcome).toBe(outcome);
+    // Any response that arrives now is too late.
+    fixture.requests.onForwardedReply(2, id, { kind: 'ok', index: 1 }, 501);
+    fixture.requests.onApplied(5, createPutResult(5));
+    fixture.serveReads(createMachine(5), () => 0);
+    fixture.dispatch(502, N2, false);
+    fixture.requests.failAll(createErrorReply('closed'));
+    expect(fixture.soleReplies).toHaveLength(1);
+    expect(fixture.requests.deadlineMs).toBe(Infinity);
+  });
 });
 
 test('a node that the members reject fails requests at once, including those that are already waiting', () => {
@@ -496,8 +490,7 @@ describe('Requests to change the cluster', () => {
     const fixture = new RequestFixture();
     fixture.submit(request);
     expect(fixture.dispatch(0, N2, false).forwards).toHaveLength(1);
-    for (let nowMs = 10; nowMs < 500; nowMs += 10)
-      expect(fixture.dispatch(nowMs, N2, false)).toEqual(EMPTY_DISPATCH);
+    for (let nowMs = 10; nowMs < 500; nowMs += 10) expect(fixture.dispatch(nowMs, N2, false)).toEqual(EMPTY_DISPATCH);
     expect(fixture.dispatch(500, N3, false)).toEqual(EMPTY_DISPATCH);
     fixture.requests.expire(500);
     expect(fixture.outcome).toBe('unknown');
@@ -547,9 +540,7 @@ describe('Requests that all fail at once', () => {
     fixture.dispatch(1, N2, false);
     for (const request of requests) fixture.submit(request); // fresh
     fixture.requests.failAll(createErrorReply('storage_failed'));
-    const codes = fixture.replies.map((replies) =>
-      replies.map((reply) => reply.kind === 'error' && reply.code),
-    );
+    const codes = fixture.replies.map((replies) => replies.map((reply) => reply.kind === 'error' && reply.code));
     expect(codes).toEqual([
       ['unknown'],
       ['storage_failed'],

@@ -30,8 +30,7 @@ function startCluster(options: Partial<NodeNetworkOptions> = {}): {
   const network = new NodeNetwork({ nodes: 3, seed: 3, snapshotEntries: 20, trailingEntries: 5, ...options });
   network.runUntilElected();
   const leader = network.leader?.id ?? 0;
-  for (let i = 0; i < 30; i++)
-    expect(network.submitAndWait(leader, createPutRequest(`k${i}`)).kind).toBe('done');
+  for (let i = 0; i < 30; i++) expect(network.submitAndWait(leader, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
   return { network, leader, term: network.host(leader).running.status().raft.term };
 }
@@ -56,45 +55,41 @@ function timeRequest(
 }
 
 describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) => {
-  test.each([3, 5])(
-    'keeps its leader, serves reads at any node, and rejects writes at once (%i nodes)',
-    (nodes) => {
-      const { network, leader, term } = startCluster({ storage, nodes });
-      const originalNodes = network.hosts.map(({ running }) => running);
-      fillDisks(
-        network,
-        network.hosts.map(({ id }) => id),
-      );
-      const inFlightWrite = network.submit(leader, createPutRequest('in flight'));
-      for (let round = 0; round < 5; round++) {
-        network.run(network.nowMs + 1000);
-        for (const { id, running } of network.hosts) {
-          expect(timeRequest(network, id, GET)).toMatchObject({
-            reply: { kind: 'read', result: { row: { value: encodeUtf8('v'.repeat(300)) } } },
-          });
-          const { reply, elapsedMs } = timeRequest(network, id, createPutRequest(`refused by n${id}`));
-          expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
-          expect(elapsedMs).toBeLessThan(100);
-          expect(running.status().storage).toBe('full');
-        }
-        expect(network.leader?.id).toBe(leader);
-      }
-      expect(
-        inFlightWrite.outcome,
-        'the outcome of the in-flight write is reported as unknown',
-      ).toMatchObject({ code: 'unknown' });
-      freeDisks(network);
-      network.run(network.nowMs + 700);
-      for (const { id } of network.hosts)
-        expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
+  test.each([3, 5])('keeps its leader, serves reads at any node, and rejects writes at once (%i nodes)', (nodes) => {
+    const { network, leader, term } = startCluster({ storage, nodes });
+    const originalNodes = network.hosts.map(({ running }) => running);
+    fillDisks(
+      network,
+      network.hosts.map(({ id }) => id),
+    );
+    const inFlightWrite = network.submit(leader, createPutRequest('in flight'));
+    for (let round = 0; round < 5; round++) {
       network.run(network.nowMs + 1000);
-      expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
-      expect(network.hosts.map(({ running }) => running)).toEqual(originalNodes);
-      const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
-      expect(hashes.size).toBe(1);
-      expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
-    },
-  );
+      for (const { id, running } of network.hosts) {
+        expect(timeRequest(network, id, GET)).toMatchObject({
+          reply: { kind: 'read', result: { row: { value: encodeUtf8('v'.repeat(300)) } } },
+        });
+        const { reply, elapsedMs } = timeRequest(network, id, createPutRequest(`refused by n${id}`));
+        expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
+        expect(elapsedMs).toBeLessThan(100);
+        expect(running.status().storage).toBe('full');
+      }
+      expect(network.leader?.id).toBe(leader);
+    }
+    expect(inFlightWrite.outcome, 'the outcome of the in-flight write is reported as unknown').toMatchObject({
+      code: 'unknown',
+    });
+    freeDisks(network);
+    network.run(network.nowMs + 700);
+    for (const { id } of network.hosts)
+      expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
+    network.run(network.nowMs + 1000);
+    expect(network.host(leader).running.status().raft).toMatchObject({ role: 'leader', term });
+    expect(network.hosts.map(({ running }) => running)).toEqual(originalNodes);
+    const hashes = new Set(network.hosts.map(({ running }) => running.stateHash));
+    expect(hashes.size).toBe(1);
+    expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
+  });
 
   test('uses the reserved space to elect a leader and serve reads after a restart', () => {
     const { network } = startCluster({ storage });
@@ -169,8 +164,7 @@ describe('a cluster in which some disks are full', () => {
   });
 });
 
-const needsDescriptor = ({ kind }: Call): boolean =>
-  ['create', 'open', 'list', 'syncDirectory'].includes(kind);
+const needsDescriptor = ({ kind }: Call): boolean => ['create', 'open', 'list', 'syncDirectory'].includes(kind);
 
 describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage) => {
   test('waits for a descriptor, reports the remedy, and continues by itself', () => {
@@ -179,9 +173,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
     const filesMax = fs.openFileCount;
     fs.intercept = (call) =>
       needsDescriptor(call) && fs.openFileCount >= filesMax ? { kind: 'error', errno: 'EMFILE' } : undefined;
-    const replies = Array.from({ length: 30 }, (_unused, i) =>
-      network.submitAndWait(1, createPutRequest(`more ${i}`)),
-    );
+    const replies = Array.from({ length: 30 }, (_unused, i) => network.submitAndWait(1, createPutRequest(`more ${i}`)));
     expect(replies.at(-1)).toMatchObject({
       code: 'overloaded',
       message: expect.stringContaining('ulimit -n'),
@@ -192,9 +184,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
       .host(1)
       .takeEvents()
       .filter(({ kind }) => kind === 'disk');
-    expect(diskEvents.map(({ text }) => text)).toContainEqual(
-      expect.stringContaining('no file descriptor is free'),
-    );
+    expect(diskEvents.map(({ text }) => text)).toContainEqual(expect.stringContaining('no file descriptor is free'));
     fs.intercept = undefined;
     network.run(network.nowMs + 2000);
     expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
@@ -211,9 +201,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
         const { fs, running } = network.host(1);
         const firstFaultyCall = fs.callCount + nth;
         const mayFail = (call: Call): boolean =>
-          errno.endsWith('MFILE') || errno === 'ENFILE'
-            ? needsDescriptor(call)
-            : !call.kind.startsWith('sync');
+          errno.endsWith('MFILE') || errno === 'ENFILE' ? needsDescriptor(call) : !call.kind.startsWith('sync');
         let isFaultPending = true;
         fs.intercept = (call) => {
           if (!isFaultPending || call.number < firstFaultyCall || !mayFail(call)) return undefined;
@@ -255,9 +243,7 @@ test('a node that joins while its disk is full still knows after a restart that 
   const logStart = { index: 0, term: 0 };
   const entries = createPutEntries(1, 1, 3);
   joiningNode.deliverRaft(3, { kind: 'append', term: 3, prev: logStart, entries, commit: 0, round: 2 });
-  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([
-    { message: { kind: 'appendReply', match: 3 } },
-  ]);
+  expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
 
   const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
   restartedNode.deliver(2, createHello(2));

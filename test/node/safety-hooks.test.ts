@@ -5,55 +5,24 @@ import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
 import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
 /** Maps each mutant to the script that catches it, and to the check that fails. */
-const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readonly detectedBy: Detection }> =
-  new Map([
-    [
-      'snapshot-without-sessions',
-      { script: 'node/sessions/retry-after-a-snapshot', detectedBy: 'equal states' },
-    ],
-    [
-      'looks-at-the-clock-once',
-      { script: 'node/lease/lease-is-rechecked-after-the-read', detectedBy: 'expectation' },
-    ],
-    [
-      'gives-up-without-a-descriptor',
-      { script: 'node/storage/out-of-file-descriptors', detectedBy: 'expectation' },
-    ],
-    ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
-    [
-      'ignores-a-failed-sync',
-      { script: 'node/durable-state/fsync-fails-once', detectedBy: 'committed is durable' },
-    ],
-    ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'expectation' }],
-    [
-      'log-without-sync',
-      { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'monotonic state' },
-    ],
-    [
-      'snapshot-without-sync',
-      { script: 'node/snapshots/file-is-synced-before-rename', detectedBy: 'expectation' },
-    ],
-    [
-      'forgets-the-directory',
-      { script: 'node/durable-state/new-segment-syncs-the-directory', detectedBy: 'monotonic state' },
-    ],
-    [
-      'cuts-at-damage',
-      { script: 'node/durable-state/corrupt-log-prevents-voting', detectedBy: 'committed is durable' },
-    ],
-    [
-      'cuts-only-in-memory',
-      { script: 'node/durable-state/truncation-survives-a-power-cut', detectedBy: 'log matching' },
-    ],
-    [
-      'welcomes-old-copies',
-      { script: 'node/durable-state/stale-data-directory-is-rejected', detectedBy: 'expectation' },
-    ],
-    [
-      'welcomes-the-wiped',
-      { script: 'node/durable-state/wiped-data-directory-is-rejected', detectedBy: 'expectation' },
-    ],
-  ]);
+const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readonly detectedBy: Detection }> = new Map([
+  ['snapshot-without-sessions', { script: 'node/sessions/retry-after-a-snapshot', detectedBy: 'equal states' }],
+  ['looks-at-the-clock-once', { script: 'node/lease/lease-is-rechecked-after-the-read', detectedBy: 'expectation' }],
+  ['gives-up-without-a-descriptor', { script: 'node/storage/out-of-file-descriptors', detectedBy: 'expectation' }],
+  ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
+  ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', detectedBy: 'committed is durable' }],
+  ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'expectation' }],
+  ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'monotonic state' }],
+  ['snapshot-without-sync', { script: 'node/snapshots/file-is-synced-before-rename', detectedBy: 'expectation' }],
+  [
+    'forgets-the-directory',
+    { script: 'node/durable-state/new-segment-syncs-the-directory', detectedBy: 'monotonic state' },
+  ],
+  ['cuts-at-damage', { script: 'node/durable-state/corrupt-log-prevents-voting', detectedBy: 'committed is durable' }],
+  ['cuts-only-in-memory', { script: 'node/durable-state/truncation-survives-a-power-cut', detectedBy: 'log matching' }],
+  ['welcomes-old-copies', { script: 'node/durable-state/stale-data-directory-is-rejected', detectedBy: 'expectation' }],
+  ['welcomes-the-wiped', { script: 'node/durable-state/wiped-data-directory-is-rejected', detectedBy: 'expectation' }],
+]);
 
 describe('mutants of the safety hooks', () => {
   it('every safety hook has a mutant', () => {
@@ -68,16 +37,11 @@ describe('mutants of the safety hooks', () => {
       expect(listDifferences(safetyHooks, SAFETY_HOOKS), name).toHaveLength(1);
       expect(description, name).toMatch(/^[A-Z].*\.$/);
     }
-    expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual(
-      [...EXPECTED_DETECTIONS.keys()].toSorted(),
-    );
+    expect(SAFETY_HOOK_MUTANTS.map(({ name }) => name).toSorted()).toEqual([...EXPECTED_DETECTIONS.keys()].toSorted());
   });
 
   it.each([...EXPECTED_DETECTIONS])('%s is caught', (name, { script, detectedBy }) => {
-    expect(
-      runMutantScript(script, undefined),
-      'the script passes with the correct safety hooks',
-    ).toBeUndefined();
+    expect(runMutantScript(script, undefined), 'the script passes with the correct safety hooks').toBeUndefined();
     expect(runMutantScript(script, name)).toBe(detectedBy);
   });
 });

@@ -64,8 +64,7 @@ export class SoloNode {
         },
         openStore: (disk, path) => {
           const { openStore } = options;
-          const store =
-            openStore?.(disk, path) ?? new MemoryStore({ fs: disk, directory: `${path}/snapshots` });
+          const store = openStore?.(disk, path) ?? new MemoryStore({ fs: disk, directory: `${path}/snapshots` });
           this.#engineKind = store.engine.stats.kind;
           return store;
         },
@@ -102,10 +101,7 @@ export class SoloNode {
 
   /** Delivers Raft messages from a peer to the inbox. */
   deliverRaft(from: number, ...messages: readonly MessageBody[]): void {
-    this.deliver(
-      from,
-      ...messages.map((body): Envelope => ({ kind: 'raft', message: { ...body, from, to: 1 } })),
-    );
+    this.deliver(from, ...messages.map((body): Envelope => ({ kind: 'raft', message: { ...body, from, to: 1 } })));
   }
 
   /**
@@ -148,11 +144,7 @@ export class SoloNode {
   }
 }
 
-export type MessageBody = Message extends infer M
-  ? M extends Message
-    ? Omit<M, 'from' | 'to'>
-    : never
-  : never;
+export type MessageBody = Message extends infer M ? (M extends Message ? Omit<M, 'from' | 'to'> : never) : never;
 
 export function createDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
@@ -161,10 +153,7 @@ export function createDisk(): CrashFileSystem {
   return fs;
 }
 
-export function createHello(
-  from: number,
-  incarnation = `n${from}`,
-): Extract<Envelope, { readonly kind: 'hello' }> {
+export function createHello(from: number, incarnation = `n${from}`): Extract<Envelope, { readonly kind: 'hello' }> {
   return {
     kind: 'hello',
     cluster: 'test',

@@ -67,8 +67,7 @@ function startClusterWithData(storage: StorageChoice): NodeNetwork {
     segmentBytesMax: 2000,
   });
   network.runUntilElected();
-  for (let i = 0; i < 100; i++)
-    expect(requestFromLeader(network, createPutRequest(`k${i}`)).kind).toBe('done');
+  for (let i = 0; i < 100; i++) expect(requestFromLeader(network, createPutRequest(`k${i}`)).kind).toBe('done');
   network.run(network.nowMs + 500);
   return network;
 }
@@ -87,10 +86,9 @@ function readEvents(network: NodeNetwork, id: number): string {
 
 /** Reads every key through a node, and returns whether any read failed. */
 function hasFailedRead(network: NodeNetwork, id: number): boolean {
-  return Array.from(
-    { length: 100 },
-    (_, i) => network.submitAndWait(id, createReadRequest(`k${i}`)).kind,
-  ).includes('error');
+  return Array.from({ length: 100 }, (_, i) => network.submitAndWait(id, createReadRequest(`k${i}`)).kind).includes(
+    'error',
+  );
 }
 
 function expectRepaired(network: NodeNetwork, id: number): void {
@@ -113,11 +111,7 @@ describe.each([
     network.crash(damagedNode);
     const { fs } = network.host(damagedNode);
     const dataDirectory = findDataDirectory(fs);
-    const name = damageData(
-      fs,
-      `${dataDirectory}/${folder}`,
-      storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl',
-    );
+    const name = damageData(fs, `${dataDirectory}/${folder}`, storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl');
     expect(network.start(damagedNode)).toBe(true);
     const { running } = network.host(damagedNode);
     expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
@@ -164,8 +158,7 @@ describe.each([
   test('on the only voter: the node stops, reports the location, and changes nothing', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 1, storage, snapshotEntries: 30 });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++)
-      expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 100; i++) expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
     const { fs } = network.host(1);
     const names = fs.list('data/wal');
     const isLsm = storage.kind === 'lsm';
@@ -176,9 +169,7 @@ describe.each([
     } else {
       expect(hasFailedRead(network, 1)).toBe(true);
       expect(network.host(1).running.mustRestart).toBe(false);
-      expect(readEvents(network, 1)).toMatch(
-        /stops voting and acknowledging: Cannot read table "data\/lsm\//,
-      );
+      expect(readEvents(network, 1)).toMatch(/stops voting and acknowledging: Cannot read table "data\/lsm\//);
     }
     expect(fs.list('data/wal')).toEqual(names);
     expect([fs.exists('data/damage.json'), fs.exists('data/damaged-data')]).toEqual([false, false]);
@@ -190,9 +181,7 @@ function readChecksums(fs: CrashFileSystem, folders: readonly string[]): Readonl
   const dataDirectory = findDataDirectory(fs);
   const paths = folders
     .filter((folder) => fs.exists(`${dataDirectory}/${folder}`))
-    .flatMap((folder) =>
-      fs.list(`${dataDirectory}/${folder}`).map((name) => `${dataDirectory}/${folder}/${name}`),
-    );
+    .flatMap((folder) => fs.list(`${dataDirectory}/${folder}`).map((name) => `${dataDirectory}/${folder}/${name}`));
   return new Map(paths.map((path) => [path, crc32(fs.peekFile(path))]));
 }
 
@@ -210,59 +199,51 @@ afterEach(() => void vi.restoreAllMocks());
 describe.each([
   ['memory', { kind: 'memory' }],
   ['lsm', LSM_STORAGE],
-] as const)(
-  'inconsistent data with valid checksums, in the engine %s',
-  makeLongWhere(/lsm/),
-  (_, storage) => {
-    const folders = ['wal', 'snapshots', 'lsm'];
+] as const)('inconsistent data with valid checksums, in the engine %s', makeLongWhere(/lsm/), (_, storage) => {
+  const folders = ['wal', 'snapshots', 'lsm'];
 
-    test('a state that cannot be restored stops every node at every start, and changes no file', () => {
-      breakCheckpoints();
-      const network = startClusterWithData(storage);
-      for (const id of [1, 2, 3]) {
-        network.crash(id);
-        const { fs } = network.host(id);
-        const before = readChecksums(fs, folders);
-        for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
-        expect(readChecksums(fs, folders)).toEqual(before);
-        expectNothingSetAside(fs);
-      }
-    });
-
-    test('a missing file stops the node', () => {
-      const network = startClusterWithData(storage);
-      network.crash(1);
-      const { fs } = network.host(1);
-      for (const path of readChecksums(fs, folders).keys())
-        if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
+  test('a state that cannot be restored stops every node at every start, and changes no file', () => {
+    breakCheckpoints();
+    const network = startClusterWithData(storage);
+    for (const id of [1, 2, 3]) {
+      network.crash(id);
+      const { fs } = network.host(id);
       const before = readChecksums(fs, folders);
-      expect(() => network.start(1)).toThrow(CorruptionError);
-      // Opening the log truncates the zeros at its end, so only the names are compared.
-      expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
+      for (let i = 0; i < 2; i++) expect(() => network.start(id)).toThrow(/Cannot restore state/);
+      expect(readChecksums(fs, folders)).toEqual(before);
       expectNothingSetAside(fs);
-    });
+    }
+  });
 
-    test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
-      const network = startClusterWithData(storage);
-      const laggingNode = network.leader?.id === 1 ? 2 : 1;
-      network.crash(laggingNode);
-      breakCheckpoints();
-      for (let i = 0; i < 300; i++)
-        expect(requestFromLeader(network, createPutRequest(`more${i}`)).kind).toBe('done');
-      network.run(network.nowMs + 500);
-      vi.restoreAllMocks();
-      network.start(laggingNode);
-      network.run(network.nowMs + 3000);
-      expect(readEvents(network, laggingNode)).toContain(
-        'stops voting and acknowledging: Cannot restore state',
-      );
-      expectNothingSetAside(network.host(laggingNode).fs);
-      network.crash(laggingNode);
-      expect(network.start(laggingNode)).toBe(true);
-      expect(network.host(laggingNode).running.status().keys).toBeGreaterThan(50);
-    });
-  },
-);
+  test('a missing file stops the node', () => {
+    const network = startClusterWithData(storage);
+    network.crash(1);
+    const { fs } = network.host(1);
+    for (const path of readChecksums(fs, folders).keys()) if (/\.(?:sst|jsonl)$/.test(path)) fs.remove(path);
+    const before = readChecksums(fs, folders);
+    expect(() => network.start(1)).toThrow(CorruptionError);
+    // Opening the log truncates the zeros at its end, so only the names are compared.
+    expect([...readChecksums(fs, folders).keys()]).toEqual([...before.keys()]);
+    expectNothingSetAside(fs);
+  });
+
+  test('a received state that cannot be restored stops the node, which keeps its own checkpoint', () => {
+    const network = startClusterWithData(storage);
+    const laggingNode = network.leader?.id === 1 ? 2 : 1;
+    network.crash(laggingNode);
+    breakCheckpoints();
+    for (let i = 0; i < 300; i++) expect(requestFromLeader(network, createPutRequest(`more${i}`)).kind).toBe('done');
+    network.run(network.nowMs + 500);
+    vi.restoreAllMocks();
+    network.start(laggingNode);
+    network.run(network.nowMs + 3000);
+    expect(readEvents(network, laggingNode)).toContain('stops voting and acknowledging: Cannot restore state');
+    expectNothingSetAside(network.host(laggingNode).fs);
+    network.crash(laggingNode);
+    expect(network.start(laggingNode)).toBe(true);
+    expect(network.host(laggingNode).running.status().keys).toBeGreaterThan(50);
+  });
+});
 
 describe('invalid input with a valid checksum stops a follower, which keeps its data', () => {
   const appendHeader = { kind: 'append', term: 3, round: 1, prev: { index: 3, term: 2 } } as const;
@@ -318,8 +299,7 @@ describe('a manifest that is truncated at a record boundary', () => {
       segmentBytesMax: 2000,
     });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++)
-      expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
+    for (let i = 0; i < 100; i++) expect(network.submitAndWait(1, createPutRequest(`k${i}`)).kind).toBe('done');
     network.crash(1);
     const { fs } = network.host(1);
     const dataDirectory = findDataDirectory(fs);

@@ -30,8 +30,7 @@ describe('step() never throws on input from a peer', () => {
         try {
           host.step({ kind: 'message', message });
           if (random.chance(0.1)) host.step({ kind: 'tick' });
-          if (random.chance(0.1))
-            host.step({ kind: 'propose', proposals: [{ id: i, payload: encodeUtf8(`${i}`) }] });
+          if (random.chance(0.1)) host.step({ kind: 'propose', proposals: [{ id: i, payload: encodeUtf8(`${i}`) }] });
           if (random.chance(0.02)) host.step({ kind: 'compact', index: host.raft.status.applied });
         } catch (error) {
           throw new Error(`run ${run}, message ${i}: ${JSON.stringify(message)}`, { cause: error });
@@ -81,9 +80,7 @@ describe('step() never throws on input from a peer', () => {
     };
     raft.step(0, { kind: 'message', message });
     const events = drainAll(raft).flatMap((output) => output.events);
-    expect(events.filter(({ kind }) => kind === 'corruption')).toEqual([
-      { kind: 'corruption', leader: 2, reason },
-    ]);
+    expect(events.filter(({ kind }) => kind === 'corruption')).toEqual([{ kind: 'corruption', leader: 2, reason }]);
     expect(raft.status.last).toEqual({ index: 3, term: 1 });
     expect(raft.deadlineMs).toBe(Infinity);
   });
@@ -106,9 +103,7 @@ describe('step() never throws on input from a peer', () => {
     };
     const expectedReasons = ['the entries do not follow one another'];
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(3, 3)])).toEqual(expectedReasons);
-    expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 2)])).toEqual(
-      expectedReasons,
-    );
+    expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 2)])).toEqual(expectedReasons);
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 4)])).toEqual(expectedReasons);
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 3)])).toEqual([]);
   });
@@ -156,8 +151,7 @@ class Host {
     this.raft.step(this.#nowMs, input);
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
       this.dropCount += listDropReasons([output]).length;
-      if (output.write !== undefined)
-        this.raft.step(this.#nowMs, { kind: 'persisted', seq: output.write.seq });
+      if (output.write !== undefined) this.raft.step(this.#nowMs, { kind: 'persisted', seq: output.write.seq });
       if (output.write?.snapshot !== undefined)
         this.raft.step(this.#nowMs, { kind: 'applied', index: output.write.snapshot.position.index });
       const last = output.apply.at(-1);
@@ -197,9 +191,7 @@ function drainAll(raft: Raft): readonly Output[] {
 }
 
 function listDropReasons(outputs: readonly Output[]): readonly string[] {
-  return outputs
-    .flatMap((output) => output.events)
-    .flatMap((event) => (event.kind === 'drop' ? [event.reason] : []));
+  return outputs.flatMap((output) => output.events).flatMap((event) => (event.kind === 'drop' ? [event.reason] : []));
 }
 
 /** Generates any message that the types allow. Its numbers are near the core's own, so that it passes the first checks. */
@@ -254,10 +246,7 @@ function generateEntries(random: Random, from: number, term: number): readonly E
   });
 }
 
-function recordInputs(
-  random: Random,
-  count: number,
-): readonly { readonly nowMs: number; readonly input: Input }[] {
+function recordInputs(random: Random, count: number): readonly { readonly nowMs: number; readonly input: Input }[] {
   const raft = createCore([], 0, new Random('model'));
   let nowMs = 0;
   return Array.from({ length: count }, () => {
@@ -273,9 +262,7 @@ function recordInputs(
   });
 }
 
-function replayInputs(
-  inputs: readonly { readonly nowMs: number; readonly input: Input }[],
-): readonly Output[] {
+function replayInputs(inputs: readonly { readonly nowMs: number; readonly input: Input }[]): readonly Output[] {
   const raft = createCore([], 0, new Random('model'));
   return inputs.flatMap(({ nowMs, input }) => {
     raft.step(nowMs, input);

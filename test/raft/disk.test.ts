@@ -104,9 +104,7 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
   });
 
   it('stops the only voter if it has not voted for that leader', () => {
-    expect(findStopReason(createFollower(onlyVoter), 2)).toMatch(
-      /^n2 leads term 2, and this node has not elected it/,
-    );
+    expect(findStopReason(createFollower(onlyVoter), 2)).toMatch(/^n2 leads term 2, and this node has not elected it/);
   });
 
   it.each<[string, Partial<RaftOptions>]>([
@@ -171,9 +169,7 @@ describe('a disk that hangs', () => {
   });
 
   it('lets the follower merge two out-of-order acknowledgements into the highest index and round', () => {
-    const sent = collectRepliesAfterHang(false, 3, (round) =>
-      round === 2 ? createProbe(0, 2) : createProbe(1, 1),
-    );
+    const sent = collectRepliesAfterHang(false, 3, (round) => (round === 2 ? createProbe(0, 2) : createProbe(1, 1)));
     expect(sent).toMatchObject([{ kind: 'appendReply', match: 1, round: 2 }]);
   });
 
@@ -188,9 +184,7 @@ describe('a disk that hangs', () => {
     });
     expect(raft.drain()?.write?.seq).toBe(2);
     raft.step(501, { kind: 'persisted', seq: 1 });
-    expect(raft.drain()?.events).toMatchObject([
-      { kind: 'stall', reason: 'its disk took 501 ms for a write' },
-    ]);
+    expect(raft.drain()?.events).toMatchObject([{ kind: 'stall', reason: 'its disk took 501 ms for a write' }]);
     raft.step(900, { kind: 'persisted', seq: 2 });
     expect(raft.drain()).toBeUndefined();
   });

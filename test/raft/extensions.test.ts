@@ -9,9 +9,7 @@ import { Raft } from '../../src/raft/raft.ts';
 const EMPTY_LOG = { index: 0, term: 0 };
 const HEARTBEAT = { kind: 'heartbeat', commit: 0, round: 1 } as const;
 const SETTINGS = [true, false].flatMap((preVote) =>
-  [true, false].flatMap((checkQuorum) =>
-    [true, false].map((stickiness) => ({ preVote, checkQuorum, stickiness })),
-  ),
+  [true, false].flatMap((checkQuorum) => [true, false].map((stickiness) => ({ preVote, checkQuorum, stickiness }))),
 );
 
 /** The core of n1 in a cluster of three, with a disk that syncs at once. */
@@ -40,8 +38,7 @@ class Server {
     this.raft.step(this.nowMs, input);
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
       this.sent.push(...output.send);
-      if (output.write !== undefined)
-        this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
+      if (output.write !== undefined) this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
     }
   }
 
@@ -70,9 +67,7 @@ describe.each(SETTINGS)('%j', (config) => {
     expect(server.raft.status).toMatchObject(
       config.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
     );
-    expect(
-      server.sent.filter((message) => message.kind === 'vote' && message.pre === config.preVote),
-    ).toHaveLength(6);
+    expect(server.sent.filter((message) => message.kind === 'vote' && message.pre === config.preVote)).toHaveLength(6);
   });
 
   test('a candidate that a majority rejects stays a candidate, unless pre-vote is on', () => {

@@ -20,9 +20,7 @@ function createStreamingProgress(window: {
 }
 
 function filterAppends(packets: readonly Packet[], to: number): readonly Packet[] {
-  return packets.filter(
-    (packet) => packet.to === to && packet.kind === 'message' && packet.message.kind === 'append',
-  );
+  return packets.filter((packet) => packet.to === to && packet.kind === 'message' && packet.message.kind === 'append');
 }
 
 function repeatTerm(term: number): readonly number[] {
@@ -138,9 +136,7 @@ describe('replication', () => {
     expect(
       probes.every(
         (packet) =>
-          packet.kind === 'message' &&
-          packet.message.kind === 'append' &&
-          packet.message.entries.length === 0,
+          packet.kind === 'message' && packet.message.kind === 'append' && packet.message.entries.length === 0,
       ),
     ).toBe(true);
   });

@@ -128,13 +128,7 @@ describe('RaftLog', () => {
       { index: 2, term: 1 },
       { index: 4, term: 2 },
     ]);
-    expect([log.term(1), log.term(2), log.term(3), log.term(4), log.term(5)]).toEqual([
-      undefined,
-      1,
-      2,
-      2,
-      undefined,
-    ]);
+    expect([log.term(1), log.term(2), log.term(3), log.term(4), log.term(5)]).toEqual([undefined, 1, 2, 2, undefined]);
     expect(log.slice(3, 4, Infinity).map(({ index }) => index)).toEqual([3, 4]);
     log.compact(1);
     expect(log.base.index).toBe(2);

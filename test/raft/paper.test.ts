@@ -46,8 +46,7 @@ class SingleCore {
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
       this.outputs.push(output);
       this.sentMessages.push(...output.send);
-      if (output.write !== undefined)
-        this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
+      if (output.write !== undefined) this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
     }
   }
 
@@ -66,8 +65,7 @@ class SingleCore {
     this.step({ kind: 'campaign' });
     const { term } = this.raft.status;
     for (const peer of PEERS)
-      if (this.role === 'preCandidate')
-        this.receive(peer, term + 1, { kind: 'voteReply', pre: true, granted: true });
+      if (this.role === 'preCandidate') this.receive(peer, term + 1, { kind: 'voteReply', pre: true, granted: true });
   }
 
   becomeLeader(): void {
@@ -129,10 +127,7 @@ describe('§5.1 terms', () => {
     });
     core.receive(2, 3, { kind: 'vote', pre: false, last: { index: 9, term: 3 } });
     expect(core.raft.status).toMatchObject({ term: 5, last: LOG_START, commit: 0 });
-    expect(core.sentMessages.map(({ kind, term }) => `${kind}@${term}`)).toEqual([
-      'heartbeatReply@5',
-      'voteReply@5',
-    ]);
+    expect(core.sentMessages.map(({ kind, term }) => `${kind}@${term}`)).toEqual(['heartbeatReply@5', 'voteReply@5']);
   });
 });
 
@@ -142,10 +137,7 @@ describe('§5.2 leader election', () => {
   });
 
   it('election timeouts are spread over [electionMs, 2 electionMs)', () => {
-    const deadlines = Array.from(
-      { length: 400 },
-      (_, seed) => new SingleCore({ voters: 3, seed }).raft.deadlineMs,
-    );
+    const deadlines = Array.from({ length: 400 }, (_, seed) => new SingleCore({ voters: 3, seed }).raft.deadlineMs);
     expect(Math.min(...deadlines)).toBeGreaterThanOrEqual(electionMs);
     expect(Math.max(...deadlines)).toBeLessThan(2 * electionMs);
     for (let tenth = 0; tenth < 10; tenth++) {
@@ -177,9 +169,9 @@ describe('§5.2 leader election', () => {
     expect(core.raft.status).toMatchObject({ role: 'preCandidate', term: 4, vote: 0 });
     core.receive(2, 5, { kind: 'voteReply', pre: true, granted: true });
     expect(core.raft.status).toMatchObject({ role: 'candidate', term: 5, vote: 1 });
-    expect(
-      core.sentMessages.filter((message) => message.kind === 'vote' && !message.pre).map(({ to }) => to),
-    ).toEqual([2, 3]);
+    expect(core.sentMessages.filter((message) => message.kind === 'vote' && !message.pre).map(({ to }) => to)).toEqual([
+      2, 3,
+    ]);
   });
 
   it("heartbeats reset a follower's election timer, and pre-votes of other nodes do not", () => {
@@ -214,10 +206,8 @@ describe('§5.2 leader election', () => {
     (voters, grantingVoters, rejectingVoters, role) => {
       const core = new SingleCore({ voters });
       core.campaign();
-      for (const from of grantingVoters)
-        core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
-      for (const from of rejectingVoters)
-        core.receive(from, 1, { kind: 'voteReply', pre: false, granted: false });
+      for (const from of grantingVoters) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
+      for (const from of rejectingVoters) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: false });
       expect(core.role).toBe(role);
     },
   );
@@ -270,9 +260,7 @@ describe('§5.2 leader election', () => {
       core.sentMessages = [];
       core.fireNextTimer();
       expect(core.nowMs).toBe(beat * heartbeatMs);
-      expect(core.sentMessages.filter(({ kind }) => kind === 'heartbeat').map(({ to }) => to)).toEqual([
-        2, 3,
-      ]);
+      expect(core.sentMessages.filter(({ kind }) => kind === 'heartbeat').map(({ to }) => to)).toEqual([2, 3]);
     }
   });
 
@@ -293,9 +281,7 @@ describe('§5.3 log replication', () => {
     core.receive(2, 2, { kind: 'appendReply', match: 3, round: 1 });
     core.sentMessages = [];
     core.step({ kind: 'propose', proposals: [{ id: 1, payload: encodeUtf8('x') }] });
-    expect(core.sentMessages).toMatchObject([
-      { kind: 'append', to: 2, prev: { index: 3, term: 2 }, commit: 3 },
-    ]);
+    expect(core.sentMessages).toMatchObject([{ kind: 'append', to: 2, prev: { index: 3, term: 2 }, commit: 3 }]);
   });
 
   it.each([
@@ -313,8 +299,7 @@ describe('§5.3 log replication', () => {
     (voters, acknowledgingVoters, isCommitted) => {
       const core = new SingleCore({ voters });
       core.becomeLeader();
-      for (const from of acknowledgingVoters)
-        core.receive(from, 1, { kind: 'appendReply', match: 1, round: 1 });
+      for (const from of acknowledgingVoters) core.receive(from, 1, { kind: 'appendReply', match: 1, round: 1 });
       expect(core.raft.status.commit).toBe(isCommitted ? 1 : 0);
     },
   );
@@ -327,16 +312,13 @@ describe('§5.3 log replication', () => {
     [1, 2, 'appendReject', 1],
     [3, 3, 'appendReject', 3],
     [2, 1, 'appendReject', 2],
-  ] as const)(
-    'a follower with 1@1 2@2 replies to an append after %i@%i with %s',
-    (index, term, kind, replyIndex) => {
-      const core = new SingleCore({ voters: 3, terms: [1, 2], term: 3 });
-      core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
-      expect(core.sentMessages).toMatchObject([
-        kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejected: replyIndex },
-      ]);
-    },
-  );
+  ] as const)('a follower with 1@1 2@2 replies to an append after %i@%i with %s', (index, term, kind, replyIndex) => {
+    const core = new SingleCore({ voters: 3, terms: [1, 2], term: 3 });
+    core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
+    expect(core.sentMessages).toMatchObject([
+      kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejected: replyIndex },
+    ]);
+  });
 
   it.each([
     // The columns are the previous index and term, the terms of the new entries, and the terms in the resulting log.
@@ -392,32 +374,29 @@ describe('§5.3 log replication', () => {
     ['d', [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7], 0],
     ['e', [1, 1, 1, 4, 4, 4, 4], 2],
     ['f', [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3], 3],
-  ])(
-    'Figure 7 (%s): the follower ends with the leader’s log after few rejections',
-    (_name, terms, rejectionsMax) => {
-      // Two more nodes have the leader's log, so that it wins.
-      const disks = new Map<number, InitialDisk>([
-        [1, { terms: LEADER_TERMS, term: 7 }],
-        [2, { terms, term: 7 }],
-        [3, { terms: LEADER_TERMS, term: 7 }],
-      ]);
-      let rejections = 0;
-      const network = new RaftNetwork({
-        nodes: 3,
-        seed: 1,
-        disks,
-        onTrace: (_, { event }) => {
-          if (event?.kind === 'reject') rejections += 1;
-        },
-      });
-      network.step(1, { kind: 'campaign' });
-      network.deliverAll();
-      expect(network.leader?.id).toBe(1);
-      expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
-      expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
-      expect(rejections).toBeLessThanOrEqual(rejectionsMax);
-    },
-  );
+  ])('Figure 7 (%s): the follower ends with the leader’s log after few rejections', (_name, terms, rejectionsMax) => {
+    // Two more nodes have the leader's log, so that it wins.
+    const disks = new Map<number, InitialDisk>([
+      [1, { terms: LEADER_TERMS, term: 7 }],
+      [2, { terms, term: 7 }],
+      [3, { terms: LEADER_TERMS, term: 7 }],
+    ]);
+    let rejections = 0;
+    const network = new RaftNetwork({
+      nodes: 3,
+      seed: 1,
+      disks,
+      onTrace: (_, { event }) => {
+        if (event?.kind === 'reject') rejections += 1;
+      },
+    });
+    network.step(1, { kind: 'campaign' });
+    network.deliverAll();
+    expect(network.leader?.id).toBe(1);
+    expect(network.node(2).memoryLog.entries.map(({ term }) => term)).toEqual([...LEADER_TERMS, 8]);
+    expect(network.node(2).memoryLog.last.hash).toBe(network.node(1).memoryLog.last.hash);
+    expect(rejections).toBeLessThanOrEqual(rejectionsMax);
+  });
 });
 
 describe('§5.4.1 election restriction', () => {
@@ -448,13 +427,10 @@ describe('§5.4.2 entries of earlier terms', () => {
     [1, 0],
     [2, 0],
     [3, 3],
-  ])(
-    'with the log 1@1 2@2 3@3 (no-op) and a majority at entry %i, the commit index is %i',
-    (match, commit) => {
-      const core = new SingleCore({ voters: 3, terms: [1, 2] });
-      core.becomeLeader();
-      core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
-      expect(core.raft.status.commit).toBe(commit);
-    },
-  );
+  ])('with the log 1@1 2@2 3@3 (no-op) and a majority at entry %i, the commit index is %i', (match, commit) => {
+    const core = new SingleCore({ voters: 3, terms: [1, 2] });
+    core.becomeLeader();
+    core.receive(2, 3, { kind: 'appendReply', match, round: 1 });
+    expect(core.raft.status.commit).toBe(commit);
+  });
 });

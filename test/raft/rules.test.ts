@@ -8,155 +8,91 @@ import { RULES } from '../../src/raft/rules.ts';
 import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
 /** Maps each mutant to the script that catches it, and to the check that fails. */
-const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readonly detectedBy: Detection }> =
-  new Map([
-    ['votes-for-everyone', { script: 'elections/one-vote-per-term', detectedBy: 'one vote per term' }],
-    [
-      'longest-log-wins',
-      { script: 'elections/later-term-beats-longer-log', detectedBy: 'leader completeness' },
-    ],
-    ['any-log-wins', { script: 'elections/later-term-beats-longer-log', detectedBy: 'leader completeness' }],
-    [
-      'forgets-its-leader',
-      { script: 'elections/pre-vote-is-rejected-while-leader-is-alive', detectedBy: 'availability' },
-    ],
-    [
-      'counts-votes-twice',
-      { script: 'elections/duplicated-vote-counts-once', detectedBy: 'election safety' },
-    ],
-    ['half-is-a-majority', { script: 'elections/half-is-not-a-majority', detectedBy: 'election safety' }],
-    [
-      'counts-old-replies',
-      { script: 'elections/vote-from-an-old-term-is-ignored', detectedBy: 'election safety' },
-    ],
-    [
-      'looks-only-at-the-index',
-      { script: 'replication/previous-term-must-match', detectedBy: 'log matching' },
-    ],
-    [
-      'cuts-on-every-append',
-      { script: 'replication/stale-append-does-not-truncate', detectedBy: 'committed is durable' },
-    ],
-    ['never-cuts', { script: 'replication/conflicting-entries-are-truncated', detectedBy: 'log matching' }],
-    [
-      'acknowledges-its-own-tail',
-      { script: 'replication/empty-append-verifies-only-the-prefix', detectedBy: 'committed is immutable' },
-    ],
-    [
-      'commits-its-own-tail',
-      { script: 'replication/empty-append-verifies-only-the-prefix', detectedBy: 'committed is immutable' },
-    ],
-    [
-      'promises-before-the-disk',
-      { script: 'persistence/vote-waits-for-the-disk', detectedBy: 'durable before reply' },
-    ],
-    [
-      'counts-its-own-memory',
-      { script: 'persistence/leader-counts-itself-only-when-durable', detectedBy: 'committed is durable' },
-    ],
-    [
-      'lets-match-go-back',
-      { script: 'replication/match-index-never-decreases', detectedBy: 'monotonic state' },
-    ],
-    ['commits-one-short', { script: 'commit/minority-does-not-commit', detectedBy: 'committed is durable' }],
-    ['commits-old-terms-by-counting', { script: 'commit/figure-8', detectedBy: 'leader completeness' }],
-    [
-      'commits-by-heartbeat',
-      { script: 'damage/reappeared-entries-are-not-committed', detectedBy: 'committed is immutable' },
-    ],
-    ['reads-before-its-no-op', { script: 'reads/read-waits-for-the-no-op', detectedBy: 'linearizable read' }],
-    [
-      'trusts-an-older-probe',
-      { script: 'reads/read-needs-a-new-heartbeat-round', detectedBy: 'linearizable read' },
-    ],
-    [
-      'trusts-an-older-probe-for-others',
-      { script: 'reads/follower-read-needs-a-new-heartbeat-round', detectedBy: 'linearizable read' },
-    ],
-    [
-      'flees-from-a-full-disk',
-      { script: 'storage/leader-stays-if-all-disks-are-full', detectedBy: 'expectation' },
-    ],
-    [
-      'trusts-one-peer',
-      { script: 'reads/minority-does-not-confirm-a-read', detectedBy: 'linearizable read' },
-    ],
-    [
-      'never-steps-down',
-      { script: 'elections/leader-without-majority-steps-down', detectedBy: 'availability' },
-    ],
-    [
-      'leads-without-its-disk',
-      { script: 'storage/slow-disk-triggers-leadership-transfer', detectedBy: 'availability' },
-    ],
-    ['believes-every-clock', { script: 'lease/allows-for-clock-drift', detectedBy: 'linearizable read' }],
-    [
-      'obeys-a-late-transfer',
-      { script: 'lease/late-timeout-now-wins-no-votes', detectedBy: 'linearizable read' },
-    ],
-    [
-      'leases-through-a-transfer',
-      { script: 'lease/ends-on-leadership-transfer', detectedBy: 'linearizable read' },
-    ],
-    [
-      'counts-the-lease-from-the-answer',
-      { script: 'lease/starts-when-heartbeat-is-sent', detectedBy: 'linearizable read' },
-    ],
-    [
-      'leases-for-two-timeouts',
-      { script: 'lease/expires-before-followers-may-vote', detectedBy: 'expectation' },
-    ],
-    [
-      'forgets-its-promise-in-a-later-term',
-      { script: 'lease/vote-is-withheld-after-term-change', detectedBy: 'linearizable read' },
-    ],
-    [
-      'forgets-its-promise',
-      { script: 'lease/vote-is-withheld-after-restart', detectedBy: 'linearizable read' },
-    ],
-    [
-      'applies-the-whole-log',
-      { script: 'persistence/restart-applies-nothing-uncommitted', detectedBy: 'state machine safety' },
-    ],
-    ['forgets-its-vote', { script: 'persistence/vote-survives-a-crash', detectedBy: 'one vote per term' }],
-    [
-      'trusts-a-damaged-log',
-      { script: 'damage/reappeared-entries-are-overwritten', detectedBy: 'expectation' },
-    ],
-    [
-      'votes-with-half-a-log',
-      { script: 'damage/damaged-log-prevents-voting', detectedBy: 'leader completeness' },
-    ],
-    [
-      'trusts-an-empty-disk',
-      { script: 'membership/wiped-initial-member-does-not-lead', detectedBy: 'leader completeness' },
-    ],
-    ['takes-old-snapshots', { script: 'snapshots/stale-snapshot-is-ignored', detectedBy: 'monotonic state' }],
-    [
-      'keeps-a-conflicting-tail',
-      { script: 'snapshots/conflicting-entries-are-discarded', detectedBy: 'log matching' },
-    ],
-    [
-      'joint-counts-the-union',
-      { script: 'membership/joint-config-needs-both-majorities', detectedBy: 'committed is durable' },
-    ],
-    [
-      'new-voters-decide-alone',
-      { script: 'membership/joint-config-needs-both-majorities', detectedBy: 'committed is durable' },
-    ],
-    [
-      'counts-learners',
-      { script: 'membership/learners-are-not-counted', detectedBy: 'committed is durable' },
-    ],
-    [
-      'changes-members-too-soon',
-      { script: 'membership/one-change-at-a-time', detectedBy: 'configuration safety' },
-    ],
-    [
-      'drops-an-agreeing-tail',
-      { script: 'snapshots/matching-entries-are-kept', detectedBy: 'durable before reply' },
-    ],
-  ]);
+const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readonly detectedBy: Detection }> = new Map([
+  ['votes-for-everyone', { script: 'elections/one-vote-per-term', detectedBy: 'one vote per term' }],
+  ['longest-log-wins', { script: 'elections/later-term-beats-longer-log', detectedBy: 'leader completeness' }],
+  ['any-log-wins', { script: 'elections/later-term-beats-longer-log', detectedBy: 'leader completeness' }],
+  [
+    'forgets-its-leader',
+    { script: 'elections/pre-vote-is-rejected-while-leader-is-alive', detectedBy: 'availability' },
+  ],
+  ['counts-votes-twice', { script: 'elections/duplicated-vote-counts-once', detectedBy: 'election safety' }],
+  ['half-is-a-majority', { script: 'elections/half-is-not-a-majority', detectedBy: 'election safety' }],
+  ['counts-old-replies', { script: 'elections/vote-from-an-old-term-is-ignored', detectedBy: 'election safety' }],
+  ['looks-only-at-the-index', { script: 'replication/previous-term-must-match', detectedBy: 'log matching' }],
+  [
+    'cuts-on-every-append',
+    { script: 'replication/stale-append-does-not-truncate', detectedBy: 'committed is durable' },
+  ],
+  ['never-cuts', { script: 'replication/conflicting-entries-are-truncated', detectedBy: 'log matching' }],
+  [
+    'acknowledges-its-own-tail',
+    { script: 'replication/empty-append-verifies-only-the-prefix', detectedBy: 'committed is immutable' },
+  ],
+  [
+    'commits-its-own-tail',
+    { script: 'replication/empty-append-verifies-only-the-prefix', detectedBy: 'committed is immutable' },
+  ],
+  ['promises-before-the-disk', { script: 'persistence/vote-waits-for-the-disk', detectedBy: 'durable before reply' }],
+  [
+    'counts-its-own-memory',
+    { script: 'persistence/leader-counts-itself-only-when-durable', detectedBy: 'committed is durable' },
+  ],
+  ['lets-match-go-back', { script: 'replication/match-index-never-decreases', detectedBy: 'monotonic state' }],
+  ['commits-one-short', { script: 'commit/minority-does-not-commit', detectedBy: 'committed is durable' }],
+  ['commits-old-terms-by-counting', { script: 'commit/figure-8', detectedBy: 'leader completeness' }],
+  [
+    'commits-by-heartbeat',
+    { script: 'damage/reappeared-entries-are-not-committed', detectedBy: 'committed is immutable' },
+  ],
+  ['reads-before-its-no-op', { script: 'reads/read-waits-for-the-no-op', detectedBy: 'linearizable read' }],
+  ['trusts-an-older-probe', { script: 'reads/read-needs-a-new-heartbeat-round', detectedBy: 'linearizable read' }],
+  [
+    'trusts-an-older-probe-for-others',
+    { script: 'reads/follower-read-needs-a-new-heartbeat-round', detectedBy: 'linearizable read' },
+  ],
+  ['flees-from-a-full-disk', { script: 'storage/leader-stays-if-all-disks-are-full', detectedBy: 'expectation' }],
+  ['trusts-one-peer', { script: 'reads/minority-does-not-confirm-a-read', detectedBy: 'linearizable read' }],
+  ['never-steps-down', { script: 'elections/leader-without-majority-steps-down', detectedBy: 'availability' }],
+  ['leads-without-its-disk', { script: 'storage/slow-disk-triggers-leadership-transfer', detectedBy: 'availability' }],
+  ['believes-every-clock', { script: 'lease/allows-for-clock-drift', detectedBy: 'linearizable read' }],
+  ['obeys-a-late-transfer', { script: 'lease/late-timeout-now-wins-no-votes', detectedBy: 'linearizable read' }],
+  ['leases-through-a-transfer', { script: 'lease/ends-on-leadership-transfer', detectedBy: 'linearizable read' }],
+  [
+    'counts-the-lease-from-the-answer',
+    { script: 'lease/starts-when-heartbeat-is-sent', detectedBy: 'linearizable read' },
+  ],
+  ['leases-for-two-timeouts', { script: 'lease/expires-before-followers-may-vote', detectedBy: 'expectation' }],
+  [
+    'forgets-its-promise-in-a-later-term',
+    { script: 'lease/vote-is-withheld-after-term-change', detectedBy: 'linearizable read' },
+  ],
+  ['forgets-its-promise', { script: 'lease/vote-is-withheld-after-restart', detectedBy: 'linearizable read' }],
+  [
+    'applies-the-whole-log',
+    { script: 'persistence/restart-applies-nothing-uncommitted', detectedBy: 'state machine safety' },
+  ],
+  ['forgets-its-vote', { script: 'persistence/vote-survives-a-crash', detectedBy: 'one vote per term' }],
+  ['trusts-a-damaged-log', { script: 'damage/reappeared-entries-are-overwritten', detectedBy: 'expectation' }],
+  ['votes-with-half-a-log', { script: 'damage/damaged-log-prevents-voting', detectedBy: 'leader completeness' }],
+  [
+    'trusts-an-empty-disk',
+    { script: 'membership/wiped-initial-member-does-not-lead', detectedBy: 'leader completeness' },
+  ],
+  ['takes-old-snapshots', { script: 'snapshots/stale-snapshot-is-ignored', detectedBy: 'monotonic state' }],
+  ['keeps-a-conflicting-tail', { script: 'snapshots/conflicting-entries-are-discarded', detectedBy: 'log matching' }],
+  [
+    'joint-counts-the-union',
+    { script: 'membership/joint-config-needs-both-majorities', detectedBy: 'committed is durable' },
+  ],
+  [
+    'new-voters-decide-alone',
+    { script: 'membership/joint-config-needs-both-majorities', detectedBy: 'committed is durable' },
+  ],
+  ['counts-learners', { script: 'membership/learners-are-not-counted', detectedBy: 'committed is durable' }],
+  ['changes-members-too-soon', { script: 'membership/one-change-at-a-time', detectedBy: 'configuration safety' }],
+  ['drops-an-agreeing-tail', { script: 'snapshots/matching-entries-are-kept', detectedBy: 'durable before reply' }],
+]);
 
 describe('mutants of the Raft rules', () => {
   it('every rule has a mutant', () => {
@@ -175,10 +111,7 @@ describe('mutants of the Raft rules', () => {
   });
 
   it.each([...EXPECTED_DETECTIONS])('%s is caught', (name, { script, detectedBy }) => {
-    expect(
-      runMutantScript(`raft/${script}`, undefined),
-      'the script passes with the correct rules',
-    ).toBeUndefined();
+    expect(runMutantScript(`raft/${script}`, undefined), 'the script passes with the correct rules').toBeUndefined();
     expect(runMutantScript(`raft/${script}`, name)).toBe(detectedBy);
   });
 });

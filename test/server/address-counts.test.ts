@@ -12,11 +12,7 @@ describe('AddressCounts', () => {
     const counts = new AddressCounts(2);
     const admit = (remoteAddress: string): string | undefined =>
       counts.add({ remoteAddress, localAddress: LOCAL_ADDRESS });
-    expect([admit('10.0.0.2'), admit('10.0.0.2'), admit('10.0.0.2')]).toEqual([
-      '10.0.0.2',
-      '10.0.0.2',
-      undefined,
-    ]);
+    expect([admit('10.0.0.2'), admit('10.0.0.2'), admit('10.0.0.2')]).toEqual(['10.0.0.2', '10.0.0.2', undefined]);
     expect(admit('10.0.0.3')).toBe('10.0.0.3');
     counts.remove('10.0.0.2');
     expect([admit('10.0.0.2'), admit('10.0.0.2')]).toEqual(['10.0.0.2', undefined]);
@@ -64,10 +60,7 @@ describe('a server with remote clients', () => {
       '',
       '{"status":"error","code":"overloaded","message":"Cannot accept connection: connectionsPerAddressMax is 2"}\n',
     ]);
-    connections.push(
-      await openConnection(server.port, '127.0.0.1'),
-      await openConnection(server.port, '127.0.0.3'),
-    );
+    connections.push(await openConnection(server.port, '127.0.0.1'), await openConnection(server.port, '127.0.0.3'));
     expect(server.connectionCount).toBe(4);
     connections[0]?.close();
     while (server.connectionCount === 4) await new Promise((resolve) => setImmediate(resolve));

@@ -120,11 +120,7 @@ test('a change for thousands of watches is delivered over several turns', async 
   const request = { range: { start: 'k', end: 'l' }, prevKv: false, after: undefined };
   let deliveredCount = 0;
   for (let i = 0; i < 5000; i++)
-    service.watch(
-      request,
-      { forward: true },
-      ({ kind }) => void (deliveredCount += kind === 'changes' ? 1 : 0),
-    );
+    service.watch(request, { forward: true }, ({ kind }) => void (deliveredCount += kind === 'changes' ? 1 : 0));
   service.apply(createPut('k', ''));
   await new Promise((resolve) => void setImmediate(resolve));
   expect(deliveredCount).toBeLessThan(1000);

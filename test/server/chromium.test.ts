@@ -32,9 +32,7 @@ describe('Chromium', NEEDS_CHROMIUM, () => {
   ])('shows %s over HTTP/2', async (path, text) => {
     await browser.goTo(`https://127.0.0.1:${server.port}${path}`);
     await browser.waitUntil(`document.body.innerText.includes(${JSON.stringify(text)})`);
-    expect(await browser.evaluate(`performance.getEntriesByType('navigation')[0].nextHopProtocol`)).toBe(
-      'h2',
-    );
+    expect(await browser.evaluate(`performance.getEntriesByType('navigation')[0].nextHopProtocol`)).toBe('h2');
   });
 
   test('gets an error for requests from a web page, even a page served by this port', async () => {

@@ -126,10 +126,7 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ['gRPC leaders', buildGrpc('/v3electionpb.Election/Leader', { name: b64('election') }, 300)],
   ['gRPC observers', buildGrpc('/v3electionpb.Election/Observe', { name: b64('election') }, 300)],
   ['gRPC snapshots', buildGrpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
-  [
-    'native reads',
-    buildNativeCall((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } })),
-  ],
+  ['native reads', buildNativeCall((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } }))],
   [
     'native transactions',
     buildNativeCall((id) => ({ kind: 'request', id, request: createWriteRequest(NATIVE_WRITE) })),

@@ -38,8 +38,7 @@ async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
   for (const line of (await response.text()).trimEnd().split('\n')) {
     const [, helpName] = /^# HELP ([a-z_]+) \S.*[^.]$/.exec(line) ?? [];
     if (helpName !== undefined) name = helpName;
-    else if (line.startsWith('#'))
-      expect(line).toMatch(new RegExp(`^# TYPE ${name} (?:gauge|counter|histogram)$`));
+    else if (line.startsWith('#')) expect(line).toMatch(new RegExp(`^# TYPE ${name} (?:gauge|counter|histogram)$`));
     else {
       const [, key = '', value] =
         /^([a-z_]+(?:\{(?:[A-Za-z_]+="[^"\\]*",?)+\})?) (-?[\d.]+(?:e[+-]\d+)?)$/.exec(line) ?? [];
@@ -133,9 +132,7 @@ async function countOpenWatches(): Promise<number> {
 
 test('open watches are counted as started minus handled calls', async () => {
   const watch = await openWire(server.port);
-  watch.socket.write(
-    'POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}',
-  );
+  watch.socket.write('POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}');
   await watch.waitForLines(7);
   expect(await countOpenWatches()).toBe(1);
   watch.socket.destroy();

@@ -8,8 +8,7 @@ import { MemoryBudget } from '../../src/server/memory-budget.ts';
  */
 export async function waitForServerClock(ms: number): Promise<void> {
   const checkSpy = vi.spyOn(MemoryBudget.prototype, 'check');
-  const measureElapsedMs = (): number =>
-    (checkSpy.mock.lastCall?.[0] ?? 0) - (checkSpy.mock.calls[0]?.[0] ?? 0);
+  const measureElapsedMs = (): number => (checkSpy.mock.lastCall?.[0] ?? 0) - (checkSpy.mock.calls[0]?.[0] ?? 0);
   try {
     await vi.waitUntil(() => measureElapsedMs() >= ms, { interval: 10, timeout: 20_000 });
   } finally {

@@ -95,9 +95,7 @@ describe('over TLS', () => {
 
   test('clients of etcd get member URLs with https', () => {
     const socket = { localAddress: '::ffff:10.0.0.1', encrypted: true };
-    expect(new Context(new FakeService(), true, socket).buildUrl('0.0.0.0:9001')).toBe(
-      'https://10.0.0.1:9001',
-    );
+    expect(new Context(new FakeService(), true, socket).buildUrl('0.0.0.0:9001')).toBe('https://10.0.0.1:9001');
   });
 
   test('a value of a megabyte arrives whole', async () => {
@@ -256,16 +254,8 @@ test('a server can close during handshakes and with established TLS connections'
 });
 
 test.each([
-  [
-    'a key of another certificate',
-    { cert: NODE_CERT.cert, key: EXPIRED_CERT.key },
-    'belongs to another certificate',
-  ],
-  [
-    'a key of another kind',
-    { cert: NODE_CERT.cert, key: BROWSER_CERT.key },
-    'belongs to another certificate',
-  ],
+  ['a key of another certificate', { cert: NODE_CERT.cert, key: EXPIRED_CERT.key }, 'belongs to another certificate'],
+  ['a key of another kind', { cert: NODE_CERT.cert, key: BROWSER_CERT.key }, 'belongs to another certificate'],
   [
     'a chain that begins with its authority',
     { cert: CA_CERT + NODE_CERT.cert, key: NODE_CERT.key },
@@ -310,8 +300,7 @@ test('corrupted and abandoned handshakes do not affect other clients', LONG, asy
     const bytes = Buffer.from(
       hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),
     );
-    for (let n = random.int(0, 3); n > 0; n--)
-      bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
+    for (let n = random.int(0, 3); n > 0; n--) bytes[2 + random.int(0, hello.length - 3)] = random.int(0, 255);
     const wire = await openWire(port);
     wire.socket.write(bytes);
     // Some clients disconnect before the server responds, some while it does, and some wait to be disconnected.

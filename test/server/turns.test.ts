@@ -105,38 +105,34 @@ const READINESS_REQUESTS = Array.from(
 const WATCH_MESSAGES = '{"create_request":{"key":"YQ=="}}\n'.repeat(REQUEST_COUNT);
 const WATCH_STREAM = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCH_MESSAGES.length}\r\n\r\n${WATCH_MESSAGES}`;
 
-describe.each(['plain text', 'TLS'])(
-  'a burst in %s is spread over many turns',
-  makeLongWhere(/TLS/),
-  (transport) => {
-    test.each([
-      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
-      ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
-      ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
-      ['HTTP/2 streams', buildHttp2(buildGets('/livez', REQUEST_COUNT)), 'clients'],
-      [
-        'one message of a native client stream',
-        buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
-        'clients',
-      ],
-      ['messages of one gateway stream', WATCH_STREAM, 'clients'],
-      [
-        'a gateway stream behind other requests',
-        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
-        'clients',
-      ],
-    ])('%s', async (_, input, target) => {
-      const service = new FakeService();
-      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
-      const counts = countRequestsPerTurn(service);
-      const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
-      const isSecure = transport === 'TLS' && target === 'clients';
-      send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
-      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
-      expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
-    });
-  },
-);
+describe.each(['plain text', 'TLS'])('a burst in %s is spread over many turns', makeLongWhere(/TLS/), (transport) => {
+  test.each([
+    ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
+    ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
+    ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
+    ['HTTP/2 streams', buildHttp2(buildGets('/livez', REQUEST_COUNT)), 'clients'],
+    [
+      'one message of a native client stream',
+      buildCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
+      'clients',
+    ],
+    ['messages of one gateway stream', WATCH_STREAM, 'clients'],
+    [
+      'a gateway stream behind other requests',
+      `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
+      'clients',
+    ],
+  ])('%s', async (_, input, target) => {
+    const service = new FakeService();
+    const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
+    const counts = countRequestsPerTurn(service);
+    const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
+    const isSecure = transport === 'TLS' && target === 'clients';
+    send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
+    await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
+    expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
+  });
+});
 
 test('all connections share the time of one turn, which includes the work that their tasks defer', async () => {
   let nowMs = 0;
@@ -165,10 +161,7 @@ test('silent connections do not lock out a probe', async () => {
 test('error messages do not echo long input', async () => {
   const { port } = await startServer({});
   const longText = 'x'.repeat(8000);
-  const getReceived = send(
-    connect(port, HOST),
-    buildCall(encodeRequestHeaders(`/${longText}`), Buffer.alloc(0)),
-  );
+  const getReceived = send(connect(port, HOST), buildCall(encodeRequestHeaders(`/${longText}`), Buffer.alloc(0)));
   const findMessage = (): string | undefined =>
     decodeHeaderFields(parseFrames(getReceived())).find(({ name }) => name === 'grpc-message')?.value;
   await expect.poll(findMessage).toMatch(/^unknown method \/x{1,200}$/);
@@ -197,16 +190,9 @@ test('open streams take memory from the budget until they close, and leave enoug
   );
   for (let round = 0; round < 3; round++) {
     const socket = connect(server.port, HOST);
-    const getReceived = send(
-      socket,
-      buildHttp2([...streams, buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8))]),
-    );
-    await expect
-      .poll(() => parseFrames(getReceived()).some(({ type }) => type === FrameType.ping))
-      .toBe(true);
-    const rejectedCount = parseFrames(getReceived()).filter(
-      ({ type }) => type === FrameType.resetStream,
-    ).length;
+    const getReceived = send(socket, buildHttp2([...streams, buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8))]));
+    await expect.poll(() => parseFrames(getReceived()).some(({ type }) => type === FrameType.ping)).toBe(true);
+    const rejectedCount = parseFrames(getReceived()).filter(({ type }) => type === FrameType.resetStream).length;
     // One connection gets a quarter of the budget.
     expect(rejectedCount).toBeGreaterThan(700);
     expect(rejectedCount).toBeLessThan(850);
@@ -225,23 +211,20 @@ test.each([
   ['HTTP/2 without a request', buildHttp2(Array.from({ length: REQUEST_COUNT }, () => buildSettings()))],
   ['HTTP/2 that stops after its preface', PREFACE],
   ['a client that sends nothing', ''],
-])(
-  '%s at a TLS port gets one short reply and is closed, even if the client stays connected',
-  async (_, input) => {
-    const service = new FakeService();
-    const server = await startServer({
-      service,
-      tls: { ...NODE_CERT, ca: CA_CERT },
-      limits: { lineMs: 100, lingerMs: 100 },
-    });
-    expect((await sendAndReadAll(server.port, input)).length).toBeLessThan(500);
-    const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
-    send(socket, input);
-    await once(socket, 'end');
-    await expect.poll(() => server.connectionCount).toBe(0);
-    expect(service.requests).toEqual([]);
-  },
-);
+])('%s at a TLS port gets one short reply and is closed, even if the client stays connected', async (_, input) => {
+  const service = new FakeService();
+  const server = await startServer({
+    service,
+    tls: { ...NODE_CERT, ca: CA_CERT },
+    limits: { lineMs: 100, lingerMs: 100 },
+  });
+  expect((await sendAndReadAll(server.port, input)).length).toBeLessThan(500);
+  const socket = connect({ port: server.port, host: HOST, allowHalfOpen: true });
+  send(socket, input);
+  await once(socket, 'end');
+  await expect.poll(() => server.connectionCount).toBe(0);
+  expect(service.requests).toEqual([]);
+});
 
 describe('a request does not time out while its remaining bytes wait for their turn', () => {
   const padding = ' '.repeat(6000);

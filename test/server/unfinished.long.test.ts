@@ -57,28 +57,13 @@ type PartialRequest = readonly [name: string, prefix: string, filler: string, re
 const PARTIAL_REQUESTS: readonly PartialRequest[] = [
   ['a line of JSON', '{"Set"', ' ', undefined],
   ['an HTTP/1.1 header section', 'POST /v3/kv/put HTTP/1.1\r\n', 'x', undefined],
-  [
-    'an HTTP/1.1 body',
-    `POST /v3/kv/put ${CHUNKED_HTTP1}6\r\n{"key"\r\n`,
-    '1\r\n \r\n',
-    /408 Request Timeout/,
-  ],
-  [
-    'a message in an HTTP/1.1 stream',
-    `POST /v3/watch ${CHUNKED_HTTP1}6\r\n{"key"\r\n`,
-    '1\r\n \r\n',
-    /408 Request/,
-  ],
+  ['an HTTP/1.1 body', `POST /v3/kv/put ${CHUNKED_HTTP1}6\r\n{"key"\r\n`, '1\r\n \r\n', /408 Request Timeout/],
+  ['a message in an HTTP/1.1 stream', `POST /v3/watch ${CHUNKED_HTTP1}6\r\n{"key"\r\n`, '1\r\n \r\n', /408 Request/],
   ['the preface of HTTP/2', PREFACE.slice(0, 20), '', undefined],
   ['the settings of HTTP/2', PREFACE, '', undefined],
   ['a frame of HTTP/2', `${PREFACE}${SETTINGS}\0\0\u0008\u0006`, '', undefined],
   ['an HTTP/2 header block', `${PREFACE}${SETTINGS}${buildFrame(1, 0, '')}`, buildFrame(9, 0, ''), undefined],
-  [
-    'an HTTP/2 body',
-    buildHeaders('/v3/kv/put') + buildFrame(0, 0, '{"key"'),
-    buildFrame(0, 0, ' '),
-    /did not arrive/,
-  ],
+  ['an HTTP/2 body', buildHeaders('/v3/kv/put') + buildFrame(0, 0, '{"key"'), buildFrame(0, 0, ' '), /did not arrive/],
   [
     'a message in an HTTP/2 stream',
     buildHeaders('/v3/watch') + buildFrame(0, 0, '{'),
@@ -180,9 +165,7 @@ describe('the memory budget of all clients', () => {
       message: 'etcdserver: too many requests of all clients',
     });
     const setLine = '{"Set":{"key":"a","value":"1"}}\n';
-    expect(await sendAndReadLines(server.port, setLine)).toEqual([
-      expect.stringContaining('"code":"overloaded"'),
-    ]);
+    expect(await sendAndReadLines(server.port, setLine)).toEqual([expect.stringContaining('"code":"overloaded"')]);
     // Probes and open streams are still served.
     expect((await fetch(`http://127.0.0.1:${server.port}/livez`)).status).toBe(200);
     const ready = await fetch(`http://127.0.0.1:${server.port}/readyz`);

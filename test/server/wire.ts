@@ -16,10 +16,7 @@ export interface Wire {
 }
 
 /** Opens a connection to a server on this machine. */
-export async function openWire(
-  port: number,
-  options: { readonly allowHalfOpen?: boolean } = {},
-): Promise<Wire> {
+export async function openWire(port: number, options: { readonly allowHalfOpen?: boolean } = {}): Promise<Wire> {
   const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: options.allowHalfOpen ?? false });
   const chunks: string[] = [];
   let lineCount = 0;

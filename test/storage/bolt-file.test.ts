@@ -2,12 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { concatBytes, fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
-import {
-  type BoltBucket,
-  type BoltPart,
-  type BoltKeyValue,
-  encodeBoltFile,
-} from '../../src/storage/bolt-file.ts';
+import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../../src/storage/bolt-file.ts';
 import { BoltReader } from '../../src/storage/bolt-reader.ts';
 
 const PAGE_BYTES = 4096;
@@ -22,8 +17,7 @@ function copyParts(parts: Iterable<BoltPart | undefined>): readonly BoltPart[] {
 function encodeFile(buckets: readonly BoltBucket[]): Buffer {
   const parts = copyParts(encodeBoltFile(buckets));
   let expectedRemaining = parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
-  for (const { bytes, remainingBytes } of parts)
-    expect(remainingBytes).toBe((expectedRemaining -= bytes.length));
+  for (const { bytes, remainingBytes } of parts) expect(remainingBytes).toBe((expectedRemaining -= bytes.length));
   expect(expectedRemaining).toBe(0);
   return Buffer.from(concatBytes(parts.map(({ bytes }) => bytes)));
 }
@@ -75,13 +69,8 @@ function checkPage(file: Buffer, page: number, visitedPages: Set<number>): strin
     const elementOffset = start + 16 * (i + 1);
     const [keyOffsetField, keyLengthField] = flags === 1 ? [0, 4] : [4, 8];
     const keyOffset = elementOffset + file.readUInt32LE(elementOffset + keyOffsetField);
-    const key = file.toString(
-      'latin1',
-      keyOffset,
-      keyOffset + file.readUInt32LE(elementOffset + keyLengthField),
-    );
-    if (flags === 1)
-      expect(checkPage(file, Number(file.readBigUInt64LE(elementOffset + 8)), visitedPages)).toBe(key);
+    const key = file.toString('latin1', keyOffset, keyOffset + file.readUInt32LE(elementOffset + keyLengthField));
+    if (flags === 1) expect(checkPage(file, Number(file.readBigUInt64LE(elementOffset + 8)), visitedPages)).toBe(key);
     else if (file.readUInt32LE(elementOffset) === 1)
       checkPage(file, Number(file.readBigUInt64LE(keyOffset + key.length)), visitedPages);
     return key;
@@ -128,8 +117,7 @@ test('BoltReader never reads past the end of a damaged file', () => {
   for (let i = 0; i < 100; i++) {
     const damagedFile = Buffer.from(file);
     const page = random.int(2, file.length / PAGE_BYTES - 1);
-    for (let byte = 0; byte < 3; byte++)
-      damagedFile[page * PAGE_BYTES + random.int(8, 48)] = random.int(0, 255);
+    for (let byte = 0; byte < 3; byte++) damagedFile[page * PAGE_BYTES + random.int(8, 48)] = random.int(0, 255);
     try {
       expect(formatKeyValues(createReader(damagedFile).readBucket('key')).length).toBeLessThan(10_000);
     } catch (error) {

@@ -101,9 +101,7 @@ describe('DataDirectory', () => {
     open(fs);
     const filesBefore = fs.list(PATH);
     expect(() => open(fs, { nodeId: 2 })).toThrow(
-      new StorageError(
-        `Cannot open data directory "${PATH}": "${PATH}/node.json" belongs to node 1, not node 2`,
-      ),
+      new StorageError(`Cannot open data directory "${PATH}": "${PATH}/node.json" belongs to node 1, not node 2`),
     );
     expect(() => open(fs, { cluster: 'prod' })).toThrow(
       /belongs to cluster "demo", not "prod"; start the node with the same addresses/,
@@ -113,11 +111,7 @@ describe('DataDirectory', () => {
 
   test('open() rejects a node.json that is newer, damaged or incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
-      [
-        '{"format":4,"anything":true}',
-        StorageError,
-        /is 4, this program reads up to 3; start a later version/,
-      ],
+      ['{"format":4,"anything":true}', StorageError, /is 4, this program reads up to 3; start a later version/],
       ['{"format":3,"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
       ['', CorruptionError, /it is not a JSON object$/],
       ['{"format":3,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
@@ -128,16 +122,8 @@ describe('DataDirectory', () => {
         CorruptionError,
         /nodeId is "1", expected/,
       ],
-      [
-        formatSealedJson({ cluster: 7, nodeId: 1, incarnation: 'x' }),
-        CorruptionError,
-        /cluster is 7, expected text/,
-      ],
-      [
-        formatSealedJson({ cluster: 'demo', nodeId: 1 }),
-        CorruptionError,
-        /incarnation is missing, expected text/,
-      ],
+      [formatSealedJson({ cluster: 7, nodeId: 1, incarnation: 'x' }), CorruptionError, /cluster is 7, expected text/],
+      [formatSealedJson({ cluster: 'demo', nodeId: 1 }), CorruptionError, /incarnation is missing, expected text/],
       ['{"cluster":"demo","nodeId":1,"incarnation":"x"}', CorruptionError, /with its checksum$/],
       ['\xff', CorruptionError, /it is not UTF-8 text$/],
     ];

@@ -1,13 +1,4 @@
-import {
-  closeSync,
-  mkdtempSync,
-  openSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 
@@ -218,9 +209,7 @@ describe('CrashFileSystem', () => {
   test('a file that is extended in advance takes space only for the bytes written to it', () => {
     const { fs, file } = createDiskWithFile();
     file.truncate(1000);
-    expect([file.size(), fs.usedBytes, fs.copy().usedBytes, crashWorstCase(fs).usedBytes]).toEqual([
-      1000, 3, 3, 3,
-    ]);
+    expect([file.size(), fs.usedBytes, fs.copy().usedBytes, crashWorstCase(fs).usedBytes]).toEqual([1000, 3, 3, 3]);
   });
 
   test('a full disk accepts part of a write into the hole at the end of a file', () => {

@@ -124,9 +124,7 @@ describe('MemoryEngine', () => {
       engine.compact(0);
       finishWork(engine);
       const retained = listRetainedWithTombstones(model, horizon);
-      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
-        retained.map(describeVersion),
-      );
+      expect(Array.from(engine.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(retained.map(describeVersion));
       const bytes = [...engine.changes(ALL_KEYS, 0, NOW)].reduce(
         (sum, { key, value }) => sum + key.length + value.length,
         0,
@@ -177,9 +175,7 @@ describe('MemoryEngine', () => {
     expect([...engine.changes(ALL_KEYS, 0, NOW)]).toEqual([]);
     writer.nextRevision();
     writer.put('5', encodeUtf8('new'));
-    expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([
-      describeVersion(model.get('5', NOW)),
-    ]);
+    expect([...engine.scan(ALL_KEYS, NOW)].map(describeVersion)).toEqual([describeVersion(model.get('5', NOW))]);
   });
 
   test('freeze() yields what a compaction would keep, despite puts and drops while it is read', () => {
@@ -237,9 +233,7 @@ describe('MemoryEngine', () => {
     expect(Array.from(copy.changes(ALL_KEYS, 0, NOW), describeVersion)).toEqual(
       listRetainedWithTombstones(model, 600).map(describeVersion),
     );
-    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow(
-      'newest version first',
-    );
+    expect(() => copy.replace([...engine.changes(ALL_KEYS, 0, NOW)].toReversed())).toThrow('newest version first');
   });
 
   test('frees the memory of dropped versions', () => {

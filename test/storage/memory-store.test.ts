@@ -6,13 +6,7 @@ import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import {
-  DIRECTORY,
-  readContents,
-  newDisk,
-  saveCheckpoint,
-  writeRandomVersions,
-} from '../support/checkpoints.ts';
+import { DIRECTORY, readContents, newDisk, saveCheckpoint, writeRandomVersions } from '../support/checkpoints.ts';
 import { buildSnapshotBytes } from '../support/snapshots.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { NOW, VersionWriter, finishWork } from '../support/version-model.ts';
@@ -28,10 +22,7 @@ function getSnapshotPath(index: number): string {
 /** Creates a disk with one checkpoint that consists of these lines. */
 function createDisk(index: number, lines: readonly string[], header: object = {}): CrashFileSystem {
   const fs = newDisk();
-  fs.overwriteFile(
-    getSnapshotPath(index),
-    buildSnapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines),
-  );
+  fs.overwriteFile(getSnapshotPath(index), buildSnapshotBytes({ index, term: 1, stateLines: 0, ...header }, lines));
   return fs;
 }
 
@@ -85,13 +76,9 @@ describe('MemoryStore', () => {
       [formatLine('a', 1), formatLine('a', 2)],
       [formatLine('a', 2), formatLine('a', 2)],
     ])
-      expect(() => openStore(createDisk(4, lines))).toThrow(
-        /^Cannot restore checkpoint: line 2: it is out of order$/,
-      );
+      expect(() => openStore(createDisk(4, lines))).toThrow(/^Cannot restore checkpoint: line 2: it is out of order$/);
     for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }])
-      expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(
-        /how many lines are state$/,
-      );
+      expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(/how many lines are state$/);
   });
 
   test('completes a checkpoint even if many steps find no version to write', () => {

@@ -281,11 +281,7 @@ describe('SnapshotStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
-    const incoming = deliverSnapshot(
-      store,
-      { index: 9, term: 2 },
-      buildSnapshotBytes({ index: 9, term: 2 }, ['new']),
-    );
+    const incoming = deliverSnapshot(store, { index: 9, term: 2 }, buildSnapshotBytes({ index: 9, term: 2 }, ['new']));
     fs.intercept = ({ kind }) => (kind === 'rename' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     expect(() => store.install(incoming)).toThrow('ENOSPC');
     fs.intercept = undefined;
@@ -309,10 +305,7 @@ describe('SnapshotStore', () => {
   test('explains why it rejects a snapshot with a newer format', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.overwriteFile(
-      getSnapshotPath(9),
-      buildSnapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']),
-    );
+    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 3, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
       /^Cannot open snapshot ".*9.jsonl": its format is 3, this program reads up to 2; start a later version of it$/,

@@ -39,11 +39,7 @@ const STRUCTURED_VALUES: readonly unknown[] = [
 ];
 
 /** Returns the first generated value that is valid. If none is, returns a valid value from `STRUCTURED_VALUES`. */
-function generateValid(
-  generate: () => unknown,
-  isValid: (value: unknown) => boolean,
-  random: Random,
-): unknown {
+function generateValid(generate: () => unknown, isValid: (value: unknown) => boolean, random: Random): unknown {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const value = generate();
     if (isValid(value)) return value;

@@ -93,8 +93,7 @@ export function writeRandomVersions(writer: VersionWriter, random: Random, count
 /** Opens the newest checkpoint of a store for sending, and prepares it for reading. */
 export function openSource(store: CheckpointStore): SnapshotSource {
   const source = store.openSource();
-  for (let steps = 0; !source.verifyNext(); steps++)
-    if (steps > 100_000) expect.fail('The source is never ready');
+  for (let steps = 0; !source.verifyNext(); steps++) if (steps > 100_000) expect.fail('The source is never ready');
   return source;
 }
 
@@ -127,17 +126,14 @@ export function deliverParts(
 ): void {
   for (let tries = 0; !incoming.isComplete && incoming.receivedBytes < stopAtBytes; tries++) {
     if (tries > parts.length * 100 + 1000) expect.fail('The parts never arrive');
-    const firstMissingIndex = parts.findIndex(
-      ([offset, bytes]) => offset + bytes.length > incoming.receivedBytes,
-    );
+    const firstMissingIndex = parts.findIndex(([offset, bytes]) => offset + bytes.length > incoming.receivedBytes);
     const part = parts[firstMissingIndex + (random.chance(0.4) ? 0 : random.int(0, 5))];
     if (part === undefined || random.chance(0.2)) continue;
     const [offset, bytes] = part;
     const { receivedBytes } = incoming;
     incoming.write(offset, bytes);
     const end = offset <= receivedBytes ? offset + bytes.length : receivedBytes;
-    if (incoming.receivedBytes < end)
-      expect.fail('A part that continues the received bytes was not accepted');
+    if (incoming.receivedBytes < end) expect.fail('A part that continues the received bytes was not accepted');
   }
 }
 
@@ -151,11 +147,7 @@ export function verifyIncoming(incoming: IncomingCheckpoint): string {
 }
 
 /** Sends the newest checkpoint of one store to another, where it is verified but not yet installed. */
-export function transfer(
-  sender: CheckpointStore,
-  receiver: CheckpointStore,
-  random: Random,
-): IncomingCheckpoint {
+export function transfer(sender: CheckpointStore, receiver: CheckpointStore, random: Random): IncomingCheckpoint {
   const source = openSource(sender);
   const incoming = receiver.receive(getSourceIdentity(sender, source));
   deliverParts(incoming, readParts(source), random);

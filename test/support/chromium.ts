@@ -15,9 +15,7 @@ const CHROMIUM_PATH: string | undefined = (process.env['PATH'] ?? '')
   .find((path) => existsSync(path));
 
 /** Options that skip a suite on a machine without Chromium. */
-export const NEEDS_CHROMIUM = skipBecause(
-  CHROMIUM_PATH === undefined ? 'not installed: chromium' : undefined,
-);
+export const NEEDS_CHROMIUM = skipBecause(CHROMIUM_PATH === undefined ? 'not installed: chromium' : undefined);
 
 const FLAGS = ['--disable-gpu', '--disable-quic'];
 const POLL_MS = 15;

@@ -164,9 +164,7 @@ export class FakeCluster implements ClusterHandle {
 
   view(): ShownView {
     const memberRoles = this.#nodes.map(({ memberRole }) => memberRole);
-    const voterCount = memberRoles.filter(
-      (memberRole) => memberRole === 'voter' || memberRole === 'joining',
-    ).length;
+    const voterCount = memberRoles.filter((memberRole) => memberRole === 'voter' || memberRole === 'joining').length;
     return {
       atMs: this.#nowMs,
       nodes: this.#nodes.map((node) => this.#createNodeView(node)),

@@ -6,12 +6,7 @@ import { type HeaderField, Flag, FrameType } from '../../src/net/http2/frames.ts
 
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
-export function buildFrame(
-  type: number,
-  flags: number,
-  stream: number,
-  payload: Uint8Array = Buffer.alloc(0),
-): Buffer {
+export function buildFrame(type: number, flags: number, stream: number, payload: Uint8Array = Buffer.alloc(0)): Buffer {
   const prefix = Buffer.alloc(9);
   prefix.writeUIntBE(payload.length, 0, 3);
   prefix.writeUInt8(type, 3);
@@ -43,11 +38,7 @@ export const REQUEST: readonly HeaderField[] = [
 ];
 
 /** Builds the HEADERS frame of a request. END_HEADERS is always set. */
-export function buildHeaders(
-  stream: number,
-  extraFlags = 0,
-  fields: readonly HeaderField[] = REQUEST,
-): Buffer {
+export function buildHeaders(stream: number, extraFlags = 0, fields: readonly HeaderField[] = REQUEST): Buffer {
   return buildFrame(FrameType.headers, Flag.endHeaders | extraFlags, stream, encodeFields(fields));
 }
 
@@ -102,8 +93,7 @@ export class Conversation {
         this.streams.set(stream.id, stream);
         this.#recordEvent(stream, `open ${fields.find(({ name }) => name === ':path')?.value}`);
         return {
-          onHeaders: (trailers) =>
-            this.#recordEvent(stream, `head ${trailers.map(({ name }) => name).join()}`),
+          onHeaders: (trailers) => this.#recordEvent(stream, `head ${trailers.map(({ name }) => name).join()}`),
           onData: (chunk) => this.#recordEvent(stream, `data ${chunk.length}`),
           onEnd: () => this.#recordEvent(stream, 'end'),
           onClose: () => this.#recordEvent(stream, 'close'),

@@ -85,13 +85,9 @@ export class KvModel {
     const currentRevision = this.#pendingEvents.length > 0 ? this.revision + 1 : this.revision;
     if (query.revision > 0 && query.revision < this.compactedRevision) throw new RejectionError('compacted');
     const keyValues =
-      query.revision > 0 && query.revision <= this.revision
-        ? at(this.#states, query.revision)
-        : this.#keyValues;
+      query.revision > 0 && query.revision <= this.revision ? at(this.#states, query.revision) : this.#keyValues;
     const inRange = selectRange(keyValues, query.range);
-    let selected = query.countOnly
-      ? []
-      : inRange.filter((keyValue) => matchesRevisionFilters(keyValue, query));
+    let selected = query.countOnly ? [] : inRange.filter((keyValue) => matchesRevisionFilters(keyValue, query));
     const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
     const filters = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision];
     // Without a sort order or a filter, etcd sorts only what it has read, which is one key more than the limit.
@@ -247,8 +243,7 @@ export class KvModel {
     for (const step of plan.steps) {
       if (!('kind' in step)) this.#checkPlan(step);
       else if (step.kind === 'put') this.#checkPutAgainstStore(step);
-      else if (step.kind === 'range' && step.revision > this.revision)
-        throw new RejectionError('futureRevision');
+      else if (step.kind === 'range' && step.revision > this.revision) throw new RejectionError('futureRevision');
       else if (step.kind === 'range' && step.revision > 0 && step.revision < this.compactedRevision)
         throw new RejectionError('compacted');
     }
@@ -257,11 +252,9 @@ export class KvModel {
   #checkPutAgainstStore(put: Put): void {
     if (!isConditionMet(put, at(this.#states, this.revision).get(put.key))) return;
     const hasOwnLease = decodeKeyLeaseTtl(put.lease) !== undefined;
-    if (put.lease !== 0n && !hasOwnLease && !this.leases.has(put.lease))
-      throw new RejectionError('leaseNotFound');
+    if (put.lease !== 0n && !hasOwnLease && !this.leases.has(put.lease)) throw new RejectionError('leaseNotFound');
     const needsExistingKey = put.ignoreValue || put.ignoreLease;
-    if (needsExistingKey && !at(this.#states, this.revision).has(put.key))
-      throw new RejectionError('keyNotFound');
+    if (needsExistingKey && !at(this.#states, this.revision).has(put.key)) throw new RejectionError('keyNotFound');
   }
 
   #runPlan(plan: TxnPlan): TxnStepResult & { readonly kind: 'txn' } {
@@ -281,8 +274,7 @@ export class KvModel {
   #commit(): void {
     if (this.#pendingEvents.length === 0) return;
     const attachedLeases = new Set([...this.#keyValues.values()].map(({ lease }) => lease));
-    for (const id of this.leases.keys())
-      if (id < -(2n ** 62n) && !attachedLeases.has(id)) this.leases.delete(id);
+    for (const id of this.leases.keys()) if (id < -(2n ** 62n) && !attachedLeases.has(id)) this.leases.delete(id);
     this.#states.push(new Map(this.#keyValues));
     this.history.push(...this.#pendingEvents);
     this.#pendingEvents = [];
@@ -340,9 +332,7 @@ function isWithin(range: KeyRange, key: string): boolean {
 }
 
 function selectRange(keyValues: KeyValueMap, range: KeyRange): KeyValue[] {
-  return [...keyValues.values()]
-    .filter(({ key }) => isWithin(range, key))
-    .toSorted((a, b) => (a.key < b.key ? -1 : 1));
+  return [...keyValues.values()].filter(({ key }) => isWithin(range, key)).toSorted((a, b) => (a.key < b.key ? -1 : 1));
 }
 
 function matchesRevisionFilters(keyValue: KeyValue, query: RangeQuery): boolean {

@@ -32,8 +32,7 @@ export class ModelEngine implements VersionEngine {
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
     const newestByKey = new Map<string, Version>();
     for (const version of this.#versions) {
-      if (version.revision <= revision && isInRange(range, version.key))
-        newestByKey.set(version.key, version);
+      if (version.revision <= revision && isInRange(range, version.key)) newestByKey.set(version.key, version);
     }
     return [...newestByKey.values()]
       .filter((version) => version.version > 0)

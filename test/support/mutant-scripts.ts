@@ -37,7 +37,5 @@ export function runMutantScript(script: string, mutantName: string | undefined):
 /** Lists the members in which a mutant differs from the correct implementation. */
 export function listDifferences(mutant: object, correct: object): readonly string[] {
   const correctMembers = new Map<string, unknown>(Object.entries(correct));
-  return Object.entries(mutant).flatMap(([name, value]) =>
-    correctMembers.get(name) === value ? [] : [name],
-  );
+  return Object.entries(mutant).flatMap(([name, value]) => (correctMembers.get(name) === value ? [] : [name]));
 }

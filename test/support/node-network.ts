@@ -253,8 +253,7 @@ export class NodeNetwork {
     this.#isStarting = true;
     const isUp = this.#scheduler.start(id);
     this.#isStarting = false;
-    if (!isUp && this.#lastDownResult?.cause === 'corruption')
-      throw new CorruptionError(this.#lastDownResult.reason);
+    if (!isUp && this.#lastDownResult?.cause === 'corruption') throw new CorruptionError(this.#lastDownResult.reason);
     return isUp;
   }
 
@@ -313,12 +312,7 @@ export class NodeNetwork {
   /** Sends a request to a node. */
   submit(node: NodeId, request: Request, options: SubmitOptions = { forward: true }): Submission {
     const submission: Submission = { node, request, outcome: undefined };
-    const id = this.#scheduler.submit(
-      node,
-      request,
-      (response) => this.#recordOutcome(id, response),
-      options,
-    );
+    const id = this.#scheduler.submit(node, request, (response) => this.#recordOutcome(id, response), options);
     this.#pendingRequests.set(id, submission);
     return submission;
   }
@@ -349,11 +343,7 @@ export class NodeNetwork {
     this.#pendingRequests.delete(id);
   }
 
-  #handleNodeDown(
-    host: TestNode,
-    result: Extract<HostResult, { readonly kind: 'down' }>,
-    isInTurn: boolean,
-  ): void {
+  #handleNodeDown(host: TestNode, result: Extract<HostResult, { readonly kind: 'down' }>, isInTurn: boolean): void {
     host.stalledUntilMs = 0;
     if (this.#shouldCheckInvariants) this.#invariants.recordDown(host.id, result, isInTurn);
     this.#lastDownResult = result;

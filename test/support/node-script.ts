@@ -94,8 +94,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
         keys: Number(getOption(args, 'keys') ?? Infinity),
       }),
     data: (args) => {
-      for (const node of this.#script.parseNodes(args))
-        this.#printNow(`n${node}: ${formatData(this.#getHost(node))}`);
+      for (const node of this.#script.parseNodes(args)) this.#printNow(`n${node}: ${formatData(this.#getHost(node))}`);
     },
     files: ([node, directory = '']) => this.#printNow(...listFiles(this.#getHost(node), directory)),
     'power-cut': ([node, mode = 'worst']) => this.#cluster.cutPower(parseId(node), parseCrashMode(mode)),
@@ -133,8 +132,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     held: () => this.#printNow(...this.#cluster.messages.heldMessages.map(formatEnvelope)),
     release: ([order]) => this.#cluster.messages.release(order === 'reversed'),
   };
-  readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) =>
-    getEnvelopeKindName(envelope);
+  readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) => getEnvelopeKindName(envelope);
   network: NodeNetwork | undefined;
   readonly #script: Script<InFlightMessage>;
   readonly #mutant: MutantParts;
@@ -183,9 +181,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   findMismatch([first = '', second, ...rest]: Words): string | undefined {
     switch (first) {
       case 'equal':
-        return hasConverged(this.#cluster.upHosts)
-          ? undefined
-          : this.#cluster.upHosts.map(formatStatus).join('; ');
+        return hasConverged(this.#cluster.upHosts) ? undefined : this.#cluster.upHosts.map(formatStatus).join('; ');
       case 'data':
         return findDifference(formatData(this.#getHost(second)), rest.join(' '));
       case 'told':
@@ -212,12 +208,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       ...this.#mutant,
     };
     if (voters !== undefined) options.voters = voters.split(',').map(Number);
-    for (const name of [
-      'snapshotEntries',
-      'trailingEntries',
-      'segmentBytesMax',
-      'requestTimeoutMs',
-    ] as const) {
+    for (const name of ['snapshotEntries', 'trailingEntries', 'segmentBytesMax', 'requestTimeoutMs'] as const) {
       const value = getNumberOption(name);
       if (value !== undefined) options[name] = value;
     }
@@ -277,8 +268,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     const previousIntercept = fs.intercept;
     fs.intercept = (call) => {
       const previousFault = previousIntercept?.(call);
-      if (previousFault !== undefined || call.kind !== kind || !call.path.includes(path))
-        return previousFault;
+      if (previousFault !== undefined || call.kind !== kind || !call.path.includes(path)) return previousFault;
       const fault = getFault();
       if (fault === 'later') return undefined;
       fs.intercept = previousIntercept;
@@ -349,11 +339,9 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       const { outcome } = submission;
       if (outcome === undefined) continue;
       this.#pendingRequests.delete(submission);
-      if (name !== '')
-        this.#printFromNode(this.#cluster.host(submission.node), `${name}: ${formatReply(outcome)}`);
+      if (name !== '') this.#printFromNode(this.#cluster.host(submission.node), `${name}: ${formatReply(outcome)}`);
       if (outcome === 'lost' || outcome.kind !== 'session') continue;
-      for (const [session, sessionId] of this.#sessions)
-        if (sessionId < 0) this.#sessions.set(session, outcome.id);
+      for (const [session, sessionId] of this.#sessions) if (sessionId < 0) this.#sessions.set(session, outcome.id);
     }
   }
 

@@ -116,8 +116,7 @@ export function hasConverged(hosts: readonly TestNode[]): boolean {
   if (config.outgoing.length > 0 || config.promoting.length > 0) return false;
   return (
     members.every(
-      ({ raft }) =>
-        raft.last.index === last.index && raft.last.term === last.term && raft.applied === last.index,
+      ({ raft }) => raft.last.index === last.index && raft.last.term === last.term && raft.applied === last.index,
     ) && members.every(({ running }) => getDataHash(running) === getDataHash(leader.running))
   );
 }

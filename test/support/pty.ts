@@ -42,11 +42,7 @@ export function openPty(): Pty {
 }
 
 /** Polls the screen until `matches` holds. Rejects with the last screen after a timeout. */
-export async function pollScreen(
-  pty: Pty,
-  description: string,
-  matches: (screen: string) => boolean,
-): Promise<void> {
+export async function pollScreen(pty: Pty, description: string, matches: (screen: string) => boolean): Promise<void> {
   const deadline = Date.now() + TIMEOUT_MS;
   for (;;) {
     const screen = pty.screen();
@@ -61,19 +57,7 @@ class TmuxPty implements Pty {
 
   constructor() {
     const { columns, rows } = SIZE;
-    this.#runTmux(
-      '-f',
-      '/dev/null',
-      'new-session',
-      '-d',
-      '-s',
-      'ui',
-      '-x',
-      `${columns}`,
-      '-y',
-      `${rows}`,
-      SHELL,
-    );
+    this.#runTmux('-f', '/dev/null', 'new-session', '-d', '-s', 'ui', '-x', `${columns}`, '-y', `${rows}`, SHELL);
   }
 
   sendKeys(...names: readonly string[]): void {
@@ -130,9 +114,7 @@ class ScriptPty implements Pty {
     this.#terminal = new headless.Terminal({ cols: columns, rows, allowProposedApi: true, scrollback: 1000 });
     const command = `stty rows ${rows} cols ${columns}; exec ${SHELL}`;
     const args =
-      process.platform === 'linux'
-        ? ['-qfec', command, '/dev/null']
-        : ['-q', '/dev/null', 'sh', '-c', command];
+      process.platform === 'linux' ? ['-qfec', command, '/dev/null'] : ['-q', '/dev/null', 'sh', '-c', command];
     this.#child = spawn('script', args, { env: { ...process.env, TERM: 'xterm-256color' } });
     this.#child.stdout?.on('data', (bytes: Uint8Array) => {
       this.#rawOutput += new TextDecoder().decode(bytes);
@@ -144,9 +126,7 @@ class ScriptPty implements Pty {
     for (const name of names) {
       const control = /^C-([a-z])$/.exec(name)?.[1];
       const text = KEY_SEQUENCES.get(name) ?? name;
-      this.#child.stdin?.write(
-        control === undefined ? text : String.fromCharCode(control.charCodeAt(0) - 96),
-      );
+      this.#child.stdin?.write(control === undefined ? text : String.fromCharCode(control.charCodeAt(0) - 96));
     }
   }
 
@@ -160,10 +140,7 @@ class ScriptPty implements Pty {
 
   history(): string {
     const { normal } = this.#terminal.buffer;
-    return Array.from(
-      { length: normal.length },
-      (_, i) => normal.getLine(i)?.translateToString(true) ?? '',
-    ).join('\n');
+    return Array.from({ length: normal.length }, (_, i) => normal.getLine(i)?.translateToString(true) ?? '').join('\n');
   }
 
   flags(): TerminalFlags {

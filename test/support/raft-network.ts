@@ -154,9 +154,7 @@ export class RaftNetwork {
   deliverAll(matches: MessageFilter<Packet> = () => true): void {
     const { messages } = this;
     for (let steps = 0; steps < DELIVERIES_MAX; steps++) {
-      const nextPacket = messages.heldMessages.find(
-        (packet) => matches(packet) && !messages.shouldHold(packet),
-      );
+      const nextPacket = messages.heldMessages.find((packet) => matches(packet) && !messages.shouldHold(packet));
       if (nextPacket === undefined) return;
       messages.deliver([nextPacket]);
     }
@@ -244,8 +242,7 @@ export class RaftNetwork {
   crash(id: NodeId, keptWrites = 0): void {
     const node = this.node(id);
     const lostWrites = node.disk.pendingCount - keptWrites;
-    if (lostWrites > 0)
-      this.#onTrace?.(`n${id} loses ${lostWrites} ${lostWrites === 1 ? 'write' : 'writes'}`, {});
+    if (lostWrites > 0) this.#onTrace?.(`n${id} loses ${lostWrites} ${lostWrites === 1 ? 'write' : 'writes'}`, {});
     for (const requestId of node.pendingRequestIds)
       this.#cluster.requests.get(requestId).outcome = {
         id: requestId,
@@ -280,8 +277,7 @@ export class RaftNetwork {
         this.#send({ kind: 'snapshot', from: node.id, to, term: node.core.status.term, snapshot });
       },
       onEvent: ({ id }, event, eventText) => {
-        const votersText =
-          event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
+        const votersText = event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
         this.#onTrace?.(`n${id} ${eventText}${votersText}`, { node: id, event });
       },
       onOutcome: (node, outcome) => {
@@ -294,8 +290,7 @@ export class RaftNetwork {
           {},
         );
       },
-      onStuckWrite: ({ id }, write) =>
-        this.#onTrace?.(`n${id} begins write ${write.seq}: ${formatWrite(write)}`, {}),
+      onStuckWrite: ({ id }, write) => this.#onTrace?.(`n${id} begins write ${write.seq}: ${formatWrite(write)}`, {}),
     };
   }
 
@@ -323,9 +318,7 @@ export class RaftNetwork {
         return [{ kind: 'snapshotArrived', snapshot: { from, term, position, config } }];
       }
       case 'report':
-        return packet.bootId === node.bootId
-          ? [{ kind: 'snapshotSent', peer: packet.from, ok: packet.ok }]
-          : [];
+        return packet.bootId === node.bootId ? [{ kind: 'snapshotSent', peer: packet.from, ok: packet.ok }] : [];
       default:
         return unreachable(packet);
     }

@@ -66,8 +66,7 @@ class CoreCommands implements ScriptCluster<Packet> {
       this.#cores.changeMembers(parseId(node), name, ...changes.map(parseMemberChange)),
     read: ([node, ...names]) => this.#cores.read('index', parseId(node), ...names),
     lease: ([node, ...names]) => this.#cores.read('lease', parseId(node), ...names),
-    transfer: ([node, name = '', to]) =>
-      this.#cores.transfer(parseId(node), name, to === 'best' ? 0 : parseId(to)),
+    transfer: ([node, name = '', to]) => this.#cores.transfer(parseId(node), name, to === 'best' ? 0 : parseId(to)),
     short: (args) => this.#step(args, { kind: 'exhaustion', isExhausted: args[1] === 'on' }),
     awaited: (args) => this.#step(args, { kind: 'waitingRequest', hasWaitingRequest: args[1] === 'on' }),
     unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: parseId(args[1]) }),
@@ -81,8 +80,7 @@ class CoreCommands implements ScriptCluster<Packet> {
       assert(mode === 'held' || mode === 'auto', 'sync wants held or auto');
       this.#cores.holdWrites(parseId(node), mode === 'held');
     },
-    persist: ([node, count]) =>
-      this.#cores.persist(parseId(node), count === undefined ? Infinity : Number(count)),
+    persist: ([node, count]) => this.#cores.persist(parseId(node), count === undefined ? Infinity : Number(count)),
     fail: ([node]) => this.#cores.failDisk(parseId(node)),
     tick: ([time]) => this.#cores.advance(this.#cores.nowMs + parseMilliseconds(time)),
     wait: ([time]) => this.#cores.wait(parseMilliseconds(time)),
@@ -141,14 +139,10 @@ class CoreCommands implements ScriptCluster<Packet> {
 
   findMismatch([first = '', second, ...rest]: Words): string | undefined {
     const cores = this.#cores;
-    if (first === 'equal')
-      return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
-    if (first === 'committed')
-      return cores.committedIndex >= Number(second) ? undefined : String(cores.committedIndex);
+    if (first === 'equal') return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
+    if (first === 'committed') return cores.committedIndex >= Number(second) ? undefined : String(cores.committedIndex);
     if (first === 'applied') {
-      const entries = cores
-        .getAppliedEntries(cores.node(parseId(second)))
-        .filter((entry) => entry.kind === 'command');
+      const entries = cores.getAppliedEntries(cores.node(parseId(second))).filter((entry) => entry.kind === 'command');
       const appliedText = entries.map(formatPayload).join(' ');
       return appliedText === rest.join(' ') ? undefined : appliedText;
     }
@@ -204,11 +198,7 @@ class CoreCommands implements ScriptCluster<Packet> {
   #damage(args: Words): void {
     const node = this.#cores.node(parseId(args[0]));
     assert(node.raft === undefined, 'The node is running');
-    const damageKind = args.includes('blind')
-      ? 'blind'
-      : args.includes('unnoticed')
-        ? 'unnoticed'
-        : 'noticed';
+    const damageKind = args.includes('blind') ? 'blind' : args.includes('unnoticed') ? 'unnoticed' : 'noticed';
     const after = Number(getOption(args, 'after'));
     node.disk.damage(after, damageKind);
     if (!args.includes('reverted')) return;
@@ -228,9 +218,7 @@ function hasConverged(nodes: readonly Replica[]): boolean {
   const { last } = first.memoryLog;
   return nodes.every(
     (node) =>
-      node.memoryLog.last.hash === last.hash &&
-      node.status?.commit === last.index &&
-      node.appliedIndex === last.index,
+      node.memoryLog.last.hash === last.hash && node.status?.commit === last.index && node.appliedIndex === last.index,
   );
 }
 

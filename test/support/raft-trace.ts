@@ -61,9 +61,7 @@ export function formatStatusLines(node: Replica): readonly string[] {
   if (status === undefined) return [`n${node.id} down`];
   const { role, term, vote, leader, commit, applied, last, durable } = status;
   const nodeLine = `n${node.id} ${role} term=${term} vote=${vote} leader=${leader} commit=${commit} applied=${applied} last=${formatPosition(last)} durable=${durable}`;
-  const peerLines = status.peers.map(
-    (peer) => `  n${peer.id} ${peer.mode} match=${peer.match} next=${peer.next}`,
-  );
+  const peerLines = status.peers.map((peer) => `  n${peer.id} ${peer.mode} match=${peer.match} next=${peer.next}`);
   return [nodeLine, ...peerLines];
 }
 

@@ -77,10 +77,7 @@ export function makeProject(): string {
 export async function runAndReadOutput(
   args: readonly string[],
   cwd: string,
-  {
-    binary = process.execPath,
-    env = {},
-  }: { readonly binary?: string; readonly env?: NodeJS.ProcessEnv } = {},
+  { binary = process.execPath, env = {} }: { readonly binary?: string; readonly env?: NodeJS.ProcessEnv } = {},
 ): Promise<string> {
   const { stdout } = await promisify(execFile)(binary, args, {
     cwd,

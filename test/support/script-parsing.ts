@@ -77,17 +77,7 @@ export function parseFault(args: readonly string[]): Fault {
 
 /** Whether scripts can make this kind of disk call fail. */
 export function isCallKind(kind: string): kind is CallKind {
-  return [
-    'create',
-    'open',
-    'read',
-    'write',
-    'truncate',
-    'sync',
-    'rename',
-    'remove',
-    'syncDirectory',
-  ].includes(kind);
+  return ['create', 'open', 'read', 'write', 'truncate', 'sync', 'rename', 'remove', 'syncDirectory'].includes(kind);
 }
 
 /** Parses the mode that decides what a power cut keeps. */

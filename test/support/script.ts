@@ -159,8 +159,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     const [first, second] = condition;
     if (first !== 'leader' && first !== 'no') return this.#cluster.findMismatch(condition);
     const leader = this.#network.leader?.id ?? 0;
-    const isMet =
-      first === 'no' ? leader === 0 : leader > 0 && (second === undefined || parseId(second) === leader);
+    const isMet = first === 'no' ? leader === 0 : leader > 0 && (second === undefined || parseId(second) === leader);
     return isMet ? undefined : `n${leader}`;
   }
 

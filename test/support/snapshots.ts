@@ -3,11 +3,7 @@ import { crc32 } from '../../src/lib/crc32.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import type { IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
 import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
-import {
-  SNAPSHOT_SLICE_BYTES,
-  type SnapshotFields,
-  encodeSnapshot,
-} from '../../src/storage/snapshot-file.ts';
+import { SNAPSHOT_SLICE_BYTES, type SnapshotFields, encodeSnapshot } from '../../src/storage/snapshot-file.ts';
 
 /** Encodes a snapshot file without versions. */
 export function buildSnapshotBytes(meta: SnapshotFields, state: readonly string[]): Uint8Array {

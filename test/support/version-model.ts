@@ -37,8 +37,7 @@ export class ModelEngine implements VersionEngine {
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
     const newestByKey = new Map<string, Version>();
     for (const version of this.versions)
-      if (isInRange(range, version.key) && version.revision <= revision)
-        newestByKey.set(version.key, version);
+      if (isInRange(range, version.key) && version.revision <= revision) newestByKey.set(version.key, version);
     return [...newestByKey.values()]
       .filter((version) => version.version > 0)
       .toSorted(compareKeys)
@@ -52,9 +51,7 @@ export class ModelEngine implements VersionEngine {
   }
   *collectHistory(horizon: number): Generator<undefined, History> {
     const liveAtHorizon = new Set(this.scan(ALL_KEYS, horizon));
-    const versions = this.versions.filter(
-      (version) => version.revision > horizon || liveAtHorizon.has(version),
-    );
+    const versions = this.versions.filter((version) => version.revision > horizon || liveAtHorizon.has(version));
     const keyCount = Array.from(this.scan(ALL_KEYS, NOW)).length;
     yield undefined;
     return { keyCount, versions: () => versions.values(), close: () => undefined };
@@ -230,10 +227,7 @@ export class RandomScenario {
         return this.#compareGet(this.#pickKey());
       case 1: {
         const pair = this.#openScan();
-        const resultCount = this.#compareNext(
-          pair,
-          this.#random.chance(0.3) ? this.#random.int(0, 10) : Infinity,
-        );
+        const resultCount = this.#compareNext(pair, this.#random.chance(0.3) ? this.#random.int(0, 10) : Infinity);
         pair.a.return?.();
         pair.b.return?.();
         return resultCount;

@@ -36,9 +36,7 @@ export const command: CliCommand = {
       throw new UsageError('Only one of EXPECTED and VALUE can come from standard input');
     }
     const key = readKey(args.positional(0), args);
-    const expected = mustBeAbsent
-      ? undefined
-      : await readValue(args.positional(1), 'EXPECTED', args, context);
+    const expected = mustBeAbsent ? undefined : await readValue(args.positional(1), 'EXPECTED', args, context);
     const value = await readValue(args.positional(positionalCount - 1), 'VALUE', args, context);
     const options = parseTtl(args);
     const isSwapped = await withStore(args, context, (client) => client.cas(key, expected, value, options));

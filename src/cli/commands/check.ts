@@ -59,11 +59,7 @@ export const command: CliCommand = {
   },
 };
 
-async function readHistory(
-  path: string,
-  context: Context,
-  progress: ProgressLine,
-): Promise<readonly Operation[]> {
+async function readHistory(path: string, context: Context, progress: ProgressLine): Promise<readonly Operation[]> {
   const reader = new HistoryReader();
   if (path === '-') {
     reader.push(await context.readStdin(HISTORY_LIMITS.bytesMax));
@@ -143,9 +139,7 @@ function formatResult(result: CheckResult, history: readonly Operation[]): reado
 function formatOutcomes(history: readonly Operation[]): string {
   const unknownCount = history.filter(({ outcome }) => outcome === 'unknown').length;
   const failedCount = history.filter(({ outcome }) => outcome === 'fail').length;
-  return unknownCount + failedCount === 0
-    ? ''
-    : `, of which ${failedCount} failed and ${unknownCount} are unknown`;
+  return unknownCount + failedCount === 0 ? '' : `, of which ${failedCount} failed and ${unknownCount} are unknown`;
 }
 
 function formatKeys(keys: readonly string[]): string {

@@ -20,8 +20,7 @@ export const command: CliCommand = {
   examples: {
     'oxide-kv get greeting': 'Print a value',
     'oxide-kv get photo > photo.jpg': 'Save a binary value to a file',
-    'oxide-kv get greeting --endpoint 127.0.0.1:9001,127.0.0.1:9002 --json':
-      'Read through any of several nodes',
+    'oxide-kv get greeting --endpoint 127.0.0.1:9001,127.0.0.1:9002 --json': 'Read through any of several nodes',
   },
   async run(args, { out, err, ...rest }) {
     const key = readKey(args.positional(0), args);

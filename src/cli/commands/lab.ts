@@ -85,12 +85,7 @@ function writeSkeleton(args: Args, context: Context): number {
         : `Cannot write "${file}": ${getErrorMessage(error)}`;
     throw new CommandError('storage_failed', message, { cause: error });
   }
-  return reportSuccess(
-    args,
-    context,
-    { file },
-    `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`,
-  );
+  return reportSuccess(args, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
 }
 
 interface CheckOptions {
@@ -146,9 +141,7 @@ async function checkAndPrint(
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {
       const width = Math.min(Math.max(out.columns ?? COLUMN_RANGE.max, COLUMN_RANGE.min), COLUMN_RANGE.max);
-      out.write(
-        formatReport(result, { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' }),
-      );
+      out.write(formatReport(result, { width, isColored: out.isTty && !env['NO_COLOR'] && env['TERM'] !== 'dumb' }));
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
     if (problem !== undefined) context.err.line(`This run cannot be shown in a browser: ${problem}`);
@@ -166,10 +159,7 @@ async function checkAndPrint(
  * Writes the failure page, and returns its link. An error, such as a read-only directory, is returned as `problem` instead of
  * thrown, because the report is useful without the page.
  */
-async function tryWriteFailurePage(
-  { outcome }: LabResult,
-  path: string,
-): Promise<{ link?: string; problem?: string }> {
+async function tryWriteFailurePage({ outcome }: LabResult, path: string): Promise<{ link?: string; problem?: string }> {
   if (outcome.kind !== 'failed' || outcome.failure.steps.length === 0) return {};
   try {
     return { link: await writeFailurePage(outcome.failure, path) };

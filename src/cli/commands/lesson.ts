@@ -33,8 +33,7 @@ export const command: CliCommand = {
         `Use ${CHECK_ACTION} or ${LINK_ACTION}, or give FILE alone`,
       );
     const path = args.positional(action === undefined ? 0 : 1);
-    if (path === '')
-      throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
+    if (path === '') throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
     if (action !== undefined) checkActionArgs(args, action, 2, ['host', 'port', 'name']);
     const { parseLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(

@@ -41,8 +41,7 @@ export const command: CliCommand = {
   async run(args, context) {
     const action = args.positional(0);
     const argumentCount = ARGUMENT_COUNTS.get(action);
-    if (argumentCount === undefined)
-      throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS_TEXT}`);
+    if (argumentCount === undefined) throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS_TEXT}`);
     checkActionArgs(args, `member ${action}`, argumentCount, action === 'add' ? [] : ['learner']);
     switch (action) {
       case 'list':
@@ -50,10 +49,7 @@ export const command: CliCommand = {
       case 'add': {
         const id = parseNodeId(args.positional(1), 'member add');
         if (args.positional(2) === '')
-          throw new UsageError(
-            '"member add" needs ADDR',
-            'For example: oxide-kv member add 4 127.0.0.1:8004',
-          );
+          throw new UsageError('"member add" needs ADDR', 'For example: oxide-kv member add 4 127.0.0.1:8004');
         const addr = formatAddress(parseAddress(args.positional(2), 'ADDR'));
         const learner = args.has('learner');
         const index = await withCluster(args, context, async (client) => {
@@ -76,12 +72,7 @@ export const command: CliCommand = {
       default: {
         const id = parseNodeId(args.positional(1), 'member remove');
         const index = await withCluster(args, context, (client) => client.removeNode(id));
-        return reportSuccess(
-          args,
-          context,
-          { index },
-          `Node ${id} is no longer a member; its process can be stopped`,
-        );
+        return reportSuccess(args, context, { index }, `Node ${id} is no longer a member; its process can be stopped`);
       }
     }
   },

@@ -112,38 +112,21 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
   const { addr, client, listen, clientListen } = readAddresses(args);
   const id = args.integer('id', { min: 1, max: 0x7fff_ffff }, undefined);
   const electionMs = args.integer('election-ms', { min: 10, max: 60_000 }, 250);
-  const heartbeatMs = args.integer(
-    'heartbeat-ms',
-    { min: 1, max: 60_000 },
-    Math.min(50, Math.floor(electionMs / 5)),
-  );
+  const heartbeatMs = args.integer('heartbeat-ms', { min: 1, max: 60_000 }, Math.min(50, Math.floor(electionMs / 5)));
   if (heartbeatMs * 2 > electionMs) {
-    throw new UsageError(
-      `Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`,
-    );
+    throw new UsageError(`Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`);
   }
   const join = args.has('join');
-  const { self, ...membership } = (join ? assignJoinIds : assignIds)(
-    formatAddress(addr),
-    args.list('peers'),
-    id,
-  );
+  const { self, ...membership } = (join ? assignJoinIds : assignIds)(formatAddress(addr), args.list('peers'), id);
   const clientAddr = formatAddress(client);
   if (membership.peers.some((peer) => peer.addr === clientAddr))
-    throw new UsageError(
-      `Peer ${clientAddr} is the client address of this node`,
-      'Give the --addr of each peer',
-    );
+    throw new UsageError(`Peer ${clientAddr} is the client address of this node`, 'Give the --addr of each peer');
   return {
     ...self,
     ...membership,
     clusterName: readClusterName(args),
     join,
-    snapshotEntries: args.integer(
-      'snapshot-entries',
-      { min: 1, max: SNAPSHOT_ENTRIES_MAX },
-      DEFAULT_SNAPSHOT_ENTRIES,
-    ),
+    snapshotEntries: args.integer('snapshot-entries', { min: 1, max: SNAPSHOT_ENTRIES_MAX }, DEFAULT_SNAPSHOT_ENTRIES),
     clientAddr,
     listen: formatAddress(listen),
     clientListen: formatAddress(clientListen),
@@ -247,9 +230,7 @@ async function runNode(
     (address) => !isLoopback(parseAddress(address, 'Address').host),
   );
   if (publicAddresses.length > 0) {
-    err.line(
-      `Warning: every machine that reaches ${publicAddresses.join(' or ')} can read and change all data`,
-    );
+    err.line(`Warning: every machine that reaches ${publicAddresses.join(' or ')} can read and change all data`);
   }
   warnAboutCertExpiry(nodeOptions.tls, err);
   for (const address of [listen, clientListen])
@@ -267,9 +248,7 @@ async function runNode(
       out.line(`Oxide-KV node ${id}${sizeText}, data in ${dataDir}. Ctrl-C stops`);
       const etcdctl = `etcdctl --endpoints ${clientAddr}${formatTlsFlags(args, '--cacert')}`;
       out.line(`  for clients  ${clientAddr}; etcd clients too: ${etcdctl} endpoint status`);
-      out.line(
-        `  for nodes    ${addr}${peersText === '' ? ' (no peers: a cluster of one)' : `; peers ${peersText}`}`,
-      );
+      out.line(`  for nodes    ${addr}${peersText === '' ? ' (no peers: a cluster of one)' : `; peers ${peersText}`}`);
       if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);

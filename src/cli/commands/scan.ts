@@ -31,8 +31,7 @@ export const command: CliCommand = {
     '--limit N': 'Stop after this many keys (default 1000)',
     '--after KEY': 'Begin after this key, such as the last key of the previous page',
     '--keys-only': 'Leave the values out',
-    '--watch':
-      'Then print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
+    '--watch': 'Then print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
     ...CLIENT_OPTIONS,
     ...DATA_OPTIONS,
     '--raw': 'Write the exact bytes to a terminal too',
@@ -52,8 +51,7 @@ export const command: CliCommand = {
     const limit = args.integer('limit', { min: 1, max: limitMax }, isWatch ? limitMax : 1000);
     const isRaw = args.has('raw') || !out.isTty;
     const afterKey = args.text('after');
-    if (isWatch && afterKey !== undefined)
-      throw new UsageError('Options --after and --watch cannot be combined');
+    if (isWatch && afterKey !== undefined) throw new UsageError('Options --after and --watch cannot be combined');
     const range = createPrefixRange(
       toLatin1(prefix),
       afterKey === undefined ? afterKey : toLatin1(readKey(afterKey, args)),
@@ -61,8 +59,7 @@ export const command: CliCommand = {
     const print = ({ key, value, ttlMs, revision, created, version, lease }: ScanItem): void => {
       const isKeysOnly = args.has('keys-only');
       if (args.has('json')) {
-        const fields =
-          value === undefined ? { value: null } : createJsonField('value', value, args.has('base64'));
+        const fields = value === undefined ? { value: null } : createJsonField('value', value, args.has('base64'));
         return out.json({
           ...createJsonField('key', key, args.has('base64-key')),
           ...(isKeysOnly ? {} : fields),
@@ -83,9 +80,7 @@ export const command: CliCommand = {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
       const startScan = async (): Promise<AsyncIterable<ScanItem>> =>
-        mergeSorted((await client.startScans(range, limit + 1)).map(readKeyValues), ({ key }) =>
-          toLatin1(key),
-        );
+        mergeSorted((await client.startScans(range, limit + 1)).map(readKeyValues), ({ key }) => toLatin1(key));
       const items = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
       for await (const item of items) {
         if (out.isClosed) return;

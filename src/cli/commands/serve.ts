@@ -114,12 +114,7 @@ function readOptions(args: Args, host: string): ClusterOptions {
   };
 }
 
-async function serve(
-  options: ClusterOptions,
-  args: Args,
-  context: Context,
-  signal: StopSignal,
-): Promise<number> {
+async function serve(options: ClusterOptions, args: Args, context: Context, signal: StopSignal): Promise<number> {
   const { out, err } = context;
   const isJson = args.has('json');
   // The cluster is imported on demand, so that the help and usage errors appear quickly.
@@ -131,15 +126,11 @@ async function serve(
     if (!isJson) printBanner(cluster, out);
     // Logging starts before the wait for a leader, so that the first election is logged.
     const stopLogging = args.has('events') ? () => {} : printEvents(cluster, startedMs, args, context);
-    const isReady = await Promise.race([
-      waitUntilReady(cluster, context, args),
-      signal.stopped.then(() => false),
-    ]);
+    const isReady = await Promise.race([waitUntilReady(cluster, context, args), signal.stopped.then(() => false)]);
     if (!isReady) return EXIT.interrupted;
     if (args.has('events')) printJsonEvents(cluster, out);
     const failure = await Promise.race([waitForDiskFailures(cluster), signal.stopped.then(() => undefined)]);
-    if (failure !== undefined)
-      throw new CommandError('stopped', `Disk failures leave no majority: ${failure}`);
+    if (failure !== undefined) throw new CommandError('stopped', `Disk failures leave no majority: ${failure}`);
     stopLogging();
     if (!isJson) out.line('Stopping');
     return EXIT.ok;
@@ -185,9 +176,8 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
     nodes: args.integer('nodes', { min: 1, max: 9 }, 3),
     seed: args.integer('seed', { min: 0, max: 0xffff_ffff }, 1),
     isStopped: isTimeStopped(args, context.env),
-    listen: expandAddress({ host, port, ...parseConnectionLimit(args), ...readServerTls(args) }).map(
-      (address, i) =>
-        i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
+    listen: expandAddress({ host, port, ...parseConnectionLimit(args), ...readServerTls(args) }).map((address, i) =>
+      i === 0 && probes !== undefined ? { ...address, probes: expandAddress(probes) } : address,
     ),
   };
   const { out } = context;
@@ -195,9 +185,7 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
     const nodes = cluster.nodes.map(({ id }) => ({ id, client }));
     if (args.has('json')) return out.json({ event: 'ready', leader: cluster.view().leader, nodes });
     const url = `${args.has('cert') ? 'https' : 'http'}://${client}`;
-    out.line(
-      `Ready for tests: etcdctl --endpoints ${client}${formatTlsFlags(args, '--cacert')} get greeting`,
-    );
+    out.line(`Ready for tests: etcdctl --endpoints ${client}${formatTlsFlags(args, '--cacert')} get greeting`);
     out.line(
       `Data stay in memory, and time is ${options.isStopped ? 'stopped' : 'running'}. For the commands: curl -d help ${url}/do`,
     );

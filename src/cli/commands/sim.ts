@@ -83,9 +83,7 @@ export const command: CliCommand = {
     const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
     if (args.has('trace') && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
     if (fuzzRun.omit.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
-    return isSingleSeed
-      ? runSingleSeed(fuzzRun, firstRange.from, args, context)
-      : runManySeeds(fuzzRun, args, context);
+    return isSingleSeed ? runSingleSeed(fuzzRun, firstRange.from, args, context) : runManySeeds(fuzzRun, args, context);
   },
 };
 
@@ -105,10 +103,7 @@ function parseFuzzRun(args: Args): FuzzRun {
   const text = args.text('seed') ?? args.text('seeds') ?? '1..1000';
   const seeds = parseSeeds(text);
   if (seeds === undefined)
-    throw new UsageError(
-      `"${text}" is not a list of at most ${SEEDS_MAX} seeds`,
-      'Write 7, 1..1000 or 1,5,20..30',
-    );
+    throw new UsageError(`"${text}" is not a list of at most ${SEEDS_MAX} seeds`, 'Write 7, 1..1000 or 1,5,20..30');
   const omit = new Set(args.list('omit').map(Number));
   if ([...omit].some((number) => !Number.isSafeInteger(number) || number < 0))
     throw new UsageError(`"${args.text('omit')}" is not a list of numbers`);
@@ -163,14 +158,12 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
     broken: fuzzRun.broken ?? null,
   };
   const file = args.text('results');
-  if (file !== undefined)
-    appendResult(file, { kind: 'sim', ...settings, seconds, ...convertTotalsToJson(totals) });
+  if (file !== undefined) appendResult(file, { kind: 'sim', ...settings, seconds, ...convertTotalsToJson(totals) });
   if (args.has('json')) out.json({ ...settings, seconds, ...convertTotalsToJson(totals) });
   else {
     for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.jobs)) out.line(line);
     const [firstFailure] = totals.failures;
-    if (firstFailure !== undefined)
-      reportFailure(fuzzRun, firstFailure, isStopped ? 0 : SHRINK_RUNS_MAX, context);
+    if (firstFailure !== undefined) reportFailure(fuzzRun, firstFailure, isStopped ? 0 : SHRINK_RUNS_MAX, context);
     if (isStopped) err.line('Stopped before all seeds were run');
   }
   if (isStopped) return EXIT.interrupted;
@@ -221,8 +214,7 @@ async function runBatches(
 function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: number, context: Context): void {
   const { profile, broken } = fuzzRun;
   const options: RunOptions = { seed: seedFailure.seed, ...(broken === undefined ? {} : { broken }) };
-  const shrinkResult =
-    runsMax === 0 ? undefined : shrinkFailure(profile, options, seedFailure.failure, runsMax);
+  const shrinkResult = runsMax === 0 ? undefined : shrinkFailure(profile, options, seedFailure.failure, runsMax);
   for (const line of describeFailure(seedFailure, shrinkResult, fuzzRun)) context.out.line(line);
 }
 

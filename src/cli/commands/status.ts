@@ -15,13 +15,7 @@ import { isLoopback } from '../addresses.ts';
 import { type CliCommand, type Context, CLIENT_OPTIONS } from '../command.ts';
 import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
-import {
-  parseClusters,
-  readConnectOptions,
-  parseTimeoutMs,
-  listUnreadyEndpoints,
-  withNode,
-} from '../store.ts';
+import { parseClusters, readConnectOptions, parseTimeoutMs, listUnreadyEndpoints, withNode } from '../store.ts';
 import { startWaitReporter } from '../waiting.ts';
 import { formatBytes, formatTable } from '../../lib/units.ts';
 
@@ -89,11 +83,7 @@ export const command: CliCommand = {
       context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
     } else {
       for (const statuses of shards) {
-        for (const line of [
-          ...formatStatusTable(statuses),
-          ...listClusterNames(statuses),
-          ...listProblems(statuses),
-        ])
+        for (const line of [...formatStatusTable(statuses), ...listClusterNames(statuses), ...listProblems(statuses)])
           context.out.line(line);
         if (findLeaderId(statuses) === undefined && !shouldCheckReadiness)
           context.err.line('No leader among the nodes that answered');
@@ -161,9 +151,7 @@ async function queryCluster(
  */
 function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
-  const [host, clientHost, ownHost] = [address, client, self?.address ?? ''].map(
-    (text) => tryParseAddress(text)?.host,
-  );
+  const [host, clientHost, ownHost] = [address, client, self?.address ?? ''].map((text) => tryParseAddress(text)?.host);
   if (host === undefined || clientHost === undefined || ownHost === undefined) return false;
   return isLoopback(clientHost) && !isLoopback(host) && host !== ownHost;
 }
@@ -197,13 +185,10 @@ async function queryEndpoint(endpoint: string, options: ConnectOptions): Promise
  */
 function findLeaderId(statuses: readonly EndpointStatus[]): number | undefined {
   const leaders = statuses.filter((node) => getText(node, 'raft', 'role') === 'leader');
-  const newestLeader = leaders.toSorted(
-    (a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'),
-  )[0];
+  const newestLeader = leaders.toSorted((a, b) => getNumber(b, 'raft', 'term') - getNumber(a, 'raft', 'term'))[0];
   if (newestLeader !== undefined) return getNodeId(newestLeader);
   const reportedLeaders = new Set(statuses.map((node) => getNumber(node, 'raft', 'leader')));
-  return statuses.find(({ localOnlyId }) => localOnlyId !== undefined && reportedLeaders.has(localOnlyId))
-    ?.localOnlyId;
+  return statuses.find(({ localOnlyId }) => localOnlyId !== undefined && reportedLeaders.has(localOnlyId))?.localOnlyId;
 }
 
 /** Returns the id of the node, or 0 if it did not respond. */
@@ -223,12 +208,8 @@ function listClusterNames(statuses: readonly EndpointStatus[]): readonly string[
 /** Returns an error message if the endpoints belong to different clusters, and otherwise an empty list. */
 function listClusterMismatches(statuses: readonly EndpointStatus[]): readonly string[] {
   const [first, ...others] = statuses.filter(({ status }) => status !== undefined);
-  const other = others.find(
-    ({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}),
-  );
-  return first === undefined || other === undefined
-    ? []
-    : [describeClusterMismatch(first.endpoint, other.endpoint)];
+  const other = others.find(({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}));
+  return first === undefined || other === undefined ? [] : [describeClusterMismatch(first.endpoint, other.endpoint)];
 }
 
 /** Returns a line for each problem, with the nodes that report it. */
@@ -238,10 +219,7 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
     const problems = node.status?.['problems'];
     if (!Array.isArray(problems)) continue;
     for (const problem of new Set(problems.map(String)))
-      nodesByProblem.set(problem, [
-        ...(nodesByProblem.get(problem) ?? []),
-        `n${getNumber(node, 'raft', 'id')}`,
-      ]);
+      nodesByProblem.set(problem, [...(nodesByProblem.get(problem) ?? []), `n${getNumber(node, 'raft', 'id')}`]);
   }
   return Array.from(nodesByProblem, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }

@@ -73,9 +73,7 @@ applies the write that the lock holds. Bob has ${balance}.`);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
     const pendingBalance = this.#readBalance('bob');
-    const timeout = new Promise(
-      (resolve) => void setTimeout(resolve, BLOCKED_READ_MS, '… no answer for two seconds'),
-    );
+    const timeout = new Promise((resolve) => void setTimeout(resolve, BLOCKED_READ_MS, '… no answer for two seconds'));
     await this.#printAndWaitForEnter(`The textbook protocol keeps the decision on one machine. To show that, shard A has a single node, which
 goes down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
 Bob has ${String(await Promise.race([pendingBalance, timeout]))}.`);
@@ -126,9 +124,7 @@ leader after half a second. Replicating the decision keeps two-phase commit from
 
   /** Prints a text and all keys of both stores. Locks and transaction records are ordinary keys, so they appear too. */
   async #printStep(text: string, isLast?: boolean): Promise<void> {
-    const columns = await Promise.all(
-      this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)),
-    );
+    const columns = await Promise.all(this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)));
     const [shardALines = [], shardBLines = []] = columns;
     const lines = Array.from({ length: Math.max(shardALines.length, shardBLines.length) }, (_, i) => [
       shardALines[i] ?? '',

@@ -10,8 +10,7 @@ export const HONOURED_FLAGS: Options = {
   '--listen-client-urls URLS':
     'Where to serve clients: http://HOST:PORT, https://HOST:PORT or unix://PATH, separated by commas. Port 0 is any free port (default http://localhost:2379)',
   '--listen-client-http-urls URLS': 'More client URLs, as for --listen-client-urls',
-  '--advertise-client-urls URLS':
-    'The client URLs in the member list (default: the one that the client has used)',
+  '--advertise-client-urls URLS': 'The client URLs in the member list (default: the one that the client has used)',
   '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
   '--name NAME': 'The name in the member list (default "default")',
   '--cert-file FILE': 'The server certificate for https URLs',
@@ -97,9 +96,7 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   const activeFlags = [...values].filter(([name, value]) => value !== (SWITCHES.has(name) ? 'false' : ''));
   return {
     args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
-    ignoredFlags: [...values.keys()]
-      .filter((name) => IGNORED_FLAGS.includes(name))
-      .map((name) => `--${name}`),
+    ignoredFlags: [...values.keys()].filter((name) => IGNORED_FLAGS.includes(name)).map((name) => `--${name}`),
     unknownVariables,
   };
 }

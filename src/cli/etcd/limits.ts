@@ -10,8 +10,7 @@ import { UsageError } from '../failure.ts';
 
 /** A test that sets a smaller quota than this presumably intends to exceed it, so such a quota is rejected. */
 const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
-const ONE_PROCESS_REASON =
-  'the whole cluster runs in this process. Start it once, and give all clients its address';
+const ONE_PROCESS_REASON = 'the whole cluster runs in this process. Start it once, and give all clients its address';
 const ONLY_CA_REASON = 'client certificates are checked only against --trusted-ca-file';
 
 /**
@@ -20,8 +19,7 @@ const ONLY_CA_REASON = 'client certificates are checked only against --trusted-c
  * @throws UsageError for the first flag that is rejected
  */
 export function checkLimits(args: Args): readonly string[] {
-  const readNumber = (name: string): number =>
-    args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
+  const readNumber = (name: string): number => args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
   const isBelow = (name: string, limit: number): boolean => readNumber(name) > 0 && readNumber(name) < limit;
   const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
   const operationsReason = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;

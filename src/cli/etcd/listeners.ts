@@ -57,9 +57,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
     const [, host, port] = /^(.*):(\d{1,5})\/?$/.exec(rest) ?? [];
     const address = tryParseAddress(`${host || '0.0.0.0'}:${Number(port) === 0 ? 1 : port}`);
     if (address !== undefined) return { scheme, host: address.host, port: Number(port) };
-    throw new UsageError(
-      `Option --${flag} has "${url}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`,
-    );
+    throw new UsageError(`Option --${flag} has "${url}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`);
   });
 }
 

@@ -20,15 +20,7 @@ export function generateCertificate(): Certificates {
   const validity = ['200101000000Z', '491231235959Z'].map((time) => encodeDer(TAG.time, Buffer.from(time)));
   const serial = encodeDer(TAG.integer, Buffer.of(1));
   const spki = publicKey.export({ type: 'spki', format: 'der' });
-  const body = encodeDer(
-    TAG.sequence,
-    serial,
-    algorithm,
-    name,
-    encodeDer(TAG.sequence, ...validity),
-    name,
-    spki,
-  );
+  const body = encodeDer(TAG.sequence, serial, algorithm, name, encodeDer(TAG.sequence, ...validity), name, spki);
   const signature = encodeDer(TAG.bits, Buffer.of(0), sign('sha256', body, privateKey));
   return {
     cert: new X509Certificate(encodeDer(TAG.sequence, body, algorithm, signature)).toString(),

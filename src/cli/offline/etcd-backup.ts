@@ -78,8 +78,7 @@ export interface VerifiedBackup {
 function describeNonBoltFile(file: ReadableFile): string {
   const head = toLatin1(file.read(0, SECTOR_BYTES));
   const [name] = ARCHIVE_FORMATS.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
-  if (name === undefined)
-    return 'it is not a file of `snapshot save`; for a file from `export`, use `oxide-kv import`';
+  if (name === undefined) return 'it is not a file of `snapshot save`; for a file from `export`, use `oxide-kv import`';
   return `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`;
 }
 
@@ -167,9 +166,7 @@ function parseCompactedRevision({ value }: LocatedKeyValue): number {
 
 function convertLeaseId(id: bigint): bigint {
   const etcdId = toEtcdLeaseId(id);
-  return BigInt.asIntN(64, etcdId) === etcdId
-    ? etcdId
-    : throwBadRequest(`its lease id ${id} is out of range`);
+  return BigInt.asIntN(64, etcdId) === etcdId ? etcdId : throwBadRequest(`its lease id ${id} is out of range`);
 }
 
 /** Reads the version at a location in the file. Its sub-revision is not preserved. */
@@ -184,8 +181,7 @@ function parseLease(record: LocatedKeyValue): SavedLease {
   if (id === 0n || !equalBytes(record.key, encodeBigEndian(id)))
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
-  const effectiveSeconds =
-    remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
+  const effectiveSeconds = remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
   return { id: convertLeaseId(id), ttlMs: 1000 * effectiveSeconds, grantedTtlSeconds };
 }
 

@@ -7,12 +7,7 @@ import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } fr
 import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
-import {
-  type WalRecord,
-  readSegment,
-  formatSegmentName,
-  parseSegmentNumber,
-} from '../../storage/wal/segment.ts';
+import { type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import type { Findings } from './findings.ts';
 import type { EntryRange, LogReport, ReadProgress, SegmentReport } from './report.ts';
 
@@ -118,8 +113,7 @@ function listSegmentNumbers(fs: FileSystem, directory: string, findings: Finding
   for (const name of names) {
     if (name.startsWith('.')) continue;
     const number = parseSegmentNumber(name);
-    if (number === undefined)
-      findings.add(`wal/${name}`, 'unreadable', 'it does not belong there; move it away');
+    if (number === undefined) findings.add(`wal/${name}`, 'unreadable', 'it does not belong there; move it away');
     else numbers.push(number);
   }
   numbers.sort((a, b) => a - b);

@@ -126,8 +126,7 @@ function readSummary(
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
     // With `verify`, the verification has already reported the reason.
-    if (!options.verify)
-      options.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
+    if (!options.verify) options.findings.add(name, 'damaged', 'its first or its last line is not that of a snapshot');
     return undefined;
   }
   const versions = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
@@ -142,9 +141,7 @@ function parseLineFields(
   linePosition: 'first' | 'last',
 ): Readonly<Record<string, unknown>> | undefined {
   if (linePosition === 'last' && bytes.at(-1) !== NEWLINE) return undefined;
-  const newline =
-    linePosition === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
-  const line =
-    linePosition === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);
+  const newline = linePosition === 'first' ? bytes.indexOf(NEWLINE) : bytes.subarray(0, -1).lastIndexOf(NEWLINE);
+  const line = linePosition === 'first' ? bytes.subarray(0, Math.max(0, newline)) : bytes.subarray(newline + 1);
   return tryValidate(expectObject, parseJson(decodeUtf8(line)));
 }

@@ -95,10 +95,7 @@ function* inspectCheckpoint(
   root: string,
   { checkpoint }: TreeState,
   { verify, findings }: InspectTreeOptions,
-): Generator<
-  ReadProgress,
-  { readonly checkpoint: SnapshotReport | undefined; readonly config: Config | undefined }
-> {
+): Generator<ReadProgress, { readonly checkpoint: SnapshotReport | undefined; readonly config: Config | undefined }> {
   if (checkpoint === undefined) return { checkpoint: undefined, config: undefined };
   const path = getStatePath(root, checkpoint.number);
   const name = `lsm${path.slice(root.length)}`;
@@ -143,8 +140,7 @@ function listLeftovers(
 ): readonly string[] {
   const { state, manifest, findings } = tree;
   const referencedFiles = new Set([CURRENT_FILE_NAME, manifest]);
-  for (const { meta } of iterateTables(state.levels))
-    referencedFiles.add(getTablePath('', meta.number).slice(1));
+  for (const { meta } of iterateTables(state.levels)) referencedFiles.add(getTablePath('', meta.number).slice(1));
   if (state.checkpoint !== undefined) referencedFiles.add(getStatePath('', state.checkpoint.number).slice(1));
   const leftovers: string[] = [];
   findings.tryRead('lsm', () => {

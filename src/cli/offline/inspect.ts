@@ -55,20 +55,13 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   // The log of a witness node, or of a newer format, has records that this version would mistake for damage.
   const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.tryRead('peers.json', () =>
-    fs.exists(`${path}/peers.json`)
-      ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR)
-      : undefined,
+    fs.exists(`${path}/peers.json`) ? readSealedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
   );
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
-  if (damage !== undefined)
-    findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
+  if (damage !== undefined) findings.add('damage.json', 'damaged', `the next start sets the data aside: ${damage}`);
   const corruptionAlarm = findings.tryRead('contradiction.json', () => readCorruptionAlarm(fs, path));
   if (corruptionAlarm !== undefined)
-    findings.add(
-      'contradiction.json',
-      'damaged',
-      `the node refuses to start with this directory: ${corruptionAlarm}`,
-    );
+    findings.add('contradiction.json', 'damaged', `the node refuses to start with this directory: ${corruptionAlarm}`);
   const log = yield* inspectLog(fs, path, isUnsupported ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
@@ -122,19 +115,14 @@ function findMembers(
   const config = entry === undefined ? undefined : decodeConfig(entry.payload);
   if (entry !== undefined && config !== undefined && entry.index > (checkpoint?.index ?? 0))
     return { index: entry.index, text: describeConfig(config) };
-  return checkpoint === undefined
-    ? undefined
-    : { index: checkpoint.index, text: describeConfig(checkpoint.config) };
+  return checkpoint === undefined ? undefined : { index: checkpoint.index, text: describeConfig(checkpoint.config) };
 }
 
 /**
  * Counts the files and bytes in a directory. Files that cannot be opened are skipped, because they are reported when they are
  * inspected.
  */
-function measureDirectory(
-  fs: FileSystem,
-  directory: string,
-): { readonly files: number; readonly bytes: number } {
+function measureDirectory(fs: FileSystem, directory: string): { readonly files: number; readonly bytes: number } {
   const ignoredFindings = new Findings();
   let files = 0;
   let bytes = 0;

@@ -82,9 +82,7 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
     if (step.done !== true) continue;
     const unreadableFinding = findings.list.find(({ kind }) => kind === 'unreadable');
     if (unreadableFinding !== undefined)
-      throw new StorageError(
-        `Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`,
-      );
+      throw new StorageError(`Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`);
     const [firstFinding] = findings.list;
     const { entries, hardState } = step.value.replay;
     return {

@@ -6,13 +6,7 @@ import { type CallFailure, callUnary, encodeWithPrefix } from '../../net/grpc-ca
 import { encodeRequestHeaders } from '../../net/grpc-frames.ts';
 import type { Http2Connection, Http2Stream, StreamListener } from '../../net/http2/connection.ts';
 import { LIMITS } from '../../net/protocol.ts';
-import {
-  type Call,
-  MEMBER_LIST_CALL,
-  STATUS_CALL,
-  AUTHENTICATE_PATH,
-  buildAuthenticateCall,
-} from './codec.ts';
+import { type Call, MEMBER_LIST_CALL, STATUS_CALL, AUTHENTICATE_PATH, buildAuthenticateCall } from './codec.ts';
 import { needsToken } from './failures.ts';
 
 /** While calls are pending, the member is probed at this interval. */
@@ -26,11 +20,7 @@ const REQUIRE_LEADER_HEADER: HeaderField = { name: 'hasleader', value: 'true' };
 
 export const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
 /** The calls that a member can serve without a leader. */
-const LEADERLESS_PATHS: ReadonlySet<string> = new Set([
-  MEMBER_LIST_CALL.path,
-  STATUS_CALL.path,
-  SNAPSHOT_PATH,
-]);
+const LEADERLESS_PATHS: ReadonlySet<string> = new Set([MEMBER_LIST_CALL.path, STATUS_CALL.path, SNAPSHOT_PATH]);
 
 /** Credentials for an etcd with authentication enabled. */
 export interface Credentials {
@@ -87,10 +77,7 @@ export class EtcdCalls {
       // etcd rejects an expired token even on the call that requests a new one.
       const hasToken = this.#token !== '' && path !== AUTHENTICATE_PATH;
       const token = hasToken ? [{ name: 'token', value: this.#token }] : [];
-      headers = encodeRequestHeaders(
-        path,
-        LEADERLESS_PATHS.has(path) ? token : [REQUIRE_LEADER_HEADER, ...token],
-      );
+      headers = encodeRequestHeaders(path, LEADERLESS_PATHS.has(path) ? token : [REQUIRE_LEADER_HEADER, ...token]);
       this.#headersByPath.set(path, headers);
     }
     return headers;
@@ -122,9 +109,7 @@ export class EtcdCalls {
 
   async #authenticate(): Promise<CallResult<string>> {
     if (this.#credentials === undefined) return { kind: 'responded', response: '' };
-    const outcome = await this.#callOnce(
-      buildAuthenticateCall(this.#credentials.user, this.#credentials.password),
-    );
+    const outcome = await this.#callOnce(buildAuthenticateCall(this.#credentials.user, this.#credentials.password));
     if (outcome.kind === 'responded') {
       this.#token = outcome.response;
       this.#headersByPath = new Map();
@@ -133,8 +118,7 @@ export class EtcdCalls {
   }
 
   async #callOnce<T>(request: Call<T>): Promise<CallResult<T>> {
-    while (this.#inFlightCount >= CONCURRENT_CALLS_MAX)
-      await new Promise<void>((resolve) => this.#queue.push(resolve));
+    while (this.#inFlightCount >= CONCURRENT_CALLS_MAX) await new Promise<void>((resolve) => this.#queue.push(resolve));
     if (this.#isClosed) return { kind: 'unsent' };
     if (this.#inFlightCount === 0) this.#watchdog.startTimeout();
     this.#inFlightCount += 1;

@@ -88,9 +88,7 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
   switch (operation.kind) {
     case 'put':
     case 'deleteRange':
-      return buildTxnCall(createTxn([], [operation]), (result) =>
-        createWriteResponse(getWriteResult(result)),
-      );
+      return buildTxnCall(createTxn([], [operation]), (result) => createWriteResponse(getWriteResult(result)));
     case 'txn':
       return buildTxnCall(operation, createWriteResponse);
     case 'leaseGrant':
@@ -121,9 +119,8 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
 export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<NodeResponse> {
   switch (query.kind) {
     case 'row':
-      return buildRangeCall(
-        createRangeQuery(createSingleKeyRange(query.key)),
-        ({ revision, rows: [keyValue] }) => createReadResponse({ kind: 'row', revision, row: keyValue }),
+      return buildRangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, rows: [keyValue] }) =>
+        createReadResponse({ kind: 'row', revision, row: keyValue }),
       );
     case 'range':
       return query === NEWEST_REVISION_QUERY
@@ -292,11 +289,7 @@ export function decodeKeyValue(keyValue: TypeOf<typeof m.KeyValue>): KeyValue {
 }
 
 /** @param revision the revision of the whole transaction, because nested responses do not always carry one */
-function decodeTxnResult(
-  txnRequest: Txn,
-  { succeeded, responses }: m.TxnResponseMessage,
-  revision: number,
-): TxnResult {
+function decodeTxnResult(txnRequest: Txn, { succeeded, responses }: m.TxnResponseMessage, revision: number): TxnResult {
   const steps = succeeded ? txnRequest.success : txnRequest.failure;
   if (responses.length !== steps.length) throwMalformed();
   const results = steps.map((step, i) => decodeStepResult(step, at(responses, i), revision));

@@ -54,8 +54,7 @@ export class EtcdConnection implements NodeConnection {
 
   send(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
-      if (this.#failure !== undefined)
-        this.#options.onOutcome(attempt.id, { kind: 'unsent', cause: this.#failure });
+      if (this.#failure !== undefined) this.#options.onOutcome(attempt.id, { kind: 'unsent', cause: this.#failure });
       else if (this.#requests !== undefined) void this.#executeAttempt(this.#requests, attempt);
       else this.#queuedAttempts.push(attempt);
     }
@@ -104,8 +103,7 @@ export class EtcdConnection implements NodeConnection {
       return this.close(new WrongProtocolError('it does not accept this user and password'));
     const status = await fetchEtcdStatus(calls);
     if (status.kind === 'failed') return this.close(toHandshakeError(status));
-    if (status.kind !== 'responded')
-      return this.close(new Error('it closed the connection without a response'));
+    if (status.kind !== 'responded') return this.close(new Error('it closed the connection without a response'));
     const { expectedCluster } = this.#options;
     if (expectedCluster !== undefined && getClusterName(status.response) !== expectedCluster.cluster)
       return this.close(new OxideError('other_cluster', expectedCluster.mismatchMessage));

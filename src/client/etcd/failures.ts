@@ -19,10 +19,7 @@ interface KnownError {
 
 /** The errors whose message is more specific than their gRPC code. A call that fails with one of them had no effect. */
 const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
-  [
-    'no leader',
-    { code: 'unavailable', remedy: 'The etcd has no leader: a majority of its members must run' },
-  ],
+  ['no leader', { code: 'unavailable', remedy: 'The etcd has no leader: a majority of its members must run' }],
   ['raft proposal dropped', { code: 'unavailable' }],
   ['too many requests', { code: 'overloaded' }],
   ['invalid auth token', { code: 'unavailable' }],
@@ -65,19 +62,13 @@ const PERMANENT_CODES: ReadonlySet<number> = new Set(
 );
 
 /** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
-export function translateFailure(
-  { code, message }: CallFailure,
-  isRead: boolean,
-): RejectionReason | ErrorReply {
+export function translateFailure({ code, message }: CallFailure, isRead: boolean): RejectionReason | ErrorReply {
   const reason = REASONS_BY_MESSAGE.get(message);
   if (reason !== undefined) return reason;
   if (message.startsWith('grpc: received message larger')) return 'rangeTooLarge';
   const { code: knownCode, remedy = message } = KNOWN_ERRORS.get(message.replace(/^etcdserver: /, '')) ?? {};
   if (knownCode !== undefined) return createErrorReply(knownCode, remedy);
-  return createErrorReply(
-    PERMANENT_CODES.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown',
-    message,
-  );
+  return createErrorReply(PERMANENT_CODES.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', message);
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */

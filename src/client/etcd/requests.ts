@@ -4,13 +4,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type ReadRequest, type Request, type WriteRequest, createErrorReply } from '../../net/protocol.ts';
 import type { EtcdCalls, CallResult } from './calls.ts';
-import {
-  MEMBER_LIST_CALL,
-  STATUS_CALL,
-  decodeWriteOperation,
-  buildReadCall,
-  buildWriteCall,
-} from './codec.ts';
+import { MEMBER_LIST_CALL, STATUS_CALL, decodeWriteOperation, buildReadCall, buildWriteCall } from './codec.ts';
 import { translateFailure } from './failures.ts';
 import { findUnusedLeases, assignLeases } from './leases.ts';
 import { convertEtcdStatus } from './status.ts';
@@ -67,9 +61,7 @@ export class EtcdRequests {
     const document = status.response;
     if (kind === 'status') return toResponseOutcome({ kind: 'document', document });
     return toResponseOutcome(
-      document['leader'] === null
-        ? createErrorReply('unavailable', 'No leader is known')
-        : { kind: 'ok', index: 0 },
+      document['leader'] === null ? createErrorReply('unavailable', 'No leader is known') : { kind: 'ok', index: 0 },
     );
   }
 
@@ -77,8 +69,7 @@ export class EtcdRequests {
     for (;;) {
       const keysMax = this.#keysPerPage;
       const outcome = toAttemptOutcome(await this.#calls.invoke(buildReadCall(request, keysMax)), 'read');
-      const result =
-        outcome.kind === 'responded' && 'result' in outcome.response ? outcome.response.result : undefined;
+      const result = outcome.kind === 'responded' && 'result' in outcome.response ? outcome.response.result : undefined;
       if (result?.kind === 'refused' && result.reason === 'rangeTooLarge' && keysMax > 1) {
         this.#keysPerPage = Math.ceil(keysMax / 8);
         continue;
@@ -99,8 +90,7 @@ export class EtcdRequests {
     const failedGrant = grantResults.find(({ kind }) => kind !== 'responded');
     // Nothing has been written yet, so the request can be retried like a read.
     if (failedGrant?.kind === 'failed') return toAttemptOutcome(failedGrant, 'read');
-    if (failedGrant !== undefined)
-      return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
+    if (failedGrant !== undefined) return { kind: 'unsent', cause: new Error('the etcd has granted no lease') };
     const outcome = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leasedWrite.operation)), 'done');
     if (outcome.kind === 'responded' && outcome.response.kind === 'done')
       for (const id of findUnusedLeases(leasedWrite, outcome.response.result))

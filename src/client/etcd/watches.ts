@@ -11,13 +11,7 @@ import * as m from '../../net/etcd-messages.ts';
 import { type CallFailure, parseFailure, encodeWithPrefix } from '../../net/grpc-call.ts';
 import { MessageSplitter } from '../../net/grpc-frames.ts';
 import type { Http2Stream } from '../../net/http2/connection.ts';
-import {
-  type ErrorReply,
-  LIMITS,
-  type WatchEvent,
-  type WatchRequest,
-  createErrorReply,
-} from '../../net/protocol.ts';
+import { type ErrorReply, LIMITS, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
 import type { EtcdCalls } from './calls.ts';
 import { encodeKeyRange, buildReadCall, decodeKeyValue } from './codec.ts';
 import { translateFailure } from './failures.ts';
@@ -164,9 +158,7 @@ export class EtcdWatches {
       fragment: true,
     };
     stream.write(
-      encodeWithPrefix((reservedBytes) =>
-        m.WatchRequest.encode({ create_request: createRequest }, reservedBytes),
-      ),
+      encodeWithPrefix((reservedBytes) => m.WatchRequest.encode({ create_request: createRequest }, reservedBytes)),
     );
   }
 
@@ -174,9 +166,7 @@ export class EtcdWatches {
     if (watch.id === 0) return;
     this.#watchesById.delete(watch.id);
     const cancelRequest = { cancel_request: { watch_id: watch.id } };
-    this.#stream?.write(
-      encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancelRequest, reservedBytes)),
-    );
+    this.#stream?.write(encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancelRequest, reservedBytes)));
     watch.id = 0;
   }
 
@@ -207,8 +197,7 @@ export class EtcdWatches {
   async #handlePermissionDenied(watch: WatchState, cancelEvent: WatchEvent): Promise<void> {
     const calls = this.#getCalls();
     await calls?.invoke(buildReadCall({ kind: 'query', query: NEWEST_REVISION_QUERY }));
-    if (calls?.token !== this.#token)
-      this.endAll(createErrorReply('unavailable', 'The token of the user has expired'));
+    if (calls?.token !== this.#token) this.endAll(createErrorReply('unavailable', 'The token of the user has expired'));
     else if (this.#watches.delete(watch)) watch.onEvent(cancelEvent);
   }
 
@@ -219,17 +208,14 @@ export class EtcdWatches {
       if (!isBefore(watch.position, watch.sentPosition)) continue;
       watch.position = watch.sentPosition;
       watch.bufferedChanges.push(
-        previous === undefined
-          ? decodeKeyValue(kv)
-          : { ...decodeKeyValue(kv), previous: decodeKeyValue(previous) },
+        previous === undefined ? decodeKeyValue(kv) : { ...decodeKeyValue(kv), previous: decodeKeyValue(previous) },
       );
       watch.bufferedBytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
     // A fragment may end in the middle of a revision. The revision in the header shows the progress of the watch only if the
     // response has no events.
     const { after } = watch.sentPosition;
-    if (!fragment)
-      watch.sentPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
+    if (!fragment) watch.sentPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
     if (isBefore(watch.position, watch.sentPosition)) watch.position = watch.sentPosition;
     watch.hasProgress = true;
     this.#deliver(watch);
@@ -270,7 +256,6 @@ function toCancelEvent(
     { kind: 'failed', code: 0, message: text.replace(/^rpc error: .* desc = /, '') },
     true,
   );
-  if (typeof failure === 'string')
-    return { kind: 'refused', reason: failure, revision, compactedRevision: 0 };
+  if (typeof failure === 'string') return { kind: 'refused', reason: failure, revision, compactedRevision: 0 };
   return failure;
 }

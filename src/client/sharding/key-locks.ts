@@ -93,13 +93,7 @@ export function buildLeasePuts(key: string, { writes }: ReadWriteSet): readonly 
 export function buildLockPut(id: TransactionId, key: string, { reads, writes }: ReadWriteSet): Put {
   const { coordinator, number, home } = id;
   const put = writes.get(key);
-  const action = !writes.has(key)
-    ? 'read'
-    : put === undefined
-      ? 'delete'
-      : put.ignoreLease
-        ? 'update'
-        : 'put';
+  const action = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
   const hasTtl = put !== undefined && put.lease !== 0n ? true : undefined;
   const header = JSON.stringify({
     coordinator,
@@ -115,8 +109,7 @@ export function buildLockPut(id: TransactionId, key: string, { reads, writes }: 
 export function parseLock(shard: number, key: string, value: string, lockRevision: number): Lock {
   const headerEnd = value.indexOf('\n');
   const header =
-    tryValidate(validateLockHeader, parseJson(value.slice(0, Math.max(0, headerEnd)))) ??
-    throwUnreadableKey({ key });
+    tryValidate(validateLockHeader, parseJson(value.slice(0, Math.max(0, headerEnd)))) ?? throwUnreadableKey({ key });
   return {
     ...header,
     shard,
@@ -166,9 +159,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
     }
     case 'update':
       // If the key has expired meanwhile, its new value has expired too.
-      return [
-        createTxn([compareModRevision(key, revision)], [{ ...createPut(key, value), ignoreLease: true }]),
-      ];
+      return [createTxn([compareModRevision(key, revision)], [{ ...createPut(key, value), ignoreLease: true }])];
     default:
       return unreachable(does);
   }

@@ -25,9 +25,7 @@ export function isValidShardedKey(key: string): boolean {
 }
 
 export function isReservedKey(key: string): boolean {
-  return [SHARD_MARK_PREFIX, LOCK_PREFIX, LEASE_PREFIX, RECORD_PREFIX].some((prefix) =>
-    key.startsWith(prefix),
-  );
+  return [SHARD_MARK_PREFIX, LOCK_PREFIX, LEASE_PREFIX, RECORD_PREFIX].some((prefix) => key.startsWith(prefix));
 }
 
 /** Narrows a range so that it excludes the reserved keys. */

@@ -86,23 +86,16 @@ function inferShardsFromMarks<T>(
   const shardList = marks.map((mark) => mark?.shardList ?? '').find((text) => text !== '') ?? '';
   const knownNumbers = marks.map((mark) => (mark?.shardList === shardList ? mark.number : undefined));
   const numbers = shardList.split(' ').map(Number);
-  const shards = new Map(
-    numbers.map((number) => [number, clusters[knownNumbers.indexOf(number)] ?? failure]),
-  );
+  const shards = new Map(numbers.map((number) => [number, clusters[knownNumbers.indexOf(number)] ?? failure]));
   const missingNumbers = numbers.filter((number) => !knownNumbers.includes(number));
   if (numbers.length !== clusters.length || missingNumbers.length !== failures.length) throw failure;
   return shards;
 }
 
-async function agreeOnShards(
-  tx: TransactionAttempt,
-  numbers: readonly number[],
-  shardList: string,
-): Promise<void> {
+async function agreeOnShards(tx: TransactionAttempt, numbers: readonly number[], shardList: string): Promise<void> {
   const marks = await Promise.all(numbers.map((number) => tx.getText(SHARD_MARK_PREFIX + number)));
   const [unmarkedIndex, mismatchIndex] = [marks.indexOf(''), marks.findIndex((mark) => mark !== shardList)];
-  if (marks.every((mark) => mark === ''))
-    for (const number of numbers) tx.set(SHARD_MARK_PREFIX + number, shardList);
+  if (marks.every((mark) => mark === '')) for (const number of numbers) tx.set(SHARD_MARK_PREFIX + number, shardList);
   else if (unmarkedIndex >= 0) rejectClusters(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
   else if (mismatchIndex >= 0)
     rejectClusters(
@@ -140,9 +133,7 @@ async function assignShardNumber(cluster: ShardHost, clusterIndex: number): Prom
 function parseMark(result: QueryResult | OperationResult): ShardMark | undefined {
   if (result.kind !== 'txn') throw createRejectionError(result);
   const [keyValue] = collectKeyValues(result);
-  return (
-    keyValue && { number: parseShardNumber({ start: keyValue.key }), shardList: toLatin1(keyValue.value) }
-  );
+  return keyValue && { number: parseShardNumber({ start: keyValue.key }), shardList: toLatin1(keyValue.value) };
 }
 
 function parseShardNumber({ start }: Pick<KeyRange, 'start'>): number {

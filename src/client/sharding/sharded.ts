@@ -29,12 +29,7 @@ import { rethrow } from '../rethrow.ts';
 import { PagedScan, type StoreScan, flattenPages, captureScanArguments } from '../scan.ts';
 import { discoverShards } from './shard-ids.ts';
 import { StoreClient } from '../store-client.ts';
-import {
-  type TransactionAttempt,
-  type CommitResult,
-  type TransactionHost,
-  prepareIncrement,
-} from '../transaction.ts';
+import { type TransactionAttempt, type CommitResult, type TransactionHost, prepareIncrement } from '../transaction.ts';
 import { TwoPhaseCommit } from './two-phase.ts';
 import { checkWatchOptions } from '../watch.ts';
 
@@ -61,8 +56,7 @@ const HASH_TAG_PATTERN = /^[^{]*\{([^}]+)\}/;
  */
 export function sharded(clients: readonly ClusterClient[]): ClusterClient {
   const stores = checkStoreClients(clients);
-  if (stores.length < 2)
-    throwBadRequest('sharded() takes two clients or more, from cluster.client() or connect()');
+  if (stores.length < 2) throwBadRequest('sharded() takes two clients or more, from cluster.client() or connect()');
   return new ShardedClient(stores);
 }
 
@@ -98,9 +92,7 @@ class Shards {
       const [shard, secondShard] = this.listShards(range);
       return shard !== undefined && secondShard === undefined
         ? shard
-        : throwBadRequest(
-            'In a transaction over shards, scan() needs a prefix that contains a complete {tag}',
-          );
+        : throwBadRequest('In a transaction over shards, scan() needs a prefix that contains a complete {tag}');
     };
     this.twoPhaseCommit = new TwoPhaseCommit(this.#hosts, { findShard, clock: this.clock });
   }
@@ -158,8 +150,7 @@ class Shards {
     const applyOnAllShards = (): void => {
       stopTimer();
       this.#isTimerScheduled = false;
-      for (const [shard, host] of this.#hosts)
-        if (host instanceof StoreClient) void this.#applyCommitted(shard);
+      for (const [shard, host] of this.#hosts) if (host instanceof StoreClient) void this.#applyCommitted(shard);
       if (this.#waitingWatchCount > 0) this.#scheduleApplyCommitted();
     };
     const stopTimer = this.clock.runEvery(APPLY_INTERVAL_MS, applyOnAllShards, false);
@@ -242,12 +233,7 @@ class ShardedKeyClient implements FencedClient {
     });
   }
 
-  async cas(
-    key: Data,
-    expected: Data | null | undefined,
-    value: Data,
-    options?: SetOptions,
-  ): Promise<boolean> {
+  async cas(key: Data, expected: Data | null | undefined, value: Data, options?: SetOptions): Promise<boolean> {
     const put = buildCasOperation(parseShardedKey(key), expected, value, options);
     return this.#transactForValue((tx) => tx.cas(put));
   }
@@ -338,12 +324,8 @@ class ShardedKeyClient implements FencedClient {
       const [start, range] = [fromLatin1(parsedPrefix), excludeReservedKeys(createPrefixRange(parsedPrefix))];
       const shardNumbers = (await this.#shards.open(range)).listShards(range);
       if (shardNumbers.length > 1 && (options.after ?? 0) !== 0)
-        throwBadRequest(
-          'watch() over shards can resume after a revision only if the prefix contains a complete {tag}',
-        );
-      return shardNumbers.map((shard) =>
-        this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator](),
-      );
+        throwBadRequest('watch() over shards can resume after a revision only if the prefix contains a complete {tag}');
+      return shardNumbers.map((shard) => this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator]());
     };
     const changes = mergeByArrival(startShardWatches(), ({ key }) => key[0] !== 0);
     const applyingIterator: AsyncIterableIterator<KeyChange> = {
@@ -376,11 +358,7 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
         new ShardedKeyClient(shards, { key, token, markLockLost: markLockLost }),
       clock,
     });
-    this.#stopSweepTimer = clock.runEvery(
-      SWEEP_INTERVAL_MS,
-      () => void this.sweep().catch(ignoreExpectedError),
-      false,
-    );
+    this.#stopSweepTimer = clock.runEvery(SWEEP_INTERVAL_MS, () => void this.sweep().catch(ignoreExpectedError), false);
   }
 
   /** Checks now that the clusters belong together. @throws OxideError `bad_request` if they do not */

@@ -226,9 +226,7 @@ export class TwoPhaseCommit {
     const compares = [compareModRevision(recordKey, id.revision), ...homePart.compares];
     const writes = [...homePart.writes, createPut(recordKey, `${id.number} committed`)];
     try {
-      const { revision } = await this.#write({ ...homePart, compares, writes }, [
-        createSingleKeyRange(recordKey),
-      ]);
+      const { revision } = await this.#write({ ...homePart, compares, writes }, [createSingleKeyRange(recordKey)]);
       this.#finish(locks, { ...id, revision });
       return revision;
     } catch (error) {
@@ -240,9 +238,7 @@ export class TwoPhaseCommit {
       await this.#rollBack(locks);
       // Another client may have written "aborted" to the record, or swept it.
       const record =
-        error instanceof ShardConflictError
-          ? error.keyValues.find(({ key }) => key === recordKey)
-          : undefined;
+        error instanceof ShardConflictError ? error.keyValues.find(({ key }) => key === recordKey) : undefined;
       if (record !== undefined) this.#idleCoordinators.push({ ...id, revision: record.modRevision });
       throw isResponseLost ? new ConflictError() : error;
     }
@@ -287,16 +283,12 @@ export class TwoPhaseCommit {
    */
   async #readCommitted(shard: number, ranges: readonly KeyRange[]): Promise<RangeRead> {
     for (;;) {
-      const { revision, rows: keyValuesAndLocks } = await this.#read(shard, [
-        ...ranges,
-        ...ranges.map(getLockRange),
-      ]);
+      const { revision, rows: keyValuesAndLocks } = await this.#read(shard, [...ranges, ...ranges.map(getLockRange)]);
       const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
       const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
         // A locked key can still expire. A reader that sees the expiry is ordered after the transaction that read the key, so
         // that transaction must end first.
-        const isExpired =
-          lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
+        const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
         return (lock.does !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
       // A transaction that is undecided now was also undecided at the time of the read.
@@ -309,11 +301,7 @@ export class TwoPhaseCommit {
    *
    * @throws Conflict if a key has changed since it was read
    */
-  async #validateReads(
-    parts: readonly ShardPart[],
-    { reads }: ReadWriteSet,
-    attempt: number,
-  ): Promise<boolean> {
+  async #validateReads(parts: readonly ShardPart[], { reads }: ReadWriteSet, attempt: number): Promise<boolean> {
     if (reads.size === 1) return true;
     const checkUnchanged = async ({ shard, ranges }: ShardPart): Promise<void> => {
       const { rows } = await this.#readCommitted(shard, ranges);
@@ -366,8 +354,7 @@ export class TwoPhaseCommit {
   /** Reads the state of a transaction from its record. @param shouldAbort whether to abort an undecided transaction */
   async #readCommitState(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
     for (;;) {
-      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)]))
-        .rows;
+      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)])).rows;
       if (record === undefined) return 'forgotten';
       const [, lastNumber, outcome] =
         /^(\d+)(?: (committed|aborted))?$/.exec(toLatin1(record.value)) ?? throwUnreadableKey(record);
@@ -375,10 +362,7 @@ export class TwoPhaseCommit {
       if (Number(lastNumber) === id.number) return outcome === 'committed' ? 'committed' : 'aborted';
       if (!shouldAbort) return 'undecided';
       const abortPut = createPut(record.key, `${id.number} aborted`);
-      await this.#executeTxn(
-        id.home,
-        createTxn([compareModRevision(record.key, record.modRevision)], [abortPut]),
-      );
+      await this.#executeTxn(id.home, createTxn([compareModRevision(record.key, record.modRevision)], [abortPut]));
     }
   }
 
@@ -425,9 +409,7 @@ export class TwoPhaseCommit {
       if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
     for (const [prefix, revision] of prefixes)
-      addToPart(createPrefixRange(prefix)).compares.push(
-        compareUnchangedSince(createPrefixRange(prefix), revision),
-      );
+      addToPart(createPrefixRange(prefix)).compares.push(compareUnchangedSince(createPrefixRange(prefix), revision));
     if (prefixes.size > 0 && parts.size > 1)
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     const maxKeyCount = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
@@ -443,9 +425,7 @@ export class TwoPhaseCommit {
   async applyCommitted(shard: number, range: KeyRange): Promise<void> {
     const { rows } = await this.#read(shard, [getLockRange(range)], true);
     await Promise.all(
-      rows.map(({ key }) =>
-        this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK_PREFIX.length))]),
-      ),
+      rows.map(({ key }) => this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK_PREFIX.length))])),
     );
   }
 
@@ -472,12 +452,8 @@ export class TwoPhaseCommit {
     await Promise.all(lockReleases);
     const previousRevisions = this.#revisionsAtLastSweep;
     this.#revisionsAtLastSweep = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
-    const unusedRecords = records.filter(
-      ({ key, modRevision }) => previousRevisions.get(key) === modRevision,
-    );
-    await Promise.all(
-      unusedRecords.map(({ shard, key, modRevision }) => this.#deleteRecord(shard, key, modRevision)),
-    );
+    const unusedRecords = records.filter(({ key, modRevision }) => previousRevisions.get(key) === modRevision);
+    await Promise.all(unusedRecords.map(({ shard, key, modRevision }) => this.#deleteRecord(shard, key, modRevision)));
   }
 
   /** Waits for the finish phases that are still running, and deletes this client's coordinator records. */
@@ -485,9 +461,7 @@ export class TwoPhaseCommit {
     await Promise.all(this.#pendingFinishes);
     const coordinators = this.#idleCoordinators.splice(0);
     await Promise.all(
-      coordinators.map((each) =>
-        this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.revision),
-      ),
+      coordinators.map((each) => this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.revision)),
     );
   }
 

@@ -90,11 +90,8 @@ export class Adversary {
     const { nodes, majority } = this.#simulation;
     const shouldStopBestNodes = this.#random.chance(0.5);
     const shuffled = this.#random.toShuffled(nodes);
-    const ids = (shouldStopBestNodes ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(
-      ({ id }) => id,
-    );
-    const downNodeIds =
-      shouldStopBestNodes || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
+    const ids = (shouldStopBestNodes ? shuffled.toSorted((a, b) => compareLogs(b, a)) : shuffled).map(({ id }) => id);
+    const downNodeIds = shouldStopBestNodes || this.#random.chance(0.3) ? ids.slice(0, nodes.length - majority) : [];
     return { seed: this.#random.uint32(), downNodeIds };
   }
 
@@ -111,9 +108,7 @@ export class Adversary {
         (node) => compareLogs(newerNode, node) > 0 && node.state.log.length > newerNode.state.log.length,
       );
       if (longerNode === undefined) continue;
-      const downNodeIds = nodes
-        .filter((node) => node !== newerNode && node !== longerNode)
-        .map(({ id }) => id);
+      const downNodeIds = nodes.filter((node) => node !== newerNode && node !== longerNode).map(({ id }) => id);
       return { seed: this.#random.uint32(), downNodeIds };
     }
     return undefined;
@@ -123,8 +118,7 @@ export class Adversary {
     const random = this.#random;
     const { nodes, stage, majority } = this.#simulation;
     const commandCount = stage < 2 ? 0 : random.pick(lacksMajority ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
-    for (let count = 0; count < commandCount && isLeader(leader); count++)
-      this.#takeStep(leader, { kind: 'command' });
+    for (let count = 0; count < commandCount && isLeader(leader); count++) this.#takeStep(leader, { kind: 'command' });
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(leader);
     const peers = this.#listPeers(leader);
     if (lacksMajority) {
@@ -181,8 +175,7 @@ export class Adversary {
     const { nodes, majority, safety } = this.#simulation;
     const lastCommittedOffset = safety.committed.length - 1;
     for (const node of lastCommittedOffset < 0 ? [] : nodes) {
-      if (isSameEntry(node.state.log[lastCommittedOffset], at(safety.committed, lastCommittedOffset).entry))
-        continue;
+      if (isSameEntry(node.state.log[lastCommittedOffset], at(safety.committed, lastCommittedOffset).entry)) continue;
       const eligibleVoters = this.#listEligibleVoters(node);
       if (eligibleVoters.length + 1 >= majority) this.#elect(node, eligibleVoters);
     }
@@ -195,12 +188,9 @@ export class Adversary {
   #reinstateOverwrittenLeader(): void {
     const { nodes, steps, majority } = this.#simulation;
     const node = nodes.find(({ id, state }) => {
-      const lastLeaderState = steps.findLast(
-        (step) => step.node === id && step.state.role === 'leader',
-      )?.state;
+      const lastLeaderState = steps.findLast((step) => step.node === id && step.state.role === 'leader')?.state;
       return (
-        lastLeaderState !== undefined &&
-        countCommonEntries(lastLeaderState.log, state.log) < lastLeaderState.log.length
+        lastLeaderState !== undefined && countCommonEntries(lastLeaderState.log, state.log) < lastLeaderState.log.length
       );
     });
     if (node === undefined) return;
@@ -219,8 +209,7 @@ export class Adversary {
     const { commitIndex } = leader.state;
     const shouldStopAtCommit = this.#random.chance(0.7);
     const roundCount = this.#random.pick([1, 3, 3]);
-    const isDone = (): boolean =>
-      !isLeader(leader) || (shouldStopAtCommit && leader.state.commitIndex > commitIndex);
+    const isDone = (): boolean => !isLeader(leader) || (shouldStopAtCommit && leader.state.commitIndex > commitIndex);
     for (const follower of followers) {
       for (let round = 0; round < roundCount && !isDone(); round++) {
         const firstMessageId = sentMessages.length;
@@ -352,19 +341,13 @@ export class Adversary {
   #exploitStateLoss(victim: LabNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#simulation;
     // Nodes that are in earlier terms must not learn of the crashed node's term, because they are needed as rivals.
-    for (const message of sent)
-      if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
+    for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
-    if (earlierTermNodes.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null))
-      return;
+    if (earlierTermNodes.length === 0 || (victim.state.currentTerm >= term && victim.state.votedFor !== null)) return;
     // The rival is either a deposed leader that the victim would follow again, or a candidate in the term that the victim has
     // forgotten.
     const rival = this.#random.pick(earlierTermNodes);
-    for (
-      let remaining = 12;
-      remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1;
-      remaining--
-    ) {
+    for (let remaining = 12; remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; remaining--) {
       this.#takeStep(rival, { kind: 'timer' });
     }
     const followers = this.#listPeers(rival).filter(

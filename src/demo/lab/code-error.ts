@@ -28,11 +28,7 @@ export class CodeErrorException extends Error {
   }
 }
 
-export function createConventionError(
-  message: string,
-  remedy: string,
-  location?: Location,
-): CodeErrorException {
+export function createConventionError(message: string, remedy: string, location?: Location): CodeErrorException {
   return new CodeErrorException({ kind: 'convention', message, remedy, ...(location && { location }) });
 }
 

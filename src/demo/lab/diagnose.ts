@@ -55,12 +55,7 @@ const LOG_DETECTORS = [
   detectWrongMerge,
 ];
 const MATCH_INDEX_DETECTORS = [...LOG_DETECTORS, detectStaleResponse, detectWrongMatchIndex];
-const COMMIT_DETECTORS = [
-  ...MATCH_INDEX_DETECTORS,
-  detectWrongVote,
-  detectWrongCommit,
-  ...ELECTION_DETECTORS,
-];
+const COMMIT_DETECTORS = [...MATCH_INDEX_DETECTORS, detectWrongVote, detectWrongCommit, ...ELECTION_DETECTORS];
 
 function findCause(trace: Trace, { property, nodes }: Violation): Finding | undefined {
   const { simulation } = trace;
@@ -101,9 +96,7 @@ function findCause(trace: Trace, { property, nodes }: Violation): Finding | unde
       return runDetectors(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
-      return (
-        runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainLostCommand(trace, simulation.node(at(nodes, 0)))
-      );
+      return runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainLostCommand(trace, simulation.node(at(nodes, 0)));
     case 'No storm':
       return lastStep.atMs === undefined ? undefined : explainStorm(trace);
     case 'No exception':

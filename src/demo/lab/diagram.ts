@@ -76,8 +76,7 @@ class Diagram {
       const previousState = this.#findStateBefore(node, position);
       const isOrdinary = input.kind === 'timer' || (input.kind === 'message' && !input.isRepeated);
       if (!isOrdinary || printed.length > 0 || atMs !== undefined || position === cause?.step) break;
-      if (state.role === 'leader' && previousState?.role !== 'leader')
-        return offset > 1 ? position : undefined;
+      if (state.role === 'leader' && previousState?.role !== 'leader') return offset > 1 ? position : undefined;
       if (previousState?.role === 'leader' && state.role === 'leader') break;
       if (listChanges(previousState, state).some((change) => /^(?:log|commitIndex)/.test(change))) break;
     }
@@ -93,8 +92,7 @@ class Diagram {
       const { votedFor, currentTerm } = this.#findStateBefore(other.node, last) ?? {};
       return other.node !== node && votedFor === node && currentTerm === state.currentTerm ? other.node : [];
     });
-    const votersText =
-      voters.length > 0 ? ` by ${new Intl.ListFormat('en').format(voters.map((id) => `n${id}`))}` : '';
+    const votersText = voters.length > 0 ? ` by ${new Intl.ListFormat('en').format(voters.map((id) => `n${id}`))}` : '';
     this.#addRow(
       `${first + 1}–${last + 1}`,
       this.#drawLanes(node),
@@ -113,9 +111,7 @@ class Diagram {
     const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
     const introText = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
     this.#addRemark(`${introText}, the network works and a clock runs.${downNodesText}`);
-    const commandPosition = steps.findIndex(
-      ({ input }, position) => position >= first && input.kind === 'command',
-    );
+    const commandPosition = steps.findIndex(({ input }, position) => position >= first && input.kind === 'command');
     const shownPositions = new Set([
       first,
       ...this.#selectExcerpt(first),
@@ -258,9 +254,7 @@ export function listChanges(before: NodeState | undefined, after: NodeState | un
   const oldFields = describeFields(before);
   const changes = describeFields(after).filter((text, i) => text !== oldFields[i]);
   const matchIndexChanges = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
-    .filter(
-      ([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0),
-    )
+    .filter(([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0))
     .map(([peer, index]) => `matchIndex[n${peer}] ${index}`);
   return [...changes, ...matchIndexChanges];
 }

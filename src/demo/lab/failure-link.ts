@@ -47,8 +47,7 @@ function allowNull<T>(validate: is.Validator<T>): is.Validator<T | null> {
 
 /** Validates a list, and keeps its first `ITEMS_MAX` items. */
 function keepFirstItems<T>(validateItem: is.Validator<T>): is.Validator<readonly T[]> {
-  return (value, name) =>
-    is.expectList(validateItem)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
+  return (value, name) => is.expectList(validateItem)(Array.isArray(value) ? value.slice(0, ITEMS_MAX) : value, name);
 }
 
 /** The constants below are validators, each named after the value that it validates. */
@@ -125,9 +124,7 @@ export async function createFailureFragment(failure: Failure): Promise<string> {
       steps: failure.steps.slice(0, count),
       stepCount: failure.steps.length,
     };
-    const bytes = encodeUtf8(
-      JSON.stringify(validateFailure(JSON.parse(JSON.stringify(shortenedFailure)), 'the run')),
-    );
+    const bytes = encodeUtf8(JSON.stringify(validateFailure(JSON.parse(JSON.stringify(shortenedFailure)), 'the run')));
     if (bytes.length <= BYTES_MAX) return FRAGMENT_PREFIX + (await packBytes(bytes));
   }
   return throwBadRequest('The state of the nodes is too large for the page');
@@ -144,8 +141,7 @@ export function isFailureFragment(fragment: string): boolean {
 export async function parseFailureFragment(fragment: string): Promise<LinkedFailure> {
   const remedy = 'Run "oxide-kv lab" again, and open the link in its report';
   const body = fragment.slice(FRAGMENT_PREFIX.length);
-  const bytes =
-    body.length > BYTES_MAX ? undefined : await unpackBytes(body, BYTES_MAX).catch(() => undefined);
+  const bytes = body.length > BYTES_MAX ? undefined : await unpackBytes(body, BYTES_MAX).catch(() => undefined);
   if (bytes === undefined) throwBadRequest(`The run in this link is incomplete or too long. ${remedy}`);
   try {
     return validateFailure(is.parseJson(decodeUtf8(bytes)), 'the run');

@@ -23,9 +23,7 @@ export function findLastPosition({ steps, stepCount, end }: LinkedFailure): numb
 export function createTrace(failure: LinkedFailure): Trace {
   const { start, steps, end } = failure;
   const lastPosition = findLastPosition(failure);
-  const servers = new Map(
-    [...end, ...start].map(({ node, state }) => [node, createServerState(node, state)]),
-  );
+  const servers = new Map([...end, ...start].map(({ node, state }) => [node, createServerState(node, state)]));
   const messages = new Map<number, Message>();
   const frames: Frame[] = [];
   let pendingMessages: readonly PendingMessage[] = [];
@@ -58,8 +56,7 @@ export function createTrace(failure: LinkedFailure): Trace {
     const atMs = (i + 1) * STEP_MS;
     // The nodes that are down stay down from the start of the fault-free phase, which is the first step that has a time.
     if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined)
-      for (const each of end)
-        if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
+      for (const each of end) if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
     if (input.kind === 'restart') {
       servers.set(node, createServerState(node, state, true));
       addFrame(atMs - STEP_MS / 2);
@@ -123,10 +120,7 @@ function toTraceMessage(message: SentMessage, senderTerm: number): Omit<Message,
   };
 }
 
-function guessRpcAndKind(
-  type: string,
-  body: Readonly<Record<string, unknown>>,
-): Pick<Message, 'rpc' | 'kind'> {
+function guessRpcAndKind(type: string, body: Readonly<Record<string, unknown>>): Pick<Message, 'rpc' | 'kind'> {
   const isAccepted = Object.entries(body).find(([name]) => /grant|success|^ok$/i.test(name))?.[1];
   const kind = isAccepted === true ? 'accepted' : isAccepted === false ? 'rejected' : 'request';
   if (kind === 'request' && /reply|resp|result|ack/i.test(type)) return { rpc: 'other', kind };

@@ -68,11 +68,7 @@ class FaultFreePhase {
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
     const limit = STORM_MESSAGES_PER_NODE * this.runningNodes.length;
     if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
-      throw new Violation(
-        'No storm',
-        `The nodes send more than ${limit} messages in ${STORM_WINDOW_MS} ms.`,
-        [node],
-      );
+      throw new Violation('No storm', `The nodes send more than ${limit} messages in ${STORM_WINDOW_MS} ms.`, [node]);
     }
     return step;
   }
@@ -172,9 +168,5 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   if (simulation.stage < 3) return;
 
   const commandCount = leader.state.log.filter((entry) => entry.command !== null).length;
-  expectAllCatchUp(
-    'Commands are applied',
-    'has not applied it',
-    ({ appliedCount }) => appliedCount < commandCount,
-  );
+  expectAllCatchUp('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount < commandCount);
 }

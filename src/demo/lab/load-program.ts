@@ -61,8 +61,7 @@ class LoadedProgram implements Program {
     this.#loopCounter.beginEvent();
     if (event.kind === 'start') this.#instances[slot] = undefined;
     try {
-      if (event.kind === 'start')
-        this.#instances[slot] = this.#construct(node, event.peers, event.savedState);
+      if (event.kind === 'start') this.#instances[slot] = this.#construct(node, event.peers, event.savedState);
       const instance = defined(this.#instances[slot], 'the instance of a started node');
       this.#dispatch(instance.studentNode, event);
       if (sandbox.mistake !== undefined) throw sandbox.mistake;
@@ -186,9 +185,7 @@ function checkCommandField(log: unknown, command: string): void {
 }
 
 function formatFields(studentNode: StudentNode): Record<string, string> {
-  const fields = Object.entries(studentNode).filter(
-    ([name, value]) => name !== 'io' && typeof value !== 'function',
-  );
+  const fields = Object.entries(studentNode).filter(([name, value]) => name !== 'io' && typeof value !== 'function');
   return Object.fromEntries(
     fields.slice(0, FIELDS_MAX).map(([name, value]) => [truncateAndSanitize(name), formatValue(value)]),
   );

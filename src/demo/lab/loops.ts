@@ -86,10 +86,7 @@ export class LoopCounter {
 }
 
 function createEndlessLoopError({ location, isCallback }: Loop): CodeErrorException {
-  const message = isCallback
-    ? 'This function is called again and again, without end.'
-    : 'This loop does not end.';
-  const remedy =
-    'Check that every iteration brings it closer to its end. It cannot wait for a reply or a timer.';
+  const message = isCallback ? 'This function is called again and again, without end.' : 'This loop does not end.';
+  const remedy = 'Check that every iteration brings it closer to its end. It cannot wait for a reply or a timer.';
   return new CodeErrorException({ kind: 'limit', message, remedy, location });
 }

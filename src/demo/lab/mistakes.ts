@@ -35,17 +35,12 @@ export const detectLostState: Detector = (step, trace) => {
   if (state.role === 'leader') {
     return createFinding(step, `n${node} is a leader directly after its restart.`, RULES.persistent);
   }
-  const lostFieldFormatters = PERSISTENT_FIELD_FORMATTERS.filter(
-    (format) => format(previousState) !== format(state),
-  );
+  const lostFieldFormatters = PERSISTENT_FIELD_FORMATTERS.filter((format) => format(previousState) !== format(state));
   const ownSteps = listEarlierSteps(trace, step).filter((earlier) => earlier.node === node);
   const changeStep = ownSteps.findLast((earlier) =>
     lostFieldFormatters.some((format) => format(earlier.previousState) !== format(earlier.state)),
   );
-  if (
-    changeStep === undefined ||
-    !ownSteps.slice(ownSteps.indexOf(changeStep)).some(({ sent }) => sent.length > 0)
-  )
+  if (changeStep === undefined || !ownSteps.slice(ownSteps.indexOf(changeStep)).some(({ sent }) => sent.length > 0))
     return undefined;
   const [stateBeforeText, stateAfterText] = [previousState, state].map((each) =>
     lostFieldFormatters.map((format) => format(each)).join(', '),
@@ -57,11 +52,7 @@ export const detectLostState: Detector = (step, trace) => {
   );
   const text = `n${node} sent messages with ${stateBeforeText} in memory, but restarted with ${stateAfterText}.`;
   if (persistStep?.input.kind === 'restart' && ownSteps.indexOf(persistStep) > ownSteps.indexOf(changeStep))
-    return createFinding(
-      persistStep,
-      `${text} In this step its constructor persisted ${savedJson}.`,
-      RULES.persistent,
-    );
+    return createFinding(persistStep, `${text} In this step its constructor persisted ${savedJson}.`, RULES.persistent);
   let detail = `Its constructor got what it had last persisted: ${savedJson}.`;
   if (!effectKinds.includes('persist')) detail = 'It did not call persist() in this step.';
   else if (input.isTorn) detail = 'The crash came between its send() and a later persist().';
@@ -98,14 +89,9 @@ export const detectSecondVote: Detector = (step, trace) => {
     const voteText = `n${node} has voted for n${previousState.votedFor} in term ${term}`;
     if (state.votedFor === null)
       return createFinding(step, `${voteText}, and forgets that in the same term.`, RULES.votedFor);
-    return createFinding(
-      step,
-      `${voteText}, and now votes for n${state.votedFor} in the same term.`,
-      RULES.vote,
-    );
+    return createFinding(step, `${voteText}, and now votes for n${state.votedFor} in the same term.`, RULES.vote);
   }
-  if (receivedMessage?.purpose !== 'vote request' || state.votedFor === receivedMessage.from)
-    return undefined;
+  if (receivedMessage?.purpose !== 'vote request' || state.votedFor === receivedMessage.from) return undefined;
   if (!step.sent.some(({ id }) => readField(trace.messages[id], 'voteGranted') === true)) return undefined;
   return createFinding(
     step,
@@ -123,11 +109,7 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
   if (receivedMessage === undefined) return undefined;
   const { from, senderState, purpose } = receivedMessage;
   const { log, commitIndex } = senderState;
-  const checkArgument = (
-    rule: string,
-    name: string,
-    isPossible: (value: number) => boolean,
-  ): Finding | undefined => {
+  const checkArgument = (rule: string, name: string, isPossible: (value: number) => boolean): Finding | undefined => {
     const value = readField(receivedMessage, name);
     if (typeof value !== 'number' || isPossible(value)) return undefined;
     const text = `n${from} has the log ${formatLog(senderState)} and commitIndex ${commitIndex}, and sends a request with ${name} ${value}.`;
@@ -135,16 +117,8 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
   };
   if (purpose === 'vote request') {
     return (
-      checkArgument(
-        RULES.voteArguments,
-        'lastLogTerm',
-        (term) => Math.max(term, 0) === (log.at(-1)?.term ?? 0),
-      ) ??
-      checkArgument(
-        RULES.voteArguments,
-        'lastLogIndex',
-        (index) => index === log.length || index === log.length - 1,
-      )
+      checkArgument(RULES.voteArguments, 'lastLogTerm', (term) => Math.max(term, 0) === (log.at(-1)?.term ?? 0)) ??
+      checkArgument(RULES.voteArguments, 'lastLogIndex', (index) => index === log.length || index === log.length - 1)
     );
   }
   const prevLogIndex = readField(receivedMessage, 'prevLogIndex');
@@ -167,8 +141,7 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
 /** A node votes for a candidate of an earlier term, or for one whose log is behind its own. */
 export const detectWrongVote: Detector = (step) => {
   const { node, previousState, state, receivedMessage } = step;
-  if (receivedMessage?.purpose !== 'vote request' || state.votedFor !== receivedMessage.from)
-    return undefined;
+  if (receivedMessage?.purpose !== 'vote request' || state.votedFor !== receivedMessage.from) return undefined;
   const { from, senderState } = receivedMessage;
   if (previousState.votedFor === from && previousState.currentTerm === state.currentTerm) return undefined;
   if (senderState.currentTerm < state.currentTerm) {
@@ -187,11 +160,10 @@ export const detectWrongVote: Detector = (step) => {
 export const detectWinWithoutMajority: Detector = (step, trace) => {
   if (!isElectionWin(step)) return undefined;
   const { node, state } = step;
-  const responses = [...listEarlierSteps(trace, step), step].flatMap(
-    ({ node: to, previousState, receivedMessage }) =>
-      to === node && previousState.currentTerm === state.currentTerm && receivedMessage !== undefined
-        ? [receivedMessage]
-        : [],
+  const responses = [...listEarlierSteps(trace, step), step].flatMap(({ node: to, previousState, receivedMessage }) =>
+    to === node && previousState.currentTerm === state.currentTerm && receivedMessage !== undefined
+      ? [receivedMessage]
+      : [],
   );
   const votes = responses.filter(
     ({ senderState }) => senderState.currentTerm === state.currentTerm && senderState.votedFor === node,
@@ -206,9 +178,7 @@ export const detectWinWithoutMajority: Detector = (step, trace) => {
   }
   if (votes.length >= voters.size)
     return createFinding(step, `${text} One of these votes has reached it more than once.`, RULES.majority);
-  const rejection = responses.findLast(
-    (response) => response.purpose === 'vote response' && !votes.includes(response),
-  );
+  const rejection = responses.findLast((response) => response.purpose === 'vote response' && !votes.includes(response));
   return createFinding(
     step,
     rejection === undefined ? text : `${text} n${rejection.from} has answered, but not voted for it.`,
@@ -231,8 +201,7 @@ export const detectWrongLeader: Detector = (step) => {
   if (receivedMessage?.purpose !== 'append request') return undefined;
   const term = receivedMessage.senderState.currentTerm;
   if (term === state.currentTerm && term >= previousState.currentTerm) return undefined;
-  const hasChanged =
-    formatLog(previousState) !== formatLog(state) || previousState.commitIndex !== state.commitIndex;
+  const hasChanged = formatLog(previousState) !== formatLog(state) || previousState.commitIndex !== state.commitIndex;
   if (!hasChanged && readField(step.sent[0], 'success') !== true) return undefined;
   const text = `n${node} is in term ${previousState.currentTerm}, and accepts a request that n${receivedMessage.from} sent as the leader of term ${term}`;
   return term < previousState.currentTerm
@@ -272,12 +241,7 @@ export const detectWrongMerge: Detector = (step) => {
     return createFinding(step, text, RULES.consistency);
   }
   const [keptEntry, offeredEntry] = [state.log[agreedCount], senderState.log[agreedCount]];
-  if (
-    isAccepted &&
-    offeredEntry !== undefined &&
-    agreedCount <= keptCount &&
-    hasEntry(receivedMessage, offeredEntry)
-  ) {
+  if (isAccepted && offeredEntry !== undefined && agreedCount <= keptCount && hasEntry(receivedMessage, offeredEntry)) {
     const text = `n${node} accepts a request in which n${from} sends ${formatEntry(offeredEntry)} for index ${agreedCount + 1}, but afterwards its log is ${formatLog(state)}.`;
     return createFinding(
       step,
@@ -288,11 +252,7 @@ export const detectWrongMerge: Detector = (step) => {
   if (keptCount === state.log.length || agreedCount === state.log.length) return undefined;
   const text = `${changeText}, but the log of its leader n${from} is ${formatLog(senderState)}.`;
   if (agreedCount > keptCount && isSameEntry(state.log[agreedCount], previousState.log[agreedCount])) {
-    return createFinding(
-      step,
-      `${text} Entries that followed the replaced one are still there.`,
-      RULES.conflict,
-    );
+    return createFinding(step, `${text} Entries that followed the replaced one are still there.`, RULES.conflict);
   }
   if (agreedCount >= keptCount) return createFinding(step, text, RULES.append, RULES.replicate);
   return createFinding(
@@ -327,10 +287,7 @@ export const detectWrongCommand: Detector = (step) => {
     const text = `n${node} sends ${input.command} to its peers, but afterwards its own log is ${formatLog(state)}.`;
     return createFinding(step, text, RULES.command, RULES.replicate);
   }
-  if (
-    isAppendOnly &&
-    state.log.slice(previousState.log.length).every(({ term }) => term === state.currentTerm)
-  )
+  if (isAppendOnly && state.log.slice(previousState.log.length).every(({ term }) => term === state.currentTerm))
     return undefined;
   return createFinding(
     step,
@@ -346,8 +303,7 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
   for (const peer of trace.simulation.node(node).peers) {
     const [oldIndex, index] = [previousState.matchIndex?.[peer] ?? 0, state.matchIndex?.[peer] ?? 0];
     if (index > 0 && isElectionWin(step)) {
-      const originText =
-        index === oldIndex ? ' That value is left from an earlier term in which it led.' : '';
+      const originText = index === oldIndex ? ' That value is left from an earlier term in which it led.' : '';
       return createFinding(
         step,
         `n${node} begins to lead term ${state.currentTerm} with matchIndex ${index} for n${peer}, before n${peer} has confirmed anything in this term.${originText}`,
@@ -376,9 +332,7 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
 function isStaleResponse({ state, receivedMessage }: TracedStep): boolean {
   const request =
     receivedMessage?.purpose === 'append response' ? receivedMessage.sendingStep.receivedMessage : undefined;
-  return (
-    state.role === 'leader' && request !== undefined && request.senderState.currentTerm < state.currentTerm
-  );
+  return state.role === 'leader' && request !== undefined && request.senderState.currentTerm < state.currentTerm;
 }
 
 /** A leader acts on the response to a request of an earlier term. */

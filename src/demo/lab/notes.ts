@@ -38,24 +38,19 @@ function createCandidate(program: Program): { node: Probe; requestToN2?: string;
  * @param prepare creates the node
  * @param deliverEvent delivers the event, and returns whether the node handled it as the experiment expects
  */
-function isElectionPostponed(
-  prepare: () => Probe,
-  deliverEvent: (node: Probe) => boolean,
-): boolean | undefined {
+function isElectionPostponed(prepare: () => Probe, deliverEvent: (node: Probe) => boolean): boolean | undefined {
   const controlNode = prepare();
   const startMs = controlNode.nowMs;
   if (!controlNode.waitForSend()) return undefined;
   const timeoutMs = controlNode.nowMs - startMs;
   const node = prepare();
-  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.waitForSend())
-    return undefined;
+  if (node.waitForSend(startMs + 0.9 * timeoutMs) || !deliverEvent(node) || !node.waitForSend()) return undefined;
   return node.nowMs > controlNode.nowMs;
 }
 
 function keepsTimerOnGrantedVote(program: Program): boolean {
   const request = createVoteRequest(program, 2, 1);
-  const grantVote = (node: Probe): boolean =>
-    node.receive(2, request) !== undefined && node.state?.votedFor === 2;
+  const grantVote = (node: Probe): boolean => node.receive(2, request) !== undefined && node.state?.votedFor === 2;
   return isElectionPostponed(() => new Probe(program, 1), grantVote) === false;
 }
 

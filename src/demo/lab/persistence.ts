@@ -26,8 +26,7 @@ function findLostFields(state: NodeState, copy: NodeState | undefined): readonly
   if (copy.currentTerm < state.currentTerm) fields.push('currentTerm');
   // A constructor may start an election at once. In the later term, the old vote no longer matters.
   if (copy.currentTerm <= state.currentTerm && copy.votedFor !== state.votedFor) fields.push('votedFor');
-  if (countCommonEntries(state.log, copy.log) < Math.max(state.log.length, copy.log.length))
-    fields.push('log');
+  if (countCommonEntries(state.log, copy.log) < Math.max(state.log.length, copy.log.length)) fields.push('log');
   return fields;
 }
 

@@ -57,8 +57,7 @@ export function formatLog(log: readonly Entry[]): string {
 
 function formatList(items: readonly string[]): string {
   const half = LIST_ITEMS_MAX / 2;
-  const shownItems =
-    items.length > LIST_ITEMS_MAX ? [...items.slice(0, half), '…', ...items.slice(-half)] : items;
+  const shownItems = items.length > LIST_ITEMS_MAX ? [...items.slice(0, half), '…', ...items.slice(-half)] : items;
   return `[${shownItems.join(' ')}]`;
 }
 

@@ -56,27 +56,15 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
       break;
     }
     case 'failed':
-      lines.push(
-        ...wrap(describeViolation(outcome.failure)),
-        BLANK_LINE,
-        ...drawDiagram(outcome.failure, width),
-      );
-      lines.push(
-        BLANK_LINE,
-        ...drawFinalState(outcome.failure, width),
-        ...wrap(explainFailure(outcome.failure)),
-      );
+      lines.push(...wrap(describeViolation(outcome.failure)), BLANK_LINE, ...drawDiagram(outcome.failure, width));
+      lines.push(BLANK_LINE, ...drawFinalState(outcome.failure, width), ...wrap(explainFailure(outcome.failure)));
       break;
     case 'error': {
       const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
       // If a convention is broken at a known line, the node's fields add nothing to the explanation.
       const { error } = outcome;
       const shouldHideFields = error.kind === 'convention' && error.location !== undefined;
-      lines.push(
-        title,
-        BLANK_LINE,
-        ...wrap(describeError(shouldHideFields ? { ...error, fields: {} } : error)),
-      );
+      lines.push(title, BLANK_LINE, ...wrap(describeError(shouldHideFields ? { ...error, fields: {} } : error)));
       break;
     }
   }
@@ -122,15 +110,12 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
   };
   const table = [header, ...rows];
   // The `.` is a dummy last column, which makes `formatTable` pad the real columns. It is removed again.
-  const margins = formatTable(table.map(({ cells }) => [...cells, '.'])).map(
-    (line) => `  ${line.slice(0, -1)}`,
-  );
+  const margins = formatTable(table.map(({ cells }) => [...cells, '.'])).map((line) => `  ${line.slice(0, -1)}`);
   const logColumns = Math.max(...table.map(({ log }) => log.length));
   const lines = table.flatMap(({ log, timerText }, i) =>
     wrapLine({ margin: margins[i] ?? '', text: `${log.padEnd(logColumns)}  ${timerText}` }, width),
   );
-  const legend =
-    'In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op. Indexes begin at 1.';
+  const legend = 'In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op. Indexes begin at 1.';
   const hasEntries = end.some(({ state }) => state.log.length > 0);
   return [
     { margin: '  ', text: 'At the end', style: 'heading' },

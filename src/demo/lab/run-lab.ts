@@ -35,8 +35,7 @@ const OUT_OF_MEMORY_ERROR: CodeError = {
 const EVENT_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',
   message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
-  remedy:
-    'Look for a loop or a recursion that does not end. If there is none, the machine may be overloaded.',
+  remedy: 'Look for a loop or a recursion that does not end. If there is none, the machine may be overloaded.',
 };
 const TOTAL_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',

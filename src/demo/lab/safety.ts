@@ -32,12 +32,7 @@ export class Violation extends Error {
   readonly nodes: readonly number[];
   readonly details: { readonly index?: number; readonly error?: CodeError };
 
-  constructor(
-    property: Property,
-    text: string,
-    nodes: readonly number[],
-    details: Violation['details'] = {},
-  ) {
+  constructor(property: Property, text: string, nodes: readonly number[], details: Violation['details'] = {}) {
     super(text);
     this.property = property;
     this.nodes = nodes;
@@ -108,27 +103,20 @@ export class SafetyChecker {
   /** Checks a command that a node applies. `appliedCount` is the number of commands that it has applied since it started. */
   checkApply(id: number, command: string, appliedCount: number): void {
     if (this.#stage < 3) return;
-    const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[appliedCount]?.entry
-      .command;
+    const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[appliedCount]?.entry.command;
     if (command === expectedCommand) return;
-    const reason =
-      expectedCommand === undefined ? 'no further command is committed' : `${expectedCommand} is next`;
+    const reason = expectedCommand === undefined ? 'no further command is committed' : `${expectedCommand} is next`;
     throw new Violation('Apply in order', `n${id} applies ${command}, but ${reason}.`, [id]);
   }
 
-  #checkLeader(
-    { id, state }: CheckedNode,
-    previousState: NodeState | undefined,
-    unchangedEntryCount: number,
-  ): void {
+  #checkLeader({ id, state }: CheckedNode, previousState: NodeState | undefined, unchangedEntryCount: number): void {
     const term = state.currentTerm;
     const firstLeader = this.#leaderByTerm.get(term) ?? id;
     if (firstLeader !== id) {
-      throw new Violation(
-        'Election Safety',
-        `n${firstLeader} and n${id} were both elected in term ${term}.`,
-        [firstLeader, id],
-      );
+      throw new Violation('Election Safety', `n${firstLeader} and n${id} were both elected in term ${term}.`, [
+        firstLeader,
+        id,
+      ]);
     }
     this.#leaderByTerm.set(term, id);
     if (
@@ -137,12 +125,9 @@ export class SafetyChecker {
       unchangedEntryCount < previousState.log.length
     ) {
       const index = unchangedEntryCount + 1;
-      throw new Violation(
-        'Leader Append-Only',
-        `n${id} changes entry ${index} of its log while it leads.`,
-        [id],
-        { index },
-      );
+      throw new Violation('Leader Append-Only', `n${id} changes entry ${index} of its log while it leads.`, [id], {
+        index,
+      });
     }
   }
 
@@ -167,8 +152,7 @@ export class SafetyChecker {
     for (const { id: peer } of this.#nodes) {
       const index = state.matchIndex?.[peer] ?? 0;
       if (peer === id || index <= 0) continue;
-      if (this.#entryHistory.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true)
-        continue;
+      if (this.#entryHistory.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true) continue;
       const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had that entry.`;
       throw new Violation('matchIndex is true', text, [id, peer], { index });
     }

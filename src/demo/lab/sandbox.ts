@@ -22,8 +22,7 @@ const JSON_CHARACTERS_MAX = 1 << 18;
 /** During one event, this many random numbers fall into the same tenth of [0, 1) as the first one. */
 const SIMILAR_NUMBERS_COUNT = 8;
 
-const TIMER_REMEDY =
-  'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
+const TIMER_REMEDY = 'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
 const CLOCK_REMEDY =
   'Start a timer with io.setTimer(name, ms) instead of comparing times, or count the ticks of a timer.';
 const NETWORK_REMEDY = 'Call io.send(to, message).';
@@ -214,10 +213,7 @@ export class Sandbox {
     }
     if (json === undefined) return reject(`it is ${formatValue(value)}`);
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
-    if (
-      json.includes('{}') ||
-      (isObject(value) && Object.values(value).some((member) => typeof member === 'function'))
-    )
+    if (json.includes('{}') || (isObject(value) && Object.values(value).some((member) => typeof member === 'function')))
       JSON.stringify(value, checkMember);
     if (json.length > JSON_CHARACTERS_MAX)
       this.fail(

@@ -77,8 +77,7 @@ function replay(
     for (const { id, node, move, randomValue } of actions) {
       if (move.kind === 'message') {
         const message = findMessage(simulation, move.message);
-        if (message !== undefined)
-          simulation.execute({ id, node, move: { kind: 'message', message }, randomValue });
+        if (message !== undefined) simulation.execute({ id, node, move: { kind: 'message', message }, randomValue });
       } else if (move.kind !== 'command' || simulation.node(node).state.role === 'leader') {
         simulation.execute({ id, node, move, randomValue });
       }

@@ -98,8 +98,7 @@ export interface FaultFreePlan {
 /** Returns the timer of a node that is due first. */
 export function findNextTimer(node: LabNode): { readonly name: string; readonly dueMs: number } | undefined {
   let next: { name: string; dueMs: number } | undefined;
-  for (const [name, dueMs] of node.timers)
-    if (next === undefined || dueMs < next.dueMs) next = { name, dueMs };
+  for (const [name, dueMs] of node.timers) if (next === undefined || dueMs < next.dueMs) next = { name, dueMs };
   return next;
 }
 
@@ -217,11 +216,7 @@ export class LabSimulation {
   #withdrawMessages(node: LabNode, sendCount: number): void {
     const step = this.steps.at(-1);
     const lastMessage = step?.sent[sendCount - 1];
-    if (
-      step?.node !== node.id ||
-      lastMessage === undefined ||
-      step.state.commitIndex > step.previousState.commitIndex
-    )
+    if (step?.node !== node.id || lastMessage === undefined || step.state.commitIndex > step.previousState.commitIndex)
       return;
     step.sent.length = sendCount;
     this.sentMessages.length = lastMessage.id + 1;
@@ -234,11 +229,7 @@ export class LabSimulation {
    */
   #fireTimers(node: LabNode, action: Action): Step | undefined {
     let step: Step | undefined;
-    for (
-      let remainingTicks = action.atMs === undefined ? TICKS_MAX : 1;
-      remainingTicks > 0;
-      remainingTicks--
-    ) {
+    for (let remainingTicks = action.atMs === undefined ? TICKS_MAX : 1; remainingTicks > 0; remainingTicks--) {
       const timer = findNextTimer(node);
       if (timer === undefined) break;
       const event = { kind: 'timer', name: timer.name } as const;

@@ -9,12 +9,7 @@ import type * as TokenTypes from 'sucrase/dist/types/parser/tokenizer/types.js';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
-import {
-  type Location,
-  CodeErrorException,
-  truncateAndSanitize,
-  createConventionError,
-} from './code-error.ts';
+import { type Location, CodeErrorException, truncateAndSanitize, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
 // Only a parser can tell a loop from the same words in a string. Sucrase's parser is not part of its public API, so its version
@@ -77,14 +72,7 @@ export class Sources {
         module = { exports: {} };
         modules.set(path, module);
         const require = (specifier: string): unknown => load(this.#resolve(specifier, path));
-        runModule(
-          module,
-          module.exports,
-          require,
-          globalObject,
-          globalObject,
-          ...Object.values(this.#globals),
-        );
+        runModule(module, module.exports, require, globalObject, globalObject, ...Object.values(this.#globals));
       }
       return module.exports;
     };
@@ -94,13 +82,9 @@ export class Sources {
 
   /** Returns the lines of the student's code in the stack of an error, the innermost first. */
   readStack(error: unknown): readonly Location[] {
-    const frames = String(getValueAtPath(error, 'stack')).matchAll(
-      /^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm,
-    );
+    const frames = String(getValueAtPath(error, 'stack')).matchAll(/^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm);
     const paths = [...this.#sourceTextByPath.keys()];
-    return Array.from(frames, ([, file, line]) =>
-      this.#locate(paths[Number(file)] ?? this.#entryPath, Number(line)),
-    );
+    return Array.from(frames, ([, file, line]) => this.#locate(paths[Number(file)] ?? this.#entryPath, Number(line)));
   }
 
   /** Returns the lines that match a pattern, except for comment lines. The lines of the entry file come first. */
@@ -151,10 +135,7 @@ export class Sources {
     const path = candidates.find((candidate) => statSync(candidate, { throwIfNoEntry: false })?.isFile());
     if (path === undefined) {
       this.#onFile(/\.[cm]?[jt]s$/.test(base) ? at(candidates, 0) : `${base}.ts`);
-      throw createConventionError(
-        `There is no file '${specifier}'.`,
-        'Correct the path, or create the file.',
-      );
+      throw createConventionError(`There is no file '${specifier}'.`, 'Correct the path, or create the file.');
     }
     this.#resolvedPaths.set(key, path);
     return path;
@@ -164,8 +145,7 @@ export class Sources {
     this.#onFile(path);
     const text = readSource(path);
     this.#sourceTextByPath.set(path, text);
-    const locateOffset = (offset: number): Location =>
-      this.#locate(path, text.slice(0, offset).split('\n').length);
+    const locateOffset = (offset: number): Location => this.#locate(path, text.slice(0, offset).split('\n').length);
     try {
       const tokens = tokenize(text);
       this.#hasModuleState ||= mayHaveModuleState(tokens);
@@ -183,12 +163,9 @@ export class Sources {
       });
       // The inner function lets the student declare variables with the names of globals.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
-      const runModule: ModuleFunction = runInThisContext(
-        `(${names.join(', ')}) => (function () {${code}\n})()`,
-        {
-          filename: `lab-file-${[...this.#sourceTextByPath.keys()].indexOf(path)}`,
-        },
-      );
+      const runModule: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {
+        filename: `lab-file-${[...this.#sourceTextByPath.keys()].indexOf(path)}`,
+      });
       this.#compiledModules.set(path, runModule);
       return runModule;
     } catch (error) {
@@ -236,9 +213,6 @@ function mayHaveModuleState(tokens: readonly Token[]): boolean {
 function isAsyncKeyword(tokens: readonly Token[], index: number): boolean {
   const { type, text } = at(tokens, index);
   if (type === 'async') return true;
-  if (type !== 'name' || (text !== 'async' && text !== 'await') || tokens[index - 1]?.text.endsWith('.'))
-    return false;
-  return ['name', 'function', 'this', 'new', 'num', 'null', '(', '[', '*'].includes(
-    tokens[index + 1]?.type ?? '',
-  );
+  if (type !== 'name' || (text !== 'async' && text !== 'await') || tokens[index - 1]?.text.endsWith('.')) return false;
+  return ['name', 'function', 'this', 'new', 'num', 'null', '(', '[', '*'].includes(tokens[index + 1]?.type ?? '');
 }

@@ -92,10 +92,8 @@ function findUncountedVotes(trace: Trace): Finding | undefined {
   for (const step of faultFreeSteps) {
     const { node, state, receivedMessage } = step;
     const term = state.currentTerm;
-    if (state.role !== 'candidate' || wonTerms.has(term) || receivedMessage?.purpose !== 'vote response')
-      continue;
-    if (receivedMessage.senderState.currentTerm !== term || receivedMessage.senderState.votedFor !== node)
-      continue;
+    if (state.role !== 'candidate' || wonTerms.has(term) || receivedMessage?.purpose !== 'vote response') continue;
+    if (receivedMessage.senderState.currentTerm !== term || receivedMessage.senderState.votedFor !== node) continue;
     const voters = (votersByCampaign.get(`${node} ${term}`) ?? new Set([node])).add(receivedMessage.from);
     votersByCampaign.set(`${node} ${term}`, voters);
     if (voters.size < trace.simulation.majority) continue;
@@ -151,9 +149,7 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
     const text = `n${step.node} starts a new election after about ${medianMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
     return createFinding(step, text, RULES.timing);
   }
-  const competingAttempts = electionAttempts.filter(
-    (other) => Math.abs(countMsBetween(other, step)) <= LATENCY_MS,
-  );
+  const competingAttempts = electionAttempts.filter((other) => Math.abs(countMsBetween(other, step)) <= LATENCY_MS);
   if (longestMs - at(gapsMs, 0) > LATENCY_MS || competingAttempts.length < 2) return undefined;
   const text = `${formatNodes(competingAttempts.map(({ node }) => node))} start their elections together, every ${longestMs} ms, and split the vote each time.`;
   return createFinding(step, text, RULES.splitVote);
@@ -162,19 +158,12 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
 /** The node with the most up-to-date log could win, but does not start an election. */
 function findIdleNode(trace: Trace, runningNodes: readonly LabNode[]): Finding | undefined {
   const faultFreeSteps = listFaultFreeSteps(trace);
-  const bestNode = runningNodes.find((node) =>
-    runningNodes.every((peer) => isUpToDate(node.state, peer.state)),
-  );
-  const ownSteps = faultFreeSteps
-    .slice(faultFreeSteps.length >> 1)
-    .filter(({ node }) => node === bestNode?.id);
-  if (bestNode === undefined || bestNode.state.role === 'leader' || ownSteps.some(isElectionAttempt))
-    return undefined;
+  const bestNode = runningNodes.find((node) => runningNodes.every((peer) => isUpToDate(node.state, peer.state)));
+  const ownSteps = faultFreeSteps.slice(faultFreeSteps.length >> 1).filter(({ node }) => node === bestNode?.id);
+  if (bestNode === undefined || bestNode.state.role === 'leader' || ownSteps.some(isElectionAttempt)) return undefined;
   const rejection = faultFreeSteps.find(
     ({ node, state, receivedMessage }) =>
-      node === bestNode.id &&
-      receivedMessage?.purpose === 'vote request' &&
-      state.votedFor !== receivedMessage.from,
+      node === bestNode.id && receivedMessage?.purpose === 'vote request' && state.votedFor !== receivedMessage.from,
   );
   if (
     rejection !== undefined &&
@@ -184,9 +173,7 @@ function findIdleNode(trace: Trace, runningNodes: readonly LabNode[]): Finding |
     const text = `n${bestNode.id} could win with its log, but starts no election${isTimerRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ' while it refuses the others its vote'}.`;
     return createFinding(rejection, text, RULES.electionTimer);
   }
-  const timeoutStep = faultFreeSteps.find(
-    ({ node, input }) => node === bestNode.id && input.kind === 'timer',
-  );
+  const timeoutStep = faultFreeSteps.find(({ node, input }) => node === bestNode.id && input.kind === 'timer');
   const text =
     timeoutStep === undefined
       ? `No timer of n${bestNode.id} fires in all that time.`
@@ -220,9 +207,7 @@ function findFailedElection(trace: Trace): Finding | undefined {
 const detectNeedlessElection: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
   const isDeposed =
-    previousState.role === 'leader' &&
-    state.role !== 'leader' &&
-    state.currentTerm === previousState.currentTerm;
+    previousState.role === 'leader' && state.role !== 'leader' && state.currentTerm === previousState.currentTerm;
   if (isDeposed || (previousState.role === 'leader' && isElectionStart(step))) {
     return createFinding(
       step,
@@ -235,8 +220,7 @@ const detectNeedlessElection: Detector = (step, trace) => {
   const electionWinStep = earlierSteps.findLast(
     (each) => isElectionWin(each) && each.state.currentTerm === previousState.currentTerm,
   );
-  if (electionWinStep === undefined || countMsBetween(electionWinStep, step) <= 2 * LATENCY_MS)
-    return undefined;
+  if (electionWinStep === undefined || countMsBetween(electionWinStep, step) <= 2 * LATENCY_MS) return undefined;
   const leader = electionWinStep.node;
   const lastHeardStep = earlierSteps.findLast(
     (each) =>
@@ -249,13 +233,8 @@ const detectNeedlessElection: Detector = (step, trace) => {
     return createFinding(electionWinStep, text, RULES.heartbeat);
   }
   const msSinceLastHeard = countMsBetween(lastHeardStep, step);
-  const isTimerReset = lastHeardStep.effects.some(
-    (effect) => effect.kind === 'setTimer' && effect.name === input.name,
-  );
-  if (
-    !isTimerReset &&
-    msSinceLastHeard < 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0)
-  ) {
+  const isTimerReset = lastHeardStep.effects.some((effect) => effect.kind === 'setTimer' && effect.name === input.name);
+  if (!isTimerReset && msSinceLastHeard < 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0)) {
     const text = `n${node} hears from its leader n${leader}, and starts an election only ${msSinceLastHeard} ms later. This step did not postpone its timeout.`;
     return createFinding(lastHeardStep, text, RULES.electionTimer);
   }
@@ -288,11 +267,7 @@ const detectCandidateIgnoringLeader: Detector = (step) => {
 
 /** Explains why the leaders of the fault-free phase lost their leadership. */
 export function explainLostLeader(trace: Trace): Finding | undefined {
-  return runDetectors(
-    trace,
-    [detectNeedlessElection, detectCandidateIgnoringLeader],
-    listFaultFreeSteps(trace),
-  );
+  return runDetectors(trace, [detectNeedlessElection, detectCandidateIgnoringLeader], listFaultFreeSteps(trace));
 }
 
 /** Explains why the running nodes have no leader. */
@@ -332,9 +307,7 @@ export function explainLostCommand(trace: Trace, node: LabNode): Finding | undef
     const responses = laterSteps.filter(
       (step) => step.node === leader.id && step.receivedMessage?.purpose === 'append response',
     );
-    const lastResponse = responses.findLast(
-      (step) => step.receivedMessage?.senderState.log[index - 1] !== undefined,
-    );
+    const lastResponse = responses.findLast((step) => step.receivedMessage?.senderState.log[index - 1] !== undefined);
     if (lastResponse === undefined)
       return createFinding(
         commandStep,
@@ -344,13 +317,8 @@ export function explainLostCommand(trace: Trace, node: LabNode): Finding | undef
     const peer = lastResponse.receivedMessage?.from ?? 0;
     const matchIndex = leader.state.matchIndex?.[peer];
     const text = `All running nodes store ${command} at index ${index} and respond, but the commitIndex of their leader n${leader.id} stays ${leader.state.commitIndex}.`;
-    if (matchIndex === undefined || matchIndex >= index)
-      return createFinding(lastResponse, text, RULES.leaderCommit);
-    return createFinding(
-      lastResponse,
-      `${text} Its matchIndex for n${peer} is ${matchIndex}.`,
-      RULES.replicate,
-    );
+    if (matchIndex === undefined || matchIndex >= index) return createFinding(lastResponse, text, RULES.leaderCommit);
+    return createFinding(lastResponse, `${text} Its matchIndex for n${peer} is ${matchIndex}.`, RULES.replicate);
   }
   if (node.state.commitIndex < index) {
     const text = `n${node.id} stores ${command} and hears from n${leader.id}, whose commitIndex is ${leader.state.commitIndex}, but its own stays ${node.state.commitIndex}.`;
@@ -358,9 +326,7 @@ export function explainLostCommand(trace: Trace, node: LabNode): Finding | undef
   }
   const commitStep = laterSteps.find((step) => step.node === node.id && step.state.commitIndex >= index);
   const text = `n${node.id} has commitIndex ${node.state.commitIndex}, but has applied ${node.appliedCount} commands since it started.`;
-  const hasAppliedNull = commitStep?.effects.some(
-    (effect) => effect.kind === 'apply' && effect.command === null,
-  );
+  const hasAppliedNull = commitStep?.effects.some((effect) => effect.kind === 'apply' && effect.command === null);
   return createFinding(
     commitStep,
     hasAppliedNull ? `${text} In this step it calls io.apply(null).` : text,

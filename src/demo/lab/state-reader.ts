@@ -83,8 +83,7 @@ export class StateReader {
     const name = typeof role === 'string' ? role.toLowerCase() : '';
     // A pre-candidate has neither raised its term nor voted (dissertation, section 9.6), so to the lab it is a follower.
     const knownRole =
-      ROLES.find((each) => each === name) ??
-      (/^pre[-_ ]?(?:cand|vot|elect)/.test(name) ? 'follower' : undefined);
+      ROLES.find((each) => each === name) ?? (/^pre[-_ ]?(?:cand|vot|elect)/.test(name) ? 'follower' : undefined);
     if (knownRole !== undefined) return knownRole;
     const remedy = "Use the strings 'follower', 'candidate' and 'leader'. An enum needs them as its values.";
     const pattern = /^[\w -]+$/.test(name) ? new RegExp(`['"\`]${name}['"\`]`, 'i') : /\benum\b/;
@@ -126,21 +125,15 @@ export class StateReader {
       });
     }
     if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm))
-      throw this.#createFieldError(
-        'log',
-        log,
-        'Keep the placeholder at index 0 when you truncate or restore the log.',
-      );
+      throw this.#createFieldError('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
     // A log that starts empty may leave index 0 unused.
     const firstIndex = 0 in log ? this.#placeholderCount : 1;
     let entries: Entry[] | undefined;
     for (let i = firstIndex; i < log.length; i++) {
       const entry: unknown = log[i];
-      if (!isObject(entry) || !isNatural(entry['term']))
-        throw this.#createFieldError(`log[${i}]`, entry, remedy);
+      if (!isObject(entry) || !isNatural(entry['term'])) throw this.#createFieldError(`log[${i}]`, entry, remedy);
       const oldEntry = previousLog[i - firstIndex];
-      if (entries === undefined && oldEntry?.term === entry['term'] && oldEntry.command === entry['command'])
-        continue;
+      if (entries === undefined && oldEntry?.term === entry['term'] && oldEntry.command === entry['command']) continue;
       entries ??= previousLog.slice(0, i - firstIndex);
       entries.push({ term: entry['term'], command: readCommand(entry['command']) });
     }

@@ -48,11 +48,7 @@ export function createFinding(step: TracedStep | undefined, text: string, ...rer
 }
 
 /** Returns the first finding of the first detector that has one. */
-export function runDetectors(
-  trace: Trace,
-  detectors: readonly Detector[],
-  steps = trace.steps,
-): Finding | undefined {
+export function runDetectors(trace: Trace, detectors: readonly Detector[], steps = trace.steps): Finding | undefined {
   for (const detector of detectors) {
     for (const step of steps) {
       const finding = detector(step, trace);

@@ -56,8 +56,7 @@ export function runWorker(path: string, seed: number): void {
     handle(node, event, randomValue, slot) {
       const isFirstEvent = eventStartMs === 0;
       eventStartMs = performance.now();
-      if (!isFirstEvent && (isEventSlow || eventStartMs > nextHeartbeatMs))
-        sendHeartbeat(eventStartMs, undefined);
+      if (!isFirstEvent && (isEventSlow || eventStartMs > nextHeartbeatMs)) sendHeartbeat(eventStartMs, undefined);
       const reaction = loadedProgram.handle(node, event, randomValue, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;

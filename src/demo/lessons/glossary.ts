@@ -6,40 +6,33 @@ export const GLOSSARY: readonly {
   readonly definitions: ReadonlyMap<string, string>;
 }[] = Object.entries({
   'Leader election': {
-    server:
-      'One member of the cluster, also called a node. It is a follower, a candidate or a leader (§5.1).',
+    server: 'One member of the cluster, also called a node. It is a follower, a candidate or a leader (§5.1).',
     term: 'A numbered period that begins with an election. It has at most one leader, and may have none (§5.1).',
     follower: 'A server that only responds to leaders and candidates (§5.1).',
-    candidate:
-      'A server that has begun a new term, voted for itself, and asks the others for their votes (§5.2).',
+    candidate: 'A server that has begun a new term, voted for itself, and asks the others for their votes (§5.2).',
     leader:
       'The server that won the election of a term. It appends the commands of clients and replicates them (§5.3).',
-    majority:
-      'More than half of all voting servers, whether they run or not. Any two majorities share a server.',
+    majority: 'More than half of all voting servers, whether they run or not. Any two majorities share a server.',
     'election timeout':
       'How long a server waits, without hearing from a leader or granting a vote, before it starts an election. It is randomized (§5.2).',
     RequestVote:
       'The request of a candidate. A server votes for at most one candidate per term, whose log must be at least as up-to-date as its own (§5.2, §5.4.1).',
     'split vote': 'An election in which the votes are divided so that no candidate has a majority (§5.2).',
-    heartbeat:
-      'An AppendEntries without entries, which a leader sends periodically to prevent elections (§5.2).',
+    heartbeat: 'An AppendEntries without entries, which a leader sends periodically to prevent elections (§5.2).',
     'up-to-date':
       'Of two logs, the one whose last entry has the later term is more up-to-date. With equal last terms, the longer one is (§5.4.1).',
   },
   'Log replication': {
-    'state machine':
-      'The program that executes the commands of the log in order; here a key-value store (§2).',
+    'state machine': 'The program that executes the commands of the log in order; here a key-value store (§2).',
     log: 'The sequence of entries that a server stores. The log of a follower may lack entries, even committed ones, or have uncommitted ones that the leader lacks (§5.3).',
     entry: 'A command, with the term in which a leader received it (§5.3).',
     index: 'The position of an entry in the log, from 1.',
-    AppendEntries:
-      'The request with which a leader replicates entries and announces its `commitIndex` (§5.3).',
+    AppendEntries: 'The request with which a leader replicates entries and announces its `commitIndex` (§5.3).',
     'consistency check':
       'A follower rejects an AppendEntries unless it has an entry at `prevLogIndex` whose term is `prevLogTerm` (§5.3).',
     committed:
       'An entry is committed once the leader that created it has replicated it on a majority; so are all entries before it (§5.3). Being on a majority is not enough for an entry of an earlier term (§5.4.2, Figure 8).',
-    applied:
-      'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
+    applied: 'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
     overwritten:
       'Deleted by a follower because it, or an entry before it, conflicts with the log of the leader: same index, different term. Only uncommitted entries can be overwritten (§5.3).',
     snapshot: 'The state of the state machine at an index. It replaces the log up to that index (§7).',
@@ -51,19 +44,16 @@ export const GLOSSARY: readonly {
   },
   'Server state (Figure 2)': {
     currentTerm: 'The latest term that the server has seen. It is kept on stable storage, like the log.',
-    votedFor:
-      'The candidate that received its vote in the current term, if any. It is kept on stable storage.',
+    votedFor: 'The candidate that received its vote in the current term, if any. It is kept on stable storage.',
     commitIndex: 'The highest index that the server knows to be committed.',
     lastApplied: 'The highest index that the server has applied.',
     nextIndex:
       'On a leader, for each follower: the index of the next entry to send. It begins just after the last entry of the leader.',
-    matchIndex:
-      'On a leader, for each follower: the highest index known to be replicated there. It begins at 0.',
+    matchIndex: 'On a leader, for each follower: the highest index known to be replicated there. It begins at 0.',
   },
   'Safety properties (Figure 3)': {
     'Election Safety': 'At most one leader can be elected in a given term (§5.2).',
-    'Leader Append-Only':
-      'A leader never overwrites or deletes entries in its log; it only appends new ones (§5.3).',
+    'Leader Append-Only': 'A leader never overwrites or deletes entries in its log; it only appends new ones (§5.3).',
     'Log Matching':
       'If two logs contain an entry with the same index and term, they are identical in all entries up through that index (§5.3).',
     'Leader Completeness':
@@ -82,8 +72,7 @@ export const GLOSSARY: readonly {
   'Extensions, off unless a level says so': {
     'pre-vote':
       'Before it begins a new term, a server asks whether a majority would vote for it. Servers that still hear from a leader say no (thesis §9.6).',
-    'check-quorum':
-      'A leader steps down if no majority has responded to it for an election timeout (thesis §6.2).',
+    'check-quorum': 'A leader steps down if no majority has responded to it for an election timeout (thesis §6.2).',
     'leader stickiness':
       'A server that has heard from a leader within the minimum election timeout neither grants a vote nor adopts the term of the candidate (§6, thesis §4.2.3).',
   },

@@ -27,9 +27,7 @@ export function isLevelAddress(address: string): boolean {
 export async function parseLevelAddress(address: string): Promise<Level> {
   const text = address.slice(PREFIX.length);
   const isWellFormed = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
-  const source = isWellFormed
-    ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined)
-    : undefined;
+  const source = isWellFormed ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
     return parseLevel(source);

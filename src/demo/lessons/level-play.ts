@@ -33,11 +33,7 @@ interface Outcome {
  * Plays script lines until the level is solved or the lines end. A failed line does not stop the run, just as it would not stop a
  * student.
  */
-export async function playLevel(
-  level: Level,
-  lines: readonly string[],
-  executor: Executor,
-): Promise<PlayResult> {
+export async function playLevel(level: Level, lines: readonly string[], executor: Executor): Promise<PlayResult> {
   // If a script waits for a rejection, or a level has one as its goal, a rejected request is intended and is not a failure.
   const isRejectionExpected = [...level.goals, ...level.prelude, ...lines].some((text) =>
     /^(?:run until )?refused\b/.test(text),
@@ -86,8 +82,7 @@ async function runUntilConditionOrGoals(
   executor: Executor,
 ): Promise<void> {
   const isDone = (): boolean =>
-    goals.every((goal) => executor.isConditionMet(goal)) ||
-    (until !== undefined && executor.isConditionMet(until));
+    goals.every((goal) => executor.isConditionMet(goal)) || (until !== undefined && executor.isConditionMet(until));
   if (!(await executor.time.runFor(ms, isDone)) && until !== undefined)
     throw new ExpectationFailure(`after ${ms} ms, ${explainMismatch(until, executor)}`);
 }
@@ -113,8 +108,6 @@ async function tryAction(
   } catch (error) {
     if (error instanceof ExpectationFailure) return error.message;
     if (!(error instanceof OxideError)) throw error;
-    return action.kind === 'request' && (isRejectionExpected || !hadNoEffect(error))
-      ? undefined
-      : error.message;
+    return action.kind === 'request' && (isRejectionExpected || !hadNoEffect(error)) ? undefined : error.message;
   }
 }

@@ -9,13 +9,7 @@ import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
 import { EXTENSIONS } from '../../sim/time-travel/api.ts';
-import {
-  type LessonSetup,
-  type Question,
-  CORRECT_ANSWER_SUFFIX,
-  parseAction,
-  createQuestion,
-} from './lesson.ts';
+import { type LessonSetup, type Question, CORRECT_ANSWER_SUFFIX, parseAction, createQuestion } from './lesson.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';
 
 /** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
@@ -87,8 +81,7 @@ const ANSWERS_MAX = 6;
  * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
  */
 export function parseLevel(source: string): Level {
-  if (source.length > CHARACTERS_MAX)
-    throw new ScriptFailure(1, `A level has at most ${CHARACTERS_MAX} characters`);
+  if (source.length > CHARACTERS_MAX) throw new ScriptFailure(1, `A level has at most ${CHARACTERS_MAX} characters`);
   // After this step, the lines contain no control characters.
   const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
@@ -96,12 +89,10 @@ export function parseLevel(source: string): Level {
   const parts = groupLines(lines);
   const getLines = (part: Part): readonly Line[] => parts.get(part) ?? [];
   const getValues = (part: Part): readonly string[] => getLines(part).map(({ value }) => value);
-  const getLineNumbers = (part: Part): readonly number[] =>
-    getLines(part).map(({ lineNumber }) => lineNumber);
+  const getLineNumbers = (part: Part): readonly number[] => getLines(part).map(({ lineNumber }) => lineNumber);
   const hasFlagHeader = (name: HeaderName, requiredValue: string): boolean => {
     const invalidLine = getLines(name).find(({ value }) => value !== requiredValue);
-    if (invalidLine !== undefined)
-      throw createSyntaxError(invalidLine.lineNumber, `${name}: ${requiredValue}`);
+    if (invalidLine !== undefined) throw createSyntaxError(invalidLine.lineNumber, `${name}: ${requiredValue}`);
     return parts.has(name);
   };
   const missingHeader = REQUIRED_HEADERS.find((name) => !parts.has(name));
@@ -156,9 +147,7 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
     const lineNumber = i + 1;
     const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
     const commandPart = parts.has('you') ? 'solution' : 'before';
-    const part = text.startsWith('#')
-      ? parseWord({ value: header ?? '', lineNumber }, 'header', HEADERS)
-      : commandPart;
+    const part = text.startsWith('#') ? parseWord({ value: header ?? '', lineNumber }, 'header', HEADERS) : commandPart;
     const value = header === undefined ? text : rest.trim();
     if (value === '' && part !== 'you') throw createSyntaxError(lineNumber, `${part}: …`);
     parts.set(part, [...(parts.get(part) ?? []), { value, lineNumber }]);
@@ -169,16 +158,12 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
 function checkPrelude({ nodes, prelude }: Level, lineNumber: number): void {
   if (nodes + prelude.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
-    throw new ScriptFailure(
-      lineNumber,
-      `At most ${NODES_MAX} nodes, with those that are added before "# you"`,
-    );
+    throw new ScriptFailure(lineNumber, `At most ${NODES_MAX} nodes, with those that are added before "# you"`);
   // A `run until` counts with its full timeout, because its condition may never hold.
   const preludeMs = prelude
     .map(parseAction)
     .reduce((sum, action) => sum + (action.kind === 'runFor' ? action.ms : 0), 0);
-  if (preludeMs > PRELUDE_MS_MAX)
-    throw new ScriptFailure(lineNumber, 'At most ten minutes may pass before "# you"');
+  if (preludeMs > PRELUDE_MS_MAX) throw new ScriptFailure(lineNumber, 'At most ten minutes may pass before "# you"');
 }
 
 /** Converts a title to a name for links. For example, `Schroedinger's write` becomes `schroedingers-write`. */
@@ -210,11 +195,7 @@ function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed'
     /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
   const [nodes, seed] = [Number(nodeCountText), Number(seedText)];
   const eager = eagerNodesText.match(/\d/g)?.map(Number) ?? [];
-  if (
-    nodeCountText === undefined ||
-    seed > SEED_MAX ||
-    eager.some((id, i) => id > nodes || eager.indexOf(id) < i)
-  )
+  if (nodeCountText === undefined || seed > SEED_MAX || eager.some((id, i) => id > nodes || eager.indexOf(id) < i))
     throw createSyntaxError(lineNumber, 'cluster: 5 nodes, seed 27, n3 n1 first');
   return { nodes, seed, eager };
 }
@@ -260,8 +241,7 @@ function parseWrongAttempt({ value, lineNumber }: Line): WrongAttempt {
 /** Parses `leader n2; copies 2 => What is missing.` */
 function parseNearMiss({ value, lineNumber }: Line): NearMiss {
   const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '')
-    throw createSyntaxError(lineNumber, 'close: leader n2; copies 2 => What is still missing.');
+  if (text === '') throw createSyntaxError(lineNumber, 'close: leader n2; copies 2 => What is still missing.');
   return {
     conditions: conditions.split(/;\s*/).map((each) => validateGoal({ value: each, lineNumber })),
     text,
@@ -282,16 +262,10 @@ function parseWord<Word extends string>(input: Line, category: string, knownWord
   return knownWords.find((word) => word === input.value) ?? throwUnknownWord(input, category, knownWords);
 }
 
-function throwUnknownWord(
-  { value, lineNumber }: Line,
-  category: string,
-  knownWords: readonly string[],
-): never {
+function throwUnknownWord({ value, lineNumber }: Line, category: string, knownWords: readonly string[]): never {
   const nearestWord = findNearestWord(value, knownWords);
   const hint =
-    nearestWord === undefined
-      ? `there are ${knownWords.slice(0, 20).join(', ')}`
-      : `did you mean "${nearestWord}"?`;
+    nearestWord === undefined ? `there are ${knownWords.slice(0, 20).join(', ')}` : `did you mean "${nearestWord}"?`;
   throw new ScriptFailure(lineNumber, `There is no ${category} "${value.slice(0, 40)}": ${hint}`);
 }
 

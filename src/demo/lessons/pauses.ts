@@ -60,11 +60,8 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
   let lastChange = { state: '', atMs: startMs };
   return () => {
     const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
-    const newLeader = servers.find(
-      (each) => isLeader(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`),
-    );
-    const electionText =
-      newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
+    const newLeader = servers.find((each) => isLeader(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`));
+    const electionText = newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
     const eventText =
       executor.responseCount === startResponseCount
         ? electionText
@@ -75,9 +72,7 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
     const nearMiss = findNearMiss(level, executor) ?? startNearMiss;
     if (nearMiss !== startNearMiss) return nearMiss;
     // Terms do not count as a change: without pre-vote, failed elections raise them for ever.
-    const state = servers
-      .map((each) => [each.status, isLeader(each), each.commitIndex, each.log.at(-1)?.index])
-      .join();
+    const state = servers.map((each) => [each.status, isLeader(each), each.commitIndex, each.log.at(-1)?.index]).join();
     if (state !== lastChange.state) lastChange = { state, atMs: nowMs };
     const isQuiet = nowMs - lastChange.atMs >= QUIET_MS && !executor.isWaiting;
     return isQuiet || nowMs - startMs >= RUN_MS_MAX ? describeQuietCluster(servers) : undefined;
@@ -87,9 +82,7 @@ export function watchForPause(level: Level, executor: Executor, moves: Moves): (
 /** Returns the text to show at a pause. The level's feedback on the moves takes precedence over the generic `reason`. */
 export function getPauseText(level: Level, executor: Executor, moves: Moves, reason: string): string {
   const feedback =
-    reason === ''
-      ? undefined
-      : level.wrongAttempts.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
+    reason === '' ? undefined : level.wrongAttempts.find(({ actions }) => matchesAttempt(actions, moves))?.feedback;
   // A wrong attempt can have the same moves as the solution. In that case, its feedback is shown only once the cluster is quiet.
   const earlyFeedback = findNextSolutionStep(level, moves, executor) === undefined ? feedback : undefined;
   const comment =
@@ -136,11 +129,7 @@ function matchesAttempt(lines: readonly string[], moves: Moves): boolean {
 }
 
 /** Returns what the solution does after these moves, or undefined if they differ from it or complete it. */
-function findNextSolutionStep(
-  { solution }: Level,
-  moves: Moves,
-  executor: Executor,
-): 'move' | 'wait' | undefined {
+function findNextSolutionStep({ solution }: Level, moves: Moves, executor: Executor): 'move' | 'wait' | undefined {
   const elapsedMs = executor.clock.nowMs() - (moves.at(-1)?.atMs ?? 0);
   let index = 0;
   for (const line of solution) {

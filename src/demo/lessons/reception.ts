@@ -36,17 +36,13 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
-  if (status === 'lost')
-    return createUndeliveredReception(`n${to} will never receive it`, 'The message was lost');
+  if (status === 'lost') return createUndeliveredReception(`n${to} will never receive it`, 'The message was lost');
   if (server === undefined || server.status === 'crashed')
     return createUndeliveredReception(`n${to} will not receive it`, `n${to} is down`);
   if (server.faults.includes('failed disk'))
     return createUndeliveredReception(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
   if (lacksHandshake === true)
-    return createUndeliveredReception(
-      `n${to} would ignore it now`,
-      `It has not accepted the connection from n${from}`,
-    );
+    return createUndeliveredReception(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
   const checks: DeliveryPreview['checks'][number][] = [];
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
@@ -60,10 +56,7 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined)
-    return createUndeliveredReception(
-      `n${to} will not receive it`,
-      `The link from n${from} to n${to} is cut`,
-    );
+    return createUndeliveredReception(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
   return {
     summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
     checks,
@@ -136,17 +129,11 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
   )
     return prefix + rejectionText;
   const votedFor = term > currentTerm ? 0 : (server.votedFor ?? 0);
-  const canVoteText =
-    votedFor === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
+  const canVoteText = votedFor === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
   const alreadyVotedText = `It has already voted for n${votedFor} in term ${term}`;
   if (
     !isPreVote &&
-    !check(
-      RULES.canGrantVote(votedFor, from),
-      canVoteText,
-      alreadyVotedText,
-      rules.canGrantVote(votedFor, from),
-    )
+    !check(RULES.canGrantVote(votedFor, from), canVoteText, alreadyVotedText, rules.canGrantVote(votedFor, from))
   )
     return prefix + rejectionText;
   const candidateLastEntry = {
@@ -210,8 +197,7 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
     ownTerm === undefined
       ? `It has no entry at index ${prevIndex}`
       : `Its entry at index ${prevIndex} is of term ${ownTerm}, not of term ${prevTerm}`;
-  if (!check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm)))
-    return 'reject it';
+  if (!check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm))) return 'reject it';
   const firstDeletedEntry = entries.find(({ index, term }) => {
     const termAtIndex = findTerm(server, index);
     return termAtIndex !== undefined && rules.mustTruncate({ index, term: termAtIndex }, term);
@@ -226,8 +212,7 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
       `${ownEntryText} is no conflict and must stay`,
       firstDeletedEntry !== undefined,
     );
-    if (firstDeletedEntry !== undefined)
-      return `replace its entries from index ${firstDeletedEntry.index} on`;
+    if (firstDeletedEntry !== undefined) return `replace its entries from index ${firstDeletedEntry.index} on`;
   }
   const newEntryCount = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
   return newEntryCount === 0
@@ -252,10 +237,7 @@ function predictInstall({ message, server, rules, check }: DeliveryContext): str
  * Predicts how a server handles a reply. A later term makes any server a follower, and a reply counts only in the term of its
  * request (Figure 2, Rules for Servers).
  */
-function predictReply(
-  delivery: DeliveryContext,
-  predictIfAccepted: (delivery: DeliveryContext) => string,
-): string {
+function predictReply(delivery: DeliveryContext, predictIfAccepted: (delivery: DeliveryContext) => string): string {
   const { message, server, rules, check } = delivery;
   const { term, rpc, kind } = message;
   // A granted pre-vote carries the term that was proposed, which is the next one.
@@ -269,9 +251,7 @@ function predictReply(
   if (!check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm)))
     return 'ignore the reply';
   const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
-  const roleText = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[
-    role
-  ];
+  const roleText = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
   return check(server.role === role, `It is still ${roleText}`, `It is no longer ${roleText}`)
     ? predictIfAccepted(delivery)
     : 'ignore the reply';
@@ -312,11 +292,9 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
 function predictFollowerReply({ message, server, frame, rules, check }: DeliveryContext): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
-  if (progress === undefined || (kind === 'rejected' && message.fields.length === 2))
-    return 'ignore the reply';
+  if (progress === undefined || (kind === 'rejected' && message.fields.length === 2)) return 'ignore the reply';
   if (rpc === 'heartbeat') return `note that n${from} still follows it`;
-  if (kind === 'rejected')
-    return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
+  if (kind === 'rejected') return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
   const matchIndex = readField(message, 'matchIndex');
   const isBeyondMatchIndex = matchIndex > progress.matchIndex;
   const beyondText = `Index ${matchIndex} is ${isBeyondMatchIndex ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
@@ -335,23 +313,13 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
   const copiesText = `Index ${index} is known to be on ${copyCount} of ${voters.length} servers`;
   const isMajority = copyCount >= majority(voters.length);
   if (
-    !check(
-      isMajority,
-      `${copiesText}, a majority`,
-      `${copiesText}, no majority`,
-      replicatedIndex > server.commitIndex,
-    )
+    !check(isMajority, `${copiesText}, a majority`, `${copiesText}, no majority`, replicatedIndex > server.commitIndex)
   )
     return updateText;
   const term = findTerm(server, index) ?? 0;
   const passText = `That entry is of its current term ${term}`;
   const failText = `That entry is of term ${term}, not of its current term`;
-  return check(
-    term === server.currentTerm,
-    passText,
-    failText,
-    rules.canCommitByCounting(term, server.currentTerm),
-  )
+  return check(term === server.currentTerm, passText, failText, rules.canCommitByCounting(term, server.currentTerm))
     ? `commit index ${index}`
     : updateText;
 }
@@ -371,9 +339,7 @@ function checkTerm(
 }
 
 function describeNewTerm({ term }: Message, { currentTerm, role }: ServerState): string {
-  return term <= currentTerm
-    ? ''
-    : `${role === 'follower' ? 'move to' : 'become a follower in'} term ${term} and `;
+  return term <= currentTerm ? '' : `${role === 'follower' ? 'move to' : 'become a follower in'} term ${term} and `;
 }
 
 /** Returns the voters, or undefined during a membership change, when servers may disagree about them. */

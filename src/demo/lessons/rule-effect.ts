@@ -49,9 +49,7 @@ export async function findRuleEffect(
   const { broken: _, ...levelWithRuleOn } = level;
   const { time } = executor;
   const violationAtMs = time.trace()[time.violation()?.frameIndex ?? -1]?.atMs ?? Infinity;
-  const steps = listSteps(time.trace()).filter(
-    ({ atMs }) => atMs >= (actions[0]?.atMs ?? 0) && atMs <= violationAtMs,
-  );
+  const steps = listSteps(time.trace()).filter(({ atMs }) => atMs >= (actions[0]?.atMs ?? 0) && atMs <= violationAtMs);
   await startLesson(levelWithRuleOn, executor);
   for (const { atMs, text } of actions) {
     await runUntilTime(atMs, executor);
@@ -108,8 +106,7 @@ function listSteps(trace: Trace): readonly ServerStep[] {
       if (each.kind === 'request') requestTextById.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
       const request = requestTextById.get(each.id) ?? '';
-      const explain: ServerStep['explain'] = (server, _, pastFrames) =>
-        explainResponse(request, server, pastFrames);
+      const explain: ServerStep['explain'] = (server, _, pastFrames) => explainResponse(request, server, pastFrames);
       steps.push({ serverId: each.server, key: `${request}: ${each.text}`, atMs, explain });
     }
   }
@@ -117,10 +114,7 @@ function listSteps(trace: Trace): readonly ServerStep[] {
 }
 
 /** Lists what one server did between two frames. */
-function* listChanges(
-  before: ServerState,
-  after: ServerState,
-): Generator<[key: string, ServerStep['explain']]> {
+function* listChanges(before: ServerState, after: ServerState): Generator<[key: string, ServerStep['explain']]> {
   const { id, currentTerm: term, votedFor, role, commitIndex } = after;
   const isNewVote = votedFor !== before.votedFor || term !== before.currentTerm;
   if (isNewVote && votedFor !== undefined && votedFor !== id)
@@ -136,10 +130,7 @@ function* listChanges(
   const previousLastEntry = before.log.at(-1);
   if (previousLastEntry === undefined || after.log === before.log) return;
   if (previousLastEntry.index > (after.log.at(-1)?.index ?? 0))
-    yield [
-      `deletes ${previousLastEntry.index}`,
-      (server) => explainKeptEntry(server, previousLastEntry, after),
-    ];
+    yield [`deletes ${previousLastEntry.index}`, (server) => explainKeptEntry(server, previousLastEntry, after)];
   const appendedTerm = findTerm(after, previousLastEntry.index + 1);
   if (
     role === 'follower' &&
@@ -197,11 +188,7 @@ function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame)
 }
 
 /** @param serverWithoutEntry the same server in the other run, just after it has lost the entry */
-function explainKeptEntry(
-  server: ServerState,
-  entry: LogEntry,
-  serverWithoutEntry: ServerState,
-): string | undefined {
+function explainKeptEntry(server: ServerState, entry: LogEntry, serverWithoutEntry: ServerState): string | undefined {
   if (findTerm(server, entry.index) !== entry.term) return undefined;
   const prefix = `n${server.id} keeps ${describeEntry(entry)}`;
   return serverWithoutEntry.status === 'crashed' || serverWithoutEntry.commitIndex === 0

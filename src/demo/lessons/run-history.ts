@@ -57,11 +57,7 @@ function findSendFrame(trace: Trace, { from, to, name, term }: Message, received
   return trace.findLastIndex(({ sent }, frameIndex) => frameIndex <= receivedFrame && sent.some(isOriginal));
 }
 
-function listChanges(
-  before: ServerState | undefined,
-  server: ServerState,
-  frameIndex: number,
-): readonly RunEvent[] {
+function listChanges(before: ServerState | undefined, server: ServerState, frameIndex: number): readonly RunEvent[] {
   const events: RunEvent[] = [];
   const addEvents = (kind: RunEvent['kind'], entries: readonly LogEntry[]): void => {
     for (const entry of entries) events.push({ kind, frameIndex, server, entry });
@@ -75,10 +71,7 @@ function listChanges(
   if (isNewRole && isLeading(server)) events.push({ kind: 'elected', frameIndex, server });
   if (server.log !== before?.log) {
     const snapshotIndex = server.snapshot?.lastIncludedIndex ?? 0;
-    addEvents(
-      'removed',
-      before?.log.filter((entry) => entry.index > snapshotIndex && !hasEntry(server, entry)) ?? [],
-    );
+    addEvents('removed', before?.log.filter((entry) => entry.index > snapshotIndex && !hasEntry(server, entry)) ?? []);
     addEvents(
       'appended',
       server.log.filter((entry) => !hasEntry(before, entry)),
@@ -118,11 +111,7 @@ export function isLeading(server: ServerState): boolean {
 }
 
 /** Returns the events of one kind that concern an entry. */
-export function listEvents(
-  { events }: History,
-  kind: RunEvent['kind'],
-  entry: LogEntry,
-): readonly RunEvent[] {
+export function listEvents({ events }: History, kind: RunEvent['kind'], entry: LogEntry): readonly RunEvent[] {
   return events.filter((event) => event.kind === kind && isSameEntry(entry, event.entry));
 }
 

@@ -64,8 +64,7 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
         event.frameIndex > frameIndex &&
         event.frameIndex < (next?.frameIndex ?? 0),
     );
-    const text =
-      hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
+    const text = hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
     const election = findElection(history, server);
     // Within the frame of its election, a server counts as the leader only for a step that appends or commits an entry.
     const isElected =
@@ -80,13 +79,9 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
     if (previous?.server.id === server.id) return { ...step, text: `${name} ${text}` };
     const isDeposed = history.events.some(
       (event) =>
-        event.kind === 'elected' &&
-        event.frameIndex < frameIndex &&
-        event.server.currentTerm > server.currentTerm,
+        event.kind === 'elected' && event.frameIndex < frameIndex && event.server.currentTerm > server.currentTerm,
     );
-    const subject = isDeposed
-      ? `${name} still acts as leader of ${termText}. It`
-      : `${name}, leader of ${termText},`;
+    const subject = isDeposed ? `${name} still acts as leader of ${termText}. It` : `${name}, leader of ${termText},`;
     return { ...step, text: `${subject} ${text}` };
   });
 }
@@ -131,8 +126,7 @@ export function describeElection(history: History, leader: ServerState): readonl
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
   const votesText = `${winText} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
   const minorityText = describeMinority(history, ids.length + 1);
-  if (minorityText !== undefined)
-    return [{ ...step, text: `${votesText}: ${minorityText}.`, isFaulty: true }];
+  if (minorityText !== undefined) return [{ ...step, text: `${votesText}: ${minorityText}.`, isFaulty: true }];
   // The last terms decide which log is more up-to-date, and then the lengths (§5.4.1).
   const moreUpToDateVoter = voters.find(
     ({ term, index }) => (term - leaderLastEntry.term || index - leaderLastEntry.index) > 0,
@@ -163,9 +157,7 @@ export function describeOpenElection({ trace, events, deliveries }: History): re
   );
   if (firstCandidacy === undefined) return [];
   const othersText =
-    otherCandidacies.length > 0
-      ? `, like ${formatServers(otherCandidacies.map(({ server }) => server.id))}`
-      : '';
+    otherCandidacies.length > 0 ? `, like ${formatServers(otherCandidacies.map(({ server }) => server.id))}` : '';
   const text = `becomes a candidate in term ${term}${othersText}. Nobody has won this election.`;
   const votes = deliveries.filter(({ message }) => message.rpc === 'RequestVote' && message.term === term);
   return [{ ...firstCandidacy, label: `election of term ${term}`, text, deliveries: votes }];
@@ -195,9 +187,7 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   if (commit === undefined) return [];
   const { server } = commit;
   const [step, command] = [{ ...commit, label: `commits ${entry.command}` }, formatInlineCode(entry.command)];
-  const followers = server.progress.filter(
-    ({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index,
-  );
+  const followers = server.progress.filter(({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index);
   if (followers.length === 0)
     return [
       {
@@ -215,11 +205,9 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
     .filter((copy) => copy.frameIndex <= commit.frameIndex && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
     .map((copy) => copy.server.id);
-  const copyText =
-    laterRecipientIds.length > 0 ? `copies ${command} to ${formatServers(laterRecipientIds)}, ` : '';
+  const copyText = laterRecipientIds.length > 0 ? `copies ${command} to ${formatServers(laterRecipientIds)}, ` : '';
   const minorityText = describeMinority(history, followers.length + 1);
-  const replicasText =
-    minorityText === undefined ? `${followers.length + 1} replicas` : `replicas on ${minorityText}`;
+  const replicasText = minorityText === undefined ? `${followers.length + 1} replicas` : `replicas on ${minorityText}`;
   const isOldTerm = (findEntry(server, server.commitIndex)?.term ?? Infinity) < server.currentTerm;
   const text = `${copyText}counts ${replicasText} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
   return [{ ...step, text, deliveries, isFaulty: minorityText !== undefined || isOldTerm }];

@@ -72,11 +72,7 @@ interface Analysis {
  * Analyzes the violation of one property. `servers` are the servers that the violation names. Returns undefined if the trace does
  * not show how the violation came about.
  */
-type Analyzer = (
-  history: History,
-  servers: readonly ServerState[],
-  violation: Violation,
-) => Analysis | undefined;
+type Analyzer = (history: History, servers: readonly ServerState[], violation: Violation) => Analysis | undefined;
 
 /**
  * Builds the story of how a run came to violate a property. Without a violation, the story describes the latest events.
@@ -91,9 +87,7 @@ export function buildStory(trace: Trace, violation: Violation | undefined, mutan
   const analysis = ANALYZERS[property](history, servers, violation);
   const entries = analysis?.entries ?? (entry === undefined ? [] : [entry]);
   const violatingStep = analysis?.steps.findLast((step) => step.frameIndex === frameIndex);
-  let steps: readonly Step[] = servers
-    .slice(0, 1)
-    .map((server) => ({ frameIndex, server, label: 'violation', text }));
+  let steps: readonly Step[] = servers.slice(0, 1).map((server) => ({ frameIndex, server, label: 'violation', text }));
   if (analysis !== undefined && violatingStep !== undefined) {
     // The origin of an entry is left out if the analysis already has a step with the same label.
     const origins = entries.flatMap((each) => describeOrigin(history, each));
@@ -108,10 +102,7 @@ export function buildStory(trace: Trace, violation: Violation | undefined, mutan
       label: analysis.label ?? violatingStep.label,
       text: `${violatingStep.text} ${analysis.conclusion}`,
     };
-    steps = addSubjects(history, [
-      ...earlierSteps.toSorted((a, b) => a.frameIndex - b.frameIndex),
-      finalStep,
-    ]);
+    steps = addSubjects(history, [...earlierSteps.toSorted((a, b) => a.frameIndex - b.frameIndex), finalStep]);
   }
   return {
     ...createStory(analysis?.title ?? `${property} is violated`, history, steps, entries),
@@ -121,12 +112,7 @@ export function buildStory(trace: Trace, violation: Violation | undefined, mutan
   };
 }
 
-function createStory(
-  title: string,
-  history: History,
-  steps: readonly Step[],
-  entries: readonly LogEntry[],
-): Story {
+function createStory(title: string, history: History, steps: readonly Step[], entries: readonly LogEntry[]): Story {
   const stepDeliveries = steps.flatMap((step) => step.deliveries ?? []);
   const startFrame = Math.min(steps[0]?.frameIndex ?? 0, ...stepDeliveries.map(({ sentFrame }) => sentFrame));
   // Every copy of the entries is drawn, so the message that brought it is drawn too.
@@ -149,9 +135,7 @@ function createStory(
 function buildRecentStory(history: History): Story {
   const recentEvents = history.events
     .filter(({ kind, server, entry }) =>
-      kind === 'appended'
-        ? isLeading(server) && entry?.command !== 'no-op'
-        : kind === 'elected' || kind === 'crashed',
+      kind === 'appended' ? isLeading(server) && entry?.command !== 'no-op' : kind === 'elected' || kind === 'crashed',
     )
     .slice(-2 * STEP_LETTERS.length);
   const steps = recentEvents.flatMap(({ kind, frameIndex, server, entry }) => {
@@ -168,9 +152,7 @@ function buildRecentStory(history: History): Story {
 
 const analyzeTwoLeaders: Analyzer = (history, [secondLeader]) => {
   const term = secondLeader?.currentTerm;
-  const elections = history.events.filter(
-    ({ kind, server }) => kind === 'elected' && server.currentTerm === term,
-  );
+  const elections = history.events.filter(({ kind, server }) => kind === 'elected' && server.currentTerm === term);
   if (elections.length < 2) return undefined;
   return {
     title: 'Two leaders in one term',
@@ -202,9 +184,7 @@ const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex }) =
 const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex }) => {
   if (server === undefined || other === undefined) return undefined;
   const sharedEntry = server.log.findLast(({ index, term }) => findEntry(other, index)?.term === term);
-  const ownEntry = server.log.findLast(
-    (entry) => entry.index <= (sharedEntry?.index ?? 0) && !hasEntry(other, entry),
-  );
+  const ownEntry = server.log.findLast((entry) => entry.index <= (sharedEntry?.index ?? 0) && !hasEntry(other, entry));
   const otherEntry = ownEntry && findEntry(other, ownEntry.index);
   if (sharedEntry === undefined || ownEntry === undefined || otherEntry === undefined) return undefined;
   const deliveries = listTriggeringRequests(history, { frameIndex, server });
@@ -214,9 +194,7 @@ const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex })
   return {
     title: 'Two logs differ before a shared entry',
     entries: [ownEntry, otherEntry],
-    steps: [
-      { frameIndex, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, isFaulty },
-    ],
+    steps: [{ frameIndex, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, isFaulty }],
     conclusion: `**But their logs differ at index ${ownEntry.index}:** ${formatInlineCode(ownEntry.command)} and ${formatInlineCode(otherEntry.command)}.`,
   };
 };
@@ -225,26 +203,18 @@ const analyzeIncompleteLeader: Analyzer = (history, servers, { entry }) => {
   const leader = entry && servers.find((server) => isLeading(server) && !hasEntry(server, entry));
   if (entry === undefined || leader === undefined) return undefined;
   // An entry that the leader has appended in its new term is left out, because it did not contribute to the violation.
-  const conflictingEntries = leader.log.filter(
-    ({ index, term }) => index === entry.index && term < leader.currentTerm,
-  );
+  const conflictingEntries = leader.log.filter(({ index, term }) => index === entry.index && term < leader.currentTerm);
   return {
     title: 'A leader lacks a committed entry',
     entries: [entry, ...conflictingEntries],
-    steps: [
-      ...describeLoss(history, entry),
-      ...describeCommit(history, entry),
-      ...describeElection(history, leader),
-    ],
+    steps: [...describeLoss(history, entry), ...describeCommit(history, entry), ...describeElection(history, leader)],
     conclusion: `**n${leader.id} lacks the committed entry** ${formatInlineCode(entry.command)}.`,
     label: `leader without ${entry.command}`,
   };
 };
 
 const analyzeDivergedStates: Analyzer = (history, [server], { entry }) => {
-  const applyEvents = history.events.filter(
-    (event) => event.kind === 'applied' && event.entry?.index === entry?.index,
-  );
+  const applyEvents = history.events.filter((event) => event.kind === 'applied' && event.entry?.index === entry?.index);
   const second = applyEvents.findLast((event) => event.server.id === server?.id);
   const first = applyEvents.find((event) => !isSameEntry(event.entry, second?.entry));
   if (first?.entry === undefined || second?.entry === undefined) return undefined;
@@ -307,8 +277,7 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
     };
   }
   const write = operations.findLast(
-    (each) =>
-      each !== lastOperation && each.frameIndex <= lastOperation.sentFrame && each.entry !== undefined,
+    (each) => each !== lastOperation && each.frameIndex <= lastOperation.sentFrame && each.entry !== undefined,
   );
   if (write?.entry !== undefined) return analyzeMissedWrite(history, write, write.entry, lastOperation);
   const conclusion = '**No order of the operations explains this response.**';
@@ -319,10 +288,7 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
  * Returns the log entries that were applied for an operation. Returns none if another request with the same command could have
  * created them.
  */
-function listExecutions(
-  history: History,
-  { command, sentFrame, server, entry }: Operation,
-): readonly LogEntry[] {
+function listExecutions(history: History, { command, sentFrame, server, entry }: Operation): readonly LogEntry[] {
   const isAmbiguous = history.trace.some(
     ({ events }, frameIndex) =>
       frameIndex !== sentFrame && events.some((each) => each.kind === 'request' && each.text === command),

@@ -34,12 +34,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'RequestVote',
     prelude: ['run until candidate'],
     text: 'The candidate n1 sends a **RequestVote** to every other server. A server votes for at most one candidate per term, first come, first served. So far n1 has only its own vote.',
-    question: createQuestion(
-      'How many votes does n1 need, with its own?',
-      'Two',
-      'Three (right)',
-      'All five',
-    ),
+    question: createQuestion('How many votes does n1 need, with its own?', 'Two', 'Three (right)', 'All five'),
     goals: ['leader n1'],
     explanation:
       'Three of five are a **majority**: more than half of all servers, whether they run or not. n1 is now the leader of term 1. It need not wait for the other two, which might have crashed (§5.2).',
@@ -50,11 +45,7 @@ const PAGES: readonly Omit<LessonSetup, 'name'>[] = [
     title: 'One leader per term',
     prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
     text: 'In this run, the timeout of n2 elapsed before the RequestVote of n1 arrived. Now n1 and n2 are both candidates in term 1, and compete for the other three votes.',
-    question: createQuestion(
-      'Can both become leader of term 1?',
-      'Yes, if messages are late',
-      'No, never (right)',
-    ),
+    question: createQuestion('Can both become leader of term 1?', 'Yes, if messages are late', 'No, never (right)'),
     goals: ['leader', 'equal'],
     explanation:
       'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader: this is **Election Safety**.\n\nThe loser became a follower when it heard from the winner (§5.2).',

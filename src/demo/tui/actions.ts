@@ -18,9 +18,7 @@ export const LOAD_RATES = [2, 20, 0] as const;
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', 'crash $node'),
   defineAction('r', 'restart', 'restart it from its disk', ({ node, nodes }) => {
-    const downNode = [node, ...nodes].find(
-      ({ role, faults }) => role === 'down' || faults.includes('disk failed'),
-    );
+    const downNode = [node, ...nodes].find(({ role, faults }) => role === 'down' || faults.includes('disk failed'));
     return [`restart n${(downNode ?? node).id}`];
   }),
   defineAction('z', 'freeze', 'freeze it, or thaw it', ({ node }) => [
@@ -64,12 +62,7 @@ export const MENU: readonly KeyAction[] = [
 ];
 
 /** @param commands a function, or one command in which `$node` stands for the selected node */
-function defineAction(
-  key: string,
-  label: string,
-  help: string,
-  commands: string | KeyAction['toCommands'],
-): KeyAction {
+function defineAction(key: string, label: string, help: string, commands: string | KeyAction['toCommands']): KeyAction {
   if (typeof commands !== 'string') return { key, label, help, toCommands: commands };
   return { key, label, help, toCommands: ({ node }) => [commands.replace('$node', `n${node.id}`)] };
 }

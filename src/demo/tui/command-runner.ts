@@ -13,9 +13,7 @@ import { Tour } from './tour.ts';
 const PENDING_COMMANDS_MAX = 20;
 
 /** The outcome of a command is either its action and response, which may be empty, or the reason why the command failed. */
-export type CommandOutcome =
-  | { readonly action: Action; readonly response: string }
-  | { readonly failure: string };
+export type CommandOutcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
 
 export class CommandRunner {
   readonly executor: Executor;

@@ -67,9 +67,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'down':
       return detail.isRequested ? undefined : createBadText(`is down: ${detail.reason}`);
     case 'restart':
-      return createActionText(
-        detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`,
-      );
+      return createActionText(detail.threadId === undefined ? 'restarts' : `restarts on thread ${detail.threadId}`);
     case 'crash':
     case 'freeze':
     case 'thaw':
@@ -104,9 +102,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
 function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | undefined {
   switch (cause.kind) {
     case 'electionTimeout':
-      return createPlainText(
-        `election timeout${cause.silentMs === undefined ? '' : ` after ${cause.silentMs} ms`}`,
-      );
+      return createPlainText(`election timeout${cause.silentMs === undefined ? '' : ` after ${cause.silentMs} ms`}`);
     case 'requested':
       return createPlainText('starts the first election');
     case 'preVoteWon':
@@ -120,9 +116,7 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
       return from === 'candidate' ? createPlainText(`loses the election for term ${cause.term}`) : undefined;
     case 'higherTerm':
       // A pre-candidate has changed nothing yet, so it has nothing to step down from.
-      return from === 'preCandidate'
-        ? undefined
-        : createWarningText(`steps down: n${cause.from} has term ${term}`);
+      return from === 'preCandidate' ? undefined : createWarningText(`steps down: n${cause.from} has term ${term}`);
     case 'leaderFound':
       return createPlainText(`follows n${cause.from} in term ${term}`);
     case 'lostQuorum':
@@ -142,8 +136,7 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
 
 function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventText {
   const votersText = votes.length === 0 ? '' : `${formatNodes(votes)}: `;
-  const countText =
-    needed.length === 1 ? `, ${votes.length} of ${needed[0]} votes` : ' in the joint configuration';
+  const countText = needed.length === 1 ? `, ${votes.length} of ${needed[0]} votes` : ' in the joint configuration';
   return createBadText(`${votersText}no quorum${countText}`);
 }
 

@@ -42,10 +42,7 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
       : Object.entries(key).find(([flag, isSet]) => isSet === true && !MODIFIERS.has(flag))?.[0];
   if (name !== undefined) return [name];
   if (key.ctrl === true) return [`ctrl+${input}`];
-  const keys = Array.from(
-    input.replaceAll('\r\n', '\r'),
-    (character) => CONTROL_CHARACTERS[character] ?? character,
-  );
+  const keys = Array.from(input.replaceAll('\r\n', '\r'), (character) => CONTROL_CHARACTERS[character] ?? character);
   // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key.
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
 }
@@ -152,9 +149,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     case '?':
       return togglePage('help');
     case 'escape':
-      return controls.page === undefined
-        ? { filter: '', scrollOffset: 0, tourAction: 'leave' }
-        : { page: undefined };
+      return controls.page === undefined ? { filter: '', scrollOffset: 0, tourAction: 'leave' } : { page: undefined };
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };
     case '/':

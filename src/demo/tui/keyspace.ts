@@ -101,8 +101,7 @@ export class KeyspaceWindowReader {
     const offset = Math.max(0, Math.min(window.offset, matchingKeys.length - window.count));
     const windowKeys = matchingKeys.slice(offset, offset + window.count);
     const pinnedKey = window.pinnedKey === undefined ? undefined : textToLatin1(window.pinnedKey);
-    const keys =
-      pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
+    const keys = pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
     const pages = await Promise.all(replicas.map((replica) => this.#readReplica(replica, { keys })));
     const readableReplicas = replicas.flatMap((replica, i) =>
       pages[i] === undefined ? [] : { ...replica, ...pages[i] },
@@ -160,9 +159,7 @@ export class KeyspaceWindowReader {
       }
     }
     if (listedRevision === 0) return;
-    const reuseUntilMs = hasMorePages
-      ? startedMs + LISTING_REUSE_FACTOR * (performance.now() - startedMs)
-      : 0;
+    const reuseUntilMs = hasMorePages ? startedMs + LISTING_REUSE_FACTOR * (performance.now() - startedMs) : 0;
     this.#listing = {
       filter,
       keys: [...keys].toSorted(),

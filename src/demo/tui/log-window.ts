@@ -16,9 +16,7 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
   const start = end - count + 2;
   const focusCount = Math.max(2, Math.floor(count * 0.35));
   const lowestCommitIndex = Math.min(...nodes.map(({ commitIndex }) => commitIndex));
-  const termStartIndex = Math.max(
-    ...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)),
-  );
+  const termStartIndex = Math.max(...nodes.map(({ terms }) => (terms.length > 1 ? (terms.at(-1)?.index ?? 0) : 0)));
   // The change of term is shown only if that hides no node's commitIndex.
   const focusIndex =
     termStartIndex > 1 && lowestCommitIndex > start + focusCount ? termStartIndex - 1 : lowestCommitIndex;

@@ -43,8 +43,7 @@ export function runPlain(cluster: Pick<ShownCluster, 'onEvent'>, options: PlainO
   };
   const drain = (): void => {
     isBlocked = false;
-    for (let line = queuedLines.shift(); line !== undefined; line = queuedLines.shift())
-      if (!writeLine(line)) return;
+    for (let line = queuedLines.shift(); line !== undefined; line = queuedLines.shift()) if (!writeLine(line)) return;
     if (droppedCount === 0) return;
     const count = droppedCount;
     droppedCount = 0;

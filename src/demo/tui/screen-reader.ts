@@ -29,12 +29,7 @@ export interface ScreenReaderOptions {
 }
 
 /** Reports events and runs commands until the user types `inputEnded`, the input ends, or `stopped` resolves. */
-export async function runScreenReader({
-  cluster,
-  input,
-  printLine,
-  stopped,
-}: ScreenReaderOptions): Promise<void> {
+export async function runScreenReader({ cluster, input, printLine, stopped }: ScreenReaderOptions): Promise<void> {
   const commandRunner = new CommandRunner(cluster);
   const { executor, tour } = commandRunner;
   let lastPage: string | undefined;
@@ -88,11 +83,7 @@ export async function runScreenReader({
 }
 
 /** Calls back for each line, and resolves at `inputEnded` or at the end of the input. */
-function readLines(
-  input: Readable,
-  printLine: (text: string) => void,
-  onLine: (line: string) => void,
-): Promise<void> {
+function readLines(input: Readable, printLine: (text: string) => void, onLine: (line: string) => void): Promise<void> {
   const lines = new LineSplitter(LINE_BYTES_MAX);
   return new Promise((resolve) => {
     // With `oxide-kv replay -`, the input has already been read to its end, because it contained the run.
@@ -122,12 +113,7 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
   const view = cluster.view();
   const { leader, time } = view;
   const nodes = summarizeNodes(view).map(({ id, role, term, lastIndex, commitIndex, faults }) => {
-    const facts = [
-      `${role} in term ${term}`,
-      `last index ${lastIndex}`,
-      `commit index ${commitIndex}`,
-      ...faults,
-    ];
+    const facts = [`${role} in term ${term}`, `last index ${lastIndex}`, `commit index ${commitIndex}`, ...faults];
     const client = findNode(view, id)?.client ?? '';
     return `n${id} is ${facts.join(', ')}${client && `, client port ${client}`}`;
   });
@@ -141,8 +127,7 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
 
 function listCommands({ time }: ShownCluster): readonly string[] {
   const usableCommands = COMMANDS.filter(
-    ({ syntax, isSimulatedOnly }) =>
-      !syntax.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
+    ({ syntax, isSimulatedOnly }) => !syntax.startsWith('expect ') && (time !== undefined || isSimulatedOnly !== true),
   );
   return [
     'status: describe the cluster. end tour: leave the tour. quit: end the demo',

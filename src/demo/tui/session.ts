@@ -62,9 +62,7 @@ export class Session {
     for (const key of keys) {
       // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
       const snapshot =
-        this.#controls.input === undefined
-          ? this.#takeSnapshot()
-          : { ...this.#snapshot, controls: this.#controls };
+        this.#controls.input === undefined ? this.#takeSnapshot() : { ...this.#snapshot, controls: this.#controls };
       const { commands, tourAction, shouldQuit, ...changes } = handleKey(key, snapshot);
       this.#controls = { ...this.#controls, notice: undefined, ...changes };
       if (shouldQuit === true) return this.#onQuit();
@@ -77,8 +75,7 @@ export class Session {
   /** Executes a command, and reports its result in the list of events. It never rejects. */
   async run(command: string): Promise<void> {
     const outcome = await this.#commandRunner.run(command, (action) => {
-      if (action.kind === 'request' && action.request.kind !== 'get')
-        this.#lastWrittenKey = action.request.key;
+      if (action.kind === 'request' && action.request.kind !== 'get') this.#lastWrittenKey = action.request.key;
       this.#showNotice(`${command} …`, 'muted');
     });
     if ('failure' in outcome) {
@@ -87,15 +84,11 @@ export class Session {
     } else if (outcome.action.kind === 'share') {
       this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
       this.#showNotice('The command that replays the run up to now is printed when you quit.', 'good');
-    } else if (
-      (outcome.response !== '' && outcome.action.kind !== 'undo') ||
-      outcome.action.kind === 'workload'
-    ) {
+    } else if ((outcome.response !== '' && outcome.action.kind !== 'undo') || outcome.action.kind === 'workload') {
       // The cluster reports faults and changes as events of its own. Only responses and changes of the write load are added here.
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
-      if (outcome.action.kind === 'request' || outcome.action.kind === 'change')
-        this.#showNotice(text, 'good');
+      if (outcome.action.kind === 'request' || outcome.action.kind === 'change') this.#showNotice(text, 'good');
     }
     await this.#publishNow();
   }
@@ -164,9 +157,8 @@ export class Session {
     const controls = this.#controls;
     const nodes = summarizeNodes(view);
     const selectedNodeId =
-      [controls.chosenNodeId, view.leader].find((preferredId) =>
-        nodes.some(({ id }) => id === preferredId),
-      ) ?? at(nodes, 0).id;
+      [controls.chosenNodeId, view.leader].find((preferredId) => nodes.some(({ id }) => id === preferredId)) ??
+      at(nodes, 0).id;
     return {
       controls,
       selectedNodeId,

@@ -42,8 +42,7 @@ export interface Controls {
 }
 
 /** The state of the cluster as a whole. */
-export interface Summary
-  extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
+export interface Summary extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
   /** The `host:port` of a running node; empty without client ports. */
   readonly clientAddress: string;
   /** The writes per second that the load sends. */
@@ -92,8 +91,7 @@ export function summarizeCluster(view: ShownView, executor: Executor): Summary {
     term,
     runningCount,
     quorum,
-    clientAddress:
-      view.nodes.find(({ state, isIsolated }) => state === 'running' && !isIsolated)?.client ?? '',
+    clientAddress: view.nodes.find(({ state, isIsolated }) => state === 'running' && !isIsolated)?.client ?? '',
     loadRate: executor.workload.rate,
     baseDelayMs: executor.cluster.baseDelayMs,
     transport: view.transport,
@@ -148,9 +146,7 @@ function listFaults(node: NodeView, view: ClusterView): readonly string[] {
   return [
     state !== 'running' && state,
     isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
-    disk === 'healthy'
-      ? status !== undefined && status.storage !== 'ok' && `disk ${status.storage}`
-      : `disk ${disk}`,
+    disk === 'healthy' ? status !== undefined && status.storage !== 'ok' && `disk ${status.storage}` : `disk ${disk}`,
     clock !== 'normal' && `clock ${clock}`,
     !isIsolated && isLinkCut && 'link cut',
     outgoingLinks.some(({ loss }) => loss > 0) && 'lossy link',

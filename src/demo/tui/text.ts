@@ -51,8 +51,7 @@ function formatCodePoint(character: string): string {
 export function measureWidth(text: string): number {
   if (ASCII.test(text)) return text.length;
   let cells = 0;
-  for (const character of text)
-    cells += WIDE_CHARACTER.test(character) ? 2 : /\p{Mn}/u.test(character) ? 0 : 1;
+  for (const character of text) cells += WIDE_CHARACTER.test(character) ? 2 : /\p{Mn}/u.test(character) ? 0 : 1;
   return cells;
 }
 
@@ -91,8 +90,7 @@ export function wrap(text: string, width: number, linesMax: number): readonly st
   const lines: string[] = [];
   for (const word of text.split(' ')) {
     const last = lines.at(-1);
-    if (last === undefined || (measureWidth(`${last} ${word}`) > width && lines.length < linesMax))
-      lines.push(word);
+    if (last === undefined || (measureWidth(`${last} ${word}`) > width && lines.length < linesMax)) lines.push(word);
     else lines[lines.length - 1] = `${last} ${word}`;
   }
   return lines.map((line) => clip(line, width));

@@ -34,8 +34,7 @@ export class Timeline {
   /** Forgets what happened after `atMs`, because the run has branched off there. */
   rewind(atMs: number): void {
     this.#events = this.#events.filter((event) => event.atMs <= atMs);
-    for (const second of this.#revisionBySecond.keys())
-      if (second > atMs / 1000) this.#revisionBySecond.delete(second);
+    for (const second of this.#revisionBySecond.keys()) if (second > atMs / 1000) this.#revisionBySecond.delete(second);
   }
 
   listEvents(untilMs: number): readonly EventLine[] {

@@ -30,16 +30,11 @@ export function listRunningVoters(view: ShownView): readonly NodeView[] {
 /** Returns the status of the leader, once it has committed an entry of its own term (§5.4.2) and no voter knows a later term. */
 export function findLeader(view: ShownView): NodeView['status'] {
   const status = findNode(view, view.leader)?.status;
-  if (
-    status === undefined ||
-    listVoters(view).some((node) => (node.status?.raft.term ?? 0) > status.raft.term)
-  )
+  if (status === undefined || listVoters(view).some((node) => (node.status?.raft.term ?? 0) > status.raft.term))
     return undefined;
   const { term, commit, last } = status.raft;
   // The last entry may be in a snapshot only.
-  return (commit === last.index ? last.term : findTerm(status.local.terms, commit)) === term
-    ? status
-    : undefined;
+  return (commit === last.index ? last.term : findTerm(status.local.terms, commit)) === term ? status : undefined;
 }
 
 /** Formats nodes as `n1, n2 and n3`. */
@@ -75,8 +70,7 @@ export function findFaultPrompt(
         text: `The clock of n${id} runs at the wrong rate. Repair it.`,
         command: `clock n${id} normal`,
       };
-    if (state === 'frozen')
-      return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
+    if (state === 'frozen') return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
     if ((state === 'crashed' || state === 'stopped') && !nodesAllowedDown.some((node) => node.id === id))
       return createNodePrompt(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
   }
@@ -92,10 +86,7 @@ export function findFaultPrompt(
  * Returns a prompt unless the cluster is healthy. A healthy cluster has no fault (see {@link findFaultPrompt}) and at least three
  * voters, and all running voters follow the same leader.
  */
-export function findHealthPrompt(
-  input: TourInput,
-  nodesAllowedDown: readonly NodeView[] = [],
-): Prompt | undefined {
+export function findHealthPrompt(input: TourInput, nodesAllowedDown: readonly NodeView[] = []): Prompt | undefined {
   const { view } = input;
   const faultPrompt = findFaultPrompt(input, nodesAllowedDown);
   if (faultPrompt !== undefined) return faultPrompt;
@@ -103,8 +94,7 @@ export function findHealthPrompt(
   if (leader === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
   const voters = listVoters(view);
   const isGrowing = view.nodes.some(({ memberRole }) => memberRole === 'none' || memberRole === 'promoting');
-  if (view.isJoint || (voters.length < 3 && isGrowing))
-    return { text: 'Waiting for a change of members to end.' };
+  if (view.isJoint || (voters.length < 3 && isGrowing)) return { text: 'Waiting for a change of members to end.' };
   if (voters.length < 3)
     return {
       text: `The tour needs at least 3 voting nodes, and this cluster has ${voters.length}.`,

@@ -111,9 +111,7 @@ function watchWrite(previousView: ShownView, { view }: TourInput): StepProgress 
   const oldLeader = findLeader(previousView)?.raft;
   const leader = findLeader(view);
   if (oldLeader === undefined || leader?.raft.term !== oldLeader.term) return undefined;
-  const entry = leader.local.log.find(
-    ({ index, summary }) => index > oldLeader.last.index && summary.startsWith('x='),
-  );
+  const entry = leader.local.log.find(({ index, summary }) => index > oldLeader.last.index && summary.startsWith('x='));
   if (entry === undefined) return undefined;
   const { index, term } = entry;
   const { id, applied } = leader.raft;
@@ -147,9 +145,7 @@ function watchElection(previousView: ShownView, input: TourInput): StepProgress 
     return { ...obstacle, text: `n${oldLeader.id} sends no more heartbeats. ${obstacle.text}` };
   const { id, term } = defined(findLeader(input.view), 'the leader of a healthy cluster').raft;
   const skippedTermText =
-    term > previousView.term + 1
-      ? ` The election of term ${previousView.term + 1} gave no lasting leader.`
-      : '';
+    term > previousView.term + 1 ? ` The election of term ${previousView.term + 1} gave no lasting leader.` : '';
   return {
     pages: [
       `A follower that hears no leader for its election timeout starts an election. The timeout is randomized, so that ties are rare ` +
@@ -190,8 +186,7 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
   // The leader steps down within about an election timeout. Only writes in that time become uncommitted entries.
   const timeoutMs = at(listFollowers(view), 0).status?.local.timerTotalMs ?? 0;
   if (executor.workload.rate < 20 && executor.workload.rate * timeoutMs < 3000) {
-    const text =
-      'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
+    const text = 'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
     return { text, command: 'load 20', keys: 'w until the load is 20 writes a second' };
   }
   const names = listFollowers(view).map(({ id }) => `n${id}`);
@@ -240,9 +235,7 @@ function watchHeal(previousView: ShownView, input: TourInput): StepProgress {
   const obstacle = findHealthPrompt(input);
   if (obstacle !== undefined) return obstacle;
   const rejoinedNodes = listRunningVoters(previousView).filter((node) => isInMinority(previousView, node));
-  const overwriteTexts = rejoinedNodes.flatMap(
-    (node) => describeOverwritten(node, findNode(view, node.id)) ?? [],
-  );
+  const overwriteTexts = rejoinedNodes.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
   return {
     pages: [
       `${formatNodes(rejoinedNodes)} caught up with the majority, led by n${view.leader} in term ${view.term}. Each AppendEntries names the index and ` +
@@ -268,9 +261,7 @@ function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefin
     index <= Math.min(last.index, nodeAfter.status.raft.last.index);
     index++
   ) {
-    const [oldTerm, term] = [nodeBefore.status, nodeAfter.status].map(({ local }) =>
-      findTerm(local.terms, index),
-    );
+    const [oldTerm, term] = [nodeBefore.status, nodeAfter.status].map(({ local }) => findTerm(local.terms, index));
     if (oldTerm === undefined || term === undefined || oldTerm === term) continue;
     return (
       `At index ${index}, n${nodeBefore.id} had an entry of term ${oldTerm}, and the leader one of term ${term}. ` +
@@ -299,8 +290,7 @@ function watchOutage(_: ShownView, input: TourInput): StepProgress | undefined {
   if (hasMajority(view)) return undefined;
   const faultPrompt = findFaultPrompt(input, view.nodes);
   if (faultPrompt !== undefined) return faultPrompt;
-  if (view.leader !== 0)
-    return { text: `Waiting for n${view.leader} to notice that it has lost its majority.` };
+  if (view.leader !== 0) return { text: `Waiting for n${view.leader} to notice that it has lost its majority.` };
   return {
     pages: [
       `${describeRunningNodes(view)} Without a majority no leader can be elected and no entry committed, so writes wait or fail: the cluster ` +

@@ -22,10 +22,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const { scene, trace, nowMs, isPlaying } = view;
   const [dialog, setDialog] = useState<DialogName>();
   const [lessonName, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
-  const progress = useMemo(
-    () => recordProgress(lessonName, isSolved, answer),
-    [lessonName, isSolved, answer],
-  );
+  const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
   useClassroom(progress);
 
   const [story, setDiagramShown] = useDiagram(player, view);
@@ -75,12 +72,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
       <Header {...panelProps} />
       <LessonPanel key={scene.address} {...panelProps} story={story} />
       {story === undefined ? (
-        <ClusterPane
-          key={`picture ${scene.address}`}
-          {...panelProps}
-          frameIndex={frameIndex}
-          toggle={viewToggle}
-        />
+        <ClusterPane key={`picture ${scene.address}`} {...panelProps} frameIndex={frameIndex} toggle={viewToggle} />
       ) : (
         <main className="stage wide">
           {viewToggle}

@@ -12,8 +12,7 @@ import { formatText } from './prose.tsx';
 const TEACHER_FRAGMENT = /^#teacher(?:=(\w*))?$/;
 const EMPTY_SUMMARY: ClassSummary = { learnerCount: 0, places: {}, solved: {}, votes: {} };
 const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" still running?';
-const ACCESS_DENIED_TEXT =
-  'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
+const ACCESS_DENIED_TEXT = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
 
 /** The steps of the tour and the levels, each with its kind and its number within that kind. */
 const STEPS = Object.entries({ Tour: TOUR, Level: LEVELS }).flatMap(([kind, lessons]) =>
@@ -41,8 +40,7 @@ export function useClassroom(report: ProgressReport): void {
     // Every report is complete, so the next report makes up for a lost one.
     const send = (): void => void fetch(url, { method: 'PUT', keepalive: true }).catch(() => undefined);
     const listenerController = new AbortController();
-    for (const event of ['online', 'focus'])
-      addEventListener(event, send, { signal: listenerController.signal });
+    for (const event of ['online', 'focus']) addEventListener(event, send, { signal: listenerController.signal });
     send();
     return () => listenerController.abort();
   }, [query]);
@@ -81,8 +79,7 @@ export function TeacherView(): ReactNode {
           {address.replace(/^http:\/\/|\/$/g, '')}
         </a>
         <p role="status">
-          <b>{summary.learnerCount} joined</b>, {summary.places[FREE_PLAY_NAME] ?? 0} outside the tour and the
-          levels
+          <b>{summary.learnerCount} joined</b>, {summary.places[FREE_PLAY_NAME] ?? 0} outside the tour and the levels
         </p>
         {problem !== undefined && <p role="alert">{problem}</p>}
       </section>

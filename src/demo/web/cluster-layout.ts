@@ -59,11 +59,7 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
 }
 
 /** Measures the line from one server to another. */
-export function measureLink(
-  ring: Ring,
-  from: number,
-  to: number,
-): { centre: Point; length: number; degrees: number } {
+export function measureLink(ring: Ring, from: number, to: number): { centre: Point; length: number; degrees: number } {
   const [[x, y], [u, v]] = [ring.centers.get(from) ?? [0, 0], ring.centers.get(to) ?? [0, 0]];
   const degrees = (Math.atan2(v - y, u - x) * 180) / Math.PI;
   return { centre: [(x + u) / 2, (y + v) / 2], length: Math.hypot(u - x, v - y), degrees };

@@ -47,13 +47,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
       .filter(({ fault }) => fault !== 'cut')
       .map(({ from, to }) => ({ centre: measureLink(ring, from, to).centre, halfWidth: 18, halfHeight: 7 })),
   ];
-  const messages = placeMessages(
-    frame.pending,
-    ring,
-    labelAreas,
-    prefersReducedMotion ? undefined : nowMs,
-    messageId,
-  );
+  const messages = placeMessages(frame.pending, ring, labelAreas, prefersReducedMotion ? undefined : nowMs, messageId);
   return (
     <>
       <svg
@@ -112,8 +106,7 @@ function createButtonProps(
  * an arrowhead shows which.
  */
 function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring: Ring }): ReactNode {
-  const listFaults = (id: number): Frame['links'] =>
-    frame.links.filter(({ from, to }) => from === id || to === id);
+  const listFaults = (id: number): Frame['links'] => frame.links.filter(({ from, to }) => from === id || to === id);
   const faults = listFaults(a).filter(({ from, to }) => from === b || to === b);
   const cuts = faults.filter(({ fault }) => fault === 'cut');
   const isDown = frame.servers.some(({ id, status }) => (id === a || id === b) && status === 'crashed');
@@ -187,12 +180,7 @@ function Server(props: SelectionProps & { server: ServerState; ring: Ring; nowMs
     >
       <circle className="outline" r={ring.radius + (timeLeftFraction > 0 ? 10.5 : 6)} />
       {timeLeftFraction > 0 && (
-        <circle
-          className="timer"
-          r={ring.radius + 6}
-          pathLength={1}
-          strokeDasharray={`${timeLeftFraction} 1`}
-        />
+        <circle className="timer" r={ring.radius + 6} pathLength={1} strokeDasharray={`${timeLeftFraction} 1`} />
       )}
       <circle className="body" r={ring.radius} />
       <text y={-7} className="big">{`n${id}`}</text>
@@ -225,20 +213,11 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
       <PositionedGroup point={point} term={term} {...createButtonProps({ kind: 'message', id }, props)}>
         <title>{`${name} from n${from} to n${to}, term ${term}${status === 'inFlight' ? '' : `, ${status}`}`}</title>
         <g transform={`rotate(${degrees})`}>
-          <rect
-            className="outline"
-            x={-14 - tailLength}
-            y={-14}
-            width={35 + tailLength}
-            height={28}
-            rx={14}
-          />
+          <rect className="outline" x={-14 - tailLength} y={-14} width={35 + tailLength} height={28} rx={14} />
           <Stroke d={`M0 0H${-tailLength}`} stroke="var(--c)" strokeWidth={1.5} />
           {status !== 'lost' && <path d={`M${arrowheadX} -4l6 4-6 4z`} fill="var(--c)" />}
           {status === 'held' && <Stroke d={`M${arrowheadX + 7} -6v12`} stroke="var(--ink)" strokeWidth={2} />}
-          {status === 'lost' && (
-            <SvgIcon name="crash" at={[arrowheadX + 4, 0]} color="var(--bad)" size={14} />
-          )}
+          {status === 'lost' && <SvgIcon name="crash" at={[arrowheadX + 4, 0]} color="var(--bad)" size={14} />}
         </g>
         {entryOffsets.map((offset, i) => (
           <PositionedGroup key={i} point={offset} term={entries[i]?.term ?? 0}>
@@ -251,10 +230,7 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
         <Glyph rpc={rpc} kind={kind} />
       </PositionedGroup>
       {hiddenIds[0] !== undefined && (
-        <PositionedGroup
-          point={countPoint}
-          {...createButtonProps({ kind: 'message', id: hiddenIds[0] }, props)}
-        >
+        <PositionedGroup point={countPoint} {...createButtonProps({ kind: 'message', id: hiddenIds[0] }, props)}>
           <title>{`+${hiddenIds.length} more messages on this link`}</title>
           <text className="halo">{`+${hiddenIds.length}`}</text>
         </PositionedGroup>

@@ -113,9 +113,7 @@ export function EntryBox(props: {
 /** Draws the shape that identifies an RPC. A request is filled, and a reply is outlined with ✓ or ✕. */
 export function Glyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNode {
   const isReply = kind !== 'request';
-  const colorProps = isReply
-    ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 }
-    : { fill: 'var(--c)' };
+  const colorProps = isReply ? { fill: 'var(--raised)', stroke: 'var(--c)', strokeWidth: 1.7 } : { fill: 'var(--c)' };
   const size = isReply ? 18 : 16;
   const smallSize = isReply ? 13 : 10;
   const shapes: Record<Message['rpc'], ReactNode> = {

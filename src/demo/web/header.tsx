@@ -12,8 +12,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
   const { broken, extensions = EXTENSIONS } = scene.lesson;
   const showSafety = (): void => onDialog('safety');
   const disabledRule = broken === undefined ? undefined : describeRule(broken);
-  const safetyStatus =
-    violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
+  const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
   const getNavClassName = (kind: string): string => `button quiet ${scene.kind === kind ? 'current' : ''}`;
   return (
     <header>
@@ -22,11 +21,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
         <a className={getNavClassName('tour')} href="#tour-1">
           Tour
         </a>
-        <button
-          className={getNavClassName('level')}
-          aria-haspopup="dialog"
-          onClick={() => onDialog('levels')}
-        >
+        <button className={getNavClassName('level')} aria-haspopup="dialog" onClick={() => onDialog('levels')}>
           {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
           {levelNumber > 0 && <span className="muted roomy">of {LEVELS.length}</span>}
           <Icon name="down" />
@@ -49,11 +44,7 @@ export function Header({ scene, view: { violation }, onDialog }: PanelProps): Re
           </button>
         )}
       </div>
-      <button
-        className={`verdict ${violation ? 'bad' : 'good'}`}
-        aria-label={safetyStatus}
-        onClick={showSafety}
-      >
+      <button className={`verdict ${violation ? 'bad' : 'good'}`} aria-label={safetyStatus} onClick={showSafety}>
         <Icon name={violation ? 'crash' : 'check'} />
         <span className="roomy">{safetyStatus}</span>
       </button>

@@ -25,9 +25,7 @@ export interface InspectorProps {
 export function Inspector(props: InspectorProps): ReactNode {
   const { frame, selection, reception, actions = [], onCommand, isStudentCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
-  const pending = frame.pending.find(
-    ({ message }) => selection?.kind === 'message' && message.id === selection.id,
-  );
+  const pending = frame.pending.find(({ message }) => selection?.kind === 'message' && message.id === selection.id);
   return (
     <>
       {server !== undefined && <ServerDetails {...{ server, frame, isStudentCode }} />}
@@ -110,24 +108,19 @@ function describeSituation(server: ServerState, frame: Frame): string {
     return 'It becomes a candidate if its election timeout elapses before it hears from a leader or grants a vote.';
   }
   const { index, term } = findLogEnd(server);
-  if (index <= commitIndex)
-    return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
+  if (index <= commitIndex) return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
   const replicaCount = 1 + progress.filter(({ matchIndex }) => matchIndex >= index).length;
   return `As far as n${id} knows, index ${index} (term ${term}) is on ${replicaCount} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
 }
 
-function MessageDetails(props: {
-  pending: PendingMessage;
-  reception: DeliveryPreview | undefined;
-}): ReactNode {
+function MessageDetails(props: { pending: PendingMessage; reception: DeliveryPreview | undefined }): ReactNode {
   const { message, status } = props.pending;
   const { term, from, to, entries, note } = message;
   const [firstEntry] = entries;
   const fields = message.fields.map(({ name, value }): [string, ReactNode] => [name, value]);
   if (firstEntry !== undefined) {
     const range = `index ${firstEntry.index} to ${entries.at(-1)?.index}`;
-    const text =
-      entries.length > 1 ? range : <Prose text={`${firstEntry.command}, term ${firstEntry.term}`} />;
+    const text = entries.length > 1 ? range : <Prose text={`${firstEntry.command}, term ${firstEntry.term}`} />;
     // Figure 2 lists the entries before leaderCommit, which is the last argument.
     fields.splice(-1, 0, ['entries', text]);
   }

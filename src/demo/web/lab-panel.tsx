@@ -91,9 +91,7 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
   const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
   const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
   const printingSteps = position === 0 ? start : step === undefined ? [] : [step];
-  const printedLines = printingSteps.flatMap((each) =>
-    each.printed.map((line) => `n${each.node} prints: ${line}`),
-  );
+  const printedLines = printingSteps.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
   const timerLines = end.map(({ node, isDown, timers: runningTimers }) => {
     const texts = runningTimers.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
     return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;
@@ -101,11 +99,7 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
   return (
     <>
       <small>
-        {step
-          ? `Step ${position} of ${stepCount}${time}`
-          : position === 0
-            ? 'The start'
-            : 'The end of the run'}
+        {step ? `Step ${position} of ${stepCount}${time}` : position === 0 ? 'The start' : 'The end of the run'}
         <kbd aria-hidden="true">← →</kbd>
       </small>
       {position === 0 && <p>The nodes have run their constructors.</p>}

@@ -38,9 +38,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
   const [wantsToPlay, setPlaying] = useState(false);
   const isPlaying = wantsToPlay && position < lastPosition;
   useEffect(() => {
-    const timer = isPlaying
-      ? setInterval(() => setPosition((current) => current + 1), PLAY_STEP_MS)
-      : undefined;
+    const timer = isPlaying ? setInterval(() => setPosition((current) => current + 1), PLAY_STEP_MS) : undefined;
     return () => clearInterval(timer);
   }, [isPlaying]);
 
@@ -82,10 +80,7 @@ export function LabView({ failure }: { readonly failure: LinkedFailure }): React
           <SpaceTime story={createDiagram(failure, trace, position)} />
         </main>
       ) : (
-        <ClusterPane
-          {...{ trace, frameIndex, viewToggle }}
-          activeNodeId={failure.steps[position - 1]?.node ?? 1}
-        />
+        <ClusterPane {...{ trace, frameIndex, viewToggle }} activeNodeId={failure.steps[position - 1]?.node ?? 1} />
       )}
       <Timeline
         trace={trace}
@@ -122,13 +117,9 @@ function ClusterPane(props: {
   const frame = trace[frameIndex];
   const messageIds = frame?.pending.map(({ message }) => message.id) ?? [];
   const nextMessageId =
-    messageIds[
-      (messageIds.indexOf(userSelection?.kind === 'message' ? userSelection.id : -1) + 1) % messageIds.length
-    ];
+    messageIds[(messageIds.indexOf(userSelection?.kind === 'message' ? userSelection.id : -1) + 1) % messageIds.length];
   useKeys({
-    ...Object.fromEntries(
-      (frame?.servers ?? []).map(({ id }) => [id, () => onSelect({ kind: 'server', id })]),
-    ),
+    ...Object.fromEntries((frame?.servers ?? []).map(({ id }) => [id, () => onSelect({ kind: 'server', id })])),
     m: () => nextMessageId !== undefined && onSelect({ kind: 'message', id: nextMessageId }),
   });
   if (frame === undefined) return undefined;
@@ -166,14 +157,11 @@ function createDiagram(failure: LinkedFailure, trace: Trace, position: number): 
   const createMarker = (markedPosition: number, symbol: string, label: string): Story['steps'] => {
     const frameIndex = findFrameIndex(trace, markedPosition * STEP_MS);
     const server = findServer(trace, frameIndex, steps[markedPosition - 1]?.node ?? 0);
-    return server === undefined || frameIndex < startFrame
-      ? []
-      : [{ frameIndex, server, symbol, label, text: label }];
+    return server === undefined || frameIndex < startFrame ? [] : [{ frameIndex, server, symbol, label, text: label }];
   };
   const isEnd = history.trace.length === trace.length;
   // A run that fails to make progress ends when its time is up, so its last step is not to blame.
-  const isFailingStep =
-    isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
+  const isFailingStep = isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
   const causePosition = (cause?.step ?? Infinity) + 1;
   const appendedEntries = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
   const entries = new Map(appendedEntries.map((entry) => [JSON.stringify(entry), entry]));

@@ -33,9 +33,7 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
   const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint =
-    isDone || (notice !== '' && notice !== PAUSED_NOTICE)
-      ? undefined
-      : hints[Math.min(hintCount, hints.length) - 1];
+    isDone || (notice !== '' && notice !== PAUSED_NOTICE) ? undefined : hints[Math.min(hintCount, hints.length) - 1];
   const text = isDone && explanation !== '' ? explanation : lesson.text;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !hasStory && !isDone;
   const hasTools = !hasStory && (kind === 'free' || (kind === 'level' && !isDone));
@@ -74,9 +72,7 @@ export function LessonPanel(props: PanelProps & { story: Story | undefined }): R
 
 function describeScene({ kind, lesson }: Scene, story: Story | undefined): string {
   if (story !== undefined)
-    return story.property === undefined
-      ? 'Space-time diagram'
-      : `Safety check failed · Raft ${story.property.section}`;
+    return story.property === undefined ? 'Space-time diagram' : `Safety check failed · Raft ${story.property.section}`;
   if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
   if (kind === 'tour') return `Tour · ${TOUR.indexOf(lesson) + 1} of ${TOUR.length}`;
   return kind === 'opening' ? 'An interactive guide to Raft' : 'A simulated cluster';
@@ -105,11 +101,8 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
   const { text, choices, correctKey } = question;
-  const shownChoices = [...choices].filter(
-    ([key]) => (answer ?? key) === key || (isSolved && key === correctKey),
-  );
-  const verdict =
-    answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
+  const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
+  const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
   return (
     <div className="prediction" role="group" aria-label="Prediction">
       <b>{formatText(text)}</b>
@@ -126,11 +119,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
   );
 }
 
-function LevelProgressMarks({
-  scene,
-  solvedLevels,
-  levels,
-}: PanelProps & { levels: readonly Level[] }): ReactNode {
+function LevelProgressMarks({ scene, solvedLevels, levels }: PanelProps & { levels: readonly Level[] }): ReactNode {
   return (
     <span className="ticks">
       {levels.map(({ name }) => (
@@ -180,8 +169,7 @@ function listButtons({ player, view, scene, onDialog }: PanelProps): readonly Le
         next === undefined ? ['Go to the levels', LEVELS[0]?.name ?? FREE_PLAY_NAME] : ['Next', next];
       return [forwardButton, ...back, ...(lesson.solution.length > 0 ? [['Again', reset[1]] as const] : [])];
     }
-    if (lesson.question !== undefined && view.answer === undefined)
-      return [['Skip', next ?? FREE_PLAY_NAME], ...back];
+    if (lesson.question !== undefined && view.answer === undefined) return [['Skip', next ?? FREE_PLAY_NAME], ...back];
     const command = !isPlaying && moveCount === 0 ? lesson.solution.find(isAction) : undefined;
     return [command === undefined ? play : [`Run: ${command}`, play[1]], ...back];
   }

@@ -38,8 +38,7 @@ export function findRemovedEntries(trace: Trace, frameIndex: number): readonly R
     for (let i = frameIndex; i > 0 && (trace[i]?.atMs ?? 0) >= atMs - REMOVED_ENTRY_VISIBLE_MS; i--) {
       const earlierState = trace[i - 1]?.servers.find(({ id }) => id === server.id);
       if (earlierState === undefined) break;
-      const cause =
-        earlierState.status === 'crashed' || laterState.status === 'crashed' ? 'lost' : 'overwritten';
+      const cause = earlierState.status === 'crashed' || laterState.status === 'crashed' ? 'lost' : 'overwritten';
       for (const entry of earlierState.log === laterState.log ? [] : earlierState.log) {
         if (lacksEntry(laterState, entry) && lacksEntry(server, entry) && !removedByIndex.has(entry.index))
           removedByIndex.set(entry.index, { ...entry, server: server.id, cause });
@@ -69,11 +68,7 @@ export function chooseColumns(
       .slice(i + 1)
       .map((b) => a.log.find((entry) => !isSameEntry(entry, findEntry(b, entry.index) ?? entry))?.index ?? 0),
   );
-  const boundaries = servers.flatMap((each) => [
-    findLogEnd(each).index,
-    findCompactedEnd(each),
-    each.commitIndex,
-  ]);
+  const boundaries = servers.flatMap((each) => [findLogEnd(each).index, findCompactedEnd(each), each.commitIndex]);
   const lastIndex = Math.max(3, ...boundaries, ...markedIndexes);
   const shownIndexes = new Set(
     [lastIndex, ...boundaries, ...conflictIndexes, ...markedIndexes].filter((index) => index > 0),

@@ -4,13 +4,7 @@ import type { LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.t
 import { findEntry } from '../lessons/run-history.ts';
 import { chooseBadge, describeRole, findLeader } from './cluster.tsx';
 import { Icon, type Selection, Term, createTermStyle, useIsPhone } from './glyphs.tsx';
-import {
-  chooseColumns,
-  type Column,
-  findCompactedEnd,
-  findRemovedEntries,
-  type RemovedEntry,
-} from './log-columns.ts';
+import { chooseColumns, type Column, findCompactedEnd, findRemovedEntries, type RemovedEntry } from './log-columns.ts';
 import { findSplitVote, Votes } from './votes.tsx';
 
 export interface LogsProps {
@@ -33,8 +27,7 @@ export function Logs(props: LogsProps): ReactNode {
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;
   const { servers, pending } = frame;
-  const selectedServer =
-    selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
+  const selectedServer = selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
   const leader =
     selectedServer !== undefined && selectedServer.progress.length > 0 ? selectedServer : findLeader(frame);
   const selectedMessage = pending.find(
@@ -132,8 +125,7 @@ function Row(props: RowProps): ReactNode {
   const compactedEnd = findCompactedEnd(server);
   const compactedCount = columns.filter(({ last }) => last <= compactedEnd).length;
   const progress = leader?.progress.find((each) => each.id === id);
-  const getCommitClass = (index: number): string =>
-    index === commitIndex && status !== 'crashed' ? 'commit' : '';
+  const getCommitClass = (index: number): string => (index === commitIndex && status !== 'crashed' ? 'commit' : '');
   return (
     <tr data-log={id} className={`is-${status}`}>
       <th scope="row" className={getCommitClass(0)}>
@@ -195,15 +187,7 @@ function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { 
 }
 
 /** Draws one log entry. A long command gets a smaller font, so that it fits the width of its cell. */
-function Entry({
-  entry,
-  className,
-  remark,
-}: {
-  entry: LogEntry;
-  className: string;
-  remark: string;
-}): ReactNode {
+function Entry({ entry, className, remark }: { entry: LogEntry; className: string; remark: string }): ReactNode {
   const { index, term, command } = entry;
   const Tag = className === 'removed' ? 'del' : 'div';
   const fontSize = `clamp(0.5rem, ${Math.floor(155 / Math.max(5, command.length))}cqw, var(--command))`;

@@ -29,10 +29,7 @@ function isRoutine({ rpc, kind }: Message): boolean {
 }
 
 /** Whether anything other than routine heartbeats happens in a frame. */
-export function isNotable(
-  { events, received, sent, servers }: Frame,
-  previousFrame: Frame | undefined,
-): boolean {
+export function isNotable({ events, received, sent, servers }: Frame, previousFrame: Frame | undefined): boolean {
   if (events.length > 0 || !received.every(isRoutine) || !sent.every(isRoutine)) return true;
   return servers.some(({ role, status, currentTerm, commitIndex }, i) => {
     const previousState = previousFrame?.servers[i];
@@ -55,9 +52,7 @@ export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): nu
     isRoutine(message) ? [] : [Math.max(2, (message.dueMs ?? 0) - message.sentMs)],
   );
   if (flightTimesMs.length > 0)
-    return (
-      chosenSpeed * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightTimesMs) / FLIGHT_MS / DEFAULT_SPEED)
-    );
+    return chosenSpeed * Math.min(EMPTY_NETWORK_FACTOR, Math.min(...flightTimesMs) / FLIGHT_MS / DEFAULT_SPEED);
   const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
   const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable(frame, recentFrames[i - 1]));
   if (messagesInFlight.length > 0) return isQuiet ? chosenSpeed * EMPTY_NETWORK_FACTOR : chosenSpeed;

@@ -189,8 +189,7 @@ export class Player {
       });
       const hasMetGoals = (): boolean => this.#meetsGoals(run, scene);
       for (const action of [...solution, 'run 3s'].map(parseAction)) {
-        if (hasMetGoals() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length))
-          break;
+        if (hasMetGoals() || (action.kind !== 'runFor' && run.moves.length >= hintCount - hints.length)) break;
         if (action.kind !== 'runFor') await this.#perform(run, action);
         else
           await run.advance(
@@ -258,8 +257,7 @@ export class Player {
         const trace = run.executor.time.trace();
         for (let i = findFrameIndex(trace, nowMs); i >= 0 && i < trace.length; i += direction) {
           const frame = at(trace, i);
-          const isInStepDirection =
-            direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * EVENT_MARGIN_MS;
+          const isInStepDirection = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * EVENT_MARGIN_MS;
           if (isInStepDirection && isNotable(frame, trace[i - 1])) return frame.atMs + EVENT_MARGIN_MS;
         }
         return undefined;
@@ -363,8 +361,7 @@ export class Player {
     const { scene } = view;
     if (scene === undefined) return;
     const { solution, question } = scene.lesson;
-    const isTourDone =
-      this.#script?.actions.length === 0 || (solution.length === 0 && question === undefined);
+    const isTourDone = this.#script?.actions.length === 0 || (solution.length === 0 && question === undefined);
     const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
     const violation = run.executor.time.violation();
     const hasEnded = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
@@ -402,8 +399,7 @@ export class Player {
     this.#run = run;
     this.resetIdleTimer();
     // In the tour, only the script of the page makes moves, so a run that has advanced has already finished that script.
-    this.#script =
-      scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], startMs: 0 } : undefined;
+    this.#script = scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], startMs: 0 } : undefined;
     this.#showLatestState(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
     return run;
   }
@@ -425,9 +421,7 @@ export class Player {
   #enqueue(task: () => Promise<void>, shouldShowBusy = true): Promise<void> {
     const completion = this.#queue.then(async () => {
       if (shouldShowBusy) this.#update({ isBusy: true });
-      await task().catch((error: unknown) =>
-        this.#update({ isPlaying: false, notice: `${getErrorMessage(error)}.` }),
-      );
+      await task().catch((error: unknown) => this.#update({ isPlaying: false, notice: `${getErrorMessage(error)}.` }));
       if (shouldShowBusy) this.#update({ isBusy: false });
       for (const listener of this.#listeners) listener();
       return undefined;

@@ -4,10 +4,7 @@ import { encodeReport, parseReport, type ProgressReport } from '../lessons/class
 const fallbackStorage = new Map<string, string>();
 
 /** Stores `value` if there is one, and returns what is stored. If the browser denies storage, values last until the page is closed. */
-export function syncStoredValue(
-  name: 'progress' | 'learner' | 'teacher',
-  value?: string,
-): string | undefined {
+export function syncStoredValue(name: 'progress' | 'learner' | 'teacher', value?: string): string | undefined {
   try {
     if (value !== undefined) localStorage.setItem(`oxide-kv.${name}`, value);
     return fallbackStorage.get(name) ?? localStorage.getItem(`oxide-kv.${name}`) ?? undefined;
@@ -18,11 +15,7 @@ export function syncStoredValue(
 }
 
 /** Adds the result of one lesson to the stored progress, and returns all progress. Damaged storage counts as no progress. */
-export function recordProgress(
-  lessonName: string,
-  isSolved: boolean,
-  answer: string | undefined,
-): ProgressReport {
+export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): ProgressReport {
   const storedReport = parseReport(new URLSearchParams(syncStoredValue('progress')));
   const solved = new Set(storedReport?.solvedLessons);
   const answers = new Map(storedReport?.answers);

@@ -55,9 +55,7 @@ const FREE_PLAY: LessonSetup = {
  * Returns the scene that a fragment names, and the shared run if the fragment contains one.
  * @throws OxideError that says what is wrong with the link
  */
-export async function parseAddress(
-  fragment: string,
-): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
+export async function parseAddress(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
   const isBareRun = /^okv\d+\./.test(fragment);
   const [address = '', runText] = isBareRun ? [FREE_PLAY_NAME, fragment] : fragment.split(RUN_SEPARATOR, 2);
   const scene = await findScene(address);
@@ -94,8 +92,7 @@ async function findScene(address: string): Promise<Scene> {
   if (isLevelAddress(address))
     return { kind: 'level', name: LINKED_LEVEL_NAME, address, lesson: await parseLevelAddress(address) };
   const lesson = address === '' ? OPENING : LESSONS_BY_NAME.get(address);
-  if (lesson === undefined)
-    throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
+  if (lesson === undefined) throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
   const kind = isLevel(lesson) ? 'level' : lesson === OPENING ? 'opening' : 'tour';
   return { kind, name: lesson.name, address: lesson.name, lesson };
 }

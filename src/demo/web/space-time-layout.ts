@@ -107,8 +107,7 @@ function collectMarks(
   }
   for (const entry of entries)
     for (const { frameIndex, server } of listEvents(history, 'appended', entry))
-      if (frameIndex >= startFrame)
-        getOrCreateMark(frameIndex, server.id).entryBoxes.push({ entry, time: 0 });
+      if (frameIndex >= startFrame) getOrCreateMark(frameIndex, server.id).entryBoxes.push({ entry, time: 0 });
   const ids = [...bands.keys()].toSorted((a, b) => a - b);
   const pins = steps.map((step, i) => {
     const nearestRail = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
@@ -132,11 +131,7 @@ function measureBandLabel(band: Band, isVertical: boolean): number {
 }
 
 /** Moves each mark to the earliest position that its labels and messages allow, with `gap` to spare. Returns the length of the axis. */
-function placeMarks(
-  { marks, arrows, pins }: Omit<Layout, 'length'>,
-  gap: number,
-  isVertical: boolean,
-): number {
+function placeMarks({ marks, arrows, pins }: Omit<Layout, 'length'>, gap: number, isVertical: boolean): number {
   // These maps hold the position on the axis from which each lane and each rail is free.
   const [laneEnds, railEnds] = [new Map<number, number>(), new Map<number, number>()];
   let latestEnd = 0;
@@ -179,7 +174,6 @@ export function layOutStory(
   const parts = collectMarks(story, deliveries);
   // A binary search finds the widest gap that fits.
   let gap = 2;
-  for (let step = 32; step >= 0.25; step /= 2)
-    if (placeMarks(parts, gap + step, isVertical) <= length) gap += step;
+  for (let step = 32; step >= 0.25; step /= 2) if (placeMarks(parts, gap + step, isVertical) <= length) gap += step;
   return { ...parts, length: Math.max(length, placeMarks(parts, gap, isVertical)) };
 }

@@ -174,15 +174,9 @@ export function Callouts({ story, pins, length, ids, toPoint, isPhone }: Canvas)
     const [x, y] = toPoint(ids.at(rail < 0 ? 0 : -1), end, rail * 48);
     return (
       <g key={i} className={`callout ${isFailure ? 'is-failure' : ''}`}>
+        {isFailure && <Area from={toPoint(ids[0], end, -26)} to={toPoint(ids.at(-1), length, 26)} className="after" />}
         {isFailure && (
-          <Area from={toPoint(ids[0], end, -26)} to={toPoint(ids.at(-1), length, 26)} className="after" />
-        )}
-        {isFailure && (
-          <Area
-            from={toPoint(serverId, end - 2, -15)}
-            to={toPoint(serverId, length + 2, 15)}
-            className="failing"
-          />
+          <Area from={toPoint(serverId, end - 2, -15)} to={toPoint(serverId, length + 2, 15)} className="failing" />
         )}
         <Line from={[dotX, dotY]} to={[x, y]} />
         <circle cx={dotX} cy={dotY} r={4} />
@@ -248,9 +242,7 @@ export function FinalLogs({
             {firstIndex > 1 && log.length + snapshotIndex > 0 && (
               <Label at={toPoint(id, toTime(firstIndex - 0.5) - 9)}>⋯</Label>
             )}
-            {(log.at(-1)?.index ?? 0) > lastIndex && (
-              <Label at={toPoint(id, toTime(lastIndex + 0.5) + 9)}>⋯</Label>
-            )}
+            {(log.at(-1)?.index ?? 0) > lastIndex && <Label at={toPoint(id, toTime(lastIndex + 0.5) + 9)}>⋯</Label>}
             {indexes.map((index) => {
               const [entry, point] = [findEntry(server, index), toPoint(id, toTime(index))];
               if (entry === undefined)

@@ -20,17 +20,12 @@ function createCanvas(story: Story, deliveries: Story['deliveries'], isPhone: bo
   const size = isPhone ? PHONE_SIZE : WIDE_SIZE;
   const entries = story.history.trace.at(-1)?.servers.flatMap(({ log }) => log) ?? [];
   // The logs show their last three indexes, or up to five around the conflicts.
-  const maxIndex = entries.reduce(
-    (max, { index }) => Math.max(max, index),
-    Math.max(0, ...story.conflictIndexes),
-  );
+  const maxIndex = entries.reduce((max, { index }) => Math.max(max, index), Math.max(0, ...story.conflictIndexes));
   const first = Math.max(1, Math.min(maxIndex - 1, ...story.conflictIndexes) - 1);
   const last = Math.min(maxIndex, Math.max(first + 2, ...story.conflictIndexes), first + 4);
   const indexes = Array.from({ length: last - first + 1 }, (_, i) => first + i);
   const shownEntries = entries.filter(({ index }) => indexes.includes(index));
-  const cellLength = isPhone
-    ? 46
-    : Math.max(52, ...shownEntries.map(({ command }) => measureCommand(command))) + 4;
+  const cellLength = isPhone ? 46 : Math.max(52, ...shownEntries.map(({ command }) => measureCommand(command))) + 4;
   const margins = 100 + indexes.length * cellLength;
   const layout = layOutStory(story, deliveries, size.length - margins, isPhone);
   const gapCount = Math.max(1, layout.ids.length - 1);
@@ -57,10 +52,7 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
     [story],
   );
   const canvas = useMemo(() => {
-    const deliveries = new Set([
-      ...story.deliveries,
-      ...(isShowingAll ? allDeliveries.slice(-MESSAGES_MAX) : []),
-    ]);
+    const deliveries = new Set([...story.deliveries, ...(isShowingAll ? allDeliveries.slice(-MESSAGES_MAX) : [])]);
     return createCanvas(story, [...deliveries], isPhone);
   }, [story, allDeliveries, isShowingAll, isPhone]);
   // A diagram that is much too long scrolls, instead of shrinking to an unreadable size.
@@ -69,12 +61,7 @@ export function SpaceTime({ story }: { readonly story: Story }): ReactNode {
   return (
     <div className="space-time">
       <div className="space-time-scroll" role="group" aria-label="Space-time diagram" tabIndex={tabIndex}>
-        <svg
-          viewBox={`0 0 ${canvas.bottomRight.join(' ')}`}
-          style={{ minWidth }}
-          role="img"
-          aria-label={story.title}
-        >
+        <svg viewBox={`0 0 ${canvas.bottomRight.join(' ')}`} style={{ minWidth }} role="img" aria-label={story.title}>
           <desc>{story.steps.map(({ text }) => text.replaceAll(/`|\*\*/g, '')).join(' ')}</desc>
           <Callouts {...canvas} />
           <Arrows {...canvas} />
@@ -146,8 +133,7 @@ export function Evidence({ story: { property, disabledRule, steps } }: { readonl
       {disabledRule !== undefined && (
         <p>
           <small>
-            The cause{letter === undefined ? '' : `, at (${letter})`}: this rule is off (
-            {disabledRule.section})
+            The cause{letter === undefined ? '' : `, at (${letter})`}: this rule is off ({disabledRule.section})
           </small>
           <Prose text={disabledRule.text} />
         </p>

@@ -125,10 +125,7 @@ function Track(props: TimelineProps): ReactNode {
         </span>
       ))}
       {violationMs !== undefined && <i className="head violated" style={createPositionStyle(violationMs)} />}
-      <i
-        className={nowMs >= (violationMs ?? Infinity) ? 'head violated' : 'head'}
-        style={createPositionStyle(nowMs)}
-      />
+      <i className={nowMs >= (violationMs ?? Infinity) ? 'head violated' : 'head'} style={createPositionStyle(nowMs)} />
     </div>
   );
 }
@@ -151,8 +148,7 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
       if (status === previousState.status) continue;
       if (status === 'crashed') marks.push({ atMs, icon: 'crash', text: `n${id} crashes` });
       else if (status === 'frozen') marks.push({ atMs, icon: 'pause', text: `n${id} freezes` });
-      else if (previousState.currentTerm > 0)
-        marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
+      else if (previousState.currentTerm > 0) marks.push({ atMs, icon: 'restart', text: `n${id} runs again` });
     }
   }
   return { terms, marks };
@@ -166,8 +162,7 @@ function spreadMarks(marks: readonly Mark[], gapMs: number): readonly (Mark & { 
   for (const mark of marks) {
     const last = placedMarks.at(-1);
     const positionMs = Math.max(mark.atMs, (last?.positionMs ?? -Infinity) + gapMs);
-    if (last === undefined || positionMs - mark.atMs <= gapMs * 1.01)
-      placedMarks.push({ ...mark, positionMs });
+    if (last === undefined || positionMs - mark.atMs <= gapMs * 1.01) placedMarks.push({ ...mark, positionMs });
     else placedMarks[placedMarks.length - 1] = { ...last, text: `${last.text}; ${mark.text}` };
   }
   return placedMarks;

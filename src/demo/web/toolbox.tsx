@@ -26,9 +26,7 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
   };
   const selectionPurposes = [
     ...(isActionAllowed(partition) ? ['one side of a partition'] : []),
-    ...(listLinkActions(from, to).some(isActionAllowed)
-      ? ['the sender and then the receiver of a link']
-      : []),
+    ...(listLinkActions(from, to).some(isActionAllowed) ? ['the sender and then the receiver of a link'] : []),
   ];
   return (
     <div className="toolbox">
@@ -39,11 +37,7 @@ export function Toolbox({ player, view, scene, frame }: PanelProps): ReactNode {
         <div role="group" aria-label="Network">
           <small>Choose {selectionPurposes.join(', or ')}</small>
           {ids.map((id) => (
-            <button
-              key={id}
-              aria-pressed={chosenIds.includes(id)}
-              onClick={() => toggle(id)}
-            >{`n${id}`}</button>
+            <button key={id} aria-pressed={chosenIds.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
           ))}
           {drawButtons([partition], isSplit)}
           {drawButtons(listLinkActions(from, to), chosenIds.length === 2)}

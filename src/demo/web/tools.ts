@@ -154,8 +154,6 @@ export function listLinkActions(from: number, to: number): readonly ToolAction[]
  */
 export function createPartition(scene: Scene, ids: readonly number[], chosenIds: readonly number[]): string {
   const groups = [ids.filter((id) => chosenIds.includes(id)), ids.filter((id) => !chosenIds.includes(id))];
-  const commands = [groups, groups.toReversed()].map((each) =>
-    formatAction({ kind: 'partition', groups: each }),
-  );
+  const commands = [groups, groups.toReversed()].map((each) => formatAction({ kind: 'partition', groups: each }));
   return listKnownCommands(scene).find((command) => commands.includes(command)) ?? at(commands, 0);
 }

@@ -44,8 +44,7 @@ export function Votes(props: { ballots: readonly Ballot[]; servers: readonly Ser
   return (
     <>
       <h2>
-        Votes{' '}
-        <small>{`who has voted for each candidate · majority: ${majority} of ${votingMembers.length}`}</small>
+        Votes <small>{`who has voted for each candidate · majority: ${majority} of ${votingMembers.length}`}</small>
       </h2>
       <table className="votes" aria-label="Votes per term and candidate">
         <tbody>

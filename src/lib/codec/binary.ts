@@ -24,10 +24,7 @@ const flag: AnyBinaryEncoding = {
 };
 
 /** Avoids the spread operator, because V8 is faster when all encodings have the same hidden class. */
-const withBytesMin = (
-  bytesMin: number,
-  { write, read }: Omit<AnyBinaryEncoding, 'bytesMin'>,
-): AnyBinaryEncoding => ({
+const withBytesMin = (bytesMin: number, { write, read }: Omit<AnyBinaryEncoding, 'bytesMin'>): AnyBinaryEncoding => ({
   bytesMin,
   write,
   read,
@@ -128,11 +125,7 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
   custom: ({ encoding }) => encoding,
 });
 
-function createRecordEncoding({
-  fields,
-  customDecoder,
-  variant,
-}: DeclarationOfKind<'struct'>): AnyBinaryEncoding {
+function createRecordEncoding({ fields, customDecoder, variant }: DeclarationOfKind<'struct'>): AnyBinaryEncoding {
   const bitFieldNames: string[] = [];
   const valueFields: { name: string; encoding: AnyBinaryEncoding; mask: number; isAlwaysSet: boolean }[] = [];
   const readers: Record<string, AnyBinaryEncoding & { readonly value: AnyBinaryEncoding }> = {};
@@ -170,8 +163,7 @@ function createRecordEncoding({
         if ((presentBits & mask) === mask) encoding.write(writer, value[name]);
       if (bitFieldMask === 0) return;
       let setBits = 0;
-      for (let i = 0; i < bitFieldNames.length; i++)
-        if (value[at(bitFieldNames, i)] === true) setBits |= 1 << i;
+      for (let i = 0; i < bitFieldNames.length; i++) if (value[at(bitFieldNames, i)] === true) setBits |= 1 << i;
       writer.byte(setBits);
     },
     read(reader) {

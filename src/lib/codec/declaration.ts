@@ -81,11 +81,7 @@ export type TypeOf<L> = [L] extends [{ readonly type?: { readonly output: infer 
  *
  * @param presentBits has a bit set for each optional field with a value; the first such field has the lowest bit
  */
-export type RecordDecoder<F extends Fields, T> = (
-  fields: Readers<F>,
-  reader: BinaryReader,
-  presentBits: number,
-) => T;
+export type RecordDecoder<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, presentBits: number) => T;
 
 type Reader<L> = Pick<BinaryEncoding<TypeOf<L>>, 'read'>;
 
@@ -116,8 +112,7 @@ export function createCompiler<F>(compilersByKind: {
   readonly [K in keyof Kinds]: (schema: DeclarationOfKind<K>) => F;
 }): (schema: Declaration) => F {
   const cache = new WeakMap<Declaration, F>();
-  const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F =>
-    compilersByKind[schema.kind](schema);
+  const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F => compilersByKind[schema.kind](schema);
   return (schema) => {
     const cachedEncoding = cache.get(schema);
     if (cachedEncoding !== undefined) return cachedEncoding;

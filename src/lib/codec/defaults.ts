@@ -46,9 +46,7 @@ function getDefaultValue(schema: Declaration): unknown {
 }
 
 /** Wraps a union, or a list that is not a field, in an object with one field. */
-export function wrapInObject(
-  schema: DeclarationOfKind<'variants' | 'array'>,
-): DeclarationOfKind<'converted'> {
+export function wrapInObject(schema: DeclarationOfKind<'variants' | 'array'>): DeclarationOfKind<'converted'> {
   const isUnion = schema.kind === 'variants';
   return {
     kind: 'converted',

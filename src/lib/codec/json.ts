@@ -26,9 +26,7 @@ interface Encoding {
 const UINT32_MAX = 0xffff_ffff;
 const identity = (value: unknown): unknown => value;
 
-const integer = (
-  schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>,
-): Encoding => ({
+const integer = (schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>): Encoding => ({
   toJson: schema.kind === 'natural' && schema.max <= UINT32_MAX ? identity : String,
   fromJson: mapValidator(parseInteger, (parsed) => {
     const value = convertInteger(schema, parsed);
@@ -47,8 +45,7 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
   bigInteger: integer,
   float: ({ min }) => ({
     toJson: (value) => (Number.isFinite(value) ? value : String(value)),
-    fromJson: (json, name) =>
-      expectNumber(min, Infinity)(typeof json === 'string' ? Number(json) : json, name),
+    fromJson: (json, name) => expectNumber(min, Infinity)(typeof json === 'string' ? Number(json) : json, name),
   }),
   bytes: ({ max }) => ({
     toJson: toBase64,
@@ -109,8 +106,7 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
 function parseInteger(json: unknown, name: string): number | bigint {
   if (typeof json === 'number' && Number.isSafeInteger(json)) return json;
   const value = typeof json === 'string' && /^-?\d{1,20}$/.test(json) ? BigInt(json) : undefined;
-  if (value === undefined)
-    return throwValidationError(json, name, 'an integer, in quotes if it is above 2^53');
+  if (value === undefined) return throwValidationError(json, name, 'an integer, in quotes if it is above 2^53');
   return Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 

@@ -13,8 +13,7 @@ interface Scope {
 type TypeDeclarer = (name: string, scope: Scope) => string;
 
 const toPascalCase = (name: string): string => name.replace(/^./, (first) => first.toUpperCase());
-const toSnakeCase = (name: string): string =>
-  name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+const toSnakeCase = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const formatBlock = (head: string, lines: readonly string[]): string =>
   lines.length === 0 ? `${head} {}` : `${head} {\n${lines.join('\n').replaceAll(/^(?=.)/gm, '  ')}\n}`;
 const declareScalar = (type: string) => (): TypeDeclarer => () => type;
@@ -62,8 +61,7 @@ const compileType: (schema: Declaration) => TypeDeclarer = createCompiler({
 function formatFields(schema: DeclarationOfKind<'struct'>, scope: Scope): readonly string[] {
   return listProperties(schema).properties.map(({ name, number, value, list, defaultValue, isRequired }) => {
     const suffix = ` ${toSnakeCase(name)} = ${number};`;
-    if (list !== undefined)
-      return `repeated ${compileType(list.item)(name.replace(/s$/, ''), scope)}${suffix}`;
+    if (list !== undefined) return `repeated ${compileType(list.item)(name.replace(/s$/, ''), scope)}${suffix}`;
     const label = defaultValue === undefined && !isRequired ? 'optional ' : '';
     return `${label}${compileType(value)(name, scope)}${suffix}`;
   });

@@ -115,19 +115,12 @@ function writeField(writer: ProtobufWriter, number: number, encoding: Encoding, 
 }
 
 function readField(reader: BinaryReader, tag: number, encoding: Encoding): unknown {
-  if ((tag & 7) !== encoding.wireType)
-    throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
+  if ((tag & 7) !== encoding.wireType) throw reader.createError(`field ${tag >>> 3} has wire type ${tag & 7}`);
   return encoding.read(reader, encoding.wireType === DELIMITED ? readUint32(reader) : 0);
 }
 
 /** Reads one item of a repeated field, or all items of a packed one. */
-function readItems(
-  reader: BinaryReader,
-  tag: number,
-  encoding: Encoding,
-  max: number,
-  items: unknown[],
-): void {
+function readItems(reader: BinaryReader, tag: number, encoding: Encoding, max: number, items: unknown[]): void {
   const isPacked = (tag & 7) === DELIMITED && encoding.wireType !== DELIMITED;
   const end = isPacked ? readUint32(reader) + reader.offset : 0;
   if (!isPacked) items.push(readField(reader, tag, encoding));
@@ -148,9 +141,7 @@ function skipField(reader: BinaryReader, tag: number): void {
 /** Reads a tag or a length. */
 function readUint32(reader: BinaryReader): number {
   const value = reader.varint();
-  return typeof value === 'number' && value <= UINT32_MAX
-    ? value
-    : reject(reader, `${value} is out of range`);
+  return typeof value === 'number' && value <= UINT32_MAX ? value : reject(reader, `${value} is out of range`);
 }
 
 function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
@@ -170,11 +161,8 @@ function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
         const fieldValue = value[property.name];
         if (isOmitted(property, fieldValue)) continue;
         const { number, encoding } = property;
-        if (!Array.isArray(fieldValue) || property.list === undefined)
-          writeField(writer, number, encoding, fieldValue);
-        else
-          for (let i = fieldValue.length - 1; i >= 0; i--)
-            writeField(writer, number, encoding, fieldValue[i]);
+        if (!Array.isArray(fieldValue) || property.list === undefined) writeField(writer, number, encoding, fieldValue);
+        else for (let i = fieldValue.length - 1; i >= 0; i--) writeField(writer, number, encoding, fieldValue[i]);
       }
     },
     read(reader, length) {
@@ -184,13 +172,11 @@ function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
         const tag = readUint32(reader);
         const property = byNumber[tag >>> 3];
         if (property === undefined) skipField(reader, tag);
-        else if (property.list === undefined)
-          value[property.name] = readField(reader, tag, property.encoding);
+        else if (property.list === undefined) value[property.name] = readField(reader, tag, property.encoding);
         else {
           const { name, encoding, list, defaultValue } = property;
           const existingItems = value[name];
-          const items: unknown[] =
-            Array.isArray(existingItems) && existingItems !== defaultValue ? existingItems : [];
+          const items: unknown[] = Array.isArray(existingItems) && existingItems !== defaultValue ? existingItems : [];
           readItems(reader, tag, encoding, list.max, items);
           value[name] = items;
         }

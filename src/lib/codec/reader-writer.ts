@@ -253,8 +253,7 @@ export class BinaryReader {
 
   integer(): number {
     const offset = this.#advance(8);
-    const value =
-      readUint32At(this.#bytes, offset) + (readUint32At(this.#bytes, offset + 4) | 0) * TWO_POW_32;
+    const value = readUint32At(this.#bytes, offset) + (readUint32At(this.#bytes, offset + 4) | 0) * TWO_POW_32;
     if (!Number.isSafeInteger(value)) throw this.createError('integer out of the safe range');
     return value;
   }

@@ -131,10 +131,7 @@ export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[
  * An object. Its binary encoding is a byte that tells which optional properties are present (if it has any), then its fields in
  * order, then a byte with its bits.
  */
-export function struct<F extends Fields>(
-  fields: F,
-  customDecoder?: RecordDecoder<F, RecordOf<F>>,
-): Schema<RecordOf<F>>;
+export function struct<F extends Fields>(fields: F, customDecoder?: RecordDecoder<F, RecordOf<F>>): Schema<RecordOf<F>>;
 export function struct(fields: Fields, customDecoder?: RecordDecoder<Fields, object>): Declaration {
   return { kind: 'struct', fields, customDecoder };
 }

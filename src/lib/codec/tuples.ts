@@ -72,8 +72,7 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
     createScalarEncoding(
       'an integer of 64 bits',
       (value) =>
-        typeof value === 'bigint' &&
-        value === (isSigned ? BigInt.asIntN(64, value) : BigInt.asUintN(64, value)),
+        typeof value === 'bigint' && value === (isSigned ? BigInt.asIntN(64, value) : BigInt.asUintN(64, value)),
     ),
   float: ({ min }) => ({
     write: (value) => value,

@@ -116,9 +116,7 @@ export class Http2Connection {
    */
   get partialFrameId(): number | undefined {
     const hasPartialFrame = this.#unparsedBytes.length > 0 || this.#partialBlock !== undefined;
-    return hasPartialFrame || this.#state === 'preface' || this.#state === 'settings'
-      ? this.#frameCount
-      : undefined;
+    return hasPartialFrame || this.#state === 'preface' || this.#state === 'settings' ? this.#frameCount : undefined;
   }
 
   /** Begins a request with headers from `encodeFields`. The stream is already closed if the connection accepts no more. */
@@ -184,11 +182,7 @@ export class Http2Connection {
     while (bytes.length - offset >= 9 && this.#state !== 'closed') {
       const start = offset + 9;
       const end = start + bytes.readUIntBE(offset, 3);
-      checkProtocol(
-        end - start <= FRAME_BYTES_MAX,
-        Http2Code.frameSize,
-        'Frame exceeds SETTINGS_MAX_FRAME_SIZE',
-      );
+      checkProtocol(end - start <= FRAME_BYTES_MAX, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
       if (end > bytes.length) break;
       const id = bytes.readUInt32BE(offset + 5) & UINT31_MAX;
       this.#handleFrame(bytes[offset + 3] ?? 0, bytes[offset + 4] ?? 0, id, bytes.subarray(start, end));
@@ -213,14 +207,12 @@ export class Http2Connection {
     const isAck = (flags & Flag.ack) !== 0;
     // PRIORITY frames and frames of unknown types are ignored.
     if (type === FrameType.data) this.#handleData(id, flags, content, payload.length);
-    else if (type === FrameType.headers || type === FrameType.continuation)
-      this.#handleHeaders(id, flags, content);
+    else if (type === FrameType.headers || type === FrameType.continuation) this.#handleHeaders(id, flags, content);
     else if (type === FrameType.resetStream) this.#handleReset(this.#getStream(id));
     else if (type === FrameType.settings) this.#handleSettings(isAck, payload);
     else if (type === FrameType.ping && !isAck) this.#writer.writeFrame(type, Flag.ack, 0, payload);
     else if (type === FrameType.goAway) this.#handleGoAway(payload);
-    else if (type === FrameType.windowUpdate)
-      this.#handleWindowUpdate(id, payload.readUInt32BE() & UINT31_MAX);
+    else if (type === FrameType.windowUpdate) this.#handleWindowUpdate(id, payload.readUInt32BE() & UINT31_MAX);
   }
 
   /** @param windowBytes the amount by which the flow-control windows shrink, which includes padding */
@@ -288,15 +280,10 @@ export class Http2Connection {
       if (name === Setting.maxConcurrentStreams) this.#peerStreamsMax = value;
       if (name === Setting.initialWindowSize) windowBytes = value;
       const isValidFrameSize = value >= FRAME_BYTES_MAX && value < 2 ** 24;
-      const isValid =
-        name === Setting.enablePush ? value <= 1 : name !== Setting.maxFrameSize || isValidFrameSize;
+      const isValid = name === Setting.enablePush ? value <= 1 : name !== Setting.maxFrameSize || isValidFrameSize;
       checkProtocol(isValid, Http2Code.protocol, 'Invalid SETTINGS_ENABLE_PUSH or SETTINGS_MAX_FRAME_SIZE');
     }
-    checkProtocol(
-      windowBytes <= UINT31_MAX,
-      Http2Code.flowControl,
-      'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1',
-    );
+    checkProtocol(windowBytes <= UINT31_MAX, Http2Code.flowControl, 'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1');
     for (const [, stream] of this.#streams) stream.adjustWindow(windowBytes - this.#peerInitialWindowBytes);
     this.#peerInitialWindowBytes = windowBytes;
     this.#writer.writeFrame(FrameType.settings, Flag.ack, 0, payload.subarray(0, 0));
@@ -327,10 +314,7 @@ export class Http2Connection {
     this.#floodBudget -= cost;
     if (this.#floodBudget >= 0) return;
     const grantedTotal = performance.now() + 4 * this.#writer.messageFrameCount;
-    this.#floodBudget = Math.min(
-      FLOOD_BUDGET_MAX,
-      this.#floodBudget + grantedTotal - this.#floodBudgetGranted,
-    );
+    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + grantedTotal - this.#floodBudgetGranted);
     this.#floodBudgetGranted = grantedTotal;
     checkProtocol(
       this.#floodBudget >= 0,

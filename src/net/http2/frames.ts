@@ -60,8 +60,7 @@ const PAYLOAD_BYTES: readonly number[] = [0, 0, 5, 4, 0, 0, 8, 0, 4];
 export function unwrapPayload(type: number, flags: number, streamId: number, payload: Buffer): Buffer {
   const hasValidLength = payload.length === (PAYLOAD_BYTES[type] || payload.length);
   checkProtocol(hasValidLength, Http2Code.frameSize, 'Invalid length for this frame type');
-  const isConnectionFrame =
-    type === FrameType.settings || type === FrameType.ping || type === FrameType.goAway;
+  const isConnectionFrame = type === FrameType.settings || type === FrameType.ping || type === FrameType.goAway;
   const allowsAnyStream = type === FrameType.windowUpdate || type > FrameType.continuation;
   const isStreamIdValid = allowsAnyStream || isConnectionFrame === (streamId === 0);
   checkProtocol(isStreamIdValid, Http2Code.protocol, 'Invalid stream identifier for this frame type');
@@ -76,13 +75,7 @@ export function unwrapPayload(type: number, flags: number, streamId: number, pay
 /** The pseudo-header fields of a request. All but the last are required, and all come before the regular fields. */
 const PSEUDO_HEADERS: readonly string[] = [':method', ':scheme', ':path', ':authority'];
 /** Connection-specific fields (§8.2.2). */
-const FORBIDDEN_HEADERS = new Set([
-  'connection',
-  'keep-alive',
-  'proxy-connection',
-  'transfer-encoding',
-  'upgrade',
-]);
+const FORBIDDEN_HEADERS = new Set(['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade']);
 
 /** Name and value are Latin-1 strings, with one character per byte. */
 export interface HeaderField {
@@ -100,8 +93,7 @@ export function areFieldsValid(fields: readonly HeaderField[], isRequest: boolea
   for (const { name, value } of fields) {
     const isPseudo = name.startsWith(':');
     const bit = 1 << (isPseudo ? PSEUDO_HEADERS.indexOf(name) : 31);
-    if (isPseudo ? bit < 0 || seenBits < 0 || (seenBits & bit) !== 0 : FORBIDDEN_HEADERS.has(name))
-      return false;
+    if (isPseudo ? bit < 0 || seenBits < 0 || (seenBits & bit) !== 0 : FORBIDDEN_HEADERS.has(name)) return false;
     if ((name === ':path' && value === '') || (name === 'te' && value !== 'trailers')) return false;
     seenBits |= bit;
   }

@@ -67,11 +67,7 @@ export class FieldReader {
       // The first bits tell the representation of the field (§6).
       const firstByte = block[this.#offset] ?? 0;
       if (firstByte >= 0x20 && firstByte < 0x40) {
-        checkProtocol(
-          fields.length === 0,
-          COMPRESSION_ERROR,
-          'Dynamic table size update after a header field',
-        );
+        checkProtocol(fields.length === 0, COMPRESSION_ERROR, 'Dynamic table size update after a header field');
         this.#isCacheable = false;
         this.#tableBytesMax = this.#readInteger(5);
         checkProtocol(
@@ -82,8 +78,7 @@ export class FieldReader {
         this.#evict();
         continue;
       }
-      const field =
-        firstByte >= 0x80 ? this.#getField(this.#readInteger(7)) : this.#readLiteral(firstByte >= 0x40);
+      const field = firstByte >= 0x80 ? this.#getField(this.#readInteger(7)) : this.#readLiteral(firstByte >= 0x40);
       totalBytes += getFieldSize(field);
       checkProtocol(
         totalBytes <= FIELDS_BYTES_MAX,
@@ -98,13 +93,8 @@ export class FieldReader {
   #getField(index: number): HeaderField {
     const dynamicIndex = index - STATIC_TABLE.length;
     if (dynamicIndex > 0) this.#isCacheable = false;
-    const field =
-      dynamicIndex <= 0 ? STATIC_TABLE[index - 1] : this.#table[this.#table.length - dynamicIndex];
-    checkProtocol(
-      field !== undefined,
-      COMPRESSION_ERROR,
-      'Index is in neither the static nor the dynamic table',
-    );
+    const field = dynamicIndex <= 0 ? STATIC_TABLE[index - 1] : this.#table[this.#table.length - dynamicIndex];
+    checkProtocol(field !== undefined, COMPRESSION_ERROR, 'Index is in neither the static nor the dynamic table');
     return field;
   }
 
@@ -136,11 +126,7 @@ export class FieldReader {
     if (value < mask) return value;
     for (let shift = 0; ; shift += 7) {
       const byte = this.#block[this.#offset++];
-      checkProtocol(
-        byte !== undefined && shift <= 21,
-        COMPRESSION_ERROR,
-        'HPACK integer is truncated or too large',
-      );
+      checkProtocol(byte !== undefined && shift <= 21, COMPRESSION_ERROR, 'HPACK integer is truncated or too large');
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }

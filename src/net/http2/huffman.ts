@@ -33,9 +33,7 @@ for (const prefix of STATES.keys())
     TRANSITIONS.push(512 * (STATES.get(pendingBits) ?? 0) + byte + 1);
   }
 /** The states in which a string may end, given that its last byte is padded with ones. */
-const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) =>
-  STATES.get(ones),
-);
+const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) => STATES.get(ones));
 
 /** The output buffer is reused, because allocating one for each string would take longer than decoding the string. */
 let outputBuffer = Buffer.allocUnsafeSlow(1024);

@@ -142,11 +142,7 @@ export class Http2Stream {
   /** Adjusts the flow-control window for sending. `bytes` may be negative after a SETTINGS frame. */
   adjustWindow(bytes: number): void {
     this.#sendWindowBytes += bytes;
-    checkProtocol(
-      this.#sendWindowBytes < 2 ** 31,
-      Http2Code.flowControl,
-      'Stream flow-control window exceeds 2^31-1',
-    );
+    checkProtocol(this.#sendWindowBytes < 2 ** 31, Http2Code.flowControl, 'Stream flow-control window exceeds 2^31-1');
     if (this.#sendWindowBytes > 0 && this.#unsentBytes > 0) this.#host.writer.enqueue(this);
   }
 

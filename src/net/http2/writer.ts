@@ -69,11 +69,7 @@ export class FrameWriter {
   /** Applies a WINDOW_UPDATE to the connection's flow-control window. */
   adjustWindow(bytes: number): void {
     this.#windowBytes += bytes;
-    checkProtocol(
-      this.#windowBytes < 2 ** 31,
-      Http2Code.flowControl,
-      'Connection flow-control window exceeds 2^31-1',
-    );
+    checkProtocol(this.#windowBytes < 2 ** 31, Http2Code.flowControl, 'Connection flow-control window exceeds 2^31-1');
     this.sendQueuedData();
   }
 
@@ -94,8 +90,7 @@ export class FrameWriter {
   writeHeaders(flags: number, streamId: number, fields: Uint8Array, type: number = FrameType.headers): void {
     const block = this.mustShrinkTable ? concatBytes([ZERO_TABLE_SIZE_UPDATE, fields]) : fields;
     this.mustShrinkTable = false;
-    if (block.length <= FRAME_BYTES_MAX)
-      return this.writeFrame(type, flags | Flag.endHeaders, streamId, block);
+    if (block.length <= FRAME_BYTES_MAX) return this.writeFrame(type, flags | Flag.endHeaders, streamId, block);
     this.writeFrame(type, flags, streamId, block.subarray(0, FRAME_BYTES_MAX));
     this.writeHeaders(0, streamId, block.subarray(FRAME_BYTES_MAX), FrameType.continuation);
   }

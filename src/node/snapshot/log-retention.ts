@@ -58,20 +58,14 @@ export class LogRetention {
     const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = view;
     const defaultIndex = Math.max(0, snapshotIndex - trailingEntries);
     this.#updateCatchingUp(view);
-    const neededIndexes = [
-      ...indexesBeingSent.values(),
-      ...[...this.#catchingUp.values()].map(({ match }) => match),
-    ];
+    const neededIndexes = [...indexesBeingSent.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
     const earliestIndex = Math.min(
       this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
     );
     const usualBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
     const isWithinSizeLimit = view.walBytes <= Math.min(usualBytesMax, spareBytes);
-    return Math.min(
-      defaultIndex,
-      ...neededIndexes.filter((index) => isWithinSizeLimit && index >= earliestIndex),
-    );
+    return Math.min(defaultIndex, ...neededIndexes.filter((index) => isWithinSizeLimit && index >= earliestIndex));
   }
 
   /**
@@ -90,8 +84,7 @@ export class LogRetention {
     const defaultIndex = Math.max(0, view.snapshotIndex - view.trailingEntries);
     for (const [id, state] of this.#catchingUp) {
       const match = view.peers.find((peer) => peer.id === id)?.match;
-      if (match !== undefined && match > state.match)
-        Object.assign(state, { match, lastProgressMs: view.nowMs });
+      if (match !== undefined && match > state.match) Object.assign(state, { match, lastProgressMs: view.nowMs });
       const isStuck = view.nowMs - state.lastProgressMs > CATCH_UP_TIMEOUT_MS;
       if (match === undefined || state.match >= defaultIndex || isStuck) this.#catchingUp.delete(id);
     }

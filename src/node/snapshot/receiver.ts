@@ -147,10 +147,7 @@ export class SnapshotReceiver {
       };
       return currentSnapshot.file;
     }
-    if (
-      currentSnapshot?.hasArrived === true ||
-      (currentSnapshot?.term === term && currentSnapshot.transfer > transfer)
-    )
+    if (currentSnapshot?.hasArrived === true || (currentSnapshot?.term === term && currentSnapshot.transfer > transfer))
       return undefined;
     this.clear();
     const file = this.#checkpoints.receive(identity);

@@ -207,8 +207,7 @@ export class SnapshotSender {
         endedTransfers.push({ peer, position: outgoing.source.position, ...result });
       } else if (outgoing.source.isVerified && outgoing.rejection === undefined) {
         // After a timeout, the parts in flight count as lost.
-        if (nowMs >= outgoing.probeAtMs && outgoing.nextOffset > outgoing.ackedBytes)
-          this.#restart(outgoing, nowMs);
+        if (nowMs >= outgoing.probeAtMs && outgoing.nextOffset > outgoing.ackedBytes) this.#restart(outgoing, nowMs);
         for (const part of generateParts(outgoing, nowMs)) parts.push({ to: peer, part });
       }
     }
@@ -284,8 +283,7 @@ function findTransferResult(
 ): { readonly ok: boolean; readonly reason: string } | undefined {
   if (outgoing.isInstalled) return { ok: true, reason: 'it is installed' };
   const { rejection, source } = outgoing;
-  if (rejection !== undefined)
-    return nowMs < rejection.untilMs ? undefined : { ok: false, reason: rejection.reason };
+  if (rejection !== undefined) return nowMs < rejection.untilMs ? undefined : { ok: false, reason: rejection.reason };
   const idleMs = nowMs - outgoing.lastMessageMs;
   const stalledMs = nowMs - outgoing.lastProgressMs;
   if (outgoing.ackedBytes === source.reader.totalBytes) {
@@ -294,8 +292,7 @@ function findTransferResult(
     return { ok: false, reason: `it is not installed after ${Math.round(stalledMs)} ms` };
   }
   if (idleMs >= IDLE_TIMEOUT_MS) return { ok: false, reason: `no message for ${Math.round(idleMs)} ms` };
-  if (stalledMs >= PROGRESS_TIMEOUT_MS)
-    return { ok: false, reason: `no progress for ${Math.round(stalledMs)} ms` };
+  if (stalledMs >= PROGRESS_TIMEOUT_MS) return { ok: false, reason: `no progress for ${Math.round(stalledMs)} ms` };
   return undefined;
 }
 

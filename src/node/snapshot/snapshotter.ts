@@ -87,11 +87,7 @@ export class Snapshotter {
 
   /** Whether a snapshot is being written or was requested, or segments are left to remove. */
   get #isBusy(): boolean {
-    return (
-      this.#currentSnapshot !== undefined ||
-      this.#requests.length > 0 ||
-      this.#node.logStore.hasSegmentsToRemove
-    );
+    return this.#currentSnapshot !== undefined || this.#requests.length > 0 || this.#node.logStore.hasSegmentsToRemove;
   }
 
   /** A snapshot is urgent if a client waits for it, or if the engine, the log or the disk is full or soon will be. */
@@ -152,8 +148,7 @@ export class Snapshotter {
       if (!this.#isBusy) quota.markResumed();
       else if (!isPausing && !this.#isUrgent && env.nowMs() > startMs)
         this.#pauseUntilMs = env.nowMs() + PAUSE_FACTOR * (env.nowMs() - startMs);
-      hasMoreWork =
-        checkpoints.engine.doBackgroundWork() || (this.#isBusy && this.#pauseUntilMs === undefined);
+      hasMoreWork = checkpoints.engine.doBackgroundWork() || (this.#isBusy && this.#pauseUntilMs === undefined);
     });
     if (!hasSucceeded) this.abort();
     if (hasMoreWork) env.wake();
@@ -226,10 +221,7 @@ export class Snapshotter {
   /** Returns whether a snapshot is worth its cost, given that `entryCount` entries were applied since the newest one. */
   #isDue(entryCount: number, nowMs: number): boolean {
     const { checkpoints, options, quota } = this.#node;
-    if (
-      checkpoints.isDue ||
-      entryCount >= Math.max(options.snapshotEntries, checkpoints.minEntriesBetweenCheckpoints)
-    )
+    if (checkpoints.isDue || entryCount >= Math.max(options.snapshotEntries, checkpoints.minEntriesBetweenCheckpoints))
       return true;
     const estimatedBytes = this.#estimatedBytes;
     if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, estimatedBytes)) return true;
@@ -245,8 +237,7 @@ export class Snapshotter {
     const entriesMax = Math.min(options.trailingEntries ?? TRAILING_ENTRIES, snapshotEntries);
     const usualBytesMax = Math.max(TRAILING_BYTES, this.#estimatedBytes * TRAILING_RATIO);
     const bytesMax = Math.min(usualBytesMax, quota.spareBytes / 8);
-    const trailingEntries =
-      requests.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
+    const trailingEntries = requests.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
     const index = snapshots.computeLogFloor({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
     raft.step(nowMs, { kind: 'compact', index });
     logStore.compact(index);

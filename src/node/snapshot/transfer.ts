@@ -32,10 +32,7 @@ export interface TransferContext extends EventSink {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly quota: Pick<
-    DiskQuota,
-    'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground'
-  >;
+  readonly quota: Pick<DiskQuota, 'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground'>;
   /** Lets the transfer abort the snapshot that this node is saving. */
   readonly snapshotter: { abort(): void };
   /** The time of the current turn. */
@@ -90,10 +87,7 @@ export class SnapshotTransfer {
     if (checkpoints.position.index >= index) return;
     // An older snapshot in progress would otherwise be finished after this one.
     snapshotter.abort();
-    checkpoints.install(
-      defined(this.receiver.arrived, 'the snapshot that the core has accepted').file,
-      machine,
-    );
+    checkpoints.install(defined(this.receiver.arrived, 'the snapshot that the core has accepted').file, machine);
     raft.step(this.#node.nowMs, { kind: 'applied', index });
   }
 
@@ -101,8 +95,7 @@ export class SnapshotTransfer {
   finishIncoming(): void {
     const { arrived } = this.receiver;
     if (arrived === undefined || this.#node.quota.isInstalling) return;
-    if (arrived.position.index <= this.#node.raft.status.commit)
-      this.#sendEnd(this.receiver.endTransfer('installed'));
+    if (arrived.position.index <= this.#node.raft.status.commit) this.#sendEnd(this.receiver.endTransfer('installed'));
     // The core rejected the snapshot, because it came from a deposed leader.
     else this.receiver.clear();
   }
@@ -140,8 +133,7 @@ export class SnapshotTransfer {
     // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
     for (const [peer, index] of this.sender.indexesBeingSent)
       if (!laggingPeers.has(peer)) this.#retention.recordDelivery(peer, index, nowMs);
-    const isNeeded = (peer: NodeId, transferTerm: number): boolean =>
-      transferTerm === term && laggingPeers.has(peer);
+    const isNeeded = (peer: NodeId, transferTerm: number): boolean => transferTerm === term && laggingPeers.has(peer);
     const { parts, endedTransfers } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
     for (const transfer of endedTransfers) this.#finishTransfer(transfer, nowMs);
@@ -220,12 +212,7 @@ export class SnapshotTransfer {
 
   #finishTransfer({ peer, ok, position, reason }: EndedTransfer, nowMs: number): void {
     if (ok) this.#retention.recordDelivery(peer, position.index, nowMs);
-    else
-      this.#node.logEvent(
-        1,
-        'snapshot',
-        `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`,
-      );
+    else this.#node.logEvent(1, 'snapshot', `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`);
     this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
   }
 

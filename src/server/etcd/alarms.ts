@@ -16,21 +16,17 @@ const CANNOT_RAISE = new EtcdError(
 );
 
 /** Lists the alarms, or raises or clears one and returns it. */
-export const Alarm = unary(
-  m.AlarmRequest,
-  m.AlarmResponse,
-  (context, { action, memberID, alarm }, output) => {
-    const raisedAlarms = context.service.testControls?.noSpaceAlarms;
-    let memberIds: readonly bigint[] = [];
-    if (action === 'ACTIVATE') {
-      if (raisedAlarms === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
-      if (raisedAlarms.size >= ALARMS_MAX) throw TOO_MANY_REQUESTS;
-      raisedAlarms.add(memberID);
-      memberIds = [memberID];
-    } else if (action === 'DEACTIVATE') {
-      if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) memberIds = [memberID];
-    } else if (alarm === 'NONE' || alarm === 'NOSPACE') memberIds = [...(raisedAlarms ?? [])];
-    const alarms = memberIds.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
-    respond(output, { header: context.createHeader(), alarms });
-  },
-);
+export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, memberID, alarm }, output) => {
+  const raisedAlarms = context.service.testControls?.noSpaceAlarms;
+  let memberIds: readonly bigint[] = [];
+  if (action === 'ACTIVATE') {
+    if (raisedAlarms === undefined || alarm !== 'NOSPACE') throw CANNOT_RAISE;
+    if (raisedAlarms.size >= ALARMS_MAX) throw TOO_MANY_REQUESTS;
+    raisedAlarms.add(memberID);
+    memberIds = [memberID];
+  } else if (action === 'DEACTIVATE') {
+    if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) memberIds = [memberID];
+  } else if (alarm === 'NONE' || alarm === 'NOSPACE') memberIds = [...(raisedAlarms ?? [])];
+  const alarms = memberIds.map((id) => ({ memberID: id, alarm: 'NOSPACE' as const }));
+  respond(output, { header: context.createHeader(), alarms });
+});

@@ -76,10 +76,7 @@ export interface Method<Req, Res> {
 }
 
 /** Whether a call may stay open indefinitely. Such a call does not count as a pending request of its client. */
-export function isOpenEnded({
-  isStream,
-  mayWait,
-}: Pick<Method<unknown, unknown>, 'isStream' | 'mayWait'>): boolean {
+export function isOpenEnded({ isStream, mayWait }: Pick<Method<unknown, unknown>, 'isStream' | 'mayWait'>): boolean {
   return isStream || mayWait === true;
 }
 
@@ -105,10 +102,7 @@ export function respond<Res>(output: Output<Res>, value: Sparse<Res>): void {
 
 type OfKind<R, K> = Extract<R, { readonly kind: K }>;
 
-function hasKind<R extends { readonly kind: string }, K extends string>(
-  result: R,
-  kind: K,
-): result is OfKind<R, K> {
+function hasKind<R extends { readonly kind: string }, K extends string>(result: R, kind: K): result is OfKind<R, K> {
   return result.kind === kind;
 }
 
@@ -195,12 +189,9 @@ export class Context {
     caller: Caller,
     done: (result: OfKind<QueryResult, Q['kind']>) => void,
   ): void {
-    const request: Request = isLocal
-      ? { kind: 'query', query, serializable: true }
-      : { kind: 'query', query };
+    const request: Request = isLocal ? { kind: 'query', query, serializable: true } : { kind: 'query', query };
     const onReply = (reply: Reply): void => {
-      if (reply.kind === 'read')
-        this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
+      if (reply.kind === 'read') this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
       else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
     };
     if (caller.admission === undefined) this.service.submit(request, this.getSubmitOptions(caller), onReply);

@@ -1,11 +1,5 @@
 /** etcd's services for locks and elections, for clients that do not build them from keys themselves. */
-import {
-  KEY_LEASE_IDS_END,
-  createDelete,
-  compareLockToken,
-  createPut,
-  createTxn,
-} from '../../kv/operation.ts';
+import { KEY_LEASE_IDS_END, createDelete, compareLockToken, createPut, createTxn } from '../../kv/operation.ts';
 import type { Sparse, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
 import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
@@ -31,9 +25,7 @@ function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], R
     isStream: false,
     mayWait: true,
     open: (context, output) =>
-      new QueueWaiter(context, output, (entry, revision) =>
-        respond(output, buildResponse(context, entry, revision)),
-      ),
+      new QueueWaiter(context, output, (entry, revision) => respond(output, buildResponse(context, entry, revision))),
   };
 }
 
@@ -60,14 +52,10 @@ export const Election = {
     const { key, rev, lease } = requireLeader(leader);
     if (lease < KEY_LEASE_IDS_END) throw toLockServiceError(REJECTIONS.leaseNotFound);
     const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
-    context.write(
-      createTxn([compareLockToken(key, rev)], [put]),
-      wrapLockCaller(output),
-      ({ revision, succeeded }) => {
-        if (succeeded) respond(output, { header: context.createHeader(revision) });
-        else output.fail(NOT_LEADER);
-      },
-    );
+    context.write(createTxn([compareLockToken(key, rev)], [put]), wrapLockCaller(output), ({ revision, succeeded }) => {
+      if (succeeded) respond(output, { header: context.createHeader(revision) });
+      else output.fail(NOT_LEADER);
+    });
   }),
   Leader: unary(m.LeaderRequest, m.LeaderResponse, (context, { name }, output) =>
     context.read(

@@ -19,10 +19,7 @@ export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no
 /** The node has lost contact with its cluster. Clients fail over to another node, which they would not do after "no leader". */
 export const UNHEALTHY: EtcdError = new EtcdError('unavailable', 'etcdserver: unhealthy cluster');
 /** The request has certainly had no effect, so the client may retry it. */
-export const TOO_MANY_REQUESTS: EtcdError = new EtcdError(
-  'resourceExhausted',
-  'etcdserver: too many requests',
-);
+export const TOO_MANY_REQUESTS: EtcdError = new EtcdError('resourceExhausted', 'etcdserver: too many requests');
 
 /** Replaces {@link TOO_MANY_REQUESTS} when all clients together have reached the memory limit. */
 export const TOO_MANY_CLIENTS: EtcdError = new EtcdError(
@@ -41,10 +38,7 @@ export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
   'etcdserver: authentication is not enabled',
 );
 /** The store's reply does not match the request. */
-export const UNEXPECTED_REPLY: EtcdError = new EtcdError(
-  'unknown',
-  'etcdserver: unexpected answer of the store',
-);
+export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
 
 /**
  * Converts an error to the one that etcd's lock and election services would return. Those services are themselves clients of

@@ -47,26 +47,17 @@ export const Cluster = {
   ),
   // In etcd the cluster chooses a new member's id. Here the member gets the next free id, and its node must be started with that
   // id.
-  MemberAdd: unary(
-    m.MemberAddRequest,
-    m.MemberAddResponse,
-    (context, { peerURLs, isLearner: asLearner }, output) => {
-      const address = parsePeerUrls(peerURLs);
-      readStatus(context, output, (status) => {
-        if (status.members.some((member) => member.address === address)) return output.fail(URL_TAKEN);
-        const node = Math.max(...status.members.map(({ id }) => id)) + 1;
-        changeMembers(
-          context,
-          output,
-          { kind: asLearner ? 'addLearner' : 'add', node, address },
-          (members) => {
-            const member = members.find(({ ID }) => ID === BigInt(node));
-            respond(output, { header: context.createHeader(0), member, members });
-          },
-        );
+  MemberAdd: unary(m.MemberAddRequest, m.MemberAddResponse, (context, { peerURLs, isLearner: asLearner }, output) => {
+    const address = parsePeerUrls(peerURLs);
+    readStatus(context, output, (status) => {
+      if (status.members.some((member) => member.address === address)) return output.fail(URL_TAKEN);
+      const node = Math.max(...status.members.map(({ id }) => id)) + 1;
+      changeMembers(context, output, { kind: asLearner ? 'addLearner' : 'add', node, address }, (members) => {
+        const member = members.find(({ ID }) => ID === BigInt(node));
+        respond(output, { header: context.createHeader(0), member, members });
       });
-    },
-  ),
+    });
+  }),
   MemberRemove: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>
     changeMembers(context, output, { kind: 'remove', node: toNodeId(ID) }, (members) =>
       respond(output, { header: context.createHeader(0), members }),

@@ -88,22 +88,16 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   #watchLeader(name: string, leaderKey: string | undefined, after: number): void {
     const { service, forward } = this.#context;
     const range = leaderKey === undefined ? createPrefixRange(`${name}/`) : createSingleKeyRange(leaderKey);
-    const watch = this.#output.admission.watch(
-      service,
-      { range, prevKv: false, after },
-      { forward },
-      (event) => {
-        if (!this.#output.isEnded) this.#onEvent(name, leaderKey, event);
-      },
-    );
+    const watch = this.#output.admission.watch(service, { range, prevKv: false, after }, { forward }, (event) => {
+      if (!this.#output.isEnded) this.#onEvent(name, leaderKey, event);
+    });
     if (this.#output.isEnded) watch.cancel();
     else this.#watch = watch;
   }
 
   #onEvent(name: string, leaderKey: string | undefined, event: WatchEvent): void {
     if (event.kind === 'begun') return;
-    if (event.kind === 'error')
-      return this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
+    if (event.kind === 'error') return this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
     if (event.kind === 'refused') return this.#readLeader(name);
     for (const change of event.changes) {
       const { unsentBytes, admission } = this.#output;

@@ -64,11 +64,7 @@ export class QueueWaiter implements Input<JoinRequest> {
    * @param onFront called when the key reaches the front of the queue, with the revision of that moment. The key stays there
    * until it is deleted or its lease expires.
    */
-  constructor(
-    context: Context,
-    output: Output<never>,
-    onFront: (entry: QueueEntry, revision: number) => void,
-  ) {
+  constructor(context: Context, output: Output<never>, onFront: (entry: QueueEntry, revision: number) => void) {
     this.#context = context;
     this.#output = output;
     this.#caller = wrapLockCaller(output);
@@ -92,11 +88,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     // Another call with the same lease, perhaps at another node, may have taken over the key by rewriting it. So the key is
     // deleted only if it is unchanged.
     const ownershipCompare = compareModRevision(entry.key, entry.enteredRevision);
-    this.#context.write(
-      createTxn([ownershipCompare], [createDelete(entry.key)]),
-      CLEANUP_CALLER,
-      () => undefined,
-    );
+    this.#context.write(createTxn([ownershipCompare], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
   }
 
   /**
@@ -108,20 +100,16 @@ export class QueueWaiter implements Input<JoinRequest> {
     const put = createPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
     const txn = { ...createTxn([compareEmpty(createPrefixRange(`${name}/`))], [put]), failure };
-    this.#context.write(
-      txn,
-      this.#caller,
-      ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {
-        const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.rows[0] : undefined;
-        const createRevision = keyValue?.createRevision ?? revision;
-        const entry = { name, key, lease, createRevision, enteredRevision: revision };
-        // An existing key may already hold the lock from an earlier call, so this call must not delete it.
-        if (createRevision === revision) this.#entry = entry;
-        if (this.#output.isEnded) this.close();
-        else if (isFirst) this.#finish(entry, revision);
-        else this.#checkPredecessor(entry, false);
-      },
-    );
+    this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {
+      const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.rows[0] : undefined;
+      const createRevision = keyValue?.createRevision ?? revision;
+      const entry = { name, key, lease, createRevision, enteredRevision: revision };
+      // An existing key may already hold the lock from an earlier call, so this call must not delete it.
+      if (createRevision === revision) this.#entry = entry;
+      if (this.#output.isEnded) this.close();
+      else if (isFirst) this.#finish(entry, revision);
+      else this.#checkPredecessor(entry, false);
+    });
   }
 
   /** Finds the preceding key in the queue, and waits until that key or the call's own key is deleted. */
@@ -136,27 +124,19 @@ export class QueueWaiter implements Input<JoinRequest> {
       keysOnly: true,
     } as const;
     const caller = { ...this.#caller, isInternal: true };
-    this.#context.read(
-      createTxn([], [ownKeyQuery, predecessorQuery]),
-      false,
-      caller,
-      ({ revision, responses }) => {
-        if (this.#output.isEnded) return;
-        const [ownKey, predecessor] = responses.map((response) =>
-          response.kind === 'range' ? response.rows[0] : undefined,
-        );
-        if (ownKey?.createRevision !== entry.createRevision) {
-          this.#entry = undefined;
-          return this.#output.fail(SESSION_EXPIRED);
-        }
-        if (predecessor === undefined)
-          return this.#finish(entry, hasWaited ? revision : entry.enteredRevision);
-        this.#entry = entry;
-        this.#waitForDeletion([entry.key, predecessor.key], revision, () =>
-          this.#checkPredecessor(entry, true),
-        );
-      },
-    );
+    this.#context.read(createTxn([], [ownKeyQuery, predecessorQuery]), false, caller, ({ revision, responses }) => {
+      if (this.#output.isEnded) return;
+      const [ownKey, predecessor] = responses.map((response) =>
+        response.kind === 'range' ? response.rows[0] : undefined,
+      );
+      if (ownKey?.createRevision !== entry.createRevision) {
+        this.#entry = undefined;
+        return this.#output.fail(SESSION_EXPIRED);
+      }
+      if (predecessor === undefined) return this.#finish(entry, hasWaited ? revision : entry.enteredRevision);
+      this.#entry = entry;
+      this.#waitForDeletion([entry.key, predecessor.key], revision, () => this.#checkPredecessor(entry, true));
+    });
   }
 
   /** Completes the call and leaves its key in the store. */
@@ -175,8 +155,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     };
     const onEvent = (event: WatchEvent, watch: Watch | undefined): void => {
       if (isEnded || event.kind === 'begun') return;
-      if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0))
-        return watch?.requestMore();
+      if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0)) return watch?.requestMore();
       this.#endWait();
       if (event.kind !== 'error') onDeleted();
       else this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
@@ -184,9 +163,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     for (const [i, key] of keys.entries()) {
       const { service, forward } = this.#context;
       const request = { range: createSingleKeyRange(key), prevKv: false, after };
-      const watch = service.watch(request, { forward, isInternal: true }, (event) =>
-        onEvent(event, watches[i]),
-      );
+      const watch = service.watch(request, { forward, isInternal: true }, (event) => onEvent(event, watches[i]));
       watches.push(watch);
       if (isEnded) return watch.cancel();
     }

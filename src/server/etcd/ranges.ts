@@ -25,8 +25,7 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     timeoutMs: output.timeoutMs,
     admission: output.admission,
     fail(error) {
-      if (error === REJECTIONS.rangeTooLarge && isInKeyOrder(query))
-        readInPages(context, query, isLocal, output);
+      if (error === REJECTIONS.rangeTooLarge && isInKeyOrder(query)) readInPages(context, query, isLocal, output);
       else output.fail(error);
     },
   };

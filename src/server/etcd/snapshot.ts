@@ -23,10 +23,7 @@ const STALLED = new EtcdError(
   'deadlineExceeded',
   'etcdserver: the client has read nothing of the snapshot for five minutes',
 );
-const UNSUPPORTED_IN_DEMO = new EtcdError(
-  'unimplemented',
-  'the demo cannot stream a snapshot: use "oxide-kv export"',
-);
+const UNSUPPORTED_IN_DEMO = new EtcdError('unimplemented', 'the demo cannot stream a snapshot: use "oxide-kv export"');
 
 export class SnapshotStream implements Input<unknown> {
   readonly #context: Context;

@@ -109,10 +109,7 @@ function limitSize<T>(
     const validated = validator(value, name);
     const size = getSize(validated);
     if (size <= LIMITS[limit]) return validated;
-    throw new OxideError(
-      'too_large',
-      `Cannot accept request: ${name} is ${size}, ${limit} is ${LIMITS[limit]}`,
-    );
+    throw new OxideError('too_large', `Cannot accept request: ${name} is ${size}, ${limit} is ${LIMITS[limit]}`);
   };
 }
 
@@ -134,15 +131,11 @@ const session = allowMissing(
   mapValidator(
     expectFields({ id: expectNatural(1), seq: expectNatural(1), acked_below: expectNatural() }),
     ({ id, seq, acked_below: ackedBelow }) =>
-      ackedBelow > seq
-        ? throwValidationError(ackedBelow, 'acked_below', 'no more than seq')
-        : { id, seq, ackedBelow },
+      ackedBelow > seq ? throwValidationError(ackedBelow, 'acked_below', 'no more than seq') : { id, seq, ackedBelow },
   ),
 );
 
-function createMemberChange(
-  change: Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number],
-): Request {
+function createMemberChange(change: Extract<Request, { readonly kind: 'changeMembers' }>['changes'][number]): Request {
   return { kind: 'changeMembers', changes: [change] };
 }
 
@@ -154,11 +147,7 @@ const commonOptions = {
 const serializable = allowMissing(expectBoolean);
 const ttl = expectNatural(1, 1000 * LEASE_TTL_SECONDS_MAX);
 
-function toPut(body: {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly ttl_ms?: number;
-}): Put {
+function toPut(body: { readonly key: Uint8Array; readonly value: Uint8Array; readonly ttl_ms?: number }): Put {
   const lease = body.ttl_ms === undefined ? 0n : encodeKeyLeaseTtl(body.ttl_ms);
   return createPut(toLatin1(body.key), toLatin1(body.value), lease);
 }
@@ -177,9 +166,8 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
   const value = limitSize(data, ({ length }) => length, 'requestBytesMax');
   const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanRowsMax'));
   return {
-    Set: mapValidator(
-      expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }),
-      (body) => createParsedWrite(toPut(body), body.session, isBase64),
+    Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }), (body) =>
+      createParsedWrite(toPut(body), body.session, isBase64),
     ),
     Get: mapValidator(expectFields({ key, serializable, ...commonOptions }), (body) =>
       createGetRequest(body, isBase64),
@@ -260,15 +248,10 @@ function createLockValidators(key: Validator<Uint8Array>): Operations {
         ...commonOptions,
       }),
       (body) =>
-        createLockRequest(
-          createLockTxn(toLatin1(body.name), body.ttl_ms, body.token ?? 0),
-          body.token,
-          body.session,
-        ),
+        createLockRequest(createLockTxn(toLatin1(body.name), body.ttl_ms, body.token ?? 0), body.token, body.session),
     ),
-    Unlock: mapValidator(
-      expectFields({ name: key, token: expectNatural(1), session, ...commonOptions }),
-      (body) => createLockRequest(createUnlockTxn(toLatin1(body.name), body.token), body.token, body.session),
+    Unlock: mapValidator(expectFields({ name: key, token: expectNatural(1), session, ...commonOptions }), (body) =>
+      createLockRequest(createUnlockTxn(toLatin1(body.name), body.token), body.token, body.session),
     ),
   };
 }
@@ -305,9 +288,7 @@ function createTxnValidator(
   /** Each step has the same fields as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), toPut),
-    Get: mapValidator(expectFields({ key }), (fields) =>
-      createRangeQuery(createSingleKeyRange(toLatin1(fields.key))),
-    ),
+    Get: mapValidator(expectFields({ key }), (fields) => createRangeQuery(createSingleKeyRange(toLatin1(fields.key)))),
     Delete: mapValidator(expectFields({ key }), (fields) => createDelete(toLatin1(fields.key))),
   };
   const branch = expectList(createTaggedValidator(steps), TXN_OPERATIONS_MAX);

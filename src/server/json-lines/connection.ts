@@ -227,8 +227,7 @@ export class JsonConnection implements Connection {
     if (!this.#reserveLineBytes(partialLine.length))
       return this.#rejectInput(MEMORY_EXHAUSTED.code, MEMORY_EXHAUSTED.message);
     if (partialLine.length === 0) this.#lineStartMs = undefined;
-    else if (!canBeginLine(partialLine[0]))
-      return this.#rejectAsMalformed(describeUnknownProtocol(partialLine));
+    else if (!canBeginLine(partialLine[0])) return this.#rejectAsMalformed(describeUnknownProtocol(partialLine));
     else this.#lineStartMs ??= this.#readInputClock();
     if (!this.#hasPeerEnded) return;
     // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
@@ -248,8 +247,7 @@ export class JsonConnection implements Connection {
     if ('watch' in parsed) return this.#queueWatch(parsed, this.#claimSlot());
     this.#reserveLineBytes(0);
     const requestBytes = isProbeRequest(parsed.request) ? 0 : line.length;
-    if (requestBytes > 0 && !budget.reserve(requestBytes, this.#requestBytes))
-      return this.#respond(MEMORY_EXHAUSTED);
+    if (requestBytes > 0 && !budget.reserve(requestBytes, this.#requestBytes)) return this.#respond(MEMORY_EXHAUSTED);
     this.#requestBytes += requestBytes;
     this.#submit(parsed, this.#claimSlot(requestBytes));
   }
@@ -413,9 +411,7 @@ export class JsonConnection implements Connection {
     this.#unwrittenRest = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;
     this.#isWriting = true;
     this.#writeStartMs = this.#host.nowMs();
-    this.#socket.write(isLong ? batch.subarray(0, WRITE_BYTES_MAX) : batch, (error) =>
-      this.#onWritten(error),
-    );
+    this.#socket.write(isLong ? batch.subarray(0, WRITE_BYTES_MAX) : batch, (error) => this.#onWritten(error));
   }
 
   #onWritten(error: Error | null | undefined): void {
@@ -439,8 +435,7 @@ export class JsonConnection implements Connection {
   }
 
   #canAcceptRequest(): boolean {
-    const isBusy =
-      this.#slots.length >= this.#host.limits.inFlightMax || this.#requestBytes >= REQUEST_BYTES_MAX;
+    const isBusy = this.#slots.length >= this.#host.limits.inFlightMax || this.#requestBytes >= REQUEST_BYTES_MAX;
     return !isBusy && this.#admission.requests.canAcceptRequest;
   }
 }
@@ -465,7 +460,6 @@ function isSpace(byte: number | undefined): boolean {
 function describeUnknownProtocol(bytes: Uint8Array): string {
   const firstBytes = Buffer.from(bytes.subarray(0, 16)).toString('latin1');
   if (firstBytes.startsWith('\u0016\u0003')) return 'this port does not use TLS';
-  if (firstBytes.startsWith('\u00ef\u00bb\u00bf'))
-    return 'it begins with a byte order mark, which JSON does not allow';
+  if (firstBytes.startsWith('\u00ef\u00bb\u00bf')) return 'it begins with a byte order mark, which JSON does not allow';
   return 'this port speaks gRPC, HTTP and JSON lines, and a line begins with { or "';
 }

@@ -32,8 +32,7 @@ function createDecisionRequest(
   buildResponse: (recorded: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const recordWrites =
-    decision === undefined ? [] : [createPut(key, decision, encodeKeyLeaseTtl(RECORD_TTL_MS))];
+  const recordWrites = decision === undefined ? [] : [createPut(key, decision, encodeKeyLeaseTtl(RECORD_TTL_MS))];
   const txn = {
     kind: 'txn',
     compares: [compareValue(key, undefined)],
@@ -52,9 +51,7 @@ function createDecisionRequest(
 
 /** Implements `BeginTx`. If a key is written several times, the last write wins. */
 export function beginTx(id: string, writes: readonly (Put | DeleteRange)[]): ParsedRequest {
-  const lastWrites = new Map(
-    writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]),
-  );
+  const lastWrites = new Map(writes.map((write) => [write.kind === 'put' ? write.key : write.range.start, write]));
   return createDecisionRequest(id, 'committed', [...lastWrites.values()], (recorded, revision) =>
     recorded === 'aborted'
       ? { status: 'aborted', tx_id: id, reason: 'It was aborted before' }
@@ -68,8 +65,7 @@ export function decideTx(id: string, requestedDecision: Decision): ParsedRequest
     id,
     requestedDecision === 'aborted' ? requestedDecision : undefined,
     [],
-    (recorded, index) =>
-      recorded === requestedDecision ? { status: 'ok', index } : createRejection(id, recorded),
+    (recorded, index) => (recorded === requestedDecision ? { status: 'ok', index } : createRejection(id, recorded)),
   );
 }
 
@@ -84,7 +80,6 @@ export function abortTx(id: string): ParsedRequest {
 
 function createRejection(id: string, recorded: Decision | undefined): object {
   const error = { status: 'error', tx_id: id };
-  if (recorded === undefined)
-    return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
+  if (recorded === undefined) return { ...error, code: 'tx_not_found', message: 'There is no such transaction' };
   return { ...error, code: 'compare_failed', message: `The transaction is ${recorded}` };
 }

@@ -60,8 +60,7 @@ export function createParsedWrite(
 function encodeResult(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
   if (result.kind === 'refused') return encodeError(createRejectionError(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
-  if (result.kind === 'put' && result.isUnmet === true)
-    return encodeMismatch(result.previous?.value, isBase64);
+  if (result.kind === 'put' && result.isUnmet === true) return encodeMismatch(result.previous?.value, isBase64);
   const okPrefix = `{"status":"ok","index":${index},"revision":${result.revision}`;
   if (result.kind === 'deleteRange') return `${okPrefix},"existed":${result.deleted > 0}}`;
   if (result.kind !== 'txn') return `${okPrefix}}`;
@@ -78,12 +77,9 @@ export function createLockRequest(
   session: CommandSession | undefined,
 ): ParsedRequest {
   return createParsedWrite(txn, session, false, ({ succeeded, revision }, index) => {
-    if (succeeded)
-      return `{"status":"ok","index":${index},"revision":${revision},"token":${token ?? revision}}`;
+    if (succeeded) return `{"status":"ok","index":${index},"revision":${revision},"token":${token ?? revision}}`;
     const message =
-      token === undefined
-        ? 'Cannot lock: another client holds it'
-        : 'The lock is not held with this token any more';
+      token === undefined ? 'Cannot lock: another client holds it' : 'The lock is not held with this token any more';
     return encodeReply({ kind: 'error', code: 'compare_failed', message });
   });
 }
@@ -104,14 +100,9 @@ function createReadRequest(
   };
 }
 
-export function createGetRequest(
-  body: ReadOptions & { readonly key: Uint8Array },
-  isBase64: boolean,
-): ParsedRequest {
+export function createGetRequest(body: ReadOptions & { readonly key: Uint8Array }, isBase64: boolean): ParsedRequest {
   return createReadRequest({ kind: 'row', key: toLatin1(body.key) }, body, (result) =>
-    result.kind === 'row'
-      ? encodeValue(result.row?.value, isBase64)
-      : encodeError(createRejectionError(result)),
+    result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : encodeError(createRejectionError(result)),
   );
 }
 
@@ -158,9 +149,7 @@ function encodeChange(change: Change, isBase64: boolean, includePrevious: boolea
   const byteFields = [fromLatin1(change.key), version === 0 ? undefined : change.value, previous?.value];
   const texts = byteFields.map((bytes) => (bytes === undefined ? null : decodeUtf8(bytes)));
   const needsBase64 = isBase64 || texts.includes(undefined);
-  const [key, value, previousValue] = needsBase64
-    ? byteFields.map((bytes) => (bytes ? toBase64(bytes) : null))
-    : texts;
+  const [key, value, previousValue] = needsBase64 ? byteFields.map((bytes) => (bytes ? toBase64(bytes) : null)) : texts;
   return JSON.stringify({
     revision,
     key,

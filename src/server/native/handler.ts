@@ -138,12 +138,7 @@ export class NativeHandler {
 
   /** Resumes a batch of paused watches if the client has caught up. Call it again after that batch has delivered its events. */
   resume(): void {
-    if (
-      this.#pausedWatches.size === 0 ||
-      this.#permit !== undefined ||
-      this.#options.isOutputFull?.() === true
-    )
-      return;
+    if (this.#pausedWatches.size === 0 || this.#permit !== undefined || this.#options.isOutputFull?.() === true) return;
     const { watches, bytes } = selectBatch(this.#pausedWatches);
     this.#permit = new Permit(() => {
       for (const watch of watches.filter((each) => this.#pausedWatches.delete(each))) {

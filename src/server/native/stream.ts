@@ -50,9 +50,7 @@ export class NativeCall implements StreamListener {
   #items: readonly ClientItem[] = [];
   #nextItemIndex = 0;
   /** The queued messages, each with the reservation to pass to `ConnectionAdmission.release`. */
-  readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(
-    Infinity,
-  );
+  readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(Infinity);
   /** The number of requests whose responses have not been written to the stream yet. */
   #inFlightCount = 0;
   /** An upper bound on how many of the stream's unsent bytes belong to watch events. */
@@ -99,9 +97,7 @@ export class NativeCall implements StreamListener {
     const { cluster } = service.summary;
     if (isDuplicate) this.#reject(DUPLICATE_CALL);
     else if (!acceptsCluster(cluster, getHeader))
-      this.#reject(
-        createErrorReply('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`),
-      );
+      this.#reject(createErrorReply('other_cluster', `This node belongs to cluster ${describeValue(cluster)}`));
   }
 
   get isIdle(): boolean {

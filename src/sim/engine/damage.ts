@@ -31,9 +31,7 @@ export function flipBit(fs: CrashFileSystem, directory: string, random: Random):
 
 /** Like {@link flipBit}, but in the newest records of the log, which may be in several segments. */
 export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Random): string {
-  const segments = listChecksummedFiles(fs, directory).filter(({ path }) =>
-    path.startsWith(`${directory}/wal/`),
-  );
+  const segments = listChecksummedFiles(fs, directory).filter(({ path }) => path.startsWith(`${directory}/wal/`));
   const totalBytes = segments.reduce((sum, { end }) => sum + end, 0);
   if (totalBytes === 0) return 'found nothing to damage';
   let offset = totalBytes - random.int(1, Math.min(totalBytes, random.pick(TAIL_SIZES_BYTES)));
@@ -42,12 +40,7 @@ export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Ra
   return flipBitAt(fs, at(segments, i), offset, random);
 }
 
-function flipBitAt(
-  fs: CrashFileSystem,
-  { path, bytes }: DamageableFile,
-  offset: number,
-  random: Random,
-): string {
+function flipBitAt(fs: CrashFileSystem, { path, bytes }: DamageableFile, offset: number, random: Random): string {
   const bit = random.int(0, 7);
   const damaged = bytes.slice();
   damaged[offset] = at(bytes, offset) ^ (1 << bit);
@@ -92,14 +85,11 @@ function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly 
   };
   const segments = listFiles('wal').filter(({ name }) => parseSegmentNumber(name) !== undefined);
   const lastSegment = segments.at(-1);
-  const targets = [...segments, ...listFiles('snapshots'), ...listFiles('lsm')].map(
-    (file): DamageableFile => {
-      const bytes = fs.peekFile(file.path);
-      const end =
-        file === lastSegment ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
-      return { path: file.path, bytes, end };
-    },
-  );
+  const targets = [...segments, ...listFiles('snapshots'), ...listFiles('lsm')].map((file): DamageableFile => {
+    const bytes = fs.peekFile(file.path);
+    const end = file === lastSegment ? findDurableEnd(bytes, parseSegmentNumber(file.name) ?? 0) : bytes.length;
+    return { path: file.path, bytes, end };
+  });
   return targets.filter(({ end }) => end > 0);
 }
 

@@ -87,12 +87,7 @@ export function computeContentAfterPowerCut(
 }
 
 /** Reads a range of bytes into `into` if that buffer is large enough, and otherwise into a new one. */
-export function readRange(
-  content: FileContent,
-  offset: number,
-  length: number,
-  into?: Uint8Array,
-): Uint8Array {
+export function readRange(content: FileContent, offset: number, length: number, into?: Uint8Array): Uint8Array {
   const end = Math.min(offset + length, content.size);
   if (into === undefined || into.length < end - offset) return content.bytes.slice(offset, end);
   const bytes = content.bytes.subarray(offset, end);

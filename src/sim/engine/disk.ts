@@ -333,8 +333,7 @@ export class CrashFileSystem implements FileSystem {
     this.openFileCount += 1;
     const checkAllowed = <K extends CallKind>(kind: K): K => {
       if (!isOpen) throw new StorageError(`Cannot ${kind} "${path}": the file is closed`);
-      if (!isWritable && (kind === 'write' || kind === 'truncate'))
-        throw createErrnoError(kind, path, 'EBADF');
+      if (!isWritable && (kind === 'write' || kind === 'truncate')) throw createErrnoError(kind, path, 'EBADF');
       return kind;
     };
     return {
@@ -342,8 +341,7 @@ export class CrashFileSystem implements FileSystem {
         const fault = this.#interceptCall(checkAllowed('write'), path);
         if (fault?.kind === 'error') throw createErrnoError('write', path, fault.errno);
         const fittingBytes = this.#countFittingBytes(inode, offset, bytes.length);
-        const acceptedBytes =
-          fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
+        const acceptedBytes = fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
         // The bytes are copied explicitly, because slice() of a Buffer shares its memory.
         const copy = new Uint8Array(bytes.subarray(0, Math.min(acceptedBytes, fittingBytes)));
         changeFile(inode, { kind: 'write', offset, bytes: copy });
@@ -408,10 +406,7 @@ export class CrashFileSystem implements FileSystem {
       applyChange(content, { kind: 'write', offset, bytes: bytes.subarray(0, random.int(0, bytes.length)) });
     } else {
       for (let start = offset; start < offset + bytes.length;) {
-        const end = Math.min(
-          offset + bytes.length,
-          (Math.floor(start / this.#sectorBytes) + 1) * this.#sectorBytes,
-        );
+        const end = Math.min(offset + bytes.length, (Math.floor(start / this.#sectorBytes) + 1) * this.#sectorBytes);
         const sector = bytes.subarray(start - offset, end - offset);
         if (random.chance(0.5)) applyChange(content, { kind: 'write', offset: start, bytes: sector });
         start = end;
@@ -472,11 +467,7 @@ function makeNamesDurable(changes: readonly NameChange[]): void {
   for (const { directory, name, node } of changes) setName(directory.durable, name, node);
 }
 
-function setName(
-  names: Map<string, DiskFile | Directory>,
-  name: string,
-  node: DiskFile | Directory | undefined,
-): void {
+function setName(names: Map<string, DiskFile | Directory>, name: string, node: DiskFile | Directory | undefined): void {
   if (node === undefined) names.delete(name);
   else names.set(name, node);
 }

@@ -30,13 +30,7 @@ export interface Frame {
  */
 const envelopeCache: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 
-export function decodeFrameMessages({
-  from,
-  to,
-  bytes,
-  sentMs,
-  atMs,
-}: Readonly<Frame>): readonly InFlightMessage[] {
+export function decodeFrameMessages({ from, to, bytes, sentMs, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
   const envelopes = envelopeCache.get(bytes) ?? ENVELOPES_CODEC.decode(bytes);
   envelopeCache.set(bytes, envelopes);
@@ -49,15 +43,11 @@ export function removeMessages(
   filter: MessageFilter<InFlightMessage>,
   selection: MatchSelection,
 ): readonly InFlightMessage[] {
-  const allMessages = frames.flatMap((frame) =>
-    decodeFrameMessages(frame).map((message) => ({ frame, message })),
-  );
+  const allMessages = frames.flatMap((frame) => decodeFrameMessages(frame).map((message) => ({ frame, message })));
   const matches = allMessages.filter(({ message }) => filter(message));
   const removedMessages = new Set(selectItems(selection, matches));
   for (const { frame } of removedMessages) {
-    const remainingMessages = allMessages.filter(
-      (each) => each.frame === frame && !removedMessages.has(each),
-    );
+    const remainingMessages = allMessages.filter((each) => each.frame === frame && !removedMessages.has(each));
     frame.bytes = encodeFrameMessages(remainingMessages.map(({ message }) => message));
   }
   return [...removedMessages].map(({ message }) => message);

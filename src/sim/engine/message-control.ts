@@ -32,11 +32,7 @@ export class MessageControl<M> {
   /** Whether no message is watched, dropped, held or copied. */
   get isIdle(): boolean {
     return (
-      this.#listeners.length +
-        this.#dropFilters.length +
-        this.#holdFilters.length +
-        this.#copyFilters.length ===
-      0
+      this.#listeners.length + this.#dropFilters.length + this.#holdFilters.length + this.#copyFilters.length === 0
     );
   }
 

@@ -74,11 +74,7 @@ export class Network {
   readonly #quality: LinkQuality;
 
   /** @param options.seed the seed of the run, from which every link derives its own random numbers */
-  constructor(options: {
-    readonly nodes: readonly NodeId[];
-    readonly seed: string;
-    readonly quality: LinkQuality;
-  }) {
+  constructor(options: { readonly nodes: readonly NodeId[]; readonly seed: string; readonly quality: LinkQuality }) {
     this.#seed = options.seed;
     this.#quality = options.quality;
     for (const id of options.nodes) this.add(id);
@@ -269,9 +265,7 @@ export function generatePartition(
     case 'bridge': {
       // The two halves are connected only through the center.
       const half = new Set(others.slice(0, Math.floor(others.length / 2)));
-      return allPairs.filter(
-        ([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to),
-      );
+      return allPairs.filter(([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to));
     }
     case 'ring': {
       // Each node reaches a majority, but no two nodes reach the same one. This needs more than three nodes.

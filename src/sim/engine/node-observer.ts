@@ -64,9 +64,7 @@ export class NodeObserver {
     for (const entry of appended) this.#entries.push(entry);
     return {
       truncatedAfter:
-        lastUnchangedIndex < previousLastIndex && first <= previousLastIndex + 1
-          ? lastUnchangedIndex
-          : undefined,
+        lastUnchangedIndex < previousLastIndex && first <= previousLastIndex + 1 ? lastUnchangedIndex : undefined,
       appended,
     };
   }
@@ -83,10 +81,7 @@ export class NodeObserver {
       const tail = this.#node.getLogTail(last - from + 1);
       while (
         lastUnchangedIndex >= from &&
-        !isSameEntry(
-          at(tail, lastUnchangedIndex - from),
-          at(this.#entries, lastUnchangedIndex - this.#firstIndex),
-        )
+        !isSameEntry(at(tail, lastUnchangedIndex - from), at(this.#entries, lastUnchangedIndex - this.#firstIndex))
       )
         lastUnchangedIndex -= 1;
       if (lastUnchangedIndex >= from) return lastUnchangedIndex;

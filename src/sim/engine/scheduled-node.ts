@@ -97,9 +97,7 @@ export class ScheduledNode {
   }
 
   get hasInput(): boolean {
-    return (
-      this.frames.length > 0 || this.requests.length > 0 || this.connectedPeers.size > 0 || this.timesOut
-    );
+    return this.frames.length > 0 || this.requests.length > 0 || this.connectedPeers.size > 0 || this.timesOut;
   }
 
   /** Begins a turn by reading the clock and taking the queued messages from peers. */
@@ -181,8 +179,7 @@ export class ScheduledNodes {
     let leader = 0;
     let term = -1;
     for (const { id, observation } of this.currentNodes) {
-      if (observation === undefined || observation.raft.role !== 'leader' || observation.raft.term <= term)
-        continue;
+      if (observation === undefined || observation.raft.role !== 'leader' || observation.raft.term <= term) continue;
       leader = id;
       term = observation.raft.term;
     }

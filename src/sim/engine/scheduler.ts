@@ -400,10 +400,8 @@ export class Scheduler {
   #disconnect(one: ScheduledNode, other: ScheduledNode): void {
     this.network.reset(one.id, other.id);
     this.network.reset(other.id, one.id);
-    for (const batch of one.delayedBatches)
-      batch.sentFrames = batch.sentFrames.filter(({ to }) => to !== other.id);
-    for (const batch of other.delayedBatches)
-      batch.sentFrames = batch.sentFrames.filter(({ to }) => to !== one.id);
+    for (const batch of one.delayedBatches) batch.sentFrames = batch.sentFrames.filter(({ to }) => to !== other.id);
+    for (const batch of other.delayedBatches) batch.sentFrames = batch.sentFrames.filter(({ to }) => to !== one.id);
   }
 
   #step(): void {
@@ -441,9 +439,7 @@ export class Scheduler {
     this.#countEvent(2, pending.id);
     if (!node.isUp) return this.#reply(pending, CONNECTION_REFUSED);
     this.#observer.onRequestSubmitted(pending.id, to, pending.request);
-    this.#trace?.(
-      formatTraceLine(this.nowMs, `n${to}`, `receives ${formatMessage(pending.request)} (#${pending.id})`),
-    );
+    this.#trace?.(formatTraceLine(this.nowMs, `n${to}`, `receives ${formatMessage(pending.request)} (#${pending.id})`));
     this.#pendingRequests.set(pending.id, pending);
     node.pendingRequestIds.add(pending.id);
     const { id, request, options } = pending;
@@ -473,10 +469,7 @@ export class Scheduler {
   #runTurn(node: ScheduledNode, turnSeq: number): void {
     if (turnSeq !== node.turnSeq || !node.isUp) return;
     this.#turnsAtThisInstant += 1;
-    assert(
-      this.#turnsAtThisInstant < TURNS_AT_ONE_TIME_MAX,
-      'Too many turns at one moment: time does not advance',
-    );
+    assert(this.#turnsAtThisInstant < TURNS_AT_ONE_TIME_MAX, 'Too many turns at one moment: time does not advance');
     node.queuedTurnMs = Infinity;
     if (node.computeNextTurnMs(this.nowMs) > this.nowMs) return this.#scheduleTurn(node);
     this.#countEvent(3, node.id);
@@ -523,10 +516,7 @@ export class Scheduler {
     node.config = result.observation.raft.config;
     const { turnMs, turnJitterMs } = this.#timing;
     node.busyUntilMs = this.nowMs + turnMs + node.random.ratio() * turnJitterMs + result.diskMs;
-    node.timerMs = Math.max(
-      node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS,
-      this.nowMs + TIMER_MS_MIN,
-    );
+    node.timerMs = Math.max(node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MS, this.nowMs + TIMER_MS_MIN);
     this.#scheduleTurn(node);
     this.#observer.onTurnFinished(node.id, result);
   }
@@ -585,11 +575,7 @@ export class Scheduler {
     this.#handleDown(node, result, false);
   }
 
-  #handleDown(
-    node: ScheduledNode,
-    result: Extract<HostResult, { readonly kind: 'down' }>,
-    isMidTurn: boolean,
-  ): void {
+  #handleDown(node: ScheduledNode, result: Extract<HostResult, { readonly kind: 'down' }>, isMidTurn: boolean): void {
     const lostRequestIds = [...node.pendingRequestIds];
     node.clear();
     for (const id of lostRequestIds) {

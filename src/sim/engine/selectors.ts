@@ -116,13 +116,10 @@ export function formatSelector({ links, kinds, selection }: Selector): string {
 
 /** Whether a selector matches a message on this link. */
 export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: NodeId, kind: string): boolean {
-  const isOnLink = links.some(
-    (link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to),
-  );
+  const isOnLink = links.some((link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to));
   const isOfKind = kinds.some(
     (kindName) =>
-      kindName === kind ||
-      (kindName.endsWith('s') && kind.toLowerCase().includes(kindName.slice(0, -1).toLowerCase())),
+      kindName === kind || (kindName.endsWith('s') && kind.toLowerCase().includes(kindName.slice(0, -1).toLowerCase())),
   );
   return (links.length === 0 || isOnLink) && (kinds.length === 0 || isOfKind);
 }

@@ -16,12 +16,7 @@ import { type DiskState, HEALTHY_DISK, type HostCall } from './host.ts';
 export const DATA_DIRECTORY = 'data';
 
 /** Calls that need a file descriptor. */
-const DESCRIPTOR_CALLS: ReadonlySet<CallKind> = new Set<CallKind>([
-  'create',
-  'open',
-  'list',
-  'syncDirectory',
-]);
+const DESCRIPTOR_CALLS: ReadonlySet<CallKind> = new Set<CallKind>(['create', 'open', 'list', 'syncDirectory']);
 
 /** A real directory that mirrors the durable contents of a simulated disk. */
 export interface DiskMirror extends SyncListener {
@@ -31,10 +26,7 @@ export interface DiskMirror extends SyncListener {
   attach(root: Directory): void;
 }
 
-type DiskCall = Extract<
-  HostCall,
-  { readonly kind: 'cutPower' | 'wipe' | 'disk' | 'damage' | 'copy' | 'swap' }
->;
+type DiskCall = Extract<HostCall, { readonly kind: 'cutPower' | 'wipe' | 'disk' | 'damage' | 'copy' | 'swap' }>;
 
 export class SimDisk {
   /** The file system is replaced after a power cut, and when it is swapped with the copy. */

@@ -157,11 +157,7 @@ export class SimNode {
       },
       flushReplies: () => undefined,
     };
-    const node = new Node(
-      env,
-      { ...plan, rules, safetyHooks, directory: DATA_DIRECTORY, incarnation },
-      nowMs,
-    );
+    const node = new Node(env, { ...plan, rules, safetyHooks, directory: DATA_DIRECTORY, incarnation }, nowMs);
     this.#node = node;
     this.#observer = new NodeObserver(node);
     this.#needsTurn = true;

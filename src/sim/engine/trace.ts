@@ -45,8 +45,7 @@ function formatValue(value: unknown): string {
   if (Array.isArray(value)) return `[${value.length}]`;
   if (typeof value !== 'object' || value === null) return String(value);
   if ('index' in value && 'term' in value) return `${String(value.index)}@${String(value.term)}`;
-  if ('kind' in value && typeof value.kind === 'string')
-    return `(${formatMessage({ ...value, kind: value.kind })})`;
+  if ('kind' in value && typeof value.kind === 'string') return `(${formatMessage({ ...value, kind: value.kind })})`;
   return `{${Object.entries(value)
     .map(([name, fieldValue]) => `${name} ${formatValue(fieldValue)}`)
     .join(', ')}}`;

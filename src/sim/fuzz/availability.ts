@@ -52,8 +52,7 @@ export class TrafficMeter {
   check(nowMs: number): void {
     const durationMs = nowMs - this.#startMs;
     const heartbeats = Math.ceil(durationMs / this.#heartbeatMs) + 1;
-    const neededMessages =
-      4 * this.#appendedEntries + (this.#memberCount - 1) * 2 * (this.#readCount + heartbeats);
+    const neededMessages = 4 * this.#appendedEntries + (this.#memberCount - 1) * 2 * (this.#readCount + heartbeats);
     if (this.#messageCount <= TRAFFIC_FACTOR * neededMessages) return;
     fail(
       'bounded traffic',

@@ -56,8 +56,7 @@ export class ConfigChecker {
       isConfigStillInLog(previous, observation) &&
       previous.raft.configIndex > observation.base.index;
     for (const { configIndex: index, config } of isInLog ? [previous.raft, raft] : [raft])
-      if (index <= raft.commit && index > this.committedConfig.index)
-        this.committedConfig = { index, config };
+      if (index <= raft.commit && index > this.committedConfig.index) this.committedConfig = { index, config };
   }
 
   /** Checks that equal logs have the same configuration at the same position. */
@@ -68,10 +67,7 @@ export class ConfigChecker {
     const knownText = this.#configsByPosition.get(position);
     if (knownText === undefined) this.#configsByPosition.set(position, text);
     else if (knownText !== text)
-      fail(
-        'configuration safety',
-        `n${id} has the members ${text} at ${configIndex}, another has ${knownText}`,
-      );
+      fail('configuration safety', `n${id} has the members ${text} at ${configIndex}, another has ${knownText}`);
   }
 
   #compareWithPrevious(observation: Observation, previous: Observation, commit: LogIndex): void {
@@ -84,10 +80,8 @@ export class ConfigChecker {
         `n${current.id} has the configurations ${before.configIndex} and ${current.configIndex} uncommitted at once`,
       );
     // The transition is checked only on a leader, and only if there can be no other configuration between the two.
-    const isDirectSuccessor =
-      current.configIndex === before.last.index + 1 || current.commit <= before.last.index;
-    const isSameLeader =
-      current.role === 'leader' && before.role === 'leader' && current.term === before.term;
+    const isDirectSuccessor = current.configIndex === before.last.index + 1 || current.commit <= before.last.index;
+    const isSameLeader = current.role === 'leader' && before.role === 'leader' && current.term === before.term;
     if (!isSameLeader || !isDirectSuccessor || canFollow(before.config, current.config)) return;
     fail(
       'configuration safety',
@@ -106,8 +100,7 @@ function isConfigStillInLog(previous: Observation, { truncatedAfter = Infinity }
  * followed by its new voters alone.
  */
 function canFollow(before: VoterConfig, after: VoterConfig): boolean {
-  if (before.outgoing.length > 0)
-    return after.outgoing.length === 0 && haveSameNodes(after.voters, before.voters);
+  if (before.outgoing.length > 0) return after.outgoing.length === 0 && haveSameNodes(after.voters, before.voters);
   return haveSameNodes(after.outgoing.length > 0 ? after.outgoing : after.voters, before.voters);
 }
 

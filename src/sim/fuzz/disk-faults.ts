@@ -92,10 +92,7 @@ export class DiskFaults {
       },
       logRot: (id) => {
         // A log may be damaged again while it is being repaired.
-        if (
-          !scheduler.node(id).isUp ||
-          !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt'))
-        )
+        if (!scheduler.node(id).isUp || !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt')))
           return undefined;
         this.#repairableNodes.add(id);
         scheduler.crash(id);
@@ -164,12 +161,7 @@ export class DiskFaults {
       ),
       slowDisk: defineDiskFault((id, { durationMs }, random) => {
         const syncMs = random.ratio() * random.ratio() * plan.electionMs * 4;
-        return this.#limitDisk(
-          id,
-          { syncMs },
-          durationMs,
-          `let each sync of n${id} take ${syncMs.toFixed(1)} ms`,
-        );
+        return this.#limitDisk(id, { syncMs }, durationMs, `let each sync of n${id} take ${syncMs.toFixed(1)} ms`);
       }),
     };
   }

@@ -25,10 +25,7 @@ export class ElectionChecker {
     const earlierVote = votes.find((vote) => vote.id === id && vote.diskGeneration === diskGeneration);
     if (earlierVote === undefined) votes.push({ id, diskGeneration, candidate });
     else if (earlierVote.candidate !== candidate)
-      fail(
-        'one vote per term',
-        `n${id} votes for n${earlierVote.candidate} and n${candidate} in term ${term}`,
-      );
+      fail('one vote per term', `n${id} votes for n${earlierVote.candidate} and n${candidate} in term ${term}`);
   }
 
   /**

@@ -71,10 +71,7 @@ function checkExhaustion(
   scheduler.annotate('resources are available again');
   for (const { id } of nodes) scheduler.healDisk(id);
   // Each node notices by itself that the resource is back, and tells the leader in its next heartbeat response.
-  monitor.run(
-    (exhaustion.keepsLeader ? RESPONSE_TIMEOUTS_MAX : ELECTION_TIMEOUTS_MAX) * plan.electionMs,
-    false,
-  );
+  monitor.run((exhaustion.keepsLeader ? RESPONSE_TIMEOUTS_MAX : ELECTION_TIMEOUTS_MAX) * plan.electionMs, false);
   for (let i = 0; i < FINAL_WRITE_COUNT; i++) {
     const { id } = random.pick(nodes);
     monitor.send(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');
@@ -92,8 +89,7 @@ class ExhaustionMonitor {
   #haveAllNoticed = false;
   /** The index of each node's snapshot when the resource ran out. */
   readonly #snapshotIndexes: ReadonlyMap<number, number | undefined>;
-  readonly #pendingRequests: Map<number, { readonly description: string; readonly sentMs: number }> =
-    new Map();
+  readonly #pendingRequests: Map<number, { readonly description: string; readonly sentMs: number }> = new Map();
 
   constructor(run: RunState, nodes: readonly ScheduledNode[], keepsLeader: boolean) {
     this.#run = run;
@@ -127,8 +123,7 @@ class ExhaustionMonitor {
     scheduler.run(scheduler.nowMs + durationMs, () => {
       this.#haveAllNoticed ||= this.#nodes.every(({ observation }) => observation?.storage !== 'ok');
       // A node that has freed space by compaction can write again, and may become leader.
-      if (isExhausted && this.#nodes.some((node) => this.#hasFreedSpace(node)))
-        this.#expectedLeader = undefined;
+      if (isExhausted && this.#nodes.some((node) => this.#hasFreedSpace(node))) this.#expectedLeader = undefined;
       this.#check(scheduler.nowMs);
       return false;
     });
@@ -147,8 +142,7 @@ class ExhaustionMonitor {
 
   #check(nowMs: number): void {
     for (const { id, observation } of this.#nodes)
-      if (observation === undefined || observation.storage === 'failed')
-        fail(INVARIANT, `n${id} has stopped`);
+      if (observation === undefined || observation.storage === 'failed') fail(INVARIANT, `n${id} has stopped`);
     if (this.#expectedLeader === undefined) return;
     const { node, term } = this.#expectedLeader;
     const raft = node.observation?.raft;

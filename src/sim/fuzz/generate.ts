@@ -105,13 +105,7 @@ const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly F
   damage: ['members', 'replace', 'wipe', 'lyingDisk'],
 };
 /** Faults that occur only in the profiles that list them below. */
-const PROFILE_ONLY_FAULTS: readonly FaultKind[] = [
-  'fullDisks',
-  'noDescriptors',
-  'depose',
-  'logRot',
-  'rotTrap',
-];
+const PROFILE_ONLY_FAULTS: readonly FaultKind[] = ['fullDisks', 'noDescriptors', 'depose', 'logRot', 'rotTrap'];
 /** The faults that a profile adds to every run. A kind that is listed several times is chosen more often. */
 const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
   disk: [
@@ -161,9 +155,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
   };
   const commonFaults = FAULT_KINDS.filter((kind) => !PROFILE_ONLY_FAULTS.includes(kind));
   const kindChance = profile === 'damage' ? 0.15 : 0.5;
-  const kinds = commonFaults.filter(
-    (kind) => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind),
-  );
+  const kinds = commonFaults.filter((kind) => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind));
   const spareCount = profile === 'membership' ? random.int(1, 4) : 0;
   const extraFaults = EXTRA_FAULTS[profile] ?? [];
   const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
@@ -197,10 +189,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
     clientCount,
     keyCount: random.pick([1, 2, 4, 8, 20]),
     // The pauses are capped so that even a few clients in a short run complete `OPERATIONS_MIN` operations.
-    thinkMsMax: Math.min(
-      random.pick([0.2, 1, 1, 4]) * electionMs,
-      (clientCount * faultPhaseMs) / OPERATIONS_MIN,
-    ),
+    thinkMsMax: Math.min(random.pick([0.2, 1, 1, 4]) * electionMs, (clientCount * faultPhaseMs) / OPERATIONS_MIN),
     hasScans: random.chance(0.2),
     clientTimeoutMs: nodeSettings.requestTimeoutMs + 2000,
     faults: generateFaults({ faultPhaseMs, electionMs, random, kinds: [...kinds, ...extraFaults] }),
@@ -210,11 +199,7 @@ export function generateRunPlan(profile: NodeProfile, seed: number, broken: stri
 /**
  * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `allZeroChance`, all delays are 0.
  */
-export function generateTimeoutOffsets(
-  random: Random,
-  count: number,
-  allZeroChance = 0.8,
-): readonly number[] {
+export function generateTimeoutOffsets(random: Random, count: number, allZeroChance = 0.8): readonly number[] {
   if (random.chance(allZeroChance)) return Array.from({ length: count }, () => 0);
   return Array.from({ length: count }, () => (10 - random.int(0, 10)) / 10);
 }
@@ -278,8 +263,7 @@ function generateStorage(profile: NodeProfile, seedName: string): StorageSetting
 
 /** Generates the link quality for the fault phase. In most runs, it is worse than `healthyLinks`. */
 function generateLinkFaults(baseQuality: LinkQuality, random: Random, electionMs: number): LinkQuality {
-  const generateOrZero = (chance: number, generate: () => number): number =>
-    random.chance(chance) ? generate() : 0;
+  const generateOrZero = (chance: number, generate: () => number): number => (random.chance(chance) ? generate() : 0);
   if (random.chance(0.3)) return baseQuality;
   return {
     ...baseQuality,

@@ -115,8 +115,7 @@ export class InvariantChecker {
     if (wasLeader) this.#checkAppendOnly(tracked, observation);
     if (previous === undefined) this.#checkRecoveredLog(tracked, observation);
     else this.#updateLog(tracked, observation);
-    if (observation.raft.role === 'leader' && !wasLeader)
-      this.#checkNewLeader(tracked, previous, observation.raft);
+    if (observation.raft.role === 'leader' && !wasLeader) this.#checkNewLeader(tracked, previous, observation.raft);
     tracked.durableIndex = Math.min(observation.raft.durable, tracked.log.lastIndex);
     const isRestoring =
       previous !== undefined && tracked.isAssumedComplete && tracked.durableIndex < tracked.log.lastIndex;
@@ -167,8 +166,7 @@ export class InvariantChecker {
     const { raft, snapshotIndex, base } = observation;
     const durableBaseIndex = Math.min(raft.durable, raft.first - 1);
     const isSnapshotPending =
-      isExhausted(observation) &&
-      (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durableIndex);
+      isExhausted(observation) && (durableBaseIndex < raft.first - 1 || durableBaseIndex <= tracked.durableIndex);
     const isOrdered =
       (isSnapshotPending || (base.index <= snapshotIndex && raft.first - 1 <= snapshotIndex)) &&
       snapshotIndex <= raft.applied &&
@@ -204,8 +202,7 @@ export class InvariantChecker {
     const previousHash = log.at(index);
     log.reset(observation.base.index, this.#checkBaseHash(tracked, observation));
     this.#recordAppended(tracked, observation);
-    const hadCommittedEntry =
-      previousHash !== undefined && previousHash === this.#committedEntries.get(index)?.hash;
+    const hadCommittedEntry = previousHash !== undefined && previousHash === this.#committedEntries.get(index)?.hash;
     if (
       hadCommittedEntry &&
       !observation.isAbstaining &&
@@ -224,11 +221,7 @@ export class InvariantChecker {
       // A snapshot from a peer may end at an entry that conflicts with this node's log.
       if (log.at(base.index) === hash) log.compactBefore(base.index);
       else if (base.index < log.firstIndex || log.lastIndex <= base.index) log.reset(base.index, hash);
-      else
-        fail(
-          'log matching',
-          `n${tracked.id} keeps entries after a snapshot at ${base.index} that contradicts them`,
-        );
+      else fail('log matching', `n${tracked.id} keeps entries after a snapshot at ${base.index} that contradicts them`);
     }
     this.#recordAppended(tracked, observation);
   }
@@ -238,8 +231,7 @@ export class InvariantChecker {
    */
   #checkBaseHash({ id }: TrackedNode, { base }: Observation): number {
     const hash = this.#hashesByPosition.get(encodePosition(base.term, base.index));
-    if (hash === undefined)
-      fail('log matching', `n${id} begins its log after a position that no log ever had`);
+    if (hash === undefined) fail('log matching', `n${id} begins its log after a position that no log ever had`);
     const committedHash = this.#committedEntries.get(base.index)?.hash;
     if (committedHash !== undefined && committedHash !== hash)
       fail(
@@ -257,8 +249,7 @@ export class InvariantChecker {
       const position = encodePosition(term, index);
       const knownHash = this.#hashesByPosition.get(position);
       if (knownHash === undefined) this.#hashesByPosition.set(position, hash);
-      else if (knownHash !== hash)
-        fail('log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
+      else if (knownHash !== hash) fail('log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
     }
     assert(
       log.lastIndex === raft.last.index && (appended.at(-1)?.term ?? raft.last.term) === raft.last.term,
@@ -291,18 +282,13 @@ export class InvariantChecker {
   }
 
   /** Checks that the entries that a follower has acknowledged are on its disk, unless a later leader has changed its log. */
-  #checkMatchIndexes(
-    { log }: TrackedNode,
-    previous: Observation | undefined,
-    { id, term, peers }: RaftStatus,
-  ): void {
+  #checkMatchIndexes({ log }: TrackedNode, previous: Observation | undefined, { id, term, peers }: RaftStatus): void {
     for (const [i, { id: peer, match }] of peers.entries()) {
       const before = previous?.raft.peers[i];
       if (match === 0 || (before?.id === peer && before.match === match)) continue;
       const follower = this.#nodes.get(peer);
       if (follower === undefined || follower.isAssumedComplete || follower.diskGeneration > 0) continue;
-      if (getHighestTerm(follower) > term || match <= follower.log.firstIndex || match <= log.firstIndex)
-        continue;
+      if (getHighestTerm(follower) > term || match <= follower.log.firstIndex || match <= log.firstIndex) continue;
       if (follower.durableIndex >= match && follower.log.at(match) === log.at(match)) continue;
       fail(
         'durable before reply',
@@ -321,16 +307,12 @@ export class InvariantChecker {
       const committedEntry = this.#committedEntries.get(index);
       if (committedEntry === undefined) this.#committedEntries.set(index, { hash, term });
       else if (committedEntry.hash !== hash)
-        fail(
-          'committed is immutable',
-          `n${id} commits an entry ${index} that differs from the one committed before`,
-        );
+        fail('committed is immutable', `n${id} commits an entry ${index} that differs from the one committed before`);
     }
     const hasAdvanced = commit > this.#commitIndex;
     this.#commitIndex = Math.max(this.#commitIndex, commit);
     this.#configs.checkNode(observation, previous, log.at(observation.raft.configIndex), this.#commitIndex);
-    if (hasAdvanced || previous === undefined || observation.truncatedAfter !== undefined)
-      this.#checkDurable();
+    if (hasAdvanced || previous === undefined || observation.truncatedAfter !== undefined) this.#checkDurable();
     if (observation.raft.role === 'leader' && previous !== undefined && commit > previous.raft.commit)
       this.#checkCommitQuorum(previous, observation);
   }
@@ -372,27 +354,19 @@ export class InvariantChecker {
     const hash = this.#committedEntries.get(index)?.hash;
     if (hash === undefined) return undefined;
     const holders = new Set<NodeId>();
-    for (const tracked of this.#nodes.values())
-      if (hasDurableEntry(tracked, index, hash)) holders.add(tracked.id);
+    for (const tracked of this.#nodes.values()) if (hasDurableEntry(tracked, index, hash)) holders.add(tracked.id);
     return holders;
   }
 
   /** Checks that state machines are equal at equal applied indexes. */
   #checkState(tracked: TrackedNode, previous: Observation | undefined, observation: Observation): void {
     const { applied } = observation.raft;
-    if (
-      previous !== undefined &&
-      previous.raft.applied === applied &&
-      previous.stateHash === observation.stateHash
-    )
+    if (previous !== undefined && previous.raft.applied === applied && previous.stateHash === observation.stateHash)
       return;
     const knownHash = this.#stateHashes.get(applied);
     if (knownHash === undefined) this.#stateHashes.set(applied, observation.stateHash);
     else if (knownHash !== observation.stateHash)
-      fail(
-        'equal states',
-        `n${tracked.id} at ${applied} has state ${observation.stateHash}, another had ${knownHash}`,
-      );
+      fail('equal states', `n${tracked.id} at ${applied} has state ${observation.stateHash}, another had ${knownHash}`);
   }
 }
 

@@ -34,8 +34,7 @@ export class LeaderChecker {
     if (lastLed?.term === raft.term && lastLed.bootId === node.bootId) return this.#checkDisk(node, turn);
     this.#lastLedTerms.set(node.id, { term: raft.term, bootId: node.bootId });
     for (const { id, observation, clock } of others)
-      if (id !== node.id)
-        checkLease({ winner: node.id, term: raft.term }, observation?.raft, clock.read(nowMs));
+      if (id !== node.id) checkLease({ winner: node.id, term: raft.term }, observation?.raft, clock.read(nowMs));
   }
 
   /**
@@ -47,8 +46,7 @@ export class LeaderChecker {
     turn: { readonly diskMs: number; readonly appendedCount: number },
   ): void {
     // The node can measure the sync only with its own clock, which may drift.
-    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appendedCount === 0)
-      return;
+    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appendedCount === 0) return;
     if (observation?.raft.config.voters.every((voter) => voter === id) === true) return;
     fail(
       'availability',

@@ -68,10 +68,7 @@ function finishMemberChanges(run: RunState): void {
     ensureRunning(run, id, 0);
   }
   scheduler.run(
-    scheduler.nowMs +
-      2 * plan.node.requestTimeoutMs +
-      ELECTION_TIMEOUTS_MAX * 2 * plan.electionMs +
-      IN_FLIGHT_MS_MAX,
+    scheduler.nowMs + 2 * plan.node.requestTimeoutMs + ELECTION_TIMEOUTS_MAX * 2 * plan.electionMs + IN_FLIGHT_MS_MAX,
   );
 }
 
@@ -87,16 +84,10 @@ function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   // Nodes that wait to be added, or were removed, may have any configuration.
   const isAgreed = scheduler.nodes.every(
     ({ id, config }) =>
-      !members.includes(id) ||
-      (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
+      !members.includes(id) || (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
   );
   const undamaged = run.intactNodes.filter((id) => !nemesis.disks.damagedNodes.has(id));
-  if (
-    firstConfig === undefined ||
-    !isAgreed ||
-    firstConfig.outgoing.length > 0 ||
-    firstConfig.promoting.length > 0
-  )
+  if (firstConfig === undefined || !isAgreed || firstConfig.outgoing.length > 0 || firstConfig.promoting.length > 0)
     return undamaged;
   const majority = Math.floor(firstConfig.voters.length / 2) + 1;
   const voters = undamaged.filter((id) => firstConfig.voters.includes(id));
@@ -132,12 +123,7 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
   return { healthyIds, slowIds };
 }
 
-function injectFault(
-  run: RunState,
-  id: NodeId,
-  fault: (typeof MINORITY_FAULTS)[number],
-  random: Random,
-): void {
+function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[number], random: Random): void {
   const { scheduler, plan } = run;
   const { network } = scheduler;
   const others = plan.nodes.filter((other) => other !== id);
@@ -175,9 +161,7 @@ function findLeaderAndMembers(
   const nodes = healthyIds.map((id) => run.scheduler.node(id));
   const available = [...nodes, ...slowIds.map((id) => run.scheduler.node(id))];
   const leaders = available.filter(({ observation }) => observation?.raft.role === 'leader');
-  const [leader] = leaders.toSorted(
-    (a, b) => (b.observation?.raft.term ?? 0) - (a.observation?.raft.term ?? 0),
-  );
+  const [leader] = leaders.toSorted((a, b) => (b.observation?.raft.term ?? 0) - (a.observation?.raft.term ?? 0));
   if (leader?.config === undefined) return undefined;
   const members = listMembers(leader.config);
   return [leader, ...nodes.filter((node) => node !== leader && members.includes(node.id))];
@@ -292,8 +276,7 @@ function awaitConvergence(run: RunState, failureMessage: string): readonly Sched
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;
   const hasConverged = (): boolean => {
-    if (!workload.isIdle || scheduler.nodes.some(({ pendingRequestIds }) => pendingRequestIds.size > 0))
-      return false;
+    if (!workload.isIdle || scheduler.nodes.some(({ pendingRequestIds }) => pendingRequestIds.size > 0)) return false;
     const members = findLeaderAndMembers(run, run.intactNodes);
     const lastIndex = members?.[0]?.observation?.raft.last.index;
     return members !== undefined && members.every((node) => isUpToDate(node, lastIndex));
@@ -309,12 +292,7 @@ function awaitConvergence(run: RunState, failureMessage: string): readonly Sched
 function isUpToDate({ observation }: ScheduledNode, leaderLastIndex: number | undefined): boolean {
   if (observation === undefined) return false;
   const { leader, applied, last: ownLast, config } = observation.raft;
-  return (
-    leader !== 0 &&
-    applied === ownLast.index &&
-    ownLast.index === leaderLastIndex &&
-    config.outgoing.length === 0
-  );
+  return leader !== 0 && applied === ownLast.index && ownLast.index === leaderLastIndex && config.outgoing.length === 0;
 }
 
 function describeNodes(nodes: readonly ScheduledNode[]): string {

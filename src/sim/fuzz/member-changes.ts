@@ -5,11 +5,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import { type Config, type MemberChange, listMembers } from '../../raft/membership.ts';
 
 /** Generates one to three changes that take effect together. */
-export function generateChanges(
-  config: Config,
-  nodes: readonly NodeId[],
-  random: Random,
-): readonly MemberChange[] {
+export function generateChanges(config: Config, nodes: readonly NodeId[], random: Random): readonly MemberChange[] {
   const members = random.toShuffled(listMembers(config));
   const spares = random.toShuffled(nodes.filter((id) => !members.includes(id)));
   const count = random.chance(0.6) ? 1 : random.int(2, 3);
@@ -18,10 +14,8 @@ export function generateChanges(
     const member = at(members, i % members.length);
     const spare = spares[i];
     const isGrowing = spare !== undefined && random.chance(config.voters.length <= 3 ? 0.7 : 0.4);
-    if (isGrowing)
-      changes.push({ kind: random.chance(0.8) ? 'add' : 'addLearner', node: spare, address: '' });
-    else if (config.learners.includes(member) && random.chance(0.7))
-      changes.push({ kind: 'promote', node: member });
+    if (isGrowing) changes.push({ kind: random.chance(0.8) ? 'add' : 'addLearner', node: spare, address: '' });
+    else if (config.learners.includes(member) && random.chance(0.7)) changes.push({ kind: 'promote', node: member });
     else changes.push({ kind: 'remove', node: member });
   }
   return changes;

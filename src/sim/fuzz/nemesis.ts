@@ -69,8 +69,7 @@ export class Nemesis {
   /** Must be called after each turn of a node. */
   onTurnFinished(id: NodeId, observation: Observation): void {
     this.disks.onTurnFinished(id, observation);
-    if (observation.truncatedAfter !== undefined && !this.schedule.hasEnded)
-      this.#truncationCallbacks.pop()?.(id);
+    if (observation.truncatedAfter !== undefined && !this.schedule.hasEnded) this.#truncationCallbacks.pop()?.(id);
   }
 
   /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
@@ -111,9 +110,7 @@ export class Nemesis {
       return { id, pairs, targetText: `(${kind}) around n${id}`, other, durationMs, durationText };
     };
     const defineLinkFault =
-      (
-        inject: (links: ReturnType<typeof generateLinkFault>, random: Random) => string | undefined,
-      ): InjectFault =>
+      (inject: (links: ReturnType<typeof generateLinkFault>, random: Random) => string | undefined): InjectFault =>
       (id, random) =>
         plan.nodes.length < 2 ? undefined : inject(generateLinkFault(id, random), random);
     return {
@@ -167,9 +164,7 @@ export class Nemesis {
     const writeCount = random.int(1, DEPOSED_WRITES_MAX);
     this.#cutLinks(generatePartition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writeCount; i++) {
-      const request = createWriteRequest(
-        createPut('deposed', `${scheduler.eventCount}/${i}`.padStart(10, '0')),
-      );
+      const request = createWriteRequest(createPut('deposed', `${scheduler.eventCount}/${i}`.padStart(10, '0')));
       this.schedule.after((random.ratio() * plan.electionMs) / 4, () => {
         if (scheduler.node(leader).isUp) scheduler.submit(leader, request);
       });
@@ -230,8 +225,7 @@ export class Nemesis {
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },
       trap: (_, random) => {
-        for (let i = random.int(1, 3); i > 0; i--)
-          this.#truncationCallbacks.push((id) => this.#crashSoon(id, random));
+        for (let i = random.int(1, 3); i > 0; i--) this.#truncationCallbacks.push((id) => this.#crashSoon(id, random));
         return 'crash the next node that truncates its log';
       },
       rotTrap: (_, random) => {
@@ -293,8 +287,7 @@ export class Nemesis {
   #awaitRemoval(id: NodeId, random: Random, pollsLeft: number): void {
     const { plan, scheduler, supervisor, onNodeReplaced } = this.#target;
     this.schedule.after(plan.electionMs * REMOVAL_POLL_INTERVAL, () => {
-      if (!this.#isRemoved(id))
-        return pollsLeft > 1 ? this.#awaitRemoval(id, random, pollsLeft - 1) : undefined;
+      if (!this.#isRemoved(id)) return pollsLeft > 1 ? this.#awaitRemoval(id, random, pollsLeft - 1) : undefined;
       scheduler.annotate(`n${id} is removed: replace its machine`);
       onNodeReplaced(id);
       scheduler.wipe(id, true);
@@ -321,10 +314,7 @@ export class Nemesis {
     this.schedule.after(plan.electionMs * ADD_REQUEST_INTERVAL, () => {
       const { config } = scheduler;
       if (config === undefined || listMembers(config).includes(id)) return;
-      this.#submitRequest(
-        { kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] },
-        random,
-      );
+      this.#submitRequest({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, random);
       if (requestsLeft > 1) this.#addMember(id, random, requestsLeft - 1);
     });
   }

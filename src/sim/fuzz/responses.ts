@@ -56,17 +56,13 @@ export class ResponseChecker {
     }
     const command = decodeWriteOperation(request);
     const kind = command?.kind ?? request.kind;
-    if (reply.kind !== RESPONSE_KINDS[kind])
-      fail('one response', `a ${kind} was answered with ${reply.kind}`);
+    if (reply.kind !== RESPONSE_KINDS[kind]) fail('one response', `a ${kind} was answered with ${reply.kind}`);
     if (reply.kind !== 'done') return;
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : describeCommand(session);
     const earlierWrite = this.#writesByIndex.get(reply.index);
     if (earlierWrite !== undefined && earlierWrite !== write)
-      fail(
-        'exactly once',
-        `${write} was acknowledged with index ${reply.index}, like ${earlierWrite} before`,
-      );
+      fail('exactly once', `${write} was acknowledged with index ${reply.index}, like ${earlierWrite} before`);
     this.#writesByIndex.set(reply.index, write);
     if (session !== undefined) this.#checkSameResponse(session, reply);
   }
@@ -81,10 +77,7 @@ export class ResponseChecker {
     const earlierResponse = responses.get(session.seq);
     if (earlierResponse === undefined) responses.set(session.seq, text);
     else if (earlierResponse !== text)
-      fail(
-        'exactly once',
-        `${describeCommand(session)} was answered with ${earlierResponse}, then with ${text}`,
-      );
+      fail('exactly once', `${describeCommand(session)} was answered with ${earlierResponse}, then with ${text}`);
   }
 }
 

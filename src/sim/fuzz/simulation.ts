@@ -17,14 +17,7 @@ import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
 import { checkRecovery } from './liveness.ts';
 import { Nemesis } from './nemesis.ts';
-import {
-  PathCoverage,
-  type NodeProfile,
-  type RunOptions,
-  type RunResult,
-  type RunSeed,
-  executeRun,
-} from './report.ts';
+import { PathCoverage, type NodeProfile, type RunOptions, type RunResult, type RunSeed, executeRun } from './report.ts';
 import { type ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { TrafficMeter } from './availability.ts';
@@ -248,8 +241,7 @@ class Simulation implements RunState, SchedulerObserver {
     if (!plan.hasWarmUp) return;
     const untilMs = 40 * plan.electionMs + 1000;
     const initialMembers = plan.node.voters.map((id) => scheduler.node(id));
-    const isReady = (): boolean =>
-      initialMembers.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
+    const isReady = (): boolean => initialMembers.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
     if (!scheduler.run(untilMs, isReady))
       fail('liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
   }

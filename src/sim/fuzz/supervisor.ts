@@ -21,15 +21,10 @@ export class Supervisor {
   #areRestartsPaused = false;
 
   /** @param electionMs the unit by which restart delays are scaled */
-  constructor(
-    scheduler: Scheduler,
-    { seed, electionMs }: { readonly seed: string; readonly electionMs: number },
-  ) {
+  constructor(scheduler: Scheduler, { seed, electionMs }: { readonly seed: string; readonly electionMs: number }) {
     this.#scheduler = scheduler;
     this.#electionMs = electionMs;
-    this.#randomByNode = new Map(
-      scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]),
-    );
+    this.#randomByNode = new Map(scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]));
   }
 
   scheduleRestart(id: NodeId): void {

@@ -2,16 +2,7 @@
 import type { RunFailure, RunResult } from './report.ts';
 
 /** `vacuous` counts the seeds that proved nothing, and `doubled` counts the seeds that were run twice and compared. */
-const COUNTER_NAMES = [
-  'seeds',
-  'simulatedMs',
-  'events',
-  'ok',
-  'failed',
-  'unknown',
-  'vacuous',
-  'doubled',
-] as const;
+const COUNTER_NAMES = ['seeds', 'simulatedMs', 'events', 'ok', 'failed', 'unknown', 'vacuous', 'doubled'] as const;
 
 export interface Totals extends Readonly<Record<(typeof COUNTER_NAMES)[number], number>> {
   /** How often each kind of fault happened. */
@@ -70,10 +61,7 @@ export function addTotals(a: Totals, b: Totals): Totals {
   return sum;
 }
 
-function addCounts(
-  a: ReadonlyMap<string, number>,
-  b: ReadonlyMap<string, number>,
-): ReadonlyMap<string, number> {
+function addCounts(a: ReadonlyMap<string, number>, b: ReadonlyMap<string, number>): ReadonlyMap<string, number> {
   const sum = new Map(a);
   for (const [name, count] of b) sum.set(name, (sum.get(name) ?? 0) + count);
   return sum;

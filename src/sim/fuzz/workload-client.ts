@@ -114,8 +114,7 @@ export class WorkloadClient {
     if (roll < 36 && options.hasScans) return createScan(keys, new Map());
     if (roll < 46) return { kind: 'delete', key, existed: undefined };
     const value = this.#workload.nextValue();
-    if (roll < 66)
-      return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
+    if (roll < 66) return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
     return { kind: 'set', key, value };
   }
 
@@ -200,9 +199,7 @@ export class WorkloadClient {
   /** Retries the operation if that is safe, and otherwise ends it. */
   #retry(task: Task): void {
     const isRetrySafe =
-      !isWrite(task.action) ||
-      !task.mayHaveApplied ||
-      decodeWriteOperation(task.request)?.session !== undefined;
+      !isWrite(task.action) || !task.mayHaveApplied || decodeWriteOperation(task.request)?.session !== undefined;
     if (isRetrySafe && (task.isFinal || task.attempts < ATTEMPTS_MAX))
       this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
     else this.#giveUp(task);
@@ -217,10 +214,7 @@ export class WorkloadClient {
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
     if (action.kind === 'txn' && result?.kind === 'page') {
       const values = new Map(
-        result.rows.map((keyValue) => [
-          decodeUtf8Lossy(fromLatin1(keyValue.key)),
-          decodeUtf8Lossy(keyValue.value),
-        ]),
+        result.rows.map((keyValue) => [decodeUtf8Lossy(fromLatin1(keyValue.key)), decodeUtf8Lossy(keyValue.value)]),
       );
       return this.#recordSuccess(task, createScan(this.#workload.keys, values));
     }

@@ -85,11 +85,7 @@ export interface Simulation extends ProcessContext {
    *
    * @throws OxideError `bad_request` if the name is `test` or is already in use
    */
-  readonly spawn: (
-    name: string,
-    run: (context: ProcessContext) => unknown,
-    options?: SpawnOptions,
-  ) => SimulatedProcess;
+  readonly spawn: (name: string, run: (context: ProcessContext) => unknown, options?: SpawnOptions) => SimulatedProcess;
   /**
    * Wraps an object, such as a fake database, as an external service. Its methods run to completion even if the caller is killed.
    * Their asynchronous results behave like the store's responses: they are delayed while the caller is paused, and never reach a

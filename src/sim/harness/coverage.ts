@@ -42,8 +42,7 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) it may take up to that long. R
       : isLoading
         ? `A module was still loading after ${spentText}. Give the test ${seconds} s.`
         : `A run does not end in time: its test still waits after ${spentText}. Does it wait for a server that never returns? If not, give the test ${seconds} s.`;
-  const traceText =
-    pointCount === undefined && traceLines.length > 0 ? `So far:\n\n${traceLines.join('\n')}\n\n` : '';
+  const traceText = pointCount === undefined && traceLines.length > 0 ? `So far:\n\n${traceLines.join('\n')}\n\n` : '';
   return new OxideError('simulation_incomplete', `${reason}\n\n${traceText}${advice}\n`);
 }
 

@@ -90,9 +90,7 @@ export class EventLog {
       if (source !== processName || event.kind !== 'step') return [];
       // Random ids are removed, so that a loop that generates a new id each time keeps the same label.
       const text =
-        event.request === undefined
-          ? TIMER_LABEL
-          : new IdNormalizer().normalize(formatRequest(event.request));
+        event.request === undefined ? TIMER_LABEL : new IdNormalizer().normalize(formatRequest(event.request));
       const label = text.replaceAll(/\d+/g, '#');
       const point = `${previousLabel} → ${label}`;
       previousLabel = label;
@@ -127,11 +125,7 @@ function summarizeEntry(entry: LoggedEvent | undefined): string {
   if (entry === undefined) return 'the end';
   const { atMs, source, event } = entry;
   const text =
-    event.kind === 'text'
-      ? event.text
-      : event.request === undefined
-        ? TIMER_LABEL
-        : formatRequest(event.request);
+    event.kind === 'text' ? event.text : event.request === undefined ? TIMER_LABEL : formatRequest(event.request);
   return `"${atMs.toFixed(3)} ${source} ${text}"`;
 }
 
@@ -143,8 +137,7 @@ export function formatEvent(event: ProcessEvent): string {
   const requestText = formatRequest(request);
   if (reply.kind === 'error') return requestText === '' ? '' : `${requestText} → ${reply.message}`;
   if (reply.kind === 'read') {
-    const shouldOmitResult =
-      requestText === '' || (request.kind === 'query' && isRevisionQuery(request.query));
+    const shouldOmitResult = requestText === '' || (request.kind === 'query' && isRevisionQuery(request.query));
     return shouldOmitResult ? requestText : `${requestText} → ${formatReadResult(reply.result)}`;
   }
   if (reply.kind !== 'done') return requestText;
@@ -195,9 +188,7 @@ function formatOperation(operation: Operation): string {
   if (operation.kind === 'put' && !operation.ignoreValue) {
     const { key, value, onlyIf } = operation;
     const condition =
-      onlyIf === undefined
-        ? ''
-        : ` if it is ${onlyIf.value === undefined ? 'absent' : formatData(onlyIf.value)}`;
+      onlyIf === undefined ? '' : ` if it is ${onlyIf.value === undefined ? 'absent' : formatData(onlyIf.value)}`;
     return `${formatData(key)}=${formatData(value)}${condition}`;
   }
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);

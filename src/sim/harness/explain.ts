@@ -24,21 +24,14 @@ export async function explainFailure(
 ): Promise<unknown> {
   const secondRun = await rerun(undefined, hasSingleFault);
   if (secondRun.log.structureHash !== failedRun.log.structureHash)
-    return appendToError(
-      failedRun.error,
-      describeNondeterminism(seed, failedRun, secondRun, resourceLocations),
-    );
+    return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, secondRun, resourceLocations));
   const minimalRun = hasSingleFault ? secondRun : await rerun(await minimizeFaults(failedRun, rerun), true);
   // The rerun can pass if the failure depended on global state that earlier runs left behind.
   if (!minimalRun.hasFailed)
-    return appendToError(
-      failedRun.error,
-      describeNondeterminism(seed, failedRun, minimalRun, resourceLocations),
-    );
+    return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, minimalRun, resourceLocations));
   const { error, atMs, failureTrace, faultNames, encodeRecording } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
-  const totalText =
-    faultNames.length === failedRun.faultNames.length ? '' : ` of its ${failedRun.faultNames.length}`;
+  const totalText = faultNames.length === failedRun.faultNames.length ? '' : ` of its ${failedRun.faultNames.length}`;
   const faultsText =
     faultNames.length === 0
       ? 'without faults'
@@ -62,10 +55,7 @@ Watch the store:       npx oxide-kv replay ${saveReplayFile(`seed-${seed}-${fail
  * tries to remove all faults, then halves, and finally single faults, and keeps each removal after which the run still fails with
  * the same error. There is no time limit, so every machine produces the same report.
  */
-async function minimizeFaults(
-  failedRun: RunResult,
-  rerun: RerunContext['rerun'],
-): Promise<ReadonlySet<string>> {
+async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']): Promise<ReadonlySet<string>> {
   let neededFaults = failedRun.faultNames;
   for (
     let chunkSize = neededFaults.length;
@@ -74,10 +64,7 @@ async function minimizeFaults(
   ) {
     // The last faults are removed first, because most of them began after the damage was done.
     for (let end = neededFaults.length; end > 0; end -= chunkSize) {
-      const fewerFaults = [
-        ...neededFaults.slice(0, Math.max(0, end - chunkSize)),
-        ...neededFaults.slice(end),
-      ];
+      const fewerFaults = [...neededFaults.slice(0, Math.max(0, end - chunkSize)), ...neededFaults.slice(end)];
       const result = await rerun(new Set(fewerFaults));
       if (result.hasFailed && findErrorOrigin(result.error) === findErrorOrigin(failedRun.error))
         neededFaults = fewerFaults;

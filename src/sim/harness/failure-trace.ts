@@ -85,8 +85,7 @@ function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
         break;
       }
     }
-    if (!isRetry)
-      lines.splice(insertIndex, 0, { ...entry, text, atMs: lines[insertIndex]?.atMs ?? entry.atMs });
+    if (!isRetry) lines.splice(insertIndex, 0, { ...entry, text, atMs: lines[insertIndex]?.atMs ?? entry.atMs });
   }
   return lines;
 }
@@ -100,15 +99,12 @@ export function getStoreOrder(request: Request, reply: Reply): number | undefine
   const { result } = reply;
   if (!('revision' in result)) return undefined;
   // Transactions and scans read at the revision at which they began.
-  const requestedRevision =
-    request.kind === 'query' && 'revision' in request.query ? request.query.revision : 0;
+  const requestedRevision = request.kind === 'query' && 'revision' in request.query ? request.query.revision : 0;
   if (requestedRevision > 0) return requestedRevision + 0.5;
   return reply.kind === 'done' && hasWritten(reply.result) ? result.revision : result.revision + 0.5;
 }
 
 function hasWritten(result: OperationResult | TxnStepResult): boolean {
   if (result.kind === 'txn') return result.responses.some(hasWritten);
-  return result.kind === 'put'
-    ? result.isUnmet !== true
-    : result.kind === 'deleteRange' && result.deleted > 0;
+  return result.kind === 'put' ? result.isUnmet !== true : result.kind === 'deleteRange' && result.deleted > 0;
 }

@@ -86,8 +86,7 @@ function randomInt(env: ProcessEnvironment, args: readonly unknown[]): unknown {
   return returnOrCallBack(env, args, min + (id.readUIntBE(0, id.length) % (end - min)));
 }
 
-const randomBytes: Fake = (env, args) =>
-  returnOrCallBack(env, args, fillRandom(env, Buffer.alloc(Number(args[0]))));
+const randomBytes: Fake = (env, args) => returnOrCallBack(env, args, fillRandom(env, Buffer.alloc(Number(args[0]))));
 
 /** Fakes for the random number functions of `node:crypto` and of the global `crypto`. */
 export const RANDOM_FAKES: Fakes = {
@@ -122,11 +121,7 @@ function callIfPresent(target: unknown, method: string, ...args: readonly unknow
 }
 
 function createInstant(env: ProcessEnvironment): unknown {
-  return callIfPresent(
-    getValueAtPath(globalThis, 'Temporal', 'Instant'),
-    'fromEpochMilliseconds',
-    env.wallMs(),
-  );
+  return callIfPresent(getValueAtPath(globalThis, 'Temporal', 'Instant'), 'fromEpochMilliseconds', env.wallMs());
 }
 
 const createZonedDateTime: Fake = (env, [zone = new Intl.DateTimeFormat().resolvedOptions().timeZone]) =>

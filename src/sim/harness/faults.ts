@@ -122,8 +122,7 @@ export class FaultInjector {
     const { faultNumber, random } = plannedFault;
     this.#planNext(supervised, faultNumber + 1);
     const fault = random.pick(this.#kinds);
-    const ttlMs =
-      fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
+    const ttlMs = fault === 'isolate' ? 0 : (this.#dependencies.locks.listTtls(name, this.#store.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
     const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.ratio();
     if (fault !== 'crash' || supervised.restarts)
@@ -225,11 +224,7 @@ export function listSingleFaults(
 }
 
 /** For each of these steps of a process, computes the fault durations that outlast its locks, longest first. */
-function computeDurations(
-  log: EventLog,
-  name: string,
-  steps: readonly number[],
-): readonly (readonly number[])[] {
+function computeDurations(log: EventLog, name: string, steps: readonly number[]): readonly (readonly number[])[] {
   const holder: LockHolder = { name };
   const locks = new LockTracker();
   const selectedSteps = new Set(steps);

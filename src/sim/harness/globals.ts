@@ -71,8 +71,7 @@ function replaceFunction(owner: object, name: string, implementation: Fake): voi
 function replaceAll(owner: unknown, fakes: Fakes): void {
   // Not every realm has all of these objects.
   if (typeof owner !== 'object' && typeof owner !== 'function') return;
-  for (const [name, implementation] of Object.entries(fakes))
-    replaceFunction(owner ?? {}, name, implementation);
+  for (const [name, implementation] of Object.entries(fakes)) replaceFunction(owner ?? {}, name, implementation);
 }
 
 function replaceClearFunctions(owner: object): void {
@@ -97,8 +96,7 @@ function replaceDate(realm: object): void {
   if (typeof real !== 'function' || installedFakes.has(real)) return;
   replaceAll(real, { now: (env) => env.wallMs() });
   const fakeDate = new Proxy(real, {
-    construct: (target, args, newTarget): object =>
-      Reflect.construct(target, resolveDateArguments(args), newTarget),
+    construct: (target, args, newTarget): object => Reflect.construct(target, resolveDateArguments(args), newTarget),
     apply: (target) => String(Reflect.construct(target, resolveDateArguments([]))),
   });
   installedFakes.add(fakeDate);
@@ -203,8 +201,7 @@ function replaceEverything(realm: object): void {
     const [event, error, promise] = args;
     if (!UNCAUGHT_EVENTS.has(event)) return real(...args);
     // Promise libraries only warn about an unhandled rejection, whereas a native promise ends the process.
-    if (event === 'unhandledRejection' && !types.isPromise(promise))
-      env.print(`Unhandled: ${getErrorMessage(error)}`);
+    if (event === 'unhandledRejection' && !types.isPromise(promise)) env.print(`Unhandled: ${getErrorMessage(error)}`);
     else env.fail(error);
     return true;
   });

@@ -49,8 +49,7 @@ export class LockTracker {
   /** Lists the TTLs of the locks that a process holds, longest first. */
   listTtls(name: string, atMs: number): readonly number[] {
     const ownLocks = [...this.#heldLocks.values()].filter(
-      ({ holder, ttlMs, expiresAtMs }) =>
-        holder.name === name && ttlMs <= LOCK_TTL_MS_MAX && expiresAtMs > atMs,
+      ({ holder, ttlMs, expiresAtMs }) => holder.name === name && ttlMs <= LOCK_TTL_MS_MAX && expiresAtMs > atMs,
     );
     return [...new Set(ownLocks.map(({ ttlMs }) => ttlMs))].toSorted((a, b) => b - a);
   }
@@ -62,8 +61,7 @@ export class LockTracker {
     absentKeys: ReadonlySet<string> = new Set(),
   ): void {
     if (step.kind === 'put' && result.kind === 'put' && result.isUnmet !== true) {
-      const isNew =
-        absentKeys.has(step.key) || (step.onlyIf !== undefined && step.onlyIf.value === undefined);
+      const isNew = absentKeys.has(step.key) || (step.onlyIf !== undefined && step.onlyIf.value === undefined);
       if (isNew) this.#recordAcquisition(step, caller);
       else this.#recordRewrite(step, caller);
     }

@@ -240,10 +240,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   /** Runs a callback of the process now, or defers it until the process is thawed. */
-  #resume(
-    run: () => void,
-    { isStep, isTimer }: { readonly isStep: boolean; readonly isTimer: boolean },
-  ): void {
+  #resume(run: () => void, { isStep, isTimer }: { readonly isStep: boolean; readonly isTimer: boolean }): void {
     if (this.isDead) return;
     if (isStep && !this.#isFrozen) {
       this.stepCount += 1;

@@ -165,9 +165,7 @@ function getWaitLimitMs({ type, handle }: Resource, code: CodeState): number {
  * destroyed.
  */
 function isCompressing(handle: object): boolean {
-  const owner = Object.getOwnPropertySymbols(handle).find(
-    ({ description }) => description === 'owner_symbol',
-  );
+  const owner = Object.getOwnPropertySymbols(handle).find(({ description }) => description === 'owner_symbol');
   if (owner === undefined || getValueAtPath(Reflect.get(handle, owner), 'destroyed') !== false) return false;
   return ArrayBuffer.isView(Reflect.get(handle, 'buffer'));
 }
@@ -193,8 +191,6 @@ const PACKAGE_ROOT = new URL('../../..', import.meta.url).pathname;
 /** Whether a line of a stack trace is user code. */
 export function isUserFrame(line: string): boolean {
   return (
-    /^\s+at .*:\d+:\d+\)?$/.test(line) &&
-    !/node:|node_modules/.test(line) &&
-    !line.includes(`${PACKAGE_ROOT}src/`)
+    /^\s+at .*:\d+:\d+\)?$/.test(line) && !/node:|node_modules/.test(line) && !line.includes(`${PACKAGE_ROOT}src/`)
   );
 }

@@ -97,8 +97,7 @@ class Run {
     });
     this.#testProcess = this.#createProcess('test', 1, {
       beforeStep: () => undefined,
-      onExit: () =>
-        this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
+      onExit: () => this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
     });
   }
 
@@ -122,8 +121,7 @@ class Run {
       const hasStoppedEarly = await time.runFor(hangDeadlineMs - time.nowMs(), shouldStop);
       await resources?.waitForWork(this);
       signal?.throwIfAborted();
-      if (!hasStoppedEarly && hangDeadlineMs === this.#hangDeadlineMs)
-        this.#fail(new Error(this.#hangMessage));
+      if (!hasStoppedEarly && hangDeadlineMs === this.#hangDeadlineMs) this.#fail(new Error(this.#hangMessage));
       outcome = this.#outcome;
     }
     return {
@@ -196,11 +194,7 @@ class Run {
     this.#outcome ??= { hasFailed: true, error };
   }
 
-  #createProcess(
-    name: string,
-    bootId: number,
-    callbacks: Pick<ProcessObserver, 'beforeStep' | 'onExit'>,
-  ): SimProcess {
+  #createProcess(name: string, bootId: number, callbacks: Pick<ProcessObserver, 'beforeStep' | 'onExit'>): SimProcess {
     const { mask } = this.#options;
     const process: SimProcess = new SimProcess(name, { bootId, mask }, this.#store, {
       ...callbacks,

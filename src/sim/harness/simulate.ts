@@ -5,13 +5,7 @@
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../../lib/errors.ts';
 import { type OptionValidators, checkFunction, checkOptions } from '../../lib/options.ts';
-import {
-  expectAbortSignal,
-  expectBoolean,
-  isObject,
-  expectNatural,
-  expectNumber,
-} from '../../lib/validate.ts';
+import { expectAbortSignal, expectBoolean, isObject, expectNatural, expectNumber } from '../../lib/validate.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import type { SimulateOptions, SimulationReport } from './api.ts';
 import { describeChangingValues, explainFailure, formatList, describeNondeterminism } from './explain.ts';
@@ -19,13 +13,7 @@ import { type FaultPlan, type LongFault, hasNodeFaults, listSingleFaults } from 
 import { CURRENT_ENV, simulateGlobals } from './globals.ts';
 import { createIdMask } from './ids.ts';
 import { RealResources } from './real-resources.ts';
-import {
-  type TestBody,
-  DEFAULT_NODE_COUNT,
-  NODE_COUNT_WITHOUT_FAULTS,
-  type RunResult,
-  runOnce,
-} from './run.ts';
+import { type TestBody, DEFAULT_NODE_COUNT, NODE_COUNT_WITHOUT_FAULTS, type RunResult, runOnce } from './run.ts';
 import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
 import { describeAbandoned, createIncompleteError } from './coverage.ts';
@@ -86,11 +74,8 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
   const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis);
   const search = new SeedSearch(searchOptions, body);
   try {
-    const seedRange =
-      parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
-    return await (seedRange === undefined
-      ? search.runUntilTimeout(timeoutMs)
-      : search.runSeedRange(seedRange));
+    const seedRange = parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
+    return await (seedRange === undefined ? search.runUntilTimeout(timeoutMs) : search.runSeedRange(seedRange));
   } finally {
     search.close();
     restoreGlobals();
@@ -226,8 +211,7 @@ class SeedSearch {
           process.emitWarning(describeChangingValues(previousRun, baseline));
         this.#resetResourceTracking();
         if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${formatList(places)}`);
-        if (baseline.abandonedNames.length > 0)
-          process.emitWarning(describeAbandoned(baseline.abandonedNames));
+        if (baseline.abandonedNames.length > 0) process.emitWarning(describeAbandoned(baseline.abandonedNames));
         return baseline;
       }
       if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, places));
@@ -241,10 +225,7 @@ class SeedSearch {
     this.#faultlessRun = result;
     const { log, processes, hasExposedNodes } = result;
     if (hasExposedNodes) this.#nodeCount = DEFAULT_NODE_COUNT;
-    this.#plannedFaults = [
-      undefined,
-      ...(this.#options.faults === false ? [] : listSingleFaults(log, processes)),
-    ];
+    this.#plannedFaults = [undefined, ...(this.#options.faults === false ? [] : listSingleFaults(log, processes))];
   }
 
   /** Stops tracking real resources once a run has used none. */
@@ -310,8 +291,7 @@ class SeedSearch {
     const faults = this.#getFaultPlan(seed, faultNames);
     // A single fault needs the seed of the run in which its injection point was found.
     const runSeed = faults.kind === 'seed' ? seed : 1;
-    const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } =
-      this.#options;
+    const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } = this.#options;
     this.#failureTrace = new FailureTrace();
     return runOnce(
       {

@@ -2,12 +2,7 @@
  * Creates the clients of simulated processes. In a simulation, `connect()` also returns such a client, so that production code
  * runs unchanged.
  */
-import {
-  type ConnectOptions,
-  RemoteCluster,
-  RemoteShards,
-  setSimulatedConnect,
-} from '../../client/connect.ts';
+import { type ConnectOptions, RemoteCluster, RemoteShards, setSimulatedConnect } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
 import { PortTransport } from '../../client/port-transport.ts';
 import type { StatusDocument } from '../../client/status-document.ts';
@@ -62,11 +57,7 @@ function createProcessClient(
   return clusterCount === 1 ? at(clients, 0) : new RemoteShards(clients);
 }
 
-function createClusterClient(
-  { clients }: SimulatedStore,
-  process: SimProcess,
-  options: ConnectOptions,
-): RemoteCluster {
+function createClusterClient({ clients }: SimulatedStore, process: SimProcess, options: ConnectOptions): RemoteCluster {
   const transport = new PortTransport();
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(transport, {

@@ -29,14 +29,11 @@ const mark: Fake = (env, [name, options]) => {
 /** Resolves the name of a mark to its time. A number is returned unchanged. */
 function resolveMarkTime(env: ProcessEnvironment, nameOrTime: unknown): unknown {
   if (typeof nameOrTime !== 'string') return nameOrTime;
-  const ownMark = getTimeline(env).findLast(
-    ({ name, entryType }) => entryType === 'mark' && name === nameOrTime,
-  );
+  const ownMark = getTimeline(env).findLast(({ name, entryType }) => entryType === 'mark' && name === nameOrTime);
   if (ownMark !== undefined) return ownMark.startTime;
   // A mark that a module set before the simulation counts as time 0. The real function throws for any other unknown name.
   const real: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
-  const realMarks: unknown =
-    typeof real === 'function' && Reflect.apply(real, performance, [nameOrTime, 'mark']);
+  const realMarks: unknown = typeof real === 'function' && Reflect.apply(real, performance, [nameOrTime, 'mark']);
   return Array.isArray(realMarks) && realMarks.length > 0 ? 0 : nameOrTime;
 }
 

@@ -124,10 +124,7 @@ function sleep(env: ProcessEnvironment, ms: number, value: unknown, options: unk
 function noop(): void {}
 
 /** Fakes the promise version of `setInterval`. As in Node.js, ticks accumulate while the consumer is busy. */
-async function* generateTicks(
-  env: ProcessEnvironment,
-  [ms, value, options]: readonly unknown[],
-): AsyncGenerator {
+async function* generateTicks(env: ProcessEnvironment, [ms, value, options]: readonly unknown[]): AsyncGenerator {
   const signal = getValueAtPath(options, 'signal');
   let pendingTickCount = 0;
   let wake = noop;

@@ -53,8 +53,7 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
     for (const group of undecidedGroups) {
       const limit = Math.min(stepsPerGroup, stepsMax - steps);
       const limits = { stepsMax: limit, shouldStop };
-      const result =
-        limit > 0 && !shouldStop() ? checkOperations(group.operations, limits, initialState) : undefined;
+      const result = limit > 0 && !shouldStop() ? checkOperations(group.operations, limits, initialState) : undefined;
       steps += result?.steps ?? 0;
       if (result?.kind === 'violation') {
         const { keys, operations } = group;

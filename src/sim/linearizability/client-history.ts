@@ -204,8 +204,7 @@ export class ClientHistory implements History {
     const operations = [...history.endedOperations, ...history.pendingOperations];
     const result = checkHistory(operations, { initialState: 'unknown', stepsMax: STEPS_MAX });
     if (result.kind === 'linearizable') return;
-    if (result.kind === 'violation' && this.#hasAllWrites && !history.hasGaps)
-      this.#violation = result.explanation;
+    if (result.kind === 'violation' && this.#hasAllWrites && !history.hasGaps) this.#violation = result.explanation;
     else if (this.#uncheckableKeys.size < KEYS_MAX) this.#uncheckableKeys.add(key);
   }
 

@@ -38,8 +38,7 @@ interface Violation {
 export function explainViolation({ operations, initialState, steps, history }: Violation): Explanation {
   const suspects = shrink(operations, steps, initialState);
   // A read of a value that no operation wrote is a violation only if the keys were initially absent.
-  const simpleExplanation =
-    initialState === 'empty' ? findUnexplainedValue(suspects.suspects, history) : undefined;
+  const simpleExplanation = initialState === 'empty' ? findUnexplainedValue(suspects.suspects, history) : undefined;
   return simpleExplanation ?? { lines: suspects.suspects.map(createLine), reason: describeDeadEnd(suspects) };
 }
 
@@ -70,9 +69,7 @@ function formatStep(step: Step, hasResponse: boolean): string {
     }
     case 'cas': {
       const text = `cas ${key} from ${quote(step.expected)} to ${quote(step.value)}`;
-      return hasResponse && step.swapped !== undefined
-        ? `${text} ${step.swapped ? 'done' : 'refused'}`
-        : text;
+      return hasResponse && step.swapped !== undefined ? `${text} ${step.swapped ? 'done' : 'refused'}` : text;
     }
     default:
       return unreachable(step);
@@ -88,10 +85,7 @@ function quote(value: string | undefined): string {
 }
 
 /** Looks for the simplest explanation: an operation saw a value that no other operation can have written before it. */
-function findUnexplainedValue(
-  suspects: readonly Suspect[],
-  history: readonly Operation[],
-): Explanation | undefined {
+function findUnexplainedValue(suspects: readonly Suspect[], history: readonly Operation[]): Explanation | undefined {
   for (const suspect of suspects) {
     const { original, weakened } = suspect;
     if (original.outcome !== 'ok') continue;
@@ -161,8 +155,7 @@ function describeDeadEnd({ suspects, initialState }: ShrunkHistory): string {
   };
   const formatNumbers = (indexes: readonly number[]): string => indexes.map(formatNumber).join(', ');
   const currentValues = decodeCurrentValues(moves, deadEnd.currentPairs);
-  const orderText =
-    deadEnd.order.length === 0 ? 'First' : `The longest is ${formatNumbers(deadEnd.order)}. Next`;
+  const orderText = deadEnd.order.length === 0 ? 'First' : `The longest is ${formatNumbers(deadEnd.order)}. Next`;
   const [firstPending, ...otherPending] = deadEnd.pendingMoves;
   const obstacles = deadEnd.pendingMoves.map((index) => {
     const subject = otherPending.length === 0 ? 'it' : formatNumber(index);

@@ -186,8 +186,7 @@ export class HistoryReader {
     const { bytesMax, lineBytesMax } = this.#limits;
     if (this.#lineSplitter.hasOverflowed)
       throw new HistoryError(this.#lineCount + 1, `longer than ${lineBytesMax} bytes`);
-    if (this.#byteCount > bytesMax)
-      throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in all`);
+    if (this.#byteCount > bytesMax) throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in all`);
   }
 
   /** Returns the history, after all bytes were pushed. The last line need not have a line end. Throws {@link HistoryError}. */
@@ -236,9 +235,7 @@ const parseTextOrNull: Validator<string | undefined> = (value, name) =>
 
 function parseTime(value: unknown, name: string): bigint {
   const isTime = typeof value === 'string' ? /^-?[0-9]{1,19}$/.test(value) : Number.isSafeInteger(value);
-  return isTime
-    ? BigInt(String(value))
-    : throwValidationError(value, name, 'nanoseconds as a string of digits');
+  return isTime ? BigInt(String(value)) : throwValidationError(value, name, 'nanoseconds as a string of digits');
 }
 
 /** Parses an operation. Ignores fields that its kind does not have. */
@@ -248,8 +245,7 @@ function parseOperation(json: unknown): Operation {
   const process = parseInteger(fields['process'], 'process');
   const hasResponse = outcome === 'ok';
   const start = parseTime(fields['start'], 'start');
-  const end =
-    hasResponse || (fields['end'] ?? undefined) !== undefined ? parseTime(fields['end'], 'end') : undefined;
+  const end = hasResponse || (fields['end'] ?? undefined) !== undefined ? parseTime(fields['end'], 'end') : undefined;
   if (end !== undefined && end < start) throw new CorruptionError(`end is ${end}, before start ${start}`);
   const kind = parseActionKind(fields['op'], 'op');
   const parseSteps = expectList((step) => parseStep(expectObject(step, 'a step'), hasResponse));

@@ -267,8 +267,7 @@ export class ValueDemand {
     return instructions.some(
       (instruction) =>
         isWriting(instruction) &&
-        (getCount(this.#dependentCounts, instruction.pair) > 0 ||
-          getCount(this.#forbidCounts, instruction.key) > 0),
+        (getCount(this.#dependentCounts, instruction.pair) > 0 || getCount(this.#forbidCounts, instruction.key) > 0),
     );
   }
 
@@ -312,18 +311,12 @@ function removeUselessMoves(drafts: readonly DraftMove[]): readonly DraftMove[] 
   return keptMoves;
 }
 
-export function computeDemand(
-  moves: readonly { readonly instructions: readonly Instruction[] }[],
-): ValueDemand {
+export function computeDemand(moves: readonly { readonly instructions: readonly Instruction[] }[]): ValueDemand {
   let pairCount = 0;
   let keyCount = 0;
   for (const { instructions } of moves) {
     for (const instruction of instructions) {
-      pairCount = Math.max(
-        pairCount,
-        instruction.pair + 1,
-        instruction.kind === 'swap' ? instruction.expected + 1 : 0,
-      );
+      pairCount = Math.max(pairCount, instruction.pair + 1, instruction.kind === 'swap' ? instruction.expected + 1 : 0);
       keyCount = Math.max(keyCount, instruction.key + 1);
     }
   }

@@ -61,9 +61,7 @@ export function checkOperations(
 ): SearchResult {
   const moves = compileHistory(operations, initialState);
   const registerResult = checkRegister(moves);
-  return registerResult.kind === 'inapplicable'
-    ? search(moves, limits)
-    : { kind: registerResult.kind, steps: 1 };
+  return registerResult.kind === 'inapplicable' ? search(moves, limits) : { kind: registerResult.kind, steps: 1 };
 }
 
 export function search(moves: CompiledHistory, limits: SearchLimits): SearchResult {
@@ -100,11 +98,7 @@ class Search {
   #nextPollStep = 0;
   deepestDeadEnd: DeadEnd = { order: [], pendingMoves: [], currentPairs: [] };
 
-  constructor(
-    { moves, initialPairs, positionCount }: CompiledHistory,
-    limits: SearchLimits,
-    isExhaustive: boolean,
-  ) {
+  constructor({ moves, initialPairs, positionCount }: CompiledHistory, limits: SearchLimits, isExhaustive: boolean) {
     this.#moves = moves;
     this.#limits = limits;
     this.#isExhaustive = isExhaustive;
@@ -129,11 +123,7 @@ class Search {
       }
       if (this.#isExhaustive) this.#recordDeadEnd(configuration);
       if (!configuration.isKnownToFail)
-        this.#failedConfigurations.add(
-          configuration.firstEnd,
-          configuration.pendingMoves,
-          this.#placedUncertainMoves,
-        );
+        this.#failedConfigurations.add(configuration.firstEnd, configuration.pendingMoves, this.#placedUncertainMoves);
       this.#leaveConfiguration(configuration);
       configuration = configurations.pop();
       if (configuration === undefined) return { kind: 'violation', steps: this.#steps };
@@ -251,13 +241,11 @@ class Search {
           this.#write(instruction.key, instruction.pair);
           break;
         case 'swap':
-          if (this.#canHavePair(instruction.key, instruction.expected))
-            this.#write(instruction.key, instruction.pair);
+          if (this.#canHavePair(instruction.key, instruction.expected)) this.#write(instruction.key, instruction.pair);
           break;
         case 'require':
           if (!this.#canHavePair(instruction.key, instruction.pair)) return false;
-          if (this.#currentPairs[instruction.key] === UNKNOWN_PAIR)
-            this.#write(instruction.key, instruction.pair);
+          if (this.#currentPairs[instruction.key] === UNKNOWN_PAIR) this.#write(instruction.key, instruction.pair);
           break;
         case 'forbid':
           if (this.#currentPairs[instruction.key] === instruction.pair) return false;
@@ -295,9 +283,7 @@ class Search {
   #hasChangedSince(undoStart: number): boolean {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const key = at(this.#undoLog, i);
-      const isFirstWriteOfKey = !this.#undoLog
-        .slice(undoStart, i)
-        .some((other, n) => n % 2 === 0 && other === key);
+      const isFirstWriteOfKey = !this.#undoLog.slice(undoStart, i).some((other, n) => n % 2 === 0 && other === key);
       if (isFirstWriteOfKey && this.#currentPairs[key] !== this.#undoLog[i + 1]) return true;
     }
     return false;
@@ -306,8 +292,7 @@ class Search {
   #hasLostNeededValue(undoStart: number): boolean {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const oldPair = at(this.#undoLog, i + 1);
-      if (this.#currentPairs[at(this.#undoLog, i)] !== oldPair && this.#demand.isUnsatisfiable(oldPair))
-        return true;
+      if (this.#currentPairs[at(this.#undoLog, i)] !== oldPair && this.#demand.isUnsatisfiable(oldPair)) return true;
     }
     return false;
   }
@@ -344,8 +329,7 @@ class Search {
   }
 
   #recordDeadEnd({ pendingMoves }: Configuration): void {
-    if (this.deepestDeadEnd.pendingMoves.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length)
-      return;
+    if (this.deepestDeadEnd.pendingMoves.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length) return;
     this.deepestDeadEnd = { order: [...this.#order], pendingMoves, currentPairs: [...this.#currentPairs] };
   }
 }

@@ -38,17 +38,11 @@ export interface ShrunkHistory {
  *
  * @param steps the number of steps of the check that found the violation
  */
-export function shrink(
-  operations: readonly Operation[],
-  steps: number,
-  initialState: InitialState,
-): ShrunkHistory {
+export function shrink(operations: readonly Operation[], steps: number, initialState: InitialState): ShrunkHistory {
   const suspects = operations.map((original) => ({ original, weakened: original }));
   const shrinker = new Shrinker(suspects, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps));
   shrinker.run();
-  const sortedSuspects = shrinker.suspects.toSorted((a, b) =>
-    compareTimes(a.original.start, b.original.start),
-  );
+  const sortedSuspects = shrinker.suspects.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
   return { suspects: sortedSuspects, initialState: shrinker.initialState };
 }
 
@@ -74,16 +68,12 @@ class Shrinker {
       this.#weakenInChunks(
         () =>
           this.suspects.filter(
-            ({ weakened }) =>
-              weakened.outcome === 'ok' && listSteps(weakened.action).some(isWrite) === isWriter,
+            ({ weakened }) => weakened.outcome === 'ok' && listSteps(weakened.action).some(isWrite) === isWriter,
           ),
         (suspect, chunk) => (chunk.has(suspect) ? dropResponse(suspect) : suspect),
       );
     }
-    this.#weakenInChunks(
-      () => this.suspects.flatMap(({ weakened }) => listReadSteps(weakened)),
-      withoutSteps,
-    );
+    this.#weakenInChunks(() => this.suspects.flatMap(({ weakened }) => listReadSteps(weakened)), withoutSteps);
   }
 
   /** Keeps only the conflicting operations that the fast register check finds, and returns whether that check applied. */
@@ -94,16 +84,12 @@ class Shrinker {
     const conflictingOperations = new Set(
       registerResult.conflictingMoves.map((index) => at(moves.moves, index).operation),
     );
-    return this.#acceptIfViolation(
-      this.suspects.filter(({ weakened }) => conflictingOperations.has(weakened)),
-    );
+    return this.#acceptIfViolation(this.suspects.filter(({ weakened }) => conflictingOperations.has(weakened)));
   }
 
   /** Finds the shortest prefix of the history that is not linearizable, and drops the operations after it. */
   #trimEnd(): void {
-    const ends = this.suspects.flatMap(({ weakened }) =>
-      weakened.outcome === 'ok' ? [getEnd(weakened)] : [],
-    );
+    const ends = this.suspects.flatMap(({ weakened }) => (weakened.outcome === 'ok' ? [getEnd(weakened)] : []));
     ends.sort(compareTimes);
     let low = 0;
     let high = ends.length - 1;
@@ -157,8 +143,7 @@ class Shrinker {
       for (let end = items.length; end > 0; end -= chunkSize) {
         const chunk = new Set(items.slice(Math.max(0, end - chunkSize), end));
         const candidates = this.suspects.map((suspect) => weaken(suspect, chunk));
-        if (candidates.some((suspect, index) => suspect !== this.suspects[index]))
-          this.#acceptIfViolation(candidates);
+        if (candidates.some((suspect, index) => suspect !== this.suspects[index])) this.#acceptIfViolation(candidates);
       }
     }
   }
@@ -245,9 +230,7 @@ function isWrite(step: Step): boolean {
 /** Returns the read-only steps of a transaction, which can be dropped one by one. */
 function listReadSteps({ action, outcome }: Operation): readonly Step[] {
   if (outcome !== 'ok' || action.kind !== 'txn' || action.steps.length < 2) return [];
-  return action.steps.filter(
-    (step) => step.kind === 'get' || (step.kind === 'cas' && step.swapped === false),
-  );
+  return action.steps.filter((step) => step.kind === 'get' || (step.kind === 'cas' && step.swapped === false));
 }
 
 function withoutSteps(suspect: Suspect, droppedSteps: ReadonlySet<Step>): Suspect {

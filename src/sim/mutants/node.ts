@@ -26,11 +26,9 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     { selectSnapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
   ),
   // oxide-kv (Rust), node.rs:1897: an error from the write-ahead log is ignored, and the client gets a success response.
-  defineMutant(
-    'ignores-a-failed-sync',
-    'A node continues after a failed write or sync, as if the data were durable.',
-    { shouldStopAfter: () => false },
-  ),
+  defineMutant('ignores-a-failed-sync', 'A node continues after a failed write or sync, as if the data were durable.', {
+    shouldStopAfter: () => false,
+  }),
   // This store once had this bug, so a brief excess of connections stopped a node permanently.
   defineMutant(
     'gives-up-without-a-descriptor',
@@ -42,13 +40,11 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     wrapFileSystem: (fs) => withoutFileSync(fs, () => true),
   }),
   defineMutant('log-without-sync', 'A node treats its log as durable without a sync.', {
-    wrapFileSystem: (fs) =>
-      withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
+    wrapFileSystem: (fs) => withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
   }),
   // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed without a sync, and then the log is truncated.
   defineMutant('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
-    wrapFileSystem: (fs) =>
-      withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
+    wrapFileSystem: (fs) => withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
   }),
   defineMutant(
     'forgets-the-directory',
@@ -87,11 +83,9 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     { getLeaseCheckMs: (turnMs) => turnMs },
   ),
   // ra #145, curvine #676: commands have no sequence numbers, or the numbers are not stored.
-  defineMutant(
-    'repeats-retries',
-    'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
-    { prepareRequest: (request) => withoutSession(request) },
-  ),
+  defineMutant('repeats-retries', 'The log lacks the sequence numbers of commands, so that a retry is applied twice.', {
+    prepareRequest: (request) => withoutSession(request),
+  }),
 ];
 
 function defineMutant(name: string, description: string, overrides: Partial<SafetyHooks>): SafetyHookMutant {

@@ -24,13 +24,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   ),
   defineMutant('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
   // oxide-kv (Rust), handle_pre_vote: does not check for recent messages of a leader. Thesis §4.2.3.
-  defineMutant(
-    'forgets-its-leader',
-    'A voter grants votes although it still receives heartbeats from its leader.',
-    {
-      hasLiveLeader: () => false,
-    },
-  ),
+  defineMutant('forgets-its-leader', 'A voter grants votes although it still receives heartbeats from its leader.', {
+    hasLiveLeader: () => false,
+  }),
   // liferaft: `granted++` for each reply, duplicates included.
   defineMutant(
     'counts-votes-twice',
@@ -46,8 +42,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   ),
   defineMutant('half-is-a-majority', 'A candidate wins with half of the votes.', {
     electionResult: (quorums, votes) =>
-      new Set(votes.filter((vote) => vote.granted).map((vote) => vote.from)).size * 2 >=
-      new Set(quorums.flat()).size
+      new Set(votes.filter((vote) => vote.granted).map((vote) => vote.from)).size * 2 >= new Set(quorums.flat()).size
         ? 'won'
         : RULES.electionResult(quorums, votes),
   }),
@@ -56,19 +51,13 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     isCurrentReply: () => true,
   }),
   // liferaft: the check of the previous entry ignores its term.
-  defineMutant(
-    'looks-only-at-the-index',
-    'A follower checks that the previous entry exists, but not its term.',
-    {
-      matchesPrevious: (ownTerm) => ownTerm !== undefined,
-    },
-  ),
+  defineMutant('looks-only-at-the-index', 'A follower checks that the previous entry exists, but not its term.', {
+    matchesPrevious: (ownTerm) => ownTerm !== undefined,
+  }),
   // CCF #5991 and #6016, liferaft removeEntriesAfter, openraft 9540c904.
-  defineMutant(
-    'cuts-on-every-append',
-    'A follower truncates its log after every append, even without a conflict.',
-    { mustTruncate: () => true },
-  ),
+  defineMutant('cuts-on-every-append', 'A follower truncates its log after every append, even without a conflict.', {
+    mustTruncate: () => true,
+  }),
   defineMutant('never-cuts', 'A follower keeps entries that conflict with those of the leader.', {
     mustTruncate: () => false,
   }),
@@ -77,8 +66,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'acknowledges-its-own-tail',
     'A follower acknowledges its whole log, not only the entries that the append has verified.',
     {
-      verifiedIndex: ({ prevIndex, entryCount, ownLastIndex }) =>
-        Math.max(prevIndex + entryCount, ownLastIndex),
+      verifiedIndex: ({ prevIndex, entryCount, ownLastIndex }) => Math.max(prevIndex + entryCount, ownLastIndex),
     },
   ),
   // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last index.
@@ -104,8 +92,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     replicatedIndex: (quorums, match) =>
       Math.min(
         ...quorums.map(
-          (voters) =>
-            voters.map(match).toSorted((a, b) => b - a)[Math.max(0, Math.floor(voters.length / 2) - 1)] ?? 0,
+          (voters) => voters.map(match).toSorted((a, b) => b - a)[Math.max(0, Math.floor(voters.length / 2) - 1)] ?? 0,
         ),
       ),
   }),
@@ -122,13 +109,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     { heartbeatCommit: (commit) => commit },
   ),
   // etcd #7331, oxide-kv (Rust) become_leader: a new leader appends no no-op, and reads at the old commit index.
-  defineMutant(
-    'reads-before-its-no-op',
-    'A new leader serves reads at the commit index that it knew as a follower.',
-    {
-      readIndex: (commit) => commit,
-    },
-  ),
+  defineMutant('reads-before-its-no-op', 'A new leader serves reads at the commit index that it knew as a follower.', {
+    readIndex: (commit) => commit,
+  }),
   // oxide-kv (Rust), node.rs:1152; etcd #20418 has the same effect by a replayed request.
   defineMutant(
     'trusts-an-older-probe',
@@ -171,13 +154,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader changes members before an earlier change, or any entry of its own term, is committed.',
     { canChangeConfig: () => true },
   ),
-  defineMutant(
-    'never-steps-down',
-    'A leader without a majority does not step down, and its clients keep waiting.',
-    {
-      hasLostQuorum: () => false,
-    },
-  ),
+  defineMutant('never-steps-down', 'A leader without a majority does not step down, and its clients keep waiting.', {
+    hasLostQuorum: () => false,
+  }),
   // hashicorp/raft #503, consul #3552: heartbeats went on for a minute while the disk hung.
   defineMutant(
     'leads-without-its-disk',
@@ -196,13 +175,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
     { canBypassLease: () => true },
   ),
-  defineMutant(
-    'leases-through-a-transfer',
-    'A leader goes on reading by its lease during a leadership transfer.',
-    {
-      canBaseLeaseOnRound: () => true,
-    },
-  ),
+  defineMutant('leases-through-a-transfer', 'A leader goes on reading by its lease during a leadership transfer.', {
+    canBaseLeaseOnRound: () => true,
+  }),
   // jraft #34: there were two leaders for two seconds.
   defineMutant(
     'counts-the-lease-from-the-answer',
@@ -235,13 +210,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     { noVoteUntilAfterRestart: () => -Infinity },
   ),
   // oxide-kv (Rust), replay_logs: applies the whole write-ahead log after a restart.
-  defineMutant(
-    'applies-the-whole-log',
-    'A restarted node applies its whole log, including uncommitted entries.',
-    {
-      appliedAfterRestart: (_snapshot, lastIndex) => lastIndex,
-    },
-  ),
+  defineMutant('applies-the-whole-log', 'A restarted node applies its whole log, including uncommitted entries.', {
+    appliedAfterRestart: (_snapshot, lastIndex) => lastIndex,
+  }),
   defineMutant('forgets-its-vote', 'A restarted node has forgotten its vote.', {
     voteAfterRestart: () => 0,
   }),
@@ -268,13 +239,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     shouldInstallSnapshot: () => true,
   }),
   // openraft 674e78aa.
-  defineMutant(
-    'keeps-a-conflicting-tail',
-    'Entries after an installed snapshot stay although they conflict with it.',
-    {
-      shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
-    },
-  ),
+  defineMutant('keeps-a-conflicting-tail', 'Entries after an installed snapshot stay although they conflict with it.', {
+    shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
+  }),
   defineMutant('drops-an-agreeing-tail', 'An installed snapshot deletes acknowledged entries after it.', {
     shouldKeepLogAfterSnapshot: () => false,
   }),

@@ -89,9 +89,7 @@ export type Action<K extends ActionKind = ActionKind> = {
 }[K];
 
 /** An action whose only argument is a node. */
-export type NodeAction = Action<
-  'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'
->;
+export type NodeAction = Action<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'>;
 
 /**
  * A short description of an action's result, which may be empty. It may contain client data, so sanitize it before showing it.
@@ -130,10 +128,7 @@ interface ActionDefinition<K extends ActionKind> {
   /** Formats the action as a command that can be typed. */
   readonly format: (action: Action<K>) => string;
   /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
-  readonly perform: (
-    action: Action<K>,
-    executor: ActionContext,
-  ) => Promise<ActionResult | void> | ActionResult | void;
+  readonly perform: (action: Action<K>, executor: ActionContext) => Promise<ActionResult | void> | ActionResult | void;
   /** Set for an action that does not change the run, so that there is nothing to undo. */
   readonly isReadOnly?: true;
 }
@@ -243,12 +238,9 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   message: {
     format: ({ action, selector }) => `${action} ${formatSelector(selector)}`.trim(),
     perform({ action, selector }, { cluster }) {
-      if (cluster.applyMessageAction === undefined)
-        throw new OxideError('bad_request', NEEDS_SIMULATION_MESSAGE);
+      if (cluster.applyMessageAction === undefined) throw new OxideError('bad_request', NEEDS_SIMULATION_MESSAGE);
       cluster.applyMessageAction(action, selector);
-      return action === 'duplicate'
-        ? { text: 'One copy arrives now, the other at its usual time' }
-        : undefined;
+      return action === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
     },
   },
   watchFault: {

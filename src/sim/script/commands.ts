@@ -7,13 +7,7 @@ import type { MessageAction, TimeAction } from '../time-travel/api.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { LEADER, parseGroups, parseNodeId, parseSelector } from '../engine/selectors.ts';
-import {
-  type Action,
-  type ClusterChange,
-  type NodeAction,
-  RUN_UNTIL_TIMEOUT_MS,
-  TIME_COMMANDS,
-} from './action.ts';
+import { type Action, type ClusterChange, type NodeAction, RUN_UNTIL_TIMEOUT_MS, TIME_COMMANDS } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
 import { CONDITIONS, parseCondition } from './conditions.ts';
 import { RATE_MAX } from './workload.ts';
@@ -224,8 +218,7 @@ export function matchesCommand({ syntax, parse }: CommandDefinition, text: strin
 
 /** Suggests the right syntax. If the command has many variants, it picks the one closest to the typed text. */
 function suggestSyntax(name: string, args: string, variants: readonly string[]): string {
-  const [, condition = ''] =
-    (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(args) ?? [];
+  const [, condition = ''] = (name === 'expect' ? /^(.+)$/ : /^until\s+(.+?)(?:\s+within\s.*)?$/).exec(args) ?? [];
   const nearestCondition = findNearestWord(
     condition,
     CONDITIONS.map(({ syntax }) => syntax),
@@ -238,10 +231,7 @@ function suggestSyntax(name: string, args: string, variants: readonly string[]):
   // Variants that are long or contain a number are left out here. They are suggested above, once the typed text resembles them.
   const shortArguments = variants
     .map((syntax) => splitFirstWord(syntax)[1])
-    .filter(
-      (exampleArguments) =>
-        !/\d/.test(exampleArguments) && exampleArguments.length <= SUGGESTED_CHARACTERS_MAX,
-    );
+    .filter((exampleArguments) => !/\d/.test(exampleArguments) && exampleArguments.length <= SUGGESTED_CHARACTERS_MAX);
   return `Type "${name}" and one of these: ${shortArguments.join(', ')}`;
 }
 
@@ -339,11 +329,7 @@ function defineTimeCommand(action: TimeAction, description: string): CommandDefi
   return markSimulatedOnly(defineCommand(TIME_COMMANDS[action], description, { kind: 'time', action }));
 }
 
-function defineMessageCommand(
-  action: MessageAction,
-  example: string,
-  description: string,
-): CommandDefinition {
+function defineMessageCommand(action: MessageAction, example: string, description: string): CommandDefinition {
   const parse = (args: string): Action | undefined => {
     const selector = action === 'release' && args !== '' ? undefined : parseSelector(args);
     return selector && { kind: 'message', action, selector };

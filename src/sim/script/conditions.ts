@@ -152,12 +152,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   ...SAFETY_PROPERTIES.map((property) =>
     defineViolationCondition(`violated ${property}`, `${property} is violated`, property),
   ),
-  defineFactCondition(
-    'overwritten',
-    'an entry in a log was overwritten',
-    'no overwritten entry',
-    findOverwritten,
-  ),
+  defineFactCondition('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
   defineNodeCondition(
     'leader n1 in term 4',
     'n1 is the leader of term 4',
@@ -171,28 +166,14 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
     'n2 has voted for n1 in its current term',
     ({ vote }, candidate) => vote === candidate,
   ),
-  defineNodeCondition(
-    'n1 committed 2',
-    'the commitIndex of n1 has reached 2',
-    ({ commit }, index) => commit >= index,
-  ),
-  defineNodeCondition(
-    'n1 applied 2',
-    'the lastApplied of n1 has reached 2',
-    ({ applied }, index) => applied >= index,
-  ),
-  defineNodeCondition(
-    'snapshot on n3',
-    'a snapshot has replaced the start of the log of n3',
-    ({ first }) => first > 1,
-  ),
+  defineNodeCondition('n1 committed 2', 'the commitIndex of n1 has reached 2', ({ commit }, index) => commit >= index),
+  defineNodeCondition('n1 applied 2', 'the lastApplied of n1 has reached 2', ({ applied }, index) => applied >= index),
+  defineNodeCondition('snapshot on n3', 'a snapshot has replaced the start of the log of n3', ({ first }) => first > 1),
   {
     syntax: 'n1 crashed',
     description: 'n1 is down',
     check: ({ view }, id) =>
-      view.nodes.some((node) => node.id === id && node.state === 'crashed')
-        ? undefined
-        : `n${id} not crashed`,
+      view.nodes.some((node) => node.id === id && node.state === 'crashed') ? undefined : `n${id} not crashed`,
   },
   {
     syntax: 'n3 has entry 2 of term 4',
@@ -332,9 +313,7 @@ function defineMessageCondition(
   matches: (message: Message, id: number) => boolean,
 ): ConditionDefinition {
   const check: Check = ({ time, view }, id) =>
-    time
-      ?.trace()
-      .some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) === true
+    time?.trace().some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) === true
       ? undefined
       : 'no such message';
   return { syntax, description, check };
@@ -389,8 +368,7 @@ function findRivalCandidates({ view }: ConditionContext): string | undefined {
   const firstByTerm = new Map<number, number>();
   for (const { id, term } of listCandidates(view)) {
     const firstCandidate = firstByTerm.get(term);
-    if (firstCandidate !== undefined)
-      return `n${firstCandidate} and n${id} both ask for votes in term ${term}`;
+    if (firstCandidate !== undefined) return `n${firstCandidate} and n${id} both ask for votes in term ${term}`;
     firstByTerm.set(term, id);
   }
   return undefined;
@@ -413,8 +391,7 @@ export const CONDITIONS: readonly { readonly syntax: string; readonly descriptio
 /** Parses a condition, and returns undefined if the text is not one. */
 export function parseCondition(text: string): Condition | undefined {
   const [, key, value, nodeText = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
-  if (key !== undefined && value !== undefined)
-    return createValueCondition(key, value, parseNodeId(nodeText) ?? 0);
+  if (key !== undefined && value !== undefined) return createValueCondition(key, value, parseNodeId(nodeText) ?? 0);
   const normalizedText = text
     .split(/\s+/)
     .join(' ')
@@ -442,8 +419,7 @@ function createCondition(
   findMismatch: Condition['findMismatch'],
   findFact?: ConditionDefinition['findFact'],
 ): Condition {
-  const findEvidence =
-    findFact ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
+  const findEvidence = findFact ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
   return { ...texts, findMismatch, findEvidence };
 }
 

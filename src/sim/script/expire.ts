@@ -19,8 +19,7 @@ export async function expireLease(keyOrLeaseId: string, client: StoreClient): Pr
   const lookup = await client.query({ kind: 'row', key: textToLatin1(keyOrLeaseId) });
   if (lookup.kind !== 'row') throw createRejectionError(lookup);
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
-  if (lookup.row?.lease === 0n)
-    throw new OxideError('bad_request', `key "${keyOrLeaseId}" has no lease: ${remedy}`);
+  if (lookup.row?.lease === 0n) throw new OxideError('bad_request', `key "${keyOrLeaseId}" has no lease: ${remedy}`);
   for (const id of lookup.row === undefined ? parseLeaseIds(keyOrLeaseId) : [lookup.row.lease]) {
     const result = await client.executeOperation({ kind: 'leaseRevoke', id });
     if (result.kind === 'leaseRevoke') return;
@@ -37,7 +36,5 @@ function parseLeaseIds(text: string): readonly bigint[] {
   if (digits === undefined) return [];
   const ids = prefix === undefined && /^[1-9]\d*$/.test(digits) ? [BigInt(digits)] : [];
   if (ids.length === 0 || digits.length >= HEX_DIGITS_MIN) ids.push(BigInt(`0x${digits}`));
-  return ids
-    .map((id) => (minus === undefined ? id : -id))
-    .filter((id) => id !== 0n && id === BigInt.asIntN(64, id));
+  return ids.map((id) => (minus === undefined ? id : -id)).filter((id) => id !== 0n && id === BigInt.asIntN(64, id));
 }

@@ -9,18 +9,12 @@ import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
 const REQUESTS_MAX = 100_000;
-const INJECTED_FAILURE_REPLY = createErrorReply(
-  'unavailable',
-  'the test has failed this request, which had no effect',
-);
+const INJECTED_FAILURE_REPLY = createErrorReply('unavailable', 'the test has failed this request, which had no effect');
 const RESPONSE_LOST_REPLY = createErrorReply(
   'unknown',
   'The test has dropped the response: the write may or may not have happened',
 );
-const NO_SPACE_REPLY = createErrorReply(
-  'storage_full',
-  'The alarm NOSPACE is raised: run "etcdctl alarm disarm"',
-);
+const NO_SPACE_REPLY = createErrorReply('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
 
 /** A fault for the next `count` requests. If `prefix` is not empty, only requests that may touch a key with that prefix count. */
 export type RequestFault = { readonly count: number; readonly prefix: string } & (
@@ -129,10 +123,7 @@ export class RequestFaults {
 /** Lists the keys that a call may read or write. For a transaction these are the keys of its compares and of both branches. */
 function listRanges(call: Operation | Query): readonly KeyRange[] {
   if (call.kind === 'txn')
-    return [
-      ...call.compares.map(({ range }) => range),
-      ...[...call.success, ...call.failure].flatMap(listRanges),
-    ];
+    return [...call.compares.map(({ range }) => range), ...[...call.success, ...call.failure].flatMap(listRanges)];
   if ('range' in call) return [call.range];
   return 'key' in call ? [createSingleKeyRange(call.key)] : [];
 }

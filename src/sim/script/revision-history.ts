@@ -125,14 +125,9 @@ export class RevisionHistory implements History {
         break;
       case 'get':
         if (highestRevision !== undefined && revision < highestRevision.revision)
-          this.#reportViolation(
-            highestRevision,
-            line,
-            '#2 was read from an older state of the store than #1 had seen',
-          );
+          this.#reportViolation(highestRevision, line, '#2 was read from an older state of the store than #1 had seen');
         this.#checkValue(response, line, stateAtSend, state);
-        if (response.value !== undefined)
-          updateKeyState(state, { revision: modRevision, line }, response.value);
+        if (response.value !== undefined) updateKeyState(state, { revision: modRevision, line }, response.value);
         else updateKeyState(state, { revision: revision + 1, line }, undefined);
         break;
       case 'delete':
@@ -165,8 +160,7 @@ export class RevisionHistory implements History {
     const { lowerBound } = stateAtSend;
     if (lowerBound === undefined) return;
     if (value !== undefined) {
-      if (modRevision < lowerBound.revision)
-        this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
+      if (modRevision < lowerBound.revision) this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
       else if (
         modRevision === lowerBound.revision &&
         stateAtSend.value !== undefined &&
@@ -174,11 +168,7 @@ export class RevisionHistory implements History {
       )
         this.#reportViolation(lowerBound, line, '#1 and #2 show different values at the same revision');
     } else if (stateAtSend.value !== undefined && this.#areAllPuts(lowerBound.revision, revision))
-      this.#reportViolation(
-        lowerBound,
-        line,
-        'Nothing deleted the key between #1 and #2, so the store lost a write',
-      );
+      this.#reportViolation(lowerBound, line, 'Nothing deleted the key between #1 and #2, so the store lost a write');
     else if (isValueKnown(stateAtSend, state, 0)) state.isUncheckable = true;
   }
 

@@ -122,9 +122,7 @@ export class TestExecutor implements TestServerContext {
   }
 
   listCommands(): string {
-    return TEST_SERVER_COMMANDS.map(({ syntax, description }) => `${syntax.padEnd(28)}  ${description}`).join(
-      '\n',
-    );
+    return TEST_SERVER_COMMANDS.map(({ syntax, description }) => `${syntax.padEnd(28)}  ${description}`).join('\n');
   }
 
   async reset(): Promise<void> {
@@ -149,8 +147,7 @@ export class TestExecutor implements TestServerContext {
     if (!(await this.#repairNodes())) await this.#rebuildCluster();
     if (!wasBusy) return;
     // A write that has waited for a leader may be applied after the keys were deleted.
-    for (let waitedMs = 0; waitedMs < DRAIN_TIMEOUT_MS && isBusy(); waitedMs += POLL_MS)
-      await sleepFor(time, POLL_MS);
+    for (let waitedMs = 0; waitedMs < DRAIN_TIMEOUT_MS && isBusy(); waitedMs += POLL_MS) await sleepFor(time, POLL_MS);
     await this.#cluster.reset();
   }
 

@@ -18,10 +18,7 @@ export interface TestStoreOptions {
   /** Whether time is stopped at the start and after each `reset`. By default it runs. */
   readonly isStopped?: boolean | undefined;
   /** Each address serves the whole cluster. Port 0 takes any free port. */
-  readonly listen: readonly Pick<
-    ServerSettings,
-    'host' | 'port' | 'tls' | 'probes' | 'connectionsPerAddress'
-  >[];
+  readonly listen: readonly Pick<ServerSettings, 'host' | 'port' | 'tls' | 'probes' | 'connectionsPerAddress'>[];
   /** The client URLs in the member list. The default is the address that the requesting client connected to. */
   readonly advertisedUrls?: readonly string[] | undefined;
   /** The name of the first member; the others are `NAME-2`, `NAME-3` and so on. Default: `n1`, `n2` and so on. */

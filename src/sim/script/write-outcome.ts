@@ -25,10 +25,7 @@ export interface TrackedWrite {
 }
 
 /** Creates the tracking state for a write that is about to be sent. */
-export function createTrackedWrite(
-  request: ClientRequest,
-  { nodes }: Pick<ShownView, 'nodes'>,
-): TrackedWrite {
+export function createTrackedWrite(request: ClientRequest, { nodes }: Pick<ShownView, 'nodes'>): TrackedWrite {
   const lastIndexes = new Map(nodes.map(({ id, status }) => [id, status?.raft.last.index ?? 0]));
   return { request, lastIndexes: lastIndexes, entries: [], outcome: undefined };
 }
@@ -53,15 +50,13 @@ function findOutcome(entries: readonly EntryId[], nodes: readonly NodeView[]): W
   const committedEntries = nodes.flatMap(
     ({ status }) => status?.local.log.filter(({ index }) => index <= status.raft.commit) ?? [],
   );
-  if (entries.some((entry) => committedEntries.some((logEntry) => isSameEntry(logEntry, entry))))
-    return 'committed';
+  if (entries.some((entry) => committedEntries.some((logEntry) => isSameEntry(logEntry, entry)))) return 'committed';
   if (listNodesWithWrite({ entries }, nodes).length > 0) return 'logged';
   // Terms never decrease along a log, so a committed entry at another index can rule an entry out, too.
   const isRuledOut = ({ index, term }: EntryId): boolean =>
     committedEntries.some(
       (logEntry) =>
-        (logEntry.index <= index && logEntry.term > term) ||
-        (logEntry.index >= index && logEntry.term < term),
+        (logEntry.index <= index && logEntry.term > term) || (logEntry.index >= index && logEntry.term < term),
     );
   return entries.length > 0 && entries.every(isRuledOut) ? 'dropped' : undefined;
 }

@@ -28,8 +28,7 @@ export class ClusterDirectory implements ClusterData {
     const idsWithData = this.#initialIds.filter((id) => existsSync(identity.getNodeDirectory(id)));
     if (idsWithData.length === 0) return;
     this.#initialCopy = makeTemporaryDirectory();
-    for (const id of idsWithData)
-      copyData(identity.getNodeDirectory(id), join(this.#initialCopy, String(id)));
+    for (const id of idsWithData) copyData(identity.getNodeDirectory(id), join(this.#initialCopy, String(id)));
   }
 
   /**
@@ -50,8 +49,7 @@ export class ClusterDirectory implements ClusterData {
       for (const id of data.identity.ids) await data.lockNode(id);
       // The copy is also locked, or another process would remove it as a leftover. Its lock is stored under id 0, which no node
       // has.
-      if (data.#initialCopy !== undefined)
-        data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
+      if (data.#initialCopy !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
       return data;
     } catch (error) {
       if (data === undefined) lock.release();

@@ -125,8 +125,7 @@ export class ClusterProxy implements NodeService {
       recordReply(reply);
       done(this.#maskIds(reply));
     };
-    if (request.kind === 'write' && canAddSession(request.command))
-      this.#session.submit(request, options, onReply);
+    if (request.kind === 'write' && canAddSession(request.command)) this.#session.submit(request, options, onReply);
     else this.#enqueue(request, options, onReply);
   }
 
@@ -172,8 +171,7 @@ export class ClusterProxy implements NodeService {
       clock.runSoon(() => {
         this.#retry();
         const leader = this.#leader;
-        for (const watch of this.#watches)
-          if (leader !== 0 && watch.node !== leader) this.#attach(watch, leader);
+        for (const watch of this.#watches) if (leader !== 0 && watch.node !== leader) this.#attach(watch, leader);
       }),
     );
   }
@@ -225,8 +223,7 @@ export class ClusterProxy implements NodeService {
   #send(pending: PendingRequest, node: number): void {
     const { request } = pending;
     if (canServeLocally(request)) {
-      if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastFacts.revision < this.#highestRevision))
-        return;
+      if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastFacts.revision < this.#highestRevision)) return;
       if (node === 0) return this.#finish(pending, ALL_DOWN_REPLY);
     } else if (this.#leader === 0) return;
     const onResponse = (response: ClientResponse): void => {
@@ -317,8 +314,7 @@ function canServeLocally(request: Request): boolean {
  */
 function detach(watch: OpenWatch): void {
   const { source, position } = watch;
-  if (position !== undefined && source.revision > position.after)
-    watch.position = { after: source.revision, skip: 0 };
+  if (position !== undefined && source.revision > position.after) watch.position = { after: source.revision, skip: 0 };
   source.cancel();
   watch.source = ENDED_WATCH;
   watch.node = 0;

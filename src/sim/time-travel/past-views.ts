@@ -26,9 +26,7 @@ export class PastViews {
     if (this.#cursor === undefined) return undefined;
     const { view } = at(this.#views, this.#cursor.index);
     const { atMs } = this.#cursor.position;
-    return view.time === undefined
-      ? view
-      : { ...view, atMs, time: { ...view.time, isRunning: false, isPast: true } };
+    return view.time === undefined ? view : { ...view, atMs, time: { ...view.time, isRunning: false, isPast: true } };
   }
 
   /** The past position that is shown, or undefined while the present is shown. */
@@ -54,9 +52,7 @@ export class PastViews {
   stepBack(unit: 'turn' | 'event'): void {
     if (this.#views.length < 2) return;
     const currentIndex = this.#cursor?.index ?? this.#views.length - 1;
-    const index = this.#views.findLastIndex(
-      ({ isEvent }, i) => i < currentIndex && (isEvent || unit === 'turn'),
-    );
+    const index = this.#views.findLastIndex(({ isEvent }, i) => i < currentIndex && (isEvent || unit === 'turn'));
     this.#show(Math.max(0, index));
   }
 

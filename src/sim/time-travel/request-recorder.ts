@@ -84,10 +84,7 @@ export class RequestRecorder {
   }
 
   #evictOldestOperation(): void {
-    const [sessionKey, operation] = defined(
-      this.#sessionOperations.entries().next().value,
-      'oldest operation',
-    );
+    const [sessionKey, operation] = defined(this.#sessionOperations.entries().next().value, 'oldest operation');
     endOperation(operation, 'unknown', operation.step);
     this.#sessionOperations.delete(sessionKey);
   }

@@ -166,10 +166,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
   };
 }
 
-type SelectableSettings = Pick<
-  RunSettings,
-  'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'
->;
+type SelectableSettings = Pick<RunSettings, 'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'>;
 
 /** Copies only those settings that a lesson or a shared run may choose. */
 export function pickSelectableSettings(

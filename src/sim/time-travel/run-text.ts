@@ -94,12 +94,9 @@ export async function decodeRun(text: string): Promise<SharedRun> {
   if (text.length > TEXT_CHARS_MAX) throw createDecodeError(`it has more than ${TEXT_CHARS_MAX} characters`);
   const [, format, body = '', checksum] =
     /okv(\d{1,4})\.([\w-]+)\.([0-9a-f]{8})/.exec(text.replaceAll(/[\s│|]+/g, '')) ?? [];
-  if (format === undefined)
-    throw createDecodeError('it does not look like "okv1.….…", or a part of it is missing');
+  if (format === undefined) throw createDecodeError('it does not look like "okv1.….…", or a part of it is missing');
   if (format !== FORMAT_VERSION)
-    throw createDecodeError(
-      `it has format ${format}, and this version of oxide-kv knows format ${FORMAT_VERSION}`,
-    );
+    throw createDecodeError(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT_VERSION}`);
   if (computeChecksum(body) !== checksum) throw createDecodeError('it is damaged: its checksum is wrong');
   const run = RUN_CODEC.decodeIfValid(await inflateRunBody(body));
   if (run === undefined || !isValidRun(run)) throw createDecodeError('its contents are invalid');
@@ -118,11 +115,7 @@ async function inflateRunBody(body: string): Promise<Uint8Array> {
 export async function packBytes(bytes: Uint8Array): Promise<string> {
   const deflated = await pipeBytes(bytes, new CompressionStream('deflate-raw'));
   // The `Buffer` of the browser build has no base64url encoding, but its base64 decoder accepts that alphabet.
-  return Buffer.from(deflated)
-    .toString('base64')
-    .replaceAll('+', '-')
-    .replaceAll('/', '_')
-    .replace(/=+$/, '');
+  return Buffer.from(deflated).toString('base64').replaceAll('+', '-').replaceAll('/', '_').replace(/=+$/, '');
 }
 
 /** Reverses {@link packBytes}. Rejects if the text is invalid, or if it inflates to more than `bytesMax`. */
@@ -168,9 +161,6 @@ function isValidRun({ version, acts: actions, position }: SharedRun): boolean {
     return previous === undefined || (step >= previous.step && atMs >= previous.atMs);
   });
   return (
-    VERSION_PATTERN.test(version) &&
-    isInOrder &&
-    position.actCount === actions.length &&
-    position.atMs <= RUN_MS_MAX
+    VERSION_PATTERN.test(version) && isInOrder && position.actCount === actions.length && position.atMs <= RUN_MS_MAX
   );
 }

@@ -43,26 +43,20 @@ export class SafetyChecker {
       const previous = this.#previousStates.get(server.id);
       if (server === previous) continue;
       this.#previousStates.set(server.id, server);
-      const isStillLeader =
-        isLeader(server) && isLeader(previous) && previous?.currentTerm === server.currentTerm;
+      const isStillLeader = isLeader(server) && isLeader(previous) && previous?.currentTerm === server.currentTerm;
       const hasNewLog = server.log !== previous?.log;
       if (isLeader(server) && !isStillLeader) findings.push(this.#checkElection(server));
       if (isStillLeader && hasNewLog) findings.push(checkAppendOnly(previous, server));
       if (hasNewLog) findings.push(...servers.map((other) => checkLogMatching(server, other)));
-      if (isLeader(server) && !isStillLeader)
-        findings.push(checkCompleteness(server, this.#committedEntries.values()));
+      if (isLeader(server) && !isStillLeader) findings.push(checkCompleteness(server, this.#committedEntries.values()));
       if (server.status === 'crashed') continue;
       // commitIndex and lastApplied are volatile, so a server that has restarted is checked from the start of its log.
       const previousIfUp = previous?.status === 'crashed' ? undefined : previous;
       const newlyCommitted = this.#recordCommitted(server, previousIfUp?.commitIndex ?? 0);
-      findings.push(
-        ...servers.filter(isLeader).map((leader) => checkCompleteness(leader, newlyCommitted, server.id)),
-      );
+      findings.push(...servers.filter(isLeader).map((leader) => checkCompleteness(leader, newlyCommitted, server.id)));
       findings.push(this.#checkApplied(server, previousIfUp?.lastApplied ?? 0));
     }
-    return findings.flatMap((finding) =>
-      finding === undefined ? [] : [{ ...finding, frameIndex, requests: [] }],
-    );
+    return findings.flatMap((finding) => (finding === undefined ? [] : [{ ...finding, frameIndex, requests: [] }]));
   }
 
   /** Election Safety: at most one leader can be elected in a given term (§5.2). */
@@ -89,12 +83,7 @@ export class SafetyChecker {
       const firstApplied = setIfAbsent(this.#appliedEntries, entry.index, observedEntry);
       if (isSameEntry(firstApplied.entry, entry)) continue;
       const text = `n${server.id} applied ${describeEntry(entry)} at index ${entry.index}, where n${firstApplied.server} had applied ${describeEntry(firstApplied.entry)}.`;
-      finding ??= createFinding(
-        'State Machine Safety',
-        [server.id, firstApplied.server],
-        firstApplied.entry,
-        text,
-      );
+      finding ??= createFinding('State Machine Safety', [server.id, firstApplied.server], firstApplied.entry, text);
     }
     return finding;
   }
@@ -191,12 +180,7 @@ function isLeader(server: ServerState | undefined): boolean {
   return server?.role === 'leader' && server.status !== 'crashed';
 }
 
-function createFinding(
-  property: SafetyProperty,
-  servers: readonly number[],
-  entry: LogEntry,
-  text: string,
-): Finding {
+function createFinding(property: SafetyProperty, servers: readonly number[], entry: LogEntry, text: string): Finding {
   return { property, servers: [...new Set(servers)], entry, text };
 }
 

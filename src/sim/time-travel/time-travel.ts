@@ -135,8 +135,7 @@ export class TimeTravel implements TimeControl {
   beginCommand(text: string): Promise<void> | undefined {
     const { run, pastViews } = this.#options;
     const { position } = pastViews;
-    if (position !== undefined)
-      return this.#rewindTo(position).then(() => run.perform({ kind: 'command', text }));
+    if (position !== undefined) return this.#rewindTo(position).then(() => run.perform({ kind: 'command', text }));
     run.perform({ kind: 'command', text });
     return undefined;
   }
@@ -154,10 +153,7 @@ export class TimeTravel implements TimeControl {
   async restart(setup: RunSetup): Promise<void> {
     const { run, identity, nodes, mutantRegistry } = this.#options;
     if (!identity.isNew)
-      throw new OxideError(
-        'bad_request',
-        'a new run needs an empty store, and this one started with existing data',
-      );
+      throw new OxideError('bad_request', 'a new run needs an empty store, and this one started with existing data');
     mutantRegistry?.(setup.broken);
     const ids = Array.from({ length: setup.nodes }, (_, i) => i + 1);
     identity.markUsed(ids.length);

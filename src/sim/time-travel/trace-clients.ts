@@ -50,8 +50,7 @@ export class TraceClients {
     const baseEvent = { kind: 'response', id, server, entry: undefined } as const;
     if (reply === 'lost' || (reply.kind === 'error' && reply.code === 'unknown'))
       return { ...baseEvent, outcome: 'unknown', text: 'outcome unknown' };
-    if (reply.kind === 'error')
-      return { ...baseEvent, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
+    if (reply.kind === 'error') return { ...baseEvent, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
     const entry = reply.kind === 'done' ? findEntry(server, reply.index) : undefined;
     return { ...baseEvent, outcome: 'ok', text: describeResponse(shortenStep(completedStep)), entry };
   }

@@ -16,15 +16,13 @@ export type MessageContent = Omit<Message, 'id' | 'from' | 'to' | 'sentMs' | 'du
 type Fields = Readonly<Record<string, string | number | boolean>>;
 
 const NOTES = {
-  preVote:
-    'PreVote is not in the paper (thesis §9.6). It asks about the next term, and changes no term and no vote.',
+  preVote: 'PreVote is not in the paper (thesis §9.6). It asks about the next term, and changes no term and no vote.',
   transfer:
     'The leader has handed over to this candidate (thesis §3.10), so a server may vote although it has just heard from that leader.',
   heartbeat:
     'In Figure 2 a heartbeat is an AppendEntries without entries. Here it also leaves out prevLogIndex and prevLogTerm, so leaderCommit is at most the follower’s matchIndex.',
   noOp: 'A new leader appends a no-op entry, so that it can commit an entry of its own term (§8).',
-  probe:
-    'This AppendEntries has no entries: the leader only looks for the last index at which the two logs match.',
+  probe: 'This AppendEntries has no entries: the leader only looks for the last index at which the two logs match.',
   pipeline:
     'Once a follower’s log matches, this leader advances nextIndex when it sends, without waiting for the reply.',
   match: 'Figure 2 has no matchIndex in the reply. It tells the leader which request succeeded.',
@@ -32,10 +30,8 @@ const NOTES = {
   read: 'Not in the paper: a follower asks the leader up to which index it must apply before it serves a read (thesis §6.4).',
   forward: 'In the paper a follower redirects the client to the leader (§8). Here it forwards the request.',
   snapshot: 'The first chunk has no data: it asks how much of the snapshot the follower has already.',
-  snapshotReply:
-    'In Figure 13 the reply has only the term. Here it also reports the progress of the transfer.',
-  timeoutNow:
-    'Not in the paper: the leader hands over, and the receiver starts an election at once (thesis §3.10).',
+  snapshotReply: 'In Figure 13 the reply has only the term. Here it also reports the progress of the transfer.',
+  timeoutNow: 'Not in the paper: the leader hands over, and the receiver starts an election at once (thesis §3.10).',
   loss: 'Not in the paper: the follower’s disk has lost entries that it had acknowledged. It does not vote until it has them again.',
 } as const;
 
@@ -43,8 +39,7 @@ const NOTES = {
 export function describeEntry(entry: Entry): LogEntry {
   const { index, term } = entry;
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
-  if (config === undefined)
-    return { index, term, command: summarizeEntry(entry).replace(/^open session$/, 'session') };
+  if (config === undefined) return { index, term, command: summarizeEntry(entry).replace(/^open session$/, 'session') };
   if (isJoint(config)) return { index, term, command: 'C-old,new' };
   const learner = config.learners.find((id) => config.since.get(id) === index);
   return { index, term, command: learner === undefined ? 'C-new' : `add n${learner}` };
@@ -71,13 +66,7 @@ export function describeEnvelope(
         offset,
         done: offset + bytes.length === totalBytes,
       };
-      return createContent(
-        'InstallSnapshot',
-        'request',
-        term,
-        fields,
-        bytes.length === 0 ? NOTES.snapshot : undefined,
-      );
+      return createContent('InstallSnapshot', 'request', term, fields, bytes.length === 0 ? NOTES.snapshot : undefined);
     }
     case 'snapshotAck':
       return createContent(

@@ -133,8 +133,7 @@ export class TraceRecorder {
     }
     this.#frames.push(frame);
     this.#publishedTrace = undefined;
-    for (const violation of this.#checker.check(frame, this.#frames.length - 1))
-      this.#addViolation(violation);
+    for (const violation of this.#checker.check(frame, this.#frames.length - 1)) this.#addViolation(violation);
     const entryCount = Math.max(1, ...servers.map(({ log }) => log.length));
     const framesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount);
     if (this.#frames.length > framesMax + this.#violations.length * FRAMES_BEFORE_VIOLATION)
@@ -142,8 +141,7 @@ export class TraceRecorder {
   }
 
   #addViolation(violation: Violation): void {
-    if (this.findViolation(violation.property) === undefined)
-      this.#violations = [...this.#violations, violation];
+    if (this.findViolation(violation.property) === undefined) this.#violations = [...this.#violations, violation];
   }
 
   #dropOldFrames(keepCount: number): void {

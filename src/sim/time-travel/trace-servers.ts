@@ -50,8 +50,7 @@ export class TraceServers {
       const membership = findMembership(config ?? node.config, id);
       const dependencies = [observation ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
       const cached = this.#cachedStates.get(id);
-      if (cached?.dependencies.every((dependency, i) => dependency === dependencies[i]) === true)
-        return cached.state;
+      if (cached?.dependencies.every((dependency, i) => dependency === dependencies[i]) === true) return cached.state;
       const newState = {
         id,
         status,
@@ -100,8 +99,7 @@ export class TraceServers {
       ...convertRaftState(observation),
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
-      trustsLeaderUntilMs:
-        leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
+      trustsLeaderUntilMs: leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
       isAbstaining: observation.isAbstaining,
     };
   }
@@ -148,9 +146,7 @@ function reuseUnchanged(previous: ServerState | undefined, state: ServerState): 
   const isSameLog =
     previous.log === state.log ||
     (previous.log.length === state.log.length &&
-      previous.log.every(
-        (entry, i) => entry.index === state.log[i]?.index && isSameEntry(entry, state.log[i]),
-      ));
+      previous.log.every((entry, i) => entry.index === state.log[i]?.index && isSameEntry(entry, state.log[i])));
   if (!isSameLog) return state;
   const isSame = JSON.stringify({ ...previous, log: 0 }) === JSON.stringify({ ...state, log: 0 });
   return isSame ? previous : { ...state, log: previous.log };

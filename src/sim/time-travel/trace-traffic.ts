@@ -52,15 +52,10 @@ export class TraceTraffic {
       const previous = previousById.get(message.id);
       previousById.delete(message.id);
       const lacksHandshake =
-        this.#host
-          .node(networkMessage.to)
-          .node?.lacksHandshake(networkMessage.from, networkMessage.envelope) === true;
-      const isSame =
-        previous?.message === message && previous.status === status && previous.selector === selector;
+        this.#host.node(networkMessage.to).node?.lacksHandshake(networkMessage.from, networkMessage.envelope) === true;
+      const isSame = previous?.message === message && previous.status === status && previous.selector === selector;
       pending.push(
-        isSame && previous.lacksHandshake === lacksHandshake
-          ? previous
-          : { message, status, selector, lacksHandshake },
+        isSame && previous.lacksHandshake === lacksHandshake ? previous : { message, status, selector, lacksHandshake },
       );
       return message.id;
     };
@@ -71,8 +66,7 @@ export class TraceTraffic {
       const dueMs = Math.min(nowMs, this.#messages.get(networkMessage.envelope)?.dueMs ?? nowMs);
       return addPending(networkMessage, 'inFlight', dueMs, false);
     });
-    for (const networkMessage of inFlightMessages)
-      addPending(networkMessage, 'inFlight', networkMessage.atMs, true);
+    for (const networkMessage of inFlightMessages) addPending(networkMessage, 'inFlight', networkMessage.atMs, true);
     for (const networkMessage of messages.heldMessages) addPending(networkMessage, 'held', undefined, true);
     for (const networkMessage of lostMessages) addPending(networkMessage, 'lost', networkMessage.atMs, false);
     // The messages that remain in `previousById` have left the network: they were either received or lost.

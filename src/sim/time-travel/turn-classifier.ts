@@ -35,10 +35,7 @@ export class TurnClassifier {
   }
 
   /** Returns undefined for a turn that has changed nothing. */
-  classify(
-    id: number,
-    { events, observation }: Extract<HostResult, { readonly kind: 'up' }>,
-  ): TurnKind | undefined {
+  classify(id: number, { events, observation }: Extract<HostResult, { readonly kind: 'up' }>): TurnKind | undefined {
     const previous = this.#observations.get(id);
     const { raft, truncatedAfter } = observation;
     const isNewTerm = raft.term > this.#highestTerm;
@@ -46,16 +43,10 @@ export class TurnClassifier {
     this.#observations.set(id, observation);
     this.#highestTerm = Math.max(this.#highestTerm, raft.term);
     this.#highestCommitIndex = Math.max(this.#highestCommitIndex, raft.commit);
-    if (
-      isNewTerm ||
-      truncatedAfter !== undefined ||
-      (previous !== undefined && previous.raft.role !== raft.role)
-    )
+    if (isNewTerm || truncatedAfter !== undefined || (previous !== undefined && previous.raft.role !== raft.role))
       return 'event';
     if (hasNewCommit) return 'request';
-    return events.length > 0 || previous === undefined || hasChanged(previous, observation)
-      ? 'turn'
-      : undefined;
+    return events.length > 0 || previous === undefined || hasChanged(previous, observation) ? 'turn' : undefined;
   }
 
   handleNodeDown(id: number): void {

@@ -156,8 +156,7 @@ export class VirtualClients {
     this.#watches.clear();
     const pendingRequests = [...this.#pendingRequests.values()];
     this.#pendingRequests.clear();
-    for (const { onResponse } of pendingRequests)
-      onResponse({ kind: 'error', code: 'unknown', message: reason });
+    for (const { onResponse } of pendingRequests) onResponse({ kind: 'error', code: 'unknown', message: reason });
     // The callbacks of these requests must run before the clock changes to that of the new run.
     await yieldToEventLoop();
   }

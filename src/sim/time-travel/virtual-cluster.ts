@@ -288,9 +288,7 @@ export class VirtualCluster implements ShownCluster {
   }
 
   async transferLeader(to?: number, options: MemberChangeOptions = {}): Promise<ClusterNode> {
-    return this.node(
-      await this.#nodes.members.transferLeader(to === undefined ? 0 : this.node(to).id, options),
-    );
+    return this.node(await this.#nodes.members.transferLeader(to === undefined ? 0 : this.node(to).id, options));
   }
 
   partition(groups: readonly (readonly number[])[]): void {
@@ -349,10 +347,7 @@ export class VirtualCluster implements ShownCluster {
       clients: this.#clients,
       listWorkingNodes: () =>
         (this.#run.isReplaying ? [] : this.#run.scheduler.runningNodes)
-          .filter(
-            ({ pausedUntilMs, observation }) =>
-              pausedUntilMs !== Infinity && observation?.storage !== 'failed',
-          )
+          .filter(({ pausedUntilMs, observation }) => pausedUntilMs !== Infinity && observation?.storage !== 'failed')
           .flatMap(({ id }) => this.#host.node(id).node?.summary ?? []),
       openBackup: (id) => this.#host.node(id).node?.openBackup(),
       isWiped: () => this.#nodes.all.every(({ isWiped, state }) => isWiped && state === 'crashed'),
@@ -470,8 +465,7 @@ export class VirtualCluster implements ShownCluster {
   /** Logs an action of a shared run, which the user has not seen before. */
   #logReplayedAction(action: VirtualAction): void {
     if (action.kind === 'command') this.#log({ ...USER_EVENT, atMs: this.time.nowMs(), text: action.text });
-    if (action.kind === 'request')
-      this.#clients.expectResponse(action.id, this.#reportClientRequest(action.request));
+    if (action.kind === 'request') this.#clients.expectResponse(action.id, this.#reportClientRequest(action.request));
   }
 
   #resetNodes(reason: string): InProcessHost {
@@ -494,8 +488,7 @@ export class VirtualCluster implements ShownCluster {
     const turnKind = this.#classifier.classify(id, result);
     const shouldStoreView = turnKind !== undefined && this.#reportChange(turnKind);
     // Publishing the view also stores it, so that the user can step back to this moment.
-    if (shouldStoreView || (this.#timeTravel.isPlayingSharedRun && turnKind === 'request'))
-      this.#publishView();
+    if (shouldStoreView || (this.#timeTravel.isPlayingSharedRun && turnKind === 'request')) this.#publishView();
     this.#clients.setLeader(scheduler.leader);
     this.#clients.afterTurn(id);
   }

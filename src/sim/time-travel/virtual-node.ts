@@ -91,8 +91,7 @@ export class VirtualNode implements ClusterNode {
   }
 
   thaw(): void {
-    if (this.#state !== 'frozen')
-      throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
+    if (this.#state !== 'frozen') throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not frozen`);
     this.#context.run.perform({ kind: 'thaw', node: this.id });
     this.#log('thaw');
   }
@@ -124,8 +123,7 @@ export class VirtualNode implements ClusterNode {
   /** Called before each action on this node, including those of a replay. */
   beforeAction(action: VirtualAction): void {
     // The last status is saved now, because nothing refreshes views during a replay.
-    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(action.kind))
-      this.#refreshStatus();
+    if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(action.kind)) this.#refreshStatus();
     if (action.kind === 'start') this.#setState('starting', '');
     if (action.kind === 'freeze') this.#setState('frozen', 'frozen on purpose');
     if (action.kind === 'thaw') this.#setState('running', '');

@@ -88,8 +88,7 @@ export class VirtualNodes {
     const { clock, clients, shownIndex: getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const ifSameRun = <T>(callback: () => T): T => {
-      if (this.#members !== members)
-        throw new OxideError('closed', 'The run has been replaced: repeat the command');
+      if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');
       return callback();
     };
     const members: Members = new Members({

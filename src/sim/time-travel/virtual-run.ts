@@ -227,13 +227,11 @@ export class VirtualRun {
     const hasNode = (node: number): boolean => nodes.some(({ id }) => id === node);
     if (action.kind === 'add') return !hasNode(action.node);
     if (action.kind === 'partition') return action.groups.flat().every(hasNode);
-    if (action.kind === 'link')
-      return action.from !== action.to && hasNode(action.from) && hasNode(action.to);
+    if (action.kind === 'link') return action.from !== action.to && hasNode(action.from) && hasNode(action.to);
     if (!('node' in action)) return true;
     const isUp = nodes.some(({ id, isUp: isRunning }) => id === action.node && isRunning);
     if (isUp && (action.kind === 'start' || action.kind === 'remove')) return false;
-    if (!isUp && (action.kind === 'freeze' || action.kind === 'thaw' || action.kind === 'timeout'))
-      return false;
+    if (!isUp && (action.kind === 'freeze' || action.kind === 'thaw' || action.kind === 'timeout')) return false;
     return hasNode(action.node) && (action.kind !== 'request' || action.id === this.nextRequestId);
   }
 

@@ -115,8 +115,7 @@ function createService(
     const reportResponse = onClientRequest(request);
     clients.submit(id, request, options, (response) => {
       reportResponse(response);
-      if (response === 'lost')
-        return onResponse({ kind: 'error', code: 'unknown', message: NODE_CRASHED_MESSAGE });
+      if (response === 'lost') return onResponse({ kind: 'error', code: 'unknown', message: NODE_CRASHED_MESSAGE });
       onResponse(
         response.kind === 'status'
           ? { ...response, status: addClientAddresses(response.status, id, addresses) }
@@ -135,11 +134,7 @@ function createService(
 }
 
 /** Adds the client addresses to a status, because nodes in virtual time do not know them. */
-function addClientAddresses(
-  status: NodeStatus,
-  id: number,
-  addresses: ReadonlyMap<number, string>,
-): NodeStatus {
+function addClientAddresses(status: NodeStatus, id: number, addresses: ReadonlyMap<number, string>): NodeStatus {
   const getAddress = (node: number): string => addresses.get(node) ?? '';
   return {
     ...status,

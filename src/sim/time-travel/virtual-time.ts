@@ -249,8 +249,7 @@ export class VirtualTime implements Clock {
     this.#isAutoAdvanceScheduled = true;
     setImmediate(() => {
       this.#isAutoAdvanceScheduled = false;
-      if (this.#isInstant && this.#mode !== 'untilDone' && this.#serveRequests())
-        return this.advanceWhileAwaited();
+      if (this.#isInstant && this.#mode !== 'untilDone' && this.#serveRequests()) return this.advanceWhileAwaited();
       if (this.#mode !== 'stopped') return;
       const hasAwaitedTimer = [...this.#periodicTimers].some((timer) => timer.isAwaited);
       if (!hasAwaitedTimer && !isAwaited()) return;
@@ -336,8 +335,7 @@ export class VirtualTime implements Clock {
     const realNowMs = performance.now();
     const speed = Math.min(FULL_SPEED, this.speed);
     const untilMs =
-      this.nowMs() +
-      speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, realNowMs - this.#advancedToRealMs);
+      this.nowMs() + speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, realNowMs - this.#advancedToRealMs);
     this.#advanceTo(Math.min(untilMs, this.#limitMs), sliceEndMs, () => false);
     // Client code or the end of the slice may have stopped the clock early. The remaining time is then due at once.
     const remainingMs = Math.max(0, untilMs - this.nowMs()) / speed;

@@ -2,13 +2,7 @@
 import { writeLatin1 } from '../../lib/bytes.ts';
 import { assert } from '../../lib/assert.ts';
 import type { Version } from '../version-engine.ts';
-import {
-  ENTRY_FLAGS,
-  RESTART_INTERVAL,
-  type BlockKind,
-  TRAILER_BYTES,
-  computeBlockChecksum,
-} from './block.ts';
+import { ENTRY_FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 
 /** An upper bound for the size of an entry besides its key and value. */
 const ENTRY_OVERHEAD_BYTES_MAX = 80;
@@ -117,10 +111,7 @@ export class BlockBuilder {
     } else {
       const previousKey = this.#previousKey;
       const sharedMax = Math.min(previousKey.length, key.length);
-      while (
-        sharedLength < sharedMax &&
-        previousKey.charCodeAt(sharedLength) === key.charCodeAt(sharedLength)
-      )
+      while (sharedLength < sharedMax && previousKey.charCodeAt(sharedLength) === key.charCodeAt(sharedLength))
         sharedLength++;
     }
     this.#entriesSinceRestart++;

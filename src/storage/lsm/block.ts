@@ -45,15 +45,10 @@ export function unwrapBlock(bytes: Uint8Array, kind: BlockKind, path: string, of
   const expected = readUint32(bytes, length - 4);
   const actual = computeBlockChecksum(bytes, 0, length - 4, offset);
   if (actual !== expected) {
-    throw createDamageError(
-      path,
-      offset,
-      `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`,
-    );
+    throw createDamageError(path, offset, `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`);
   }
   const actualKind = bytes[length - TRAILER_BYTES];
-  if (actualKind !== kind)
-    throw createCorruptionError(path, offset, `block of kind ${actualKind}, expected ${kind}`);
+  if (actualKind !== kind) throw createCorruptionError(path, offset, `block of kind ${actualKind}, expected ${kind}`);
   return bytes.subarray(0, length - TRAILER_BYTES);
 }
 
@@ -113,13 +108,7 @@ export class Block {
   }
 
   /** Returns the number of intervals that begin before (key, revision), using a binary search in [from, to). */
-  lowerBound(
-    key: string,
-    revision: number,
-    prefixLength: number,
-    from = 0,
-    to: number = this.restartCount,
-  ): number {
+  lowerBound(key: string, revision: number, prefixLength: number, from = 0, to: number = this.restartCount): number {
     let low = from;
     let high = to;
     while (low < high) {
@@ -229,8 +218,7 @@ export class Block {
             return undefined;
         } else if (matchedLength === key.length) {
           this.#position = suffixOffset + suffixLength;
-          if (this.#readVarint() <= revision)
-            return this.#decodeVersion(key, suffixOffset + suffixLength, nextOffset);
+          if (this.#readVarint() <= revision) return this.#decodeVersion(key, suffixOffset + suffixLength, nextOffset);
         }
       }
       entryOffset = nextOffset;
@@ -310,8 +298,7 @@ export class Block {
 
   #readRestartOffset(index: number): number {
     const start = readUint32(this.#bytes, this.#entriesEnd + 4 * index);
-    if (start >= this.#entriesEnd)
-      throw this.#createError(this.#entriesEnd, 'a restart point is out of bounds');
+    if (start >= this.#entriesEnd) throw this.#createError(this.#entriesEnd, 'a restart point is out of bounds');
     return start;
   }
 

@@ -51,9 +51,7 @@ export class BloomBuilder {
   }
 
   get bytes(): number {
-    return this.#bitsPerKey === 0
-      ? 0
-      : Math.ceil((this.#hashCount / 2) * (this.#bitsPerKey / 8)) + LINE_BYTES;
+    return this.#bitsPerKey === 0 ? 0 : Math.ceil((this.#hashCount / 2) * (this.#bitsPerKey / 8)) + LINE_BYTES;
   }
 
   /** Adds a key. Duplicates only waste space. */
@@ -92,12 +90,7 @@ export class BloomBuilder {
 export function isValidFilter(filter: Uint8Array): boolean {
   if (filter.length === 0) return true;
   const probeCount = filter[filter.length - 1] ?? 0;
-  return (
-    filter.length > LINE_BYTES &&
-    filter.length % LINE_BYTES === 1 &&
-    probeCount >= 1 &&
-    probeCount <= PROBES_MAX
-  );
+  return filter.length > LINE_BYTES && filter.length % LINE_BYTES === 1 && probeCount >= 1 && probeCount <= PROBES_MAX;
 }
 
 /** Returns whether a key may have been added. At ten bits per key, about 1% of absent keys are false positives. */

@@ -13,13 +13,7 @@ import { readFreeBytes, removeQuietly } from '../files.ts';
 import { runCompaction } from './compaction.ts';
 import { sumTableBytes, computeKeyRange } from './levels.ts';
 import { type CompactionPlan, pickCompaction } from './pick.ts';
-import {
-  type CompactionJob,
-  type CompactionResult,
-  type Compactor,
-  LEVELS_MAX,
-  getTablePath,
-} from './table-format.ts';
+import { type CompactionJob, type CompactionResult, type Compactor, LEVELS_MAX, getTablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
 /** The shortest and the longest back-off after resource exhaustion, counted in calls of {@link CompactionScheduler.work}. */
@@ -169,8 +163,7 @@ export class CompactionScheduler {
       case 'corrupt':
         throw new CorruptionError(`Cannot compact table ${result.tableNumber}: ${result.message}`);
       case 'failed':
-        if (result.exhaustedResource === undefined)
-          throw new StorageError(`Cannot compact: ${result.message}`);
+        if (result.exhaustedResource === undefined) throw new StorageError(`Cannot compact: ${result.message}`);
         this.#backOff(result.exhaustedResource);
         return;
       default:

@@ -34,20 +34,13 @@ export function formatHeaderName(identity: SnapshotIdentity, firstNumber: number
 }
 
 /** Returns the paths of an incoming checkpoint's files, in the order in which they are sent. */
-export function listIncomingPaths(
-  directory: string,
-  { header, firstNumber }: IncomingFiles,
-): readonly string[] {
+export function listIncomingPaths(directory: string, { header, firstNumber }: IncomingFiles): readonly string[] {
   const tablePaths = header.tables.map((_, i) => getTablePath(directory, firstNumber + 1 + i));
   return [getStatePath(directory, firstNumber), ...tablePaths];
 }
 
 /** Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged. */
-export function findIncomingFiles(
-  fs: FileSystem,
-  directory: string,
-  state: TreeState,
-): readonly IncomingFiles[] {
+export function findIncomingFiles(fs: FileSystem, directory: string, state: TreeState): readonly IncomingFiles[] {
   const usedNumbers = new Set<number>();
   for (const { meta } of iterateTables(state.levels)) usedNumbers.add(meta.number);
   if (state.checkpoint !== undefined) usedNumbers.add(state.checkpoint.number);
@@ -66,11 +59,7 @@ export function findIncomingFiles(
   return resumable;
 }
 
-function readIncomingHeader(
-  fs: FileSystem,
-  directory: string,
-  headerName: string,
-): IncomingFiles | undefined {
+function readIncomingHeader(fs: FileSystem, directory: string, headerName: string): IncomingFiles | undefined {
   const parts = HEADER_NAME_PATTERN.exec(headerName);
   if (parts === null) return undefined;
   const identity: SnapshotIdentity = {

@@ -5,12 +5,7 @@
 import { assert, at, defined } from '../../lib/assert.ts';
 import { concatBytes } from '../../lib/bytes.ts';
 import { DiskDamageError } from '../../lib/errors.ts';
-import {
-  type Checkpoint,
-  type IncomingCheckpoint,
-  type SnapshotIdentity,
-  sliceNewBytes,
-} from '../checkpoint.ts';
+import { type Checkpoint, type IncomingCheckpoint, type SnapshotIdentity, sliceNewBytes } from '../checkpoint.ts';
 import { removeQuietly, replaceFile } from '../files.ts';
 import type { File } from '../fs.ts';
 import type { SnapshotFields, VerifyResult } from '../snapshot-file.ts';

@@ -44,11 +44,8 @@ export function applyLevelsEdit(levels: Levels, edit: LevelsEdit): Levels | stri
     const keptTables = tables.filter((table) => !removedNumbers.has(table.meta.number));
     const addedTables = edit.added.filter((table) => table.level === level);
     const newTables =
-      addedTables.length === 0 && keptTables.length === tables.length
-        ? tables
-        : [...keptTables, ...addedTables];
-    const sortedTables =
-      newTables === tables ? tables : newTables.toSorted(level === 0 ? compareByAge : compareByKey);
+      addedTables.length === 0 && keptTables.length === tables.length ? tables : [...keptTables, ...addedTables];
+    const sortedTables = newTables === tables ? tables : newTables.toSorted(level === 0 ? compareByAge : compareByKey);
     const overlap = sortedTables === tables ? undefined : describeOverlap(level, sortedTables);
     if (overlap !== undefined) return overlap;
     newLevels.push(sortedTables);
@@ -81,8 +78,7 @@ export function findTablesInRange(
   tables: readonly LevelTable[],
   { start, end }: KeyRange,
 ): readonly LevelTable[] {
-  if (level === 0)
-    return tables.filter(({ meta }) => meta.last >= start && (end === undefined || meta.first < end));
+  if (level === 0) return tables.filter(({ meta }) => meta.last >= start && (end === undefined || meta.first < end));
   const startIndex = findLowerBound(tables, start);
   let endIndex = end === undefined ? tables.length : findLowerBound(tables, end);
   // The table that contains `end` may also contain keys before it.

@@ -109,8 +109,7 @@ export class LsmEngine implements VersionEngine {
   put(version: Version): void {
     assert(!this.#isClosed, 'The engine is closed');
     const { revision, sub } = version;
-    const isInOrder =
-      revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
+    const isInOrder = revision > this.#lastRevision || (revision === this.#lastRevision && sub > this.#lastSub);
     assert(isInOrder, 'Versions must be put in revision order');
     this.#memtable.put(version);
     this.#lastRevision = revision;
@@ -118,8 +117,7 @@ export class LsmEngine implements VersionEngine {
     if (this.#runningFlush === undefined) return;
     const { memtableBytesMax } = this.#tree.options;
     // Committed entries must be applied, but memory is bounded. So this put blocks until the previous memtable is flushed.
-    if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax)
-      this.#runningFlush.finish();
+    if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax) this.#runningFlush.finish();
   }
 
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version> {
@@ -219,9 +217,7 @@ export class LsmEngine implements VersionEngine {
    */
   #openRuns(range: KeyRange, shouldRead: (table: LevelTable) => boolean): Run[] {
     // An empty memtable is skipped, because any version that it gets later is too new for this reader.
-    const memtables = [this.#memtable, ...this.#frozenMemtables].filter(
-      ({ versionCount }) => versionCount > 0,
-    );
+    const memtables = [this.#memtable, ...this.#frozenMemtables].filter(({ versionCount }) => versionCount > 0);
     const runs = memtables.map((memtable): Run => memtable.changes(range, 0, Number.MAX_SAFE_INTEGER));
     const openRun = (table: LevelTable): Run => this.#tree.table(table.meta).scan(range);
     for (const [level, tables] of this.#tree.state.levels.entries()) {

@@ -103,10 +103,7 @@ export class LsmStore implements CheckpointStore {
 
   install(incoming: IncomingCheckpoint): Checkpoint {
     assert(incoming instanceof IncomingTables, 'Expected a checkpoint that this store received');
-    assert(
-      incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1),
-      'The checkpoint index must increase',
-    );
+    assert(incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
     const { tables, stateFile, checkpoint, headerPath } = incoming.takeFiles();
     const levels = applyLevelsEdit(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);

@@ -132,16 +132,11 @@ export class Manifest {
     assert(file !== undefined, 'Expected the manifest to be open');
     const editEnd =
       this.#endOffset +
-      this.#writeRecord(
-        file,
-        { type: EDIT_RECORD, offset: this.#endOffset, synced: this.#durableOffset },
-        edit,
-      );
+      this.#writeRecord(file, { type: EDIT_RECORD, offset: this.#endOffset, synced: this.#durableOffset }, edit);
     file.sync();
     this.#durableOffset = editEnd;
     // The mark only becomes durable together with the next edit, so that edit must not claim that the mark is durable.
-    this.#endOffset =
-      editEnd + this.#writeRecord(file, { type: MARK_RECORD, offset: editEnd, synced: editEnd });
+    this.#endOffset = editEnd + this.#writeRecord(file, { type: MARK_RECORD, offset: editEnd, synced: editEnd });
     this.#state = newState;
     this.#isUncertain = false;
   }
@@ -157,11 +152,7 @@ export class Manifest {
     if (this.#fs.exists(this.#getPath(number))) this.#fs.remove(this.#getPath(number));
     const file = this.#fs.open(this.#getPath(number), 'create');
     this.#file = file;
-    const baseBytes = this.#writeRecord(
-      file,
-      { type: EDIT_RECORD, offset: 0, synced: 0 },
-      createFullEdit(state),
-    );
+    const baseBytes = this.#writeRecord(file, { type: EDIT_RECORD, offset: 0, synced: 0 }, createFullEdit(state));
     file.sync();
     this.#fs.syncDirectory(this.#directory);
     const text = `${formatManifestName(number)} ${baseBytes}`;
@@ -194,18 +185,11 @@ export class Manifest {
   /** Writes an edit, or a mark if there is no edit. Returns the size of the record. */
   #writeRecord(
     file: File,
-    {
-      type,
-      offset,
-      synced: syncedOffset,
-    }: { readonly type: number; readonly offset: number; readonly synced: number },
+    { type, offset, synced: syncedOffset }: { readonly type: number; readonly offset: number; readonly synced: number },
     edit?: TreeEdit,
   ): number {
     const parts = edit === undefined ? [] : [encodeUtf8(formatEdit(edit))];
-    const record = this.#encoder.encode(
-      { type, shard: 0, syncedOffset, segment: this.#number, offset },
-      parts,
-    );
+    const record = this.#encoder.encode({ type, shard: 0, syncedOffset, segment: this.#number, offset }, parts);
     file.write(record, offset);
     return record.length;
   }
@@ -269,10 +253,7 @@ function readCurrent(
     // An interrupted first start leaves its first manifest and nothing else.
     const isNew = fs
       .list(directory)
-      .every(
-        (name) =>
-          name.startsWith('.') || name === `${CURRENT_FILE_NAME}.tmp` || name === formatManifestName(1),
-      );
+      .every((name) => name.startsWith('.') || name === `${CURRENT_FILE_NAME}.tmp` || name === formatManifestName(1));
     if (!isNew) throw createCorruptionError(path, 'it is missing');
     const leftoverPath = `${directory}/${formatManifestName(1)}`;
     if (fs.exists(leftoverPath)) fs.remove(leftoverPath);
@@ -283,8 +264,7 @@ function readCurrent(
   const text = parts?.[1] ?? '';
   const checksum = formatHex32(crc32(encodeUtf8(text)));
   if (parts === null) throw createDamageError(path, 'it does not name a manifest');
-  if (checksum !== parts[4])
-    throw createDamageError(path, `checksum is ${checksum}, expected ${at(parts, 4)}`);
+  if (checksum !== parts[4]) throw createDamageError(path, `checksum is ${checksum}, expected ${at(parts, 4)}`);
   return { number: Number(at(parts, 2).slice('MANIFEST-'.length)), durableOffset: Number(parts[3]) };
 }
 
@@ -308,13 +288,10 @@ function checkTailIsTorn(
 function applyEditRecord(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
   const parsed = parseEdit(decodeUtf8(payload));
   if (parsed.kind === 'newerFormat') {
-    throw new StorageError(
-      `Cannot open manifest "${path}": ${describeNewerFormat(parsed.format, LSM_FORMAT)}`,
-    );
+    throw new StorageError(`Cannot open manifest "${path}": ${describeNewerFormat(parsed.format, LSM_FORMAT)}`);
   }
   const newState = parsed.kind === 'invalid' ? 'it has invalid fields' : applyTreeEdit(state, parsed.edit);
-  if (typeof newState === 'string')
-    throw createCorruptionError(path, `edit at offset ${offset}: ${newState}`);
+  if (typeof newState === 'string') throw createCorruptionError(path, `edit at offset ${offset}: ${newState}`);
   return newState;
 }
 

@@ -41,8 +41,7 @@ export function* concatTables(tables: readonly LevelTable[], open: (table: Level
 }
 
 export function* filterByRevision(run: Run, afterRevision: number, upToRevision: number): Run {
-  for (const version of run)
-    if (version.revision > afterRevision && version.revision <= upToRevision) yield version;
+  for (const version of run) if (version.revision > afterRevision && version.revision <= upToRevision) yield version;
 }
 
 /** Yields the newest version at or below `revision` of each key that exists at that revision. */

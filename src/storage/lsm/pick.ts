@@ -62,9 +62,7 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   for (let level = 0; level < LEVELS_MAX - 1; level++) {
     const tables = at(levels, level);
     const score =
-      level === 0
-        ? tables.length / options.level0Tables
-        : sumTableBytes(tables) / computeLevelLimit(level, options);
+      level === 0 ? tables.length / options.level0Tables : sumTableBytes(tables) / computeLevelLimit(level, options);
     const isDue = level === 0 ? score >= 1 : score > 1;
     if (!isDue || score <= highestScore) continue;
     dueLevel = level;
@@ -105,8 +103,7 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
     // A table that overlaps nothing in the next level is picked alone, so that it can move down without being rewritten.
     const hasNoOverlap = findOverlapping(nextLevelTables, table.meta).length === 0;
     const mergedBytes =
-      sumTableBytes(pickedTables) +
-      sumTableBytes(findOverlapping(nextLevelTables, computeKeyRange(pickedTables)));
+      sumTableBytes(pickedTables) + sumTableBytes(findOverlapping(nextLevelTables, computeKeyRange(pickedTables)));
     if (end > start && (hasNoOverlap || mergedBytes > MERGED_TABLES_MAX * options.tableBytesMax)) break;
     end += 1;
     excessBytes -= table.meta.bytes;
@@ -134,8 +131,7 @@ function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan |
   const { level } = bestTable;
   // The tables of level 0 overlap, so they can only move down together.
   if (level === 0) return planMergeDown(levels, 0, at(levels, 0), 'history');
-  if (hasOverlapBelow(levels, level, [bestTable]))
-    return planMergeDown(levels, level, [bestTable], 'history');
+  if (hasOverlapBelow(levels, level, [bestTable])) return planMergeDown(levels, level, [bestTable], 'history');
   return {
     reason: 'history',
     fromLevel: level,

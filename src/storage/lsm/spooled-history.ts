@@ -66,9 +66,7 @@ export function* buildSpooledHistory(
     const lastRun = yield* sortInSteps(keptVersions, compareRevisions);
     isDone = true;
     const versions = (): Run =>
-      stripRevisionPrefix(
-        mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(lastRun)]),
-      );
+      stripRevisionPrefix(mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(lastRun)]));
     return { keyCount: filter.keyCount, versions, close };
   } finally {
     if (!isDone) close();
@@ -116,11 +114,6 @@ function encodeRevisionPrefix({ revision, sub }: Version): string {
   const revisionHighWord = Math.floor(revision / 2 ** 32);
   let prefix = '';
   for (const word of [revisionHighWord, revision, sub])
-    prefix += String.fromCharCode(
-      (word >>> 24) & 0xff,
-      (word >>> 16) & 0xff,
-      (word >>> 8) & 0xff,
-      word & 0xff,
-    );
+    prefix += String.fromCharCode((word >>> 24) & 0xff, (word >>> 16) & 0xff, (word >>> 8) & 0xff, word & 0xff);
   return prefix;
 }

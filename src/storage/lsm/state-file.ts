@@ -51,9 +51,7 @@ export function readStateFile(fs: FileSystem, directory: string, expected: State
     });
     while (!snapshot.verifyNext());
     if (snapshot.totalBytes !== expected.bytes || snapshot.crc32 !== expected.crc32)
-      throw new CorruptionError(
-        `Cannot open checkpoint "${path}": its size or checksum is not the expected one`,
-      );
+      throw new CorruptionError(`Cannot open checkpoint "${path}": its size or checksum is not the expected one`);
     return { meta: snapshot.meta, state: [...snapshot.lines()] };
   });
 }

@@ -40,8 +40,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   const filterOffset = readUint64(view, 0);
   const indexOffset = readUint64(view, 8);
   const propertiesOffset = readUint64(view, 16);
-  const isOrdered =
-    filterOffset < indexOffset && indexOffset < propertiesOffset && propertiesOffset < footerOffset;
+  const isOrdered = filterOffset < indexOffset && indexOffset < propertiesOffset && propertiesOffset < footerOffset;
   if (!isOrdered || readUint64(view, 24) !== size)
     throw createCorruptionError(path, footerOffset, 'its parts are out of bounds');
   return { filterOffset, indexOffset, propertiesOffset, footerOffset };
@@ -73,15 +72,7 @@ export function checkProperties(
   path: string,
   offset: number,
 ): void {
-  for (const name of [
-    'blocks',
-    'versions',
-    'obsolete',
-    'revisionMin',
-    'revisionMax',
-    'first',
-    'last',
-  ] as const) {
+  for (const name of ['blocks', 'versions', 'obsolete', 'revisionMin', 'revisionMax', 'first', 'last'] as const) {
     if (actual[name] === expected[name]) continue;
     const reason = `${name} is ${JSON.stringify(actual[name])}, expected ${JSON.stringify(expected[name])}`;
     throw createCorruptionError(path, offset, reason);

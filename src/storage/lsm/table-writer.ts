@@ -37,13 +37,7 @@ import { crc32 } from '../checksum.ts';
 import { BlockBuilder } from './block-builder.ts';
 import { BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 import { BloomBuilder } from './bloom.ts';
-import {
-  PROPERTIES_CODEC,
-  type Run,
-  type TableMeta,
-  PropertiesCollector,
-  getTablePath,
-} from './table-format.ts';
+import { PROPERTIES_CODEC, type Run, type TableMeta, PropertiesCollector, getTablePath } from './table-format.ts';
 
 export const TABLE_FORMAT = 1;
 
@@ -100,9 +94,7 @@ export function* writeTables(
       if (writer === undefined) {
         const number = firstNumber + metas.length;
         if (number > lastNumber)
-          throw new StorageError(
-            `Cannot write to "${directory}": it needs more than the reserved file numbers`,
-          );
+          throw new StorageError(`Cannot write to "${directory}": it needs more than the reserved file numbers`);
         writer = new TableFileWriter({ ...options, fs, number });
         stepStartBytes = 0;
       }

@@ -102,9 +102,7 @@ export class Table {
     let interval: number | undefined;
     for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
       const block =
-        readCount > CACHED_BLOCKS_PER_SCAN
-          ? this.#loadBlockUncached(blockNumber)
-          : this.#loadBlock(blockNumber);
+        readCount > CACHED_BLOCKS_PER_SCAN ? this.#loadBlockUncached(blockNumber) : this.#loadBlock(blockNumber);
       const isFirstBatch = interval === undefined;
       interval ??= block.findInterval(start);
       // Most scans are short, so only the first interval is decoded at first.
@@ -168,8 +166,7 @@ export class Table {
     for (const { rawBytes, block, offset } of this.#readBlocks(file, index)) {
       checksum = crc32(rawBytes, 0, rawBytes.length, checksum);
       for (const version of block.decodeVersions()) {
-        if (!collector.add(version))
-          throw createCorruptionError(this.#path, offset, 'its versions are out of order');
+        if (!collector.add(version)) throw createCorruptionError(this.#path, offset, 'its versions are out of order');
         if (!mayContain(filter, version.key))
           throw createCorruptionError(this.#path, offset, 'one of its keys is not in its Bloom filter');
       }

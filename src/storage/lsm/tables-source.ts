@@ -10,12 +10,7 @@ import type { File } from '../fs.ts';
 import { formatHex32 } from '../wal/record.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../snapshot-file.ts';
 import { crc32 } from '../checksum.ts';
-import {
-  type StreamFile,
-  encodeHeader,
-  listStreamFiles,
-  computeStreamChecksum,
-} from './checkpoint-stream.ts';
+import { type StreamFile, encodeHeader, listStreamFiles, computeStreamChecksum } from './checkpoint-stream.ts';
 import { getStatePath } from './file-names.ts';
 import { getTablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
@@ -143,12 +138,7 @@ export class TablesSource implements SnapshotSource {
   }
 }
 
-function readSlice(
-  streamedFile: StreamedFile,
-  file: File,
-  slice: number,
-  sliceBuffer?: Uint8Array,
-): Uint8Array {
+function readSlice(streamedFile: StreamedFile, file: File, slice: number, sliceBuffer?: Uint8Array): Uint8Array {
   const start = slice * SNAPSHOT_SLICE_BYTES;
   const length = Math.min(SNAPSHOT_SLICE_BYTES, streamedFile.expected.bytes - start);
   const bytes = file.read(start, length, sliceBuffer?.subarray(0, length));

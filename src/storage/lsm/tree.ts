@@ -227,23 +227,15 @@ export class Tree {
     const names = fs.list(directory).filter((name) => !name.startsWith('.'));
     const presentPaths = new Set(names.map((name) => `${directory}/${name}`));
     const incoming = findIncomingFiles(fs, directory, state);
-    const metadataNames = [
-      CURRENT_FILE_NAME,
-      this.#manifest.name,
-      ...incoming.map(({ headerName }) => headerName),
-    ];
+    const metadataNames = [CURRENT_FILE_NAME, this.#manifest.name, ...incoming.map(({ headerName }) => headerName)];
     const referencedPaths = new Set([
       ...livePaths,
       ...metadataNames.map((name) => `${directory}/${name}`),
       ...incoming.flatMap((files) => listIncomingPaths(directory, files)),
     ]);
-    const foreignName = names.find(
-      (name) => !referencedPaths.has(`${directory}/${name}`) && !isTreeFile(name),
-    );
+    const foreignName = names.find((name) => !referencedPaths.has(`${directory}/${name}`) && !isTreeFile(name));
     if (foreignName !== undefined)
-      throw new StorageError(
-        `Cannot open tree "${directory}": "${foreignName}" does not belong there; move it away`,
-      );
+      throw new StorageError(`Cannot open tree "${directory}": "${foreignName}" does not belong there; move it away`);
     this.#orphans = [...presentPaths].filter((path) => !referencedPaths.has(path));
     return Math.max(state.nextNumber, ...incoming.map(({ nextNumber }) => nextNumber));
   }

@@ -83,10 +83,7 @@ export function quarantineDamage(
     truncationPoint.offset > 0 ? number > truncationPoint.segment : number >= truncationPoint.segment,
   );
   for (const number of laterSegments.toReversed()) {
-    fs.rename(
-      `${directory}/${formatSegmentName(number)}`,
-      `${quarantineDirectory}/${formatSegmentName(number)}`,
-    );
+    fs.rename(`${directory}/${formatSegmentName(number)}`, `${quarantineDirectory}/${formatSegmentName(number)}`);
     fs.syncDirectory(quarantineDirectory);
     fs.syncDirectory(directory);
   }
@@ -152,8 +149,7 @@ class DamageSearch {
         this.#previousSegment = { number, bytes: end };
         return true;
       }
-      const verdict =
-        this.truncationPoint !== undefined || !isLast ? undefined : classifyTail(bytes, number, end);
+      const verdict = this.truncationPoint !== undefined || !isLast ? undefined : classifyTail(bytes, number, end);
       if (verdict === 'torn' || verdict?.isProven === false) return false;
       this.#recordGap({ segment: number, offset: end });
       start = findRecord(bytes, { segment: number, offset: end + 1, syncedOffsetMin: 0 }, this.#budget);

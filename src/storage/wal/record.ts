@@ -51,14 +51,8 @@ export class RecordEncoder {
     fields: RecordLocation & { readonly type: number; readonly shard: number; readonly syncedOffset: number },
     parts: readonly Uint8Array[],
   ): Uint8Array {
-    assert(
-      Number.isInteger(fields.type) && fields.type >= 1 && fields.type <= 255,
-      'Record type out of range',
-    );
-    assert(
-      Number.isInteger(fields.shard) && fields.shard >= 0 && fields.shard <= 0xffff,
-      'Shard out of range',
-    );
+    assert(Number.isInteger(fields.type) && fields.type >= 1 && fields.type <= 255, 'Record type out of range');
+    assert(Number.isInteger(fields.shard) && fields.shard >= 0 && fields.shard <= 0xffff, 'Shard out of range');
     assert(fields.syncedOffset <= fields.offset, 'A record cannot be durable before it is written');
     let length = 0;
     for (const part of parts) length += part.length;
@@ -110,10 +104,7 @@ export function decodeRecord(bytes: Uint8Array, location: RecordLocation): Decod
 }
 
 /** Reads two header fields without verifying the record, so that a search for records can skip most checksums. */
-export function peekRecord(
-  view: DataView,
-  offset: number,
-): { readonly length: number; readonly syncedOffset: number } {
+export function peekRecord(view: DataView, offset: number): { readonly length: number; readonly syncedOffset: number } {
   return { length: view.getUint32(offset, true), syncedOffset: view.getUint32(offset + 11, true) };
 }
 

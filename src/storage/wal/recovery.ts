@@ -6,13 +6,7 @@ import { at } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { readFile, withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
-import {
-  type LogFault,
-  type WalRecord,
-  readSegment,
-  formatSegmentName,
-  parseSegmentNumber,
-} from './segment.ts';
+import { type LogFault, type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } from './segment.ts';
 
 /** Describes a torn tail that recovery truncated. Its bytes had never become durable. */
 export interface WalTruncation {
@@ -51,8 +45,7 @@ export function recoverLog(fs: FileSystem, directory: string): Recovery {
     const segment = readSegment(bytes, number, { previous: segments.at(-1), isLast });
     const [fault] = segment.faults;
     if (fault !== undefined) throw createFaultError(directory, fault);
-    if (segment.isTorn)
-      truncation = { segment: number, offset: segment.end, bytes: segment.bytes - segment.end };
+    if (segment.isTorn) truncation = { segment: number, offset: segment.end, bytes: segment.bytes - segment.end };
     if (segment.end === 0) {
       fs.remove(path);
       fs.syncDirectory(directory);
@@ -104,9 +97,7 @@ export function listSegmentNumbers(fs: FileSystem, directory: string): readonly 
   for (let i = 1; i < numbers.length; i++) {
     const expected = at(numbers, i - 1) + 1;
     if (at(numbers, i) !== expected) {
-      throw new CorruptionError(
-        `Cannot open log "${directory}": segment "${formatSegmentName(expected)}" is missing`,
-      );
+      throw new CorruptionError(`Cannot open log "${directory}": segment "${formatSegmentName(expected)}" is missing`);
     }
   }
   return numbers;

@@ -88,16 +88,13 @@ export function decodeSegmentHeader(
       isDamaged: true,
     };
   }
-  if (!equalBytes(bytes.subarray(0, 8), MAGIC))
-    return { reason: 'it is not a log segment', isDamaged: false };
+  if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', isDamaged: false };
   const format = view.getUint32(8, true);
   if (format > SEGMENT_FORMAT)
     return { reason: describeNewerFormat(format, SEGMENT_FORMAT), isDamaged: false, isNewerFormat: true };
-  if (format < SEGMENT_FORMAT)
-    return { reason: `its format is ${format}, which does not exist`, isDamaged: false };
+  if (format < SEGMENT_FORMAT) return { reason: `its format is ${format}, which does not exist`, isDamaged: false };
   const storedNumber = view.getUint32(12, true);
-  if (storedNumber !== number)
-    return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
+  if (storedNumber !== number) return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
   return { previousBytes: view.getUint32(16, true) };
 }
 
@@ -113,11 +110,7 @@ export interface SegmentScan {
 }
 
 /** Reads records, by default from the first one on. */
-export function scanSegment(
-  bytes: Uint8Array,
-  number: number,
-  start: number = SEGMENT_HEADER_BYTES,
-): SegmentScan {
+export function scanSegment(bytes: Uint8Array, number: number, start: number = SEGMENT_HEADER_BYTES): SegmentScan {
   const records: WalRecord[] = [];
   let end = start;
   let durableOffset = 0;
@@ -241,11 +234,7 @@ export function findRecord(
   const { segment, syncedOffsetMin } = from;
   for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
     const { length, syncedOffset } = peekRecord(view, offset);
-    if (
-      syncedOffset < syncedOffsetMin ||
-      syncedOffset > offset ||
-      length > bytes.length - offset - RECORD_HEADER_BYTES
-    )
+    if (syncedOffset < syncedOffsetMin || syncedOffset > offset || length > bytes.length - offset - RECORD_HEADER_BYTES)
       continue;
     budget.bytesLeft -= length;
     if (budget.bytesLeft < 0) return undefined;

@@ -98,9 +98,7 @@ export class Wal {
     const current = last ?? { number: 1, bytes: SEGMENT_HEADER_BYTES };
     const newestRecord = records.at(-1);
     const hasRecord = newestRecord?.segment === current.number;
-    const lastRecordOffset = hasRecord
-      ? current.bytes - newestRecord.payload.length - RECORD_HEADER_BYTES
-      : 0;
+    const lastRecordOffset = hasRecord ? current.bytes - newestRecord.payload.length - RECORD_HEADER_BYTES : 0;
     const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecordOffset }, file);
     return { wal, records, truncation };
   }
@@ -234,10 +232,7 @@ export class Wal {
     assert(segment <= this.segment, 'The current segment cannot be removed');
     let removedCount = 0;
     this.#runGuarded('remove segments of', () => {
-      assert(
-        !this.isDirty || this.firstSegment >= segment,
-        'The log must be synced before segments are removed',
-      );
+      assert(!this.isDirty || this.firstSegment >= segment, 'The log must be synced before segments are removed');
       // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a gap
       // between segments counts as corruption.
       for (

@@ -33,9 +33,7 @@ function toFields(value: unknown): Fields {
 }
 
 function decodeBytes(text: unknown, base64: unknown): Uint8Array {
-  return typeof base64 === 'string'
-    ? new Uint8Array(Buffer.from(base64, 'base64'))
-    : encodeUtf8(String(text));
+  return typeof base64 === 'string' ? new Uint8Array(Buffer.from(base64, 'base64')) : encodeUtf8(String(text));
 }
 
 function loadFixture(name: string): Fixture {
@@ -124,16 +122,13 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
         fs,
         voters: [1],
         incarnation: directory.incarnation,
-        openStore: (disk, path) =>
-          openStore({ fs: disk, directory: path, choice: { kind: directory.engine } }),
+        openStore: (disk, path) => openStore({ fs: disk, directory: path, choice: { kind: directory.engine } }),
       });
       solo.runTurns(10_000);
       const replies = solo.submit(READ_ALL);
       solo.runTurns();
       const [reply] = replies;
-      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
-        fixture.keyValues,
-      );
+      expect(extractKeyValues(reply)?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.keyValues);
       const writeReplies = solo.submit(createWriteRequest(createPut('color', 'red')));
       solo.runTurns();
       expect(writeReplies).toMatchObject([{ kind: 'done' }]);
@@ -162,9 +157,7 @@ test('log entries from before the work budget existed are replayed without a lim
   solo.runTurns(10_000);
   const replies = solo.submit(READ_ALL);
   solo.runTurns();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
-    fixture.keyValues,
-  );
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.keyValues);
 
   const puts = nestTenTxns((i) =>
     createTxn(
@@ -213,7 +206,5 @@ test('a node recovers its vote, log and peers from the fixture of a cluster memb
   solo.runTurns();
   const replies = solo.submit({ ...READ_ALL, serializable: true });
   solo.runTurns();
-  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(
-    fixture.keyValues,
-  );
+  expect(extractKeyValues(replies[0])?.map(({ key, value }) => [key, toLatin1(value)])).toEqual(fixture.keyValues);
 });

@@ -123,9 +123,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       firstSegment,
       checkpointFile,
     ]);
-    expect(findings[1]?.message).toMatch(
-      /^offset 24: checksum is [0-9a-f]{8}, expected [0-9a-f]{8}; more seg/,
-    );
+    expect(findings[1]?.message).toMatch(/^offset 24: checksum is [0-9a-f]{8}, expected [0-9a-f]{8}; more seg/);
   });
 });
 
@@ -164,11 +162,7 @@ describe('inspect()', () => {
     const fs = createDataDirectory('lsm');
     for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp'])
       fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
-    expect(inspectDirectory(fs, false).leftovers).toEqual([
-      'lsm/000099.sst',
-      'lsm/MANIFEST-000009',
-      'snapshots/x.tmp',
-    ]);
+    expect(inspectDirectory(fs, false).leftovers).toEqual(['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp']);
     for (const path of ['lsm/notes.txt', 'wal/notes.txt', 'snapshots/notes.txt'])
       fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
     const message = 'it does not belong there; move it away';

@@ -32,12 +32,7 @@ const ALL_KEYS_QUERY = {
   limit: 100,
 } as const;
 
-function createKeyValue(
-  key: string,
-  value: string,
-  modRevision: number,
-  overrides: Partial<KeyValue> = {},
-): KeyValue {
+function createKeyValue(key: string, value: string, modRevision: number, overrides: Partial<KeyValue> = {}): KeyValue {
   return {
     key,
     value: encodeUtf8(value),
@@ -83,9 +78,7 @@ function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
 }
 
 function encodeWithChecksum(buckets: readonly BoltBucket[]): Uint8Array {
-  const pages = concatBytes(
-    Array.from(encodeBoltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()),
-  );
+  const pages = concatBytes(Array.from(encodeBoltFile(buckets), (part) => part?.bytes.slice() ?? new Uint8Array()));
   return concatBytes([pages, createHash('sha256').update(pages).digest()]);
 }
 
@@ -203,12 +196,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
       return [solo.submit(createWriteRequest(operation)), solo.submit({ kind: 'compact' })];
     });
     for (let i = 0; i < 20; i++) solo.runTurns();
-    expect(replies).toMatchObject([
-      [{ kind: 'done' }],
-      [{ kind: 'ok' }],
-      [{ kind: 'done' }],
-      [{ kind: 'ok' }],
-    ]);
+    expect(replies).toMatchObject([[{ kind: 'done' }], [{ kind: 'ok' }], [{ kind: 'done' }], [{ kind: 'ok' }]]);
     solo.node.stop();
     const restartedNode = startNode(fs, engine);
     const page = { ...ALL_KEYS_QUERY, range: createSingleKeyRange('soon') };
@@ -258,9 +246,7 @@ test('a backup is rejected if any byte was changed, or if it was truncated anywh
   for (let i = 0; i < bytes.length; i += 97) {
     const flipped = new Uint8Array(bytes);
     flipped[i] = (flipped[i] ?? 0) ^ 1;
-    expect(() => verify(createDisk(flipped)), `flipped at ${i}`).toThrow(
-      /^Cannot re(?:ad|store) "backup.snapshot"/,
-    );
+    expect(() => verify(createDisk(flipped)), `flipped at ${i}`).toThrow(/^Cannot re(?:ad|store) "backup.snapshot"/);
     expect(() => verify(createDisk(bytes.subarray(0, i))), `cut at ${i}`).toThrow(/^Cannot re(?:ad|store)/);
   }
   expect(() => verify(createDisk(bytes.subarray(0, -1)))).toThrow(/truncated or extended$/);
@@ -271,10 +257,7 @@ test('revisions keep growing and stay within 14 digits, however often and from w
   const backupRevisions = [1];
   let newestRevision = 1;
   for (let nowMs = NOON_MS; nowMs < Date.UTC(2056, 0);) {
-    const restoreRevision = computeRestoreRevision(
-      random.pick([newestRevision, random.pick(backupRevisions)]),
-      nowMs,
-    );
+    const restoreRevision = computeRestoreRevision(random.pick([newestRevision, random.pick(backupRevisions)]), nowMs);
     expect(restoreRevision).toBeGreaterThan(newestRevision);
     expect(restoreRevision).toBeLessThan(1e14);
     const uptimeMs = random.pick([1, 1000, 3_600_000, 2 ** 31]);
@@ -325,9 +308,7 @@ describe('the database file of an etcd member', () => {
 
   test('with random changes is either rejected as corrupt, or gives a store that starts', LONG, () => {
     const random = new Random('mutations');
-    const usedOffsets = [...database.keys()].filter((i) =>
-      database.subarray(i, i + 8).some((byte) => byte !== 0),
-    );
+    const usedOffsets = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
     const outcomes = new Set<string>();
     for (let i = 0; i < 600; i++) {
       const bytes = new Uint8Array(database);

@@ -67,12 +67,7 @@ function writeLog(fs: FileSystem, path: string): void {
 }
 
 /** Appends entries as a node does. The second entry is a configuration, and all others are commands. */
-export function appendEntries(
-  wal: Wal,
-  hardState: HardState,
-  after: number,
-  indexes: readonly number[],
-): void {
+export function appendEntries(wal: Wal, hardState: HardState, after: number, indexes: readonly number[]): void {
   const entries = indexes.map((index) => {
     const kind: EntryKind = index === 2 ? 'config' : 'command';
     const payload = kind === 'config' ? encodeConfig(CONFIG) : encodeUtf8(`command ${index}`);
@@ -82,9 +77,7 @@ export function appendEntries(
 }
 
 function appendRestart(wal: Wal, hardState: HardState): void {
-  wal.append(RESTART_RECORD, 0, [
-    encodeRestart({ hard: hardState, base: { index: 0, term: 0 }, keep: true }),
-  ]);
+  wal.append(RESTART_RECORD, 0, [encodeRestart({ hard: hardState, base: { index: 0, term: 0 }, keep: true })]);
 }
 
 function writeCheckpoint(store: CheckpointStore): void {
@@ -109,9 +102,7 @@ export function listFiles(fs: FileSystem, directory: string): readonly string[] 
 
 /** Reads the contents of all files, so that a test can see whether anything changed. */
 export function readAllFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
-  return new Map(
-    listFiles(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peekFile(path)).toString('latin1')]),
-  );
+  return new Map(listFiles(fs, DIRECTORY).map((path) => [path, Buffer.from(fs.peekFile(path)).toString('latin1')]));
 }
 
 export function inspectDirectory(fs: FileSystem, verify: boolean): NodeReport {

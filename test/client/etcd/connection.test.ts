@@ -69,8 +69,7 @@ describe('authentication with etcd', () => {
       }
       const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
-      const isAllowed =
-        token === validToken && getValueAtPath(request, 'create_request', 'key') !== 'private';
+      const isAllowed = token === validToken && getValueAtPath(request, 'create_request', 'key') !== 'private';
       send({
         watch_id,
         created: true,
@@ -96,10 +95,7 @@ describe('authentication with etcd', () => {
 
   test('reports a wrong password at once', async () => {
     const etcd = await FakeEtcd.open(() => {
-      throw new EtcdError(
-        'invalidArgument',
-        'etcdserver: authentication failed, invalid user ID or password',
-      );
+      throw new EtcdError('invalidArgument', 'etcdserver: authentication failed, invalid user ID or password');
     });
     await expect(connectClient(etcd, login)).rejects.toMatchObject({
       code: 'unavailable',
@@ -121,9 +117,7 @@ describe('authentication with etcd', () => {
 
 test('commands accept an etcd address and a user', async () => {
   const etcd = await FakeEtcd.open(({ method, token }) =>
-    method === 'Auth/Authenticate'
-      ? { token: 'first' }
-      : createReadResponse(createKeyValue('a', token ?? 'nobody')),
+    method === 'Auth/Authenticate' ? { token: 'first' } : createReadResponse(createKeyValue('a', token ?? 'nobody')),
   );
   const getArgs = ['get', 'a', '-e', `${etcd.endpoint},127.0.0.1:1`];
   const env = { OXIDE_KV_USER: 'ann:sec:ret' };

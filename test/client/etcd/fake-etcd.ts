@@ -58,8 +58,7 @@ export class FakeEtcd {
   }
 
   #openStream(stream: Http2Stream, fields: readonly HeaderField[]): StreamListener {
-    const getField = (fieldName: string): string | undefined =>
-      fields.find(({ name }) => name === fieldName)?.value;
+    const getField = (fieldName: string): string | undefined => fields.find(({ name }) => name === fieldName)?.value;
     const method = (getField(':path') ?? '').replace('/etcdserverpb.', '');
     const [requestCodec, responseCodec] = CODECS[method] ?? [];
     stream.sendHeaders(RESPONSE_HEADERS);

@@ -34,9 +34,7 @@ const writeKeys =
 describe('a transaction over shards', () => {
   test('that writes to one shard costs one log entry and one round trip', async () => {
     const shards = createShards();
-    expect(await shards.run(() => createClient(shards, 'carl').transact(writeKeys('0a', '0b')))).toBe(
-      REQUEST_MS,
-    );
+    expect(await shards.run(() => createClient(shards, 'carl').transact(writeKeys('0a', '0b')))).toBe(REQUEST_MS);
     expect(shards.entryCount).toBe(1);
   });
 
@@ -55,13 +53,9 @@ describe('a transaction over shards', () => {
     async (key) => {
       const shards = createShards();
       await shards.run(() => createClient(shards, 'dora').transact(writeKeys('0a', '1a')));
-      expect(await shards.run(() => createClient(shards, 'carl', 2).transact(writeKeys('0a', '1a')))).toBe(
-        Infinity,
-      );
+      expect(await shards.run(() => createClient(shards, 'carl', 2).transact(writeKeys('0a', '1a')))).toBe(Infinity);
       const reader = createClient(shards, 'eve');
-      const readMs = await shards.run(() =>
-        reader.transact(async (tx) => expect(await tx.getText(key)).toBe('new')),
-      );
+      const readMs = await shards.run(() => reader.transact(async (tx) => expect(await tx.getText(key)).toBe('new')));
       // The reader reads the key, and then the coordinator's record.
       expect(readMs).toBeLessThanOrEqual(2 * REQUEST_MS);
       expect(await shards.run(() => reader.transact(writeKeys(key)))).toBeLessThanOrEqual(4000);

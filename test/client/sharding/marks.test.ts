@@ -96,10 +96,7 @@ test('while one cluster is unreachable, either the others know its shard number 
       const compareWithAllUp = async (): Promise<void> => {
         const shards = [...(await discoverShards(allHosts, simulation.clock))];
         expect(discovered).toEqual(
-          shards.map(([number, host]) => [
-            number,
-            host === allHosts[downIndex] ? expect.any(OxideError) : host,
-          ]),
+          shards.map(([number, host]) => [number, host === allHosts[downIndex] ? expect.any(OxideError) : host]),
         );
       };
       await simulation.run(compareWithAllUp);

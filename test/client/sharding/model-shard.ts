@@ -61,15 +61,12 @@ export class ModelShard {
       throw new Error(`Unsupported compare: ${compare.kind}`);
     const keyValues = this.#listRange(compare.range);
     const fields = keyValues.length === 0 ? [0] : keyValues.map((keyValue) => keyValue[compare.kind]);
-    return fields.every((field) =>
-      compare.result === 'less' ? field < compare.operand : field === compare.operand,
-    );
+    return fields.every((field) => (compare.result === 'less' ? field < compare.operand : field === compare.operand));
   }
 
   #listRange(range: KeyRange): readonly KeyValue[] {
     const singleKey = getSingleKey(range);
-    if (singleKey === undefined)
-      return [...this.keyValues.values()].filter(({ key }) => contains(range, key));
+    if (singleKey === undefined) return [...this.keyValues.values()].filter(({ key }) => contains(range, key));
     const keyValue = this.keyValues.get(singleKey);
     return keyValue === undefined ? [] : [keyValue];
   }

@@ -152,15 +152,12 @@ export class Model {
         return () => undefined;
       },
     };
-    const store = new Protocol(
-      new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])),
-      {
-        findShard: ({ start }) => this.#findShard(start),
-        generateName: () => `${name}.${++client.coordinatorCount}`,
-        clock,
-        ...(attemptsMax && { attemptsMax }),
-      },
-    );
+    const store = new Protocol(new Map(this.shards.map((_, shard) => [shard, this.#createHost(client, shard)])), {
+      findShard: ({ start }) => this.#findShard(start),
+      generateName: () => `${name}.${++client.coordinatorCount}`,
+      clock,
+      ...(attemptsMax && { attemptsMax }),
+    });
     this.#clients.push(client);
     void this.#runProgram(client, store, program)
       .catch((error: unknown) => (client.unexpectedError = error))
@@ -211,14 +208,9 @@ export class Model {
   }
 
   #createHost(client: Client, shard: number): TransactionHost {
-    const send = (
-      kind: 'read' | 'write',
-      txn: { readonly kind: string },
-    ): Promise<ReturnType<ModelShard['run']>> => {
+    const send = (kind: 'read' | 'write', txn: { readonly kind: string }): Promise<ReturnType<ModelShard['run']>> => {
       if (!isTxn(txn)) throw new Error(`Expected a transaction, got ${txn.kind}`);
-      return new Promise((resolve, reject) =>
-        this.#pending.push({ kind, client, shard, txn, resolve, reject }),
-      );
+      return new Promise((resolve, reject) => this.#pending.push({ kind, client, shard, txn, resolve, reject }));
     };
     return { executeOperation: (txn) => send('write', txn), query: (txn) => send('read', txn) };
   }

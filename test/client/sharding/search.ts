@@ -24,18 +24,7 @@ const createAction = (reads: readonly string[], ...writes: Writes): Action => ({
 
 /** Writes and deletes a and b in turn, so that at least one of them always exists. */
 const ALTERNATING_WRITES: readonly Action[] = (
-  [
-    ['b', 'v1'],
-    ['a'],
-    ['a', 'v2'],
-    ['b'],
-    ['b', 'v3'],
-    ['a'],
-    ['a', 'v4'],
-    ['b'],
-    ['b', 'v5'],
-    ['a'],
-  ] as const
+  [['b', 'v1'], ['a'], ['a', 'v2'], ['b'], ['b', 'v3'], ['a'], ['a', 'v4'], ['b'], ['b', 'v5'], ['a']] as const
 ).map(([key, value]) => createAction([], [key, value]));
 
 /** Small scenarios that expose the known mistakes of such protocols. */
@@ -49,14 +38,8 @@ export const SMALL_SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Sc
       ],
     },
   ],
-  [
-    'write skew',
-    { clients: [[createAction(['a', 'b'], ['a', 'v1'])], [createAction(['a', 'b'], ['b', 'v2'])]] },
-  ],
-  [
-    'a reader and a writer',
-    { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['a', 'b'])]] },
-  ],
+  ['write skew', { clients: [[createAction(['a', 'b'], ['a', 'v1'])], [createAction(['a', 'b'], ['b', 'v2'])]] }],
+  ['a reader and a writer', { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['a', 'b'])]] }],
   [
     'one key, then the other',
     { clients: [[createAction([], ['a', 'v1'], ['b', 'v2'])], [createAction(['b']), createAction(['a'])]] },
@@ -194,13 +177,11 @@ export async function searchExhaustively(
     if (performance.now() > deadlineMs) return { runs, stateCount: visited.size, isExhaustive: false };
     let [depth, preemptionsLeft, lastClient] = [0, preemptionsMax, ''];
     const pick = (moves: readonly Move[]): Move => {
-      const isOtherClient = (move: Move): boolean =>
-        'pending' in move && move.pending.client.name !== lastClient;
+      const isOtherClient = (move: Move): boolean => 'pending' in move && move.pending.client.name !== lastClient;
       const canContinue = moves.some(
         (move) => 'pending' in move && move.pending.kind !== 'timer' && !isOtherClient(move),
       );
-      const allowedMoves =
-        canContinue && preemptionsLeft === 0 ? moves.filter((move) => !isOtherClient(move)) : moves;
+      const allowedMoves = canContinue && preemptionsLeft === 0 ? moves.filter((move) => !isOtherClient(move)) : moves;
       if (depth === choices.length) choices.push({ index: 0, count: allowedMoves.length });
       const move = at(allowedMoves, at(choices, depth++).index);
       if (canContinue && isOtherClient(move)) preemptionsLeft -= 1;
@@ -218,13 +199,9 @@ export async function searchExhaustively(
     try {
       await model.run(clients, setup);
     } catch (error) {
-      if (error !== ALREADY_VISITED)
-        return { runs, stateCount: visited.size, isExhaustive: false, error, model };
+      if (error !== ALREADY_VISITED) return { runs, stateCount: visited.size, isExhaustive: false, error, model };
     }
-    while (
-      choices.length > 0 &&
-      at(choices, choices.length - 1).index + 1 === at(choices, choices.length - 1).count
-    )
+    while (choices.length > 0 && at(choices, choices.length - 1).index + 1 === at(choices, choices.length - 1).count)
       choices.pop();
     if (choices.length === 0) return { runs, stateCount: visited.size, isExhaustive: true };
     at(choices, choices.length - 1).index += 1;
@@ -242,9 +219,7 @@ export async function searchDeaths({ clients }: Scenario, options: ModelOptions 
           const name = step < c2StartStep || (step >= c1ResumeStep && step <= deathStep) ? 'c1' : 'c2';
           const kind = step === deathStep ? 'dies' : 'proceeds';
           step += 1;
-          return (
-            moves.find((move) => move.kind === kind && move.pending.client.name === name) ?? at(moves, 0)
-          );
+          return moves.find((move) => move.kind === kind && move.pending.client.name === name) ?? at(moves, 0);
         };
         const model = new Model(pick, { ...options, faultsMax: 1 });
         runs += 1;
@@ -280,9 +255,8 @@ function createBiasedScheduler(choose: Choose): (moves: readonly Move[]) => Move
     if (faults.length > 0 && choose(16) === 0) return at(faults, choose(faults.length));
     const steps = moves.flatMap((move) => (move.kind === 'proceeds' ? [move] : []));
     if (choose(8) === 0) return at(steps, choose(steps.length));
-    const activeClient = steps.reduce((a, b) =>
-      getRank(b.pending.client) > getRank(a.pending.client) ? b : a,
-    ).pending.client;
+    const activeClient = steps.reduce((a, b) => (getRank(b.pending.client) > getRank(a.pending.client) ? b : a)).pending
+      .client;
     if (choose(8) === 0) ranks.delete(activeClient);
     const activeSteps = steps.filter(({ pending }) => pending.client === activeClient);
     return at(activeSteps, choose(activeSteps.length));
@@ -300,13 +274,8 @@ function generatePrograms(choose: Choose): readonly (readonly Action[])[] {
     choose(4) === 0 ? undefined : `${choose(3) === 0 ? 'ttl' : 'v'}${++valueCount}`;
   const generateAction = (): Action => {
     const reads = pickKeys();
-    return createAction(
-      reads,
-      ...(choose(4) === 0 ? [] : pickKeys().map((key) => [key, generateValue()] as const)),
-    );
+    return createAction(reads, ...(choose(4) === 0 ? [] : pickKeys().map((key) => [key, generateValue()] as const)));
   };
-  const clients = Array.from({ length: 2 + choose(2) }, () =>
-    Array.from({ length: 1 + choose(2) }, generateAction),
-  );
+  const clients = Array.from({ length: 2 + choose(2) }, () => Array.from({ length: 1 + choose(2) }, generateAction));
   return choose(3) === 0 ? [...clients, ['sweep', 'sweep', 'sweep']] : clients;
 }

@@ -30,12 +30,9 @@ export function isSerializable(history: readonly ObservedTransaction[]): boolean
     const stateId = `${remaining.map((each) => history.indexOf(each)).join()};${keyValues.join()}`;
     if (visited.has(stateId)) return false;
     visited.add(stateId);
-    const firstEndStep = Math.min(
-      ...remaining.filter(({ isCommitted }) => isCommitted).map(({ endStep }) => endStep),
-    );
+    const firstEndStep = Math.min(...remaining.filter(({ isCommitted }) => isCommitted).map(({ endStep }) => endStep));
     return remaining.some((each) => {
-      if (each.startStep > firstEndStep || each.reads.some(([key, value]) => state.get(key) !== value))
-        return false;
+      if (each.startStep > firstEndStep || each.reads.some(([key, value]) => state.get(key) !== value)) return false;
       return search(
         remaining.filter((other) => other !== each),
         applyTransaction(each, state),

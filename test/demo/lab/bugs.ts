@@ -117,9 +117,7 @@ const LOG_BUGS: readonly Bug[] = [
   {
     name: 'heartbeat skips the consistency check',
     stage: 2,
-    edits: [
-      ['if (this.log[m.prevLogIndex]?.term', 'if (m.entries.length > 0 && this.log[m.prevLogIndex]?.term'],
-    ],
+    edits: [['if (this.log[m.prevLogIndex]?.term', 'if (m.entries.length > 0 && this.log[m.prevLogIndex]?.term']],
   },
   {
     name: 'consistency check ignores the term',
@@ -129,10 +127,7 @@ const LOG_BUGS: readonly Bug[] = [
   {
     name: 'commits beyond the last new entry',
     stage: 3,
-    edits: [
-      ...EMPTY_HEARTBEATS,
-      ['Math.min(m.leaderCommit, index)', 'Math.min(m.leaderCommit, this.lastIndex)'],
-    ],
+    edits: [...EMPTY_HEARTBEATS, ['Math.min(m.leaderCommit, index)', 'Math.min(m.leaderCommit, this.lastIndex)']],
   },
   {
     name: 'follower reports the length of its log',
@@ -284,9 +279,7 @@ export const DEVIATIONS: readonly Deviation[] = [
   {
     name: 'no step-down on a reply',
     expectedNote: /stays in its term/,
-    edits: [
-      ['if (m.term > this.currentTerm)', "if (m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
-    ],
+    edits: [['if (m.term > this.currentTerm)', "if (m.term > this.currentTerm && !m.type.endsWith('Reply'))"]],
   },
   {
     name: 'timer reset by every RequestVote',

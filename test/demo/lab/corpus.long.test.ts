@@ -34,9 +34,7 @@ const SAMPLE: ReadonlySet<string> = new Set([
 const isSelected = ({ name }: Fixture): boolean => process.env['EVERYTHING'] === '1' || SAMPLE.has(name);
 
 test('the sample names only fixtures that exist', () => {
-  expect([...BUGS, ...DEVIATIONS, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(
-    SAMPLE.size,
-  );
+  expect([...BUGS, ...DEVIATIONS, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(SAMPLE.size);
 });
 
 test.for(BUGS.filter(isSelected))('the bug $name is found by stage $stage', async (bug) => {

@@ -35,12 +35,7 @@ test.for<[string, Edit, RegExp, string]>([
     RULES.upToDate,
   ],
   ['a vote is never reset', ['this.votedFor = null;', ''], /a vote of an earlier term/, RULES.votedFor],
-  [
-    'the majority is too large',
-    ['+ 1) / 2', '+ 1) / 2 + 2'],
-    /2 of 3 nodes .* stays a candidate/,
-    RULES.majority,
-  ],
+  ['the majority is too large', ['+ 1) / 2', '+ 1) / 2 + 2'], /2 of 3 nodes .* stays a candidate/, RULES.majority],
   ['the timeout is fixed', [TIMEOUT_CODE, '200'], /together, every 200 ms/, RULES.splitVote],
   ['the timeout is too short', [TIMEOUT_CODE, '2 + 3 * this.io.random()'], /take 10 ms/, RULES.timing],
   ['heartbeats stop', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
@@ -86,22 +81,14 @@ test('waits longer for a node with slow timers', async () => {
 
 test.for<[RegExp, string, Edit]>([
   [/when it refuses a vote/, 'reference.ts', RESET_ON_REJECTION],
-  [
-    /learns of a later term/,
-    'reference.ts',
-    ["if (this.role === 'leader') this.resetTimer();", 'this.resetTimer();'],
-  ],
+  [/learns of a later term/, 'reference.ts', ["if (this.role === 'leader') this.resetTimer();", 'this.resetTimer();']],
   [/when it grants a vote/, 'reference.ts', ['from; this.save(); this.resetTimer();', 'from; this.save();']],
   [
     /response from a later term/,
     'reference.ts',
     ['(m.term > this.currentTerm)', "(m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
   ],
-  [
-    /when it grants a vote/,
-    'zero-based.ts',
-    ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;'],
-  ],
+  [/when it grants a vote/, 'zero-based.ts', ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;']],
 ])('reports the note "%s" for an edit of %s', async ([text, file, edit]) => {
   const notes = await withFixture({ name: '', file, edits: [edit] }, (path) => findNotes(loadProgram(path)));
   expect(notes.map((note) => note.text)).toEqual([expect.stringMatching(text)]);

@@ -36,30 +36,17 @@ test('a run that is too long keeps its first steps, and ends in its final state'
   const frames = createTrace(decodedFailure).map(({ servers }) =>
     servers.map(({ status, currentTerm }) => `${status} ${currentTerm}`).join(', '),
   );
-  expect([...new Set(frames)]).toEqual([
-    'running 0, running 0',
-    'running 0, crashed 7',
-    'running 7, crashed 7',
-  ]);
+  expect([...new Set(frames)]).toEqual(['running 0, running 0', 'running 0, crashed 7', 'running 7, crashed 7']);
 });
 
-const serializeFailure = (overrides: object): string =>
-  JSON.stringify({ ...FAILURE, stepCount: 1, ...overrides });
+const serializeFailure = (overrides: object): string => JSON.stringify({ ...FAILURE, stepCount: 1, ...overrides });
 
 test.each([
   ['unpacks to too many bytes', serializeFailure({}) + ' '.repeat(4_000_000), 'too long'],
   ['is not JSON', '{', 'invalid'],
-  [
-    'has too many steps',
-    serializeFailure({ steps: Array.from({ length: 4001 }, () => TICK_STEP) }),
-    'steps is a list',
-  ],
+  ['has too many steps', serializeFailure({ steps: Array.from({ length: 4001 }, () => TICK_STEP) }), 'steps is a list'],
   ['names an impossible node', serializeFailure({ nodes: [1000] }), 'nodes[0] is 1000'],
-  [
-    'has an unknown input',
-    serializeFailure({ steps: [{ ...TICK_STEP, input: { kind: 'constructor' } }] }),
-    'input is',
-  ],
+  ['has an unknown input', serializeFailure({ steps: [{ ...TICK_STEP, input: { kind: 'constructor' } }] }), 'input is'],
   ['has an object in place of a string', serializeFailure({ text: {} }), 'text is an object'],
 ])('rejects a URL fragment that %s', async (_, json, reason) => {
   await expect(parseFailureFragment(`lab=${await packBytes(encodeUtf8(json))}`)).rejects.toThrow(reason);

@@ -79,16 +79,14 @@ describe('loading', () => {
 
   test('a CommonJS file works', () => {
     const source = createNodeSource('this.currentTerm = 7;').replace('export default', 'module.exports =');
-    expect(
-      readState({ 'raft.js': source.replace('readonly io: any', 'io').replace(': string', '') }).currentTerm,
-    ).toBe(7);
+    expect(readState({ 'raft.js': source.replace('readonly io: any', 'io').replace(': string', '') }).currentTerm).toBe(
+      7,
+    );
   });
 
   test('nodes share no variables, and no variable survives a restart', () => {
     const body = 'globalThis.c ??= 0; console.log(++a, ++Raft.b, ++globalThis.c);';
-    const program = loadProgram(
-      writeFiles(createNodeSource(body, { top: 'let a = 0;', members: 'static b = 0;' })),
-    );
+    const program = loadProgram(writeFiles(createNodeSource(body, { top: 'let a = 0;', members: 'static b = 0;' })));
     for (const slot of [1, 2, 1]) {
       program.handle(1, START, 0, slot);
       expect(readPrintedLines(program.handle(1, TIMER, 0, slot))).toEqual(['1 1 1']);
@@ -196,10 +194,7 @@ describe('an error', () => {
     ['while (true) try { for (;;); } catch { break; }', /loop does not end/],
     ['do {} while (true);', /loop does not end/],
     ['for (const entry of this.log) this.log.push(entry);', /loop does not end/],
-    [
-      'for (let i = 0; i < 1; ) {\n for (const peer of this.io.peers) console.log(peer); }',
-      /loop does not end/,
-    ],
+    ['for (let i = 0; i < 1; ) {\n for (const peer of this.io.peers) console.log(peer); }', /loop does not end/],
     ['const s = new Set([0]); s.forEach((n) => s.add(n + 1));', /again and again/],
     ['this.onTimer();', /calls itself/],
     ['for (;;) this.io.send(2, {});', /more than 500/],
@@ -221,12 +216,7 @@ describe('an error', () => {
     ['a missing method', createNodeSource('').replace('onTimer', 'onTimeout'), 'convention', 2],
     ['a missing field', createNodeSource('').replace('currentTerm', 'term'), 'convention', 2],
     ['a private field', createNodeSource('').replace('role', '#role'), 'convention', 3],
-    [
-      'a numeric role',
-      createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }),
-      'convention',
-      1,
-    ],
+    ['a numeric role', createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }), 'convention', 1],
   ])('names the line of %s', (_, source, kind, line) => {
     expect(readError(source)).toMatchObject({ kind, location: { line } });
   });

@@ -14,10 +14,7 @@ import { type Edit, withFixture } from './fixtures.ts';
 const FORGETS_CANDIDACY: Edit = ['new Set([this.io.id]); this.save();', 'new Set([this.io.id]);'];
 const FORGETS_STEP_DOWN: Edit = ['this.votedFor = null; this.save();', 'this.votedFor = null;'];
 const FORGETS_COMMAND: Edit = ['command }); this.save();', 'command });'];
-const SAVES_AFTER_EACH_REQUEST: Edit = [
-  'lastLogIndex, lastLogTerm });',
-  'lastLogIndex, lastLogTerm }); this.save();',
-];
+const SAVES_AFTER_EACH_REQUEST: Edit = ['lastLogIndex, lastLogTerm });', 'lastLogIndex, lastLogTerm }); this.save();'];
 const RESTORE_CODE = 'Object.assign(this, saved);';
 
 /** Plays runs of stage 4 against the edited reference solution, until one fails. */
@@ -83,11 +80,7 @@ test.for<[string, readonly Edit[]]>([
 });
 
 test.for<[string, readonly Edit[], RegExp]>([
-  [
-    'a term in which it has neither voted nor stored an entry',
-    [FORGETS_STEP_DOWN],
-    /follower .* currentTerm/,
-  ],
+  ['a term in which it has neither voted nor stored an entry', [FORGETS_STEP_DOWN], /follower .* currentTerm/],
   // The dissertation recommends this in section 10.2.1.
   [
     'a command that it is still sending',

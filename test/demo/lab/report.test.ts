@@ -42,11 +42,7 @@ function createElections(count: number): readonly FailureStep[] {
   return Array.from({ length: count }, (_, i) => createElection(1 + (i % 2), i + 1)).flat();
 }
 
-function createResult(
-  steps: readonly FailureStep[],
-  overrides: Partial<Failure> = {},
-  clusterSize = 3,
-): LabResult {
+function createResult(steps: readonly FailureStep[], overrides: Partial<Failure> = {}, clusterSize = 3): LabResult {
   const ids = Array.from({ length: clusterSize }, (_, i) => i + 1);
   const failure: Failure = {
     stage: 2,
@@ -135,9 +131,7 @@ test('the report of a long fault-free phase shows an excerpt with the cause, and
   const steps = createElections(1000).map((step, i) => ({ ...step, atMs: 5 * i }));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 2000 } }));
   expect(text.split('\n').length).toBeLessThan(45);
-  expect(text).toMatch(
-    /1,995 more steps\n » 2001 .*999 more steps\n {2}In 15.0 s of virtual time: 1,000 × timer/s,
-  );
+  expect(text).toMatch(/1,995 more steps\n » 2001 .*999 more steps\n {2}In 15.0 s of virtual time: 1,000 × timer/s);
 });
 
 test('the report of a passing solution says what was checked, and how to check more', () => {
@@ -146,32 +140,25 @@ test('the report of a passing solution says what was checked, and how to check m
   expect(text).not.toMatch(/correct/i);
 });
 
-test.each([80, 100])(
-  "the student's texts stay within %i columns, and cannot control the terminal",
-  (width) => {
-    const hostileText = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
-    const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: hostileText })) };
-    const sent = [
-      { id: 1, from: 1, to: 5, type: hostileText, json: JSON.stringify({ [hostileText]: [[hostileText]] }) },
-    ];
-    const step = { node: 1, state, sent, applied: [hostileText], printed: [hostileText] };
-    const location = { file: hostileText, line: 7, source: hostileText };
-    const error = {
-      kind: 'exception',
-      message: hostileText,
-      remedy: hostileText,
-      location,
-      fields: { [hostileText]: hostileText },
-    } as const;
-    const steps: readonly FailureStep[] = [
-      { ...step, input: { kind: 'timer', name: hostileText } },
-      { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
-    ];
-    const result = createResult(steps, { error, cause: { text: hostileText } }, 5);
-    const lines = format({ ...result, notes: [{ text: hostileText, reread: hostileText }] }, width).split(
-      '\n',
-    );
-    expect(lines.filter((line) => measureWidth(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
-    expect(lines.join('')).toContain('xEND');
-  },
-);
+test.each([80, 100])("the student's texts stay within %i columns, and cannot control the terminal", (width) => {
+  const hostileText = `\u001b[2J\r\t\u202e${'漢'.repeat(90)} 🙂\n${'x'.repeat(150)}END ${'word '.repeat(500)}`;
+  const state = { ...FOLLOWER, log: Array.from({ length: 99 }, () => ({ term: 1, command: hostileText })) };
+  const sent = [{ id: 1, from: 1, to: 5, type: hostileText, json: JSON.stringify({ [hostileText]: [[hostileText]] }) }];
+  const step = { node: 1, state, sent, applied: [hostileText], printed: [hostileText] };
+  const location = { file: hostileText, line: 7, source: hostileText };
+  const error = {
+    kind: 'exception',
+    message: hostileText,
+    remedy: hostileText,
+    location,
+    fields: { [hostileText]: hostileText },
+  } as const;
+  const steps: readonly FailureStep[] = [
+    { ...step, input: { kind: 'timer', name: hostileText } },
+    { ...step, node: 5, input: { kind: 'message', id: 1, isRepeated: false } },
+  ];
+  const result = createResult(steps, { error, cause: { text: hostileText } }, 5);
+  const lines = format({ ...result, notes: [{ text: hostileText, reread: hostileText }] }, width).split('\n');
+  expect(lines.filter((line) => measureWidth(line) > width || /[\p{Cc}\p{Cf}]/u.test(line))).toEqual([]);
+  expect(lines.join('')).toContain('xEND');
+});

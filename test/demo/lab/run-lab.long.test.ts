@@ -10,9 +10,7 @@ test('running out of memory or time gives a report, with the line if a loop is t
     'for (const a = []; ; ) a.push(new Uint8Array(1e7).fill(1));',
     'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);',
   ];
-  const results = await Promise.all(
-    bodies.map((body) => runLab(writeFiles(createNodeSource(body)), { seed: 1 })),
-  );
+  const results = await Promise.all(bodies.map((body) => runLab(writeFiles(createNodeSource(body)), { seed: 1 })));
   const errors = results.map(
     ({ outcome }) => outcome.kind === 'error' && [outcome.error.kind, outcome.error.location?.line],
   );

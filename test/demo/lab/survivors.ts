@@ -101,8 +101,7 @@ export const SURVIVORS: readonly SurvivorGroup[] = [
   },
   {
     verdict: 'safe and live',
-    reason:
-      'nextIndex is only a guess. If it is too low, the leader sends entries that the follower already has.',
+    reason: 'nextIndex is only a guess. If it is too low, the leader sends entries that the follower already has.',
     mutants: [
       'onAppendEntriesReply: this.nextIndex[from] = Math.max(1, this.nextIndex[from] - «2»);',
       'onAppendEntriesReply: delete this.nextIndex[from] = this.matchIndex[from] + 1;',

@@ -39,17 +39,9 @@ test.each([
   ],
 ])('steps (b) to (d) solve the level %s, with the term numbers of the paper', async (_, moves) => {
   const { evidence } = await playLevel(LEVEL, moves.split('; '), executor);
-  expect(evidence).toEqual([
-    expect.stringMatching(/^n5 .* term 5 .* of term 2 at index 2, .* n1 committed in term 4/),
-  ]);
+  expect(evidence).toEqual([expect.stringMatching(/^n5 .* term 5 .* of term 2 at index 2, .* n1 committed in term 4/)]);
   const servers = executor.time.trace().at(-1)?.servers ?? [];
-  expect(servers.map(({ log }) => log.map(({ term }) => term).join(' '))).toEqual([
-    '1 2',
-    '1 2',
-    '1 2',
-    '1 2',
-    '1 3',
-  ]);
+  expect(servers.map(({ log }) => log.map(({ term }) => term).join(' '))).toEqual(['1 2', '1 2', '1 2', '1 2', '1 3']);
   expect(servers.slice(1).map(({ votedFor }) => votedFor)).toEqual([5, 5, 5, 5]);
 });
 

@@ -29,11 +29,7 @@ test('a level is unchanged after it is encoded in a link and parsed again', asyn
 });
 
 test.each([
-  [
-    'a wrong condition',
-    LEVEL_SOURCE.replace('goal: leader', 'goal: leadr'),
-    'line 5: .* did you mean "leader n1"',
-  ],
+  ['a wrong condition', LEVEL_SOURCE.replace('goal: leader', 'goal: leadr'), 'line 5: .* did you mean "leader n1"'],
   [
     'a wrong condition in a command',
     LEVEL_SOURCE.replace('until leader n1', 'until leadr n1'),

@@ -30,10 +30,7 @@ test('every level passes its checks, and switching its rule back on prevents a s
       if (!hasPassed) problems.push(`${level.name}: ${text}`);
       // At this finding, the executor still holds the run of the solution, so the solution need not be played again.
       if (level.broken !== undefined && text.startsWith('The solution solves'))
-        ruleEffects.push([
-          level.name,
-          (await findRuleEffect(level, executor.time.commands(), executor))?.text,
-        ]);
+        ruleEffects.push([level.name, (await findRuleEffect(level, executor.time.commands(), executor))?.text]);
     }
   expect(problems).toEqual([]);
   expect(findingCount).toBeGreaterThan(120);

@@ -28,9 +28,7 @@ const LEVELS_WITH_SOLUTION = LEVELS.filter(({ solution }) => solution.length > 0
 
 test('only the last level has no known solution, and breaks no rule', () => {
   const levelsWithoutSolution = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
-  expect(levelsWithoutSolution.map(({ name, broken }) => [name, broken])).toEqual([
-    ['try-to-break-it', undefined],
-  ]);
+  expect(levelsWithoutSolution.map(({ name, broken }) => [name, broken])).toEqual([['try-to-break-it', undefined]]);
   expect(levelsWithoutSolution).toEqual(LEVELS.slice(-1));
 });
 
@@ -109,11 +107,7 @@ describe('parseLevel()', () => {
     ['# you', '# yuo', 'line 14: There is no header "yuo": did you mean "you"?'],
     ['# you', '', 'line 16: The line "# you" is missing'],
     ['n1 n2 first', 'n4 first', 'line 2: Write it like this: # cluster: 5 nodes'],
-    [
-      'any-log-wins',
-      'any-log-win',
-      'line 4: There is no broken rule "any-log-win": did you mean "any-log-wins"?',
-    ],
+    ['any-log-wins', 'any-log-win', 'line 4: There is no broken rule "any-log-win": did you mean "any-log-wins"?'],
     ['one entry each', 'few', 'line 3: Write it like this: # messages: one entry each'],
     ['tools: freeze', 'tools: freze', 'line 5: There is no command "freze": did you mean "freeze"?'],
     [

@@ -41,28 +41,24 @@ async function runUntilPause(level: Level): Promise<string | undefined> {
   return reason;
 }
 
-test.each(LEVELS_WITH_RULE_OFF)(
-  '$name can be solved by acting only at its automatic pauses',
-  async (level) => {
-    await startLesson(level, executor);
-    for (const line of level.solution) {
-      const action = parseAction(line);
-      if (action.kind !== 'runFor') {
-        await performAction(line);
-        continue;
-      }
-      const endMs = executor.clock.nowMs() + action.ms;
-      const isWaitOver = (): boolean =>
-        executor.clock.nowMs() >= endMs ||
-        (action.until !== undefined && executor.isConditionMet(action.until));
-      while (!isSolved(level) && !isWaitOver()) await runUntilPause(level);
+test.each(LEVELS_WITH_RULE_OFF)('$name can be solved by acting only at its automatic pauses', async (level) => {
+  await startLesson(level, executor);
+  for (const line of level.solution) {
+    const action = parseAction(line);
+    if (action.kind !== 'runFor') {
+      await performAction(line);
+      continue;
     }
-    expect(isSolved(level)).toBe(true);
-    // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
-    const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
-    expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
-  },
-);
+    const endMs = executor.clock.nowMs() + action.ms;
+    const isWaitOver = (): boolean =>
+      executor.clock.nowMs() >= endMs || (action.until !== undefined && executor.isConditionMet(action.until));
+    while (!isSolved(level) && !isWaitOver()) await runUntilPause(level);
+  }
+  expect(isSolved(level)).toBe(true);
+  // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
+  const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
+  expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
+});
 
 test('a level pauses when elections repeat forever', async () => {
   const level = at(LEVELS_WITH_RULE_OFF, 0);

@@ -19,10 +19,7 @@ function findMatchIndex({ progress }: ServerState, { from }: Message): number | 
 }
 
 /** Each pattern matches the end of a predicted summary, and its function checks that the prediction came true. */
-const PREDICTION_CHECKS: readonly (readonly [
-  RegExp,
-  (delivery: Delivery, trailingNumber: number) => boolean,
-])[] = [
+const PREDICTION_CHECKS: readonly (readonly [RegExp, (delivery: Delivery, trailingNumber: number) => boolean])[] = [
   [/grant (its vote|the pre-vote)$/, ({ reply }) => reply === 'accepted'],
   [/refuse (its vote|the pre-vote)$|reject it$/, ({ reply }) => reply === 'rejected'],
   [
@@ -32,8 +29,7 @@ const PREDICTION_CHECKS: readonly (readonly [
   [
     /ignore the reply$/,
     ({ before, after, message }) =>
-      after.votes.length === before.votes.length &&
-      findMatchIndex(after, message) === findMatchIndex(before, message),
+      after.votes.length === before.votes.length && findMatchIndex(after, message) === findMatchIndex(before, message),
   ],
   [
     /append (the entry|\d+ entries)$/,
@@ -52,10 +48,7 @@ const PREDICTION_CHECKS: readonly (readonly [
     /set matchIndex of n\d+ to \d+$/,
     ({ after, message }, index) => after.role !== 'leader' || findMatchIndex(after, message) === index,
   ],
-  [
-    /(move to|follower in) term \d+$/,
-    ({ after }, term) => after.role === 'follower' && after.currentTerm === term,
-  ],
+  [/(move to|follower in) term \d+$/, ({ after }, term) => after.role === 'follower' && after.currentTerm === term],
   [/install the snapshot$/, ({ after }) => after.snapshot !== undefined],
 ];
 
@@ -67,14 +60,11 @@ function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: 
   const [message, ...others] = received;
   const before = previous.servers.find(({ id }) => id === message?.to);
   const after = servers.find(({ id }) => id === message?.to);
-  if (message === undefined || others.length > 0 || before === undefined || after === undefined)
-    return undefined;
+  if (message === undefined || others.length > 0 || before === undefined || after === undefined) return undefined;
   // A faulty disk delays the reply, and a timer may fire in the same turn.
   const hasDiskFault = [...before.faults, ...after.faults].some((fault) => fault.endsWith('disk'));
   if (hasDiskFault || (before.electionTimer?.deadlineMs ?? Infinity) <= atMs) return undefined;
-  const reply = sent.find(
-    ({ to, kind, rpc }) => to === message.from && kind !== 'request' && rpc !== 'other',
-  )?.kind;
+  const reply = sent.find(({ to, kind, rpc }) => to === message.from && kind !== 'request' && rpc !== 'other')?.kind;
   return { message, before, after, reply };
 }
 
@@ -95,11 +85,7 @@ export function expectTruePredictions(
       const [previous, frame] = [at(trace, i - 1), at(trace, i)];
       const delivery = findSingleDelivery(previous, frame);
       if (delivery === undefined) continue;
-      const { summary } = explainReception(
-        delivery.message,
-        { ...previous, links: [], atMs: frame.atMs },
-        context,
-      );
+      const { summary } = explainReception(delivery.message, { ...previous, links: [], atMs: frame.atMs }, context);
       const [pattern, hasComeTrue] = PREDICTION_CHECKS.find(([each]) => each.test(summary)) ?? [];
       if (pattern === undefined || hasComeTrue === undefined) continue;
       checkedPatterns.add(pattern);

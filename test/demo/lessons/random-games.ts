@@ -37,9 +37,7 @@ async function playGame(seed: number, executor: Executor): Promise<GameResult> {
     // A command that is impossible in the current state, such as thawing a running node, is skipped.
     await waitForNextLine(action, executor.perform(action)).catch(() => undefined);
     await executor.time.runFor(random.pick(PAUSES_MS), () => false);
-    const violation = FORBIDDEN_CONDITIONS.flatMap(
-      (condition) => executor.findEvidence([condition]) ?? [],
-    ).join('; ');
+    const violation = FORBIDDEN_CONDITIONS.flatMap((condition) => executor.findEvidence([condition]) ?? []).join('; ');
     if (violation !== '') return { lines, violation, responseCount: 0 };
   }
   return { lines, violation: undefined, responseCount: executor.history.status.responseCount };

@@ -8,8 +8,7 @@ import { expectTruePredictions } from './predictions.ts';
 
 const LAGGING_LOG_SCRIPT =
   'run until leader n1; run 20ms; isolate n2; set x 1; run 20ms; heal; crash n1; timeout n2; run 1ms';
-const STALE_LOG_TEXT =
-  'The candidate’s log is less up-to-date: the same last term, and last index 1 against 2';
+const STALE_LOG_TEXT = 'The candidate’s log is less up-to-date: the same last term, and last index 1 against 2';
 
 test.each([
   [{}, LAGGING_LOG_SCRIPT, 'On delivery, n3 will move to term 2 and refuse its vote', STALE_LOG_TEXT],

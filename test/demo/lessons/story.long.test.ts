@@ -29,14 +29,10 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
       .flatMap(({ received }) => received)
       .filter(
         ({ rpc, kind, to, term: messageTerm }) =>
-          rpc === 'RequestVote' &&
-          kind === 'accepted' &&
-          to === serverId &&
-          messageTerm === server.currentTerm,
+          rpc === 'RequestVote' && kind === 'accepted' && to === serverId && messageTerm === server.currentTerm,
       );
     const [, voters] = /votes from itself((?:(?:,| and) n\d)+)/.exec(text) ?? [];
-    if (voters !== undefined)
-      expect(new Set(parseIds(voters)), text).toEqual(new Set(votes.map(({ from }) => from)));
+    if (voters !== undefined) expect(new Set(parseIds(voters)), text).toEqual(new Set(votes.map(({ from }) => from)));
     const [, command, index] = /appends `(.+?)` at (?:index (\d+))?/.exec(text) ?? [];
     const entry = server.log.findLast((each) => each.command === command);
     if (command !== undefined)
@@ -71,9 +67,7 @@ function expectStoryMatchesTrace({ steps, deliveries }: Story, trace: Trace): vo
 function expectTimeOrder({ steps }: Story, trace: Trace): void {
   const frameIndexes = steps.flatMap(({ frameIndex, server: { id }, text }) => {
     const findFrame = (fromIndex: number, matches: (server: ServerState) => boolean): number =>
-      trace.findIndex(
-        ({ servers }, i) => i >= fromIndex && servers.some((each) => each.id === id && matches(each)),
-      );
+      trace.findIndex(({ servers }, i) => i >= fromIndex && servers.some((each) => each.id === id && matches(each)));
     const [, term] = /wins term (\d+)/.exec(text) ?? [];
     return [
       ...(term === undefined
@@ -83,9 +77,7 @@ function expectTimeOrder({ steps }: Story, trace: Trace): void {
       ...(text.includes('crashes') ? [findFrame(frameIndex, ({ status }) => status === 'crashed')] : []),
     ];
   });
-  expect(frameIndexes, steps.map(({ text }) => text).join('\n')).toEqual(
-    frameIndexes.toSorted((a, b) => a - b),
-  );
+  expect(frameIndexes, steps.map(({ text }) => text).join('\n')).toEqual(frameIndexes.toSorted((a, b) => a - b));
 }
 
 function formatLink(a: number, b: number): string {
@@ -115,9 +107,7 @@ function expectValidLayout(story: Story, trace: Trace): void {
       );
       return (lastMark?.cutPeers ?? []).map((peer) => formatLink(id, peer));
     });
-    const cuts = trace[at]?.links
-      .filter(({ fault }) => fault === 'cut')
-      .map(({ from, to }) => formatLink(from, to));
+    const cuts = trace[at]?.links.filter(({ fault }) => fault === 'cut').map(({ from, to }) => formatLink(from, to));
     expect(drawnCuts.toSorted()).toEqual([...new Set(cuts)].toSorted());
   }
 }

@@ -5,14 +5,7 @@ import { buildStory } from '../../../src/demo/lessons/story.ts';
 import { layOutStory } from '../../../src/demo/web/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { findViolation } from '../../../src/sim/time-travel/safety.ts';
-import type {
-  Frame,
-  LogEntry,
-  TraceEvent,
-  ServerState,
-  Trace,
-  Violation,
-} from '../../../src/sim/time-travel/trace.ts';
+import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
 
 test('every rule that can be broken has a description', () => {
   expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);
@@ -101,8 +94,7 @@ describe('a trace without a clock or messages', () => {
   });
 
   test('explains a violation of State Machine Safety', () => {
-    expect(buildStoryLines([...TWO_LEADERS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]]))
-      .toMatchInlineSnapshot(`
+    expect(buildStoryLines([...TWO_LEADERS, [2, { lastApplied: 1 }], [1, { lastApplied: 1 }]])).toMatchInlineSnapshot(`
       [
         "Two entries applied at one index",
         "n1, leader of term 1, appends \`x=1\` at index 1. No other server has it.",
@@ -161,10 +153,7 @@ describe('a trace without a clock or messages', () => {
       requests: [],
       text: 'Two were elected.',
     };
-    expect(buildStoryLines(TWO_LEADERS, violation)).toEqual([
-      'Election Safety is violated',
-      'Two were elected.',
-    ]);
+    expect(buildStoryLines(TWO_LEADERS, violation)).toEqual(['Election Safety is violated', 'Two were elected.']);
   });
 
   test('draws consecutive terms in which nothing happens as one band', () => {

@@ -28,8 +28,7 @@ interface PageClaims {
   readonly end?: readonly string[];
 }
 
-const repeatForAllServers = (fact: string): readonly string[] =>
-  [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
+const repeatForAllServers = (fact: string): readonly string[] => [1, 2, 3, 4, 5].map((id) => `n${id} ${fact}`);
 const LOG_WITH_X = 'log no-op@1 x=1@1';
 
 const CLAIMS: Readonly<Record<string, PageClaims>> = {
@@ -58,14 +57,7 @@ const CLAIMS: Readonly<Record<string, PageClaims>> = {
   },
   'Log entries': { start: repeatForAllServers('log no-op@1'), end: [`n1 ${LOG_WITH_X}`, 'n2 log no-op@1'] },
   'Committing an entry': {
-    start: [
-      `n1 ${LOG_WITH_X}`,
-      'n1 commit 1',
-      'n2 log no-op@1',
-      'n1>n4 slow',
-      'n1>n5 slow',
-      'client waiting',
-    ],
+    start: [`n1 ${LOG_WITH_X}`, 'n1 commit 1', 'n2 log no-op@1', 'n1>n4 slow', 'n1>n5 slow', 'client waiting'],
     correctAnswer: 'When it knows that three servers store it',
     end: [
       ...repeatForAllServers(LOG_WITH_X).slice(0, 3),
@@ -113,9 +105,7 @@ function listFacts(fromIndex: number): readonly string[] {
   const { servers, links } = at(trace, trace.length - 1);
   const received = trace.slice(fromIndex).flatMap((frame) => frame.received);
   const voteReplies = received.filter(({ rpc, kind }) => rpc === 'RequestVote' && kind !== 'request');
-  const firstDeadlineMs = Math.min(
-    ...servers.map(({ electionTimer }) => electionTimer?.deadlineMs ?? Infinity),
-  );
+  const firstDeadlineMs = Math.min(...servers.map(({ electionTimer }) => electionTimer?.deadlineMs ?? Infinity));
   return [
     ...servers.flatMap((server) =>
       [
@@ -131,9 +121,7 @@ function listFacts(fromIndex: number): readonly string[] {
     ),
     ...links.map(({ from, to, fault }) => `n${from}>n${to} ${fault}`),
     ...received.filter(({ kind }) => kind === 'request').map(({ to, rpc }) => `n${to} received ${rpc}`),
-    ...voteReplies
-      .filter(({ kind }) => kind === 'rejected')
-      .map(({ from, to }) => `n${from} rejected n${to}`),
+    ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} rejected n${to}`),
     `client ${executor.lastRequestStatus}`,
   ];
 }
@@ -153,8 +141,7 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
   expectFacts(start, startIndex);
   const goals = parseGoals(page);
   expect(goals.every((goal) => executor.isConditionMet(goal))).toBe(page.solution.length === 0);
-  for (const action of page.solution.map(parseAction))
-    await waitForNextLine(action, executor.perform(action));
+  for (const action of page.solution.map(parseAction)) await waitForNextLine(action, executor.perform(action));
   expect(goals.flatMap((goal) => executor.findMismatch(goal) ?? [])).toEqual([]);
   expectFacts(end, startIndex);
   expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);

@@ -23,11 +23,8 @@ function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINA
     expect(measureWidth(line), frame).toBeLessThan(width);
     if (/^[│╭╰]/.test(line)) expect(line, frame).toMatch(/[│╮╯┃┓┛]$/);
   }
-  const panels = lines.slice(
-    lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)),
-  );
-  for (const line of panels.filter((each) => /^[│╭╰]/.test(each)))
-    expect(measureWidth(line), frame).toBe(width - 1);
+  const panels = lines.slice(lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)));
+  for (const line of panels.filter((each) => /^[│╭╰]/.test(each))) expect(measureWidth(line), frame).toBe(width - 1);
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
   for (const { key, label } of HOTKEYS) expect(frame).toContain(`${key} ${label}`);
 }
@@ -173,8 +170,7 @@ describe('key presses', () => {
   });
 
   test('accept help and quit at the command prompt too', () => {
-    for (const text of ['q', 'quit', ' quit '])
-      expect(submitCommand(text)).toMatchObject({ shouldQuit: true });
+    for (const text of ['q', 'quit', ' quit ']) expect(submitCommand(text)).toMatchObject({ shouldQuit: true });
     for (const text of ['?', 'help']) expect(submitCommand(text)).toEqual({ input: undefined, page: 'help' });
   });
 
@@ -216,8 +212,7 @@ describe('the keyspace', () => {
       await writes;
     }
     await type(':set mine 7\r');
-    const waitForFrame = (pattern: RegExp): Promise<void> =>
-      expect.poll(() => draw(SMALL_TERMINAL)).toMatch(pattern);
+    const waitForFrame = (pattern: RegExp): Promise<void> => expect.poll(() => draw(SMALL_TERMINAL)).toMatch(pattern);
     await waitForFrame(/1–\d+ of 2001.*› mine +7.*key1000/s);
     session.handleKeys(['pageDown']);
     await waitForFrame(/› mine[^\n]*\n│ key10(?!00)/);

@@ -53,8 +53,7 @@ test('describes a partition, an election and the repair of a log', async () => {
 test('names the new thread of a restarted node, as the view does', async () => {
   const cluster = await startCluster();
   const events = collectEvents(cluster);
-  const threadIds = (): readonly (number | undefined)[] =>
-    cluster.view().nodes.map(({ threadId }) => threadId);
+  const threadIds = (): readonly (number | undefined)[] => cluster.view().nodes.map(({ threadId }) => threadId);
   const initialThreadIds = threadIds();
   expect(new Set(initialThreadIds).size).toBe(3);
   await cluster.client().set('x', '1');
@@ -65,8 +64,6 @@ test('names the new thread of a restarted node, as the view does', async () => {
   expect(initialThreadIds).not.toContain(threadIds()[1]);
   await until('n2 reports its recovery', () => formatLines(events).includes('2 plain: recovered'));
   const node2Lines = formatLines(events.filter(({ node, detail }) => node === 2 && detail.kind !== 'role'));
-  expect(node2Lines).toContain(
-    `2 action: \n2 action: restarts on thread ${threadIds()[1]}\n2 plain: recovered`,
-  );
+  expect(node2Lines).toContain(`2 action: \n2 action: restarts on thread ${threadIds()[1]}\n2 plain: recovered`);
   expect(cluster.view().nodes[1]?.status?.local.terms[0]).toMatchObject({ index: 1 });
 });

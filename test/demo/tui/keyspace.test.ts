@@ -1,10 +1,6 @@
 /** Tests the visible window of the keyspace panel, on real and simulated clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import {
-  KeyspaceWindowReader,
-  type KeyspaceView,
-  type KeyspaceWindow,
-} from '../../../src/demo/tui/keyspace.ts';
+import { KeyspaceWindowReader, type KeyspaceView, type KeyspaceWindow } from '../../../src/demo/tui/keyspace.ts';
 import type { ShownCluster } from '../../../src/sim/time-travel/api.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
@@ -21,11 +17,7 @@ function formatRows({ rows, unreadableNodeIds }: KeyspaceView): readonly string[
   return rows.map(({ key, value, differences }) => {
     const replicas = [1, 2, 3].map((id) => {
       const difference = differences.find(({ node }) => node === id);
-      return difference === undefined
-        ? unreadableNodeIds.includes(id)
-          ? '?'
-          : '='
-        : (difference.value ?? '-');
+      return difference === undefined ? (unreadableNodeIds.includes(id) ? '?' : '=') : (difference.value ?? '-');
     });
     return [`${key}=${value ?? '-'}`, ...replicas].join(' ');
   });
@@ -99,21 +91,18 @@ describe('a simulated cluster', () => {
     expect([...observedStates].toSorted()).toEqual(['lagging', 'same']);
   });
 
-  test.each(['memory', 'lsm'] as const)(
-    'behaves the same whether or not its keyspace is read (%s)',
-    async (engine) => {
-      const runAndHash = async (shouldRead: boolean): Promise<string> => {
-        const { cluster, client, complete, settle } = await startSimulatedCluster(engine);
-        for (const key of ['a', 'b', 'c']) {
-          await complete(client.set(key, key));
-          if (shouldRead) expect((await readView(cluster, { filter: key })).rows).toHaveLength(1);
-        }
-        await settle();
-        return cluster.hash;
-      };
-      expect(await runAndHash(true)).toBe(await runAndHash(false));
-    },
-  );
+  test.each(['memory', 'lsm'] as const)('behaves the same whether or not its keyspace is read (%s)', async (engine) => {
+    const runAndHash = async (shouldRead: boolean): Promise<string> => {
+      const { cluster, client, complete, settle } = await startSimulatedCluster(engine);
+      for (const key of ['a', 'b', 'c']) {
+        await complete(client.set(key, key));
+        if (shouldRead) expect((await readView(cluster, { filter: key })).rows).toHaveLength(1);
+      }
+      await settle();
+      return cluster.hash;
+    };
+    expect(await runAndHash(true)).toBe(await runAndHash(false));
+  });
 
   test('says when there are more keys than it lists', async () => {
     const { cluster, client, complete, settle } = await startSimulatedCluster();
@@ -152,16 +141,10 @@ describe('a real cluster', () => {
       const cluster = await startCluster({ engine, electionMs: 2000 });
       const client = cluster.client();
       const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, '0')}`);
-      await Promise.all([
-        ...keys.map((key) => client.set(key, 'v')),
-        client.set('größe', 'x'.repeat(1_000_000)),
-      ]);
-      await until('the view has all keys', () =>
-        cluster.view().nodes.every(({ status }) => status?.keys === 2501),
-      );
+      await Promise.all([...keys.map((key) => client.set(key, 'v')), client.set('größe', 'x'.repeat(1_000_000))]);
+      await until('the view has all keys', () => cluster.view().nodes.every(({ status }) => status?.keys === 2501));
       const keyspace = new KeyspaceWindowReader(cluster);
-      const readWindow = (window: Partial<KeyspaceWindow>) =>
-        readView(cluster, { count: 2, ...window }, keyspace);
+      const readWindow = (window: Partial<KeyspaceWindow>) => readView(cluster, { count: 2, ...window }, keyspace);
       const topView = await readWindow({ pinnedKey: 'k2000' });
       expect(topView).toMatchObject({ matchCount: 2501, pinnedRow: { key: 'k2000', value: 'v' } });
       expect(formatRows(topView)).toEqual([`größe=${'x'.repeat(23)}… = = =`, 'k0000=v = = =']);

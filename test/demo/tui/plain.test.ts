@@ -79,9 +79,9 @@ describe('formatPlainLine() and formatJsonLine()', () => {
     ['user', '0.001 user crash n1'],
     ['ports', '0.001 - crash n1'],
   ])('name the user as the subject only if the user caused the event: %s', (kind, line) => {
-    expect(
-      formatPlainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } }),
-    ).toBe(line);
+    expect(formatPlainLine({ atMs: 1, node: 0, level: 0, kind, text: 'crash n1', detail: { kind: 'notice' } })).toBe(
+      line,
+    );
   });
 
   it('emit no character that could control a terminal', () => {

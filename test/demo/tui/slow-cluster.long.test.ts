@@ -40,8 +40,6 @@ test.concurrent.for(['channel', 'tcp'] as const)(
     await cluster.leader({ timeoutMs: 120_000 });
     await runCommand('set x 2');
     expect(await runCommand('get x')).toBe('2');
-    expect([...phases]).toEqual(
-      expect.arrayContaining(['preCandidate', 'candidate', 'uncommitted', 'leader']),
-    );
+    expect([...phases]).toEqual(expect.arrayContaining(['preCandidate', 'candidate', 'uncommitted', 'leader']));
   },
 );

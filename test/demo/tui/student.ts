@@ -77,11 +77,7 @@ export class Student {
 }
 
 /** Starts a cluster that stops with the test, types the commands, and then starts the tour. */
-export async function startStudent(
-  nodeCount: number,
-  seed: number,
-  ...commands: readonly string[]
-): Promise<Student> {
+export async function startStudent(nodeCount: number, seed: number, ...commands: readonly string[]): Promise<Student> {
   const cluster = await VirtualCluster.start({ nodes: nodeCount, seed });
   const student = new Student(new Executor(cluster));
   onTestFinished(async () => {

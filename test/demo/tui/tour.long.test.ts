@@ -17,8 +17,7 @@ function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly 
   if (/t (next|finish)/.test(topBorder)) return ['t'];
   const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
   if (command !== undefined) return [':', command, 'Enter'];
-  const keys =
-    /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
+  const keys = /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
   return keys?.slice(1);
 }
 
@@ -43,11 +42,7 @@ test('plays the tour on a real cluster', { timeout: 180_000 }, async () => {
       screen = currentScreen;
       const nextPage = readPage(currentScreen);
       // The next key has to wait until the command prompt has closed.
-      return (
-        nextPage.text !== previousText &&
-        chooseKeys(nextPage) !== undefined &&
-        currentScreen.includes('q quit')
-      );
+      return nextPage.text !== previousText && chooseKeys(nextPage) !== undefined && currentScreen.includes('q quit');
     });
     page = readPage(screen);
     expect(pages.push(page.text), pages.join('\n')).toBeLessThan(PAGES_MAX);

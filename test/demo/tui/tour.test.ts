@@ -14,9 +14,7 @@ test.each([3, 4, 5, 5, 9].map((nodes, seed) => ({ nodes, seed })))(
     await student.followTour(2);
     expect(student.explanations[0]).toContain(`n${firstLeader} is the leader`);
     expect(student.explanations[0]?.includes('An even number')).toBe(nodes % 2 === 0);
-    const entry = cluster
-      .view()
-      .nodes[firstLeader - 1]?.status?.local.log.find(({ summary }) => summary === 'x=1');
+    const entry = cluster.view().nodes[firstLeader - 1]?.status?.local.log.find(({ summary }) => summary === 'x=1');
     expect(student.explanations[1]).toContain(`index ${entry?.index}, marked with term ${entry?.term}`);
     await student.followTour(4);
     const secondLeader = student.leader;

@@ -54,8 +54,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await teacher.reload();
     await teacher.getByLabel('Question').selectOption(STEP_NAME);
     const votesRegion = teacher.getByRole('region', { name: 'Votes' });
-    const readVotes = async (): Promise<number[]> =>
-      (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
+    const readVotes = async (): Promise<number[]> => (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
     const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
 
     const [ann, ben] = [await openPage(STEP_NAME), await openPage(STEP_NAME)];
@@ -81,10 +80,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   test('the teacher sees who is at a level, and who has solved it', async () => {
     const { name, title } = at(LEVELS, 0);
     const teacher = await openPage(`teacher=${server.teacherToken}`);
-    const row = teacher
-      .getByRole('region', { name: 'Levels' })
-      .getByRole('listitem')
-      .filter({ hasText: title });
+    const row = teacher.getByRole('region', { name: 'Levels' }).getByRole('listitem').filter({ hasText: title });
     const student = await openPage(name);
     await row.getByText('1 here').waitFor();
     expect(await row.locator('b').innerText()).toBe('');

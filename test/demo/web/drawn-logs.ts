@@ -22,11 +22,7 @@ export interface DrawnLog {
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', '#x27': "'" };
 
 /** Renders the table of logs for a frame, and returns its rows by server id. */
-export function drawLogs(
-  trace: Trace,
-  frameIndex: number,
-  isInitiallyUnfolded = false,
-): ReadonlyMap<number, DrawnLog> {
+export function drawLogs(trace: Trace, frameIndex: number, isInitiallyUnfolded = false): ReadonlyMap<number, DrawnLog> {
   const props = { trace, frameIndex, isInitiallyUnfolded, selection: undefined, onSelect: () => undefined };
   const html = renderToStaticMarkup(createElement(Logs, props));
   const headings = Array.from(html.matchAll(/class="(?:index|fold)">(\d*)/g), ([, text]) => Number(text));
@@ -53,13 +49,11 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
         isFilled: html.includes('cell committed'),
       }),
     ),
-    struckOutEntries: readEntries(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(
-      ({ index, term, command }) => ({
-        index,
-        term,
-        command,
-      }),
-    ),
+    struckOutEntries: readEntries(/<del[^>]*><b>(\d+)<\/b><span[^>]*>(.*?)</).map(({ index, term, command }) => ({
+      index,
+      term,
+      command,
+    })),
     foldedRanges: cells
       .filter(({ html }) => html.includes('⋯'))
       .map((cell) => [(headings[cell.column - 1] ?? 0) + 1, (headings[cell.column + 1] ?? 0) - 1]),

@@ -123,13 +123,7 @@ test('rejects hostile requests, which change nothing', async () => {
 });
 
 test('accepts the host names of this machine and the configured name, and no others', async () => {
-  const allowedHosts = [
-    'localhost:9080',
-    '[::1]',
-    `${hostname()}:9080`,
-    `${hostname()}.local`,
-    'hub.school.example',
-  ];
+  const allowedHosts = ['localhost:9080', '[::1]', `${hostname()}:9080`, `${hostname()}.local`, 'hub.school.example'];
   for (const host of allowedHosts) expect(await getStatus('GET', '', { host }), host).toBe(200);
   for (const host of ['rebound.example', '127.0.0.1.rebound.example'])
     expect(await getStatus('GET', '', { host }), host).toBe(403);

@@ -71,11 +71,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(problems.splice(0)).toEqual([]);
   });
 
-  async function openPage(
-    target: string | URL,
-    options: BrowserContextOptions = {},
-    script = '',
-  ): Promise<Page> {
+  async function openPage(target: string | URL, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
     const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
     page.on('pageerror', (error) => problems.push(String(error)));
     page.on('console', (message) => problems.push(message.text()));
@@ -184,10 +180,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
       const { outcome } = checkProgram(loadProgram(path), { seed: 1 });
       assert(outcome.kind === 'failed', 'The node votes twice');
-      return [
-        await openPage(new URL(await writeFailurePage(outcome.failure, path))),
-        outcome.failure,
-      ] as const;
+      return [await openPage(new URL(await writeFailurePage(outcome.failure, path))), outcome.failure] as const;
     });
     const { steps, text, cause, reread, end } = failure;
     await page.getByRole('heading', { name: 'Election Safety' }).waitFor();
@@ -233,26 +226,23 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await expect.poll(() => page.evaluate('[...probe.pending]')).toEqual([]);
   });
 
-  test.each(['light', 'dark'] as const)(
-    'has no serious accessibility problem in %s mode',
-    async (colorScheme) => {
-      const page = await openPage('', { colorScheme, reducedMotion: 'reduce' }, AXE_SCRIPT);
-      const checkAccessibility = async (): Promise<void> => {
-        const violations =
-          await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+  test.each(['light', 'dark'] as const)('has no serious accessibility problem in %s mode', async (colorScheme) => {
+    const page = await openPage('', { colorScheme, reducedMotion: 'reduce' }, AXE_SCRIPT);
+    const checkAccessibility = async (): Promise<void> => {
+      const violations =
+        await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
         .filter(({ impact }) => impact === 'serious' || impact === 'critical')
         .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
-        expect.soft(violations).toEqual([]);
-      };
-      await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
-      await checkAccessibility();
-      await click(page, 'Levels');
-      await checkAccessibility();
-      await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
-      await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
-      await checkAccessibility();
-      await click(page, 'Diagram');
-      await checkAccessibility();
-    },
-  );
+      expect.soft(violations).toEqual([]);
+    };
+    await page.getByRole('button', { name: 'Play', exact: true }).waitFor();
+    await checkAccessibility();
+    await click(page, 'Levels');
+    await checkAccessibility();
+    await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
+    await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
+    await checkAccessibility();
+    await click(page, 'Diagram');
+    await checkAccessibility();
+  });
 });

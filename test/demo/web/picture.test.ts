@@ -3,23 +3,14 @@ import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
 import { Client } from '../../../src/demo/web/client.tsx';
-import {
-  layOutRing,
-  MESSAGE_SPACING,
-  placeLabel,
-  placeMessages,
-} from '../../../src/demo/web/cluster-layout.ts';
+import { layOutRing, MESSAGE_SPACING, placeLabel, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
 import { findLeader } from '../../../src/demo/web/cluster.tsx';
 import { findSplitVote } from '../../../src/demo/web/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
 
 /** Creates a follower whose log has entries of these terms. */
-function createServer(
-  id: number,
-  terms: readonly number[],
-  overrides: Partial<ServerState> = {},
-): ServerState {
+function createServer(id: number, terms: readonly number[], overrides: Partial<ServerState> = {}): ServerState {
   const log = terms.map((term, i) => ({ index: i + 1, term, command: `x=${term}` }));
   const state = {
     currentTerm: 1,
@@ -138,35 +129,28 @@ test('votes are shown while candidates compete, and no longer once one of them h
   expect(findSplitVote(trace, 1)).toEqual([]);
 });
 
-test.each([2, 3, 5, 7, 9])(
-  'messages between %i servers cover neither each other nor a label',
-  (serverCount) => {
-    const ids = Array.from({ length: serverCount }, (_, i) => i + 1);
-    const pending = ids
-      .slice(1)
-      .flatMap((id) => [
-        createHeldMessage(3 * id, 1, id),
-        createHeldMessage(3 * id + 1, 1, id),
-        createHeldMessage(3 * id + 2, id, 1),
-      ]);
-    for (const isPhone of [false, true]) {
-      const ring = layOutRing(ids, isPhone);
-      const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
-      const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
-      expect(points).toHaveLength(pending.length);
-      for (const { centre, halfWidth, halfHeight } of labels)
-        expect(
-          points.filter(
-            ([x, y]) => Math.abs(x - centre[0]) < halfWidth + 5 && Math.abs(y - centre[1]) < halfHeight + 8,
-          ),
-        ).toEqual([]);
-      const distances = points.flatMap(([x, y], i) =>
-        points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)),
-      );
-      expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);
-    }
-  },
-);
+test.each([2, 3, 5, 7, 9])('messages between %i servers cover neither each other nor a label', (serverCount) => {
+  const ids = Array.from({ length: serverCount }, (_, i) => i + 1);
+  const pending = ids
+    .slice(1)
+    .flatMap((id) => [
+      createHeldMessage(3 * id, 1, id),
+      createHeldMessage(3 * id + 1, 1, id),
+      createHeldMessage(3 * id + 2, id, 1),
+    ]);
+  for (const isPhone of [false, true]) {
+    const ring = layOutRing(ids, isPhone);
+    const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
+    const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
+    expect(points).toHaveLength(pending.length);
+    for (const { centre, halfWidth, halfHeight } of labels)
+      expect(
+        points.filter(([x, y]) => Math.abs(x - centre[0]) < halfWidth + 5 && Math.abs(y - centre[1]) < halfHeight + 8),
+      ).toEqual([]);
+    const distances = points.flatMap(([x, y], i) => points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)));
+    expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);
+  }
+});
 
 test('every message on a crowded link can be selected', () => {
   const pending = Array.from({ length: 20 }, (_, id) => createHeldMessage(id, 1, 2));
@@ -195,8 +179,6 @@ test.each([
       events: responseMs === undefined ? [] : [response],
     };
     const trace = [{ ...createFrame(0), events: [request] }, frame];
-    expect(renderToStaticMarkup(createElement(Client, { trace, frame, nowMs }))).toContain(
-      `to n1: ${expectedText}`,
-    );
+    expect(renderToStaticMarkup(createElement(Client, { trace, frame, nowMs }))).toContain(`to n1: ${expectedText}`);
   },
 );

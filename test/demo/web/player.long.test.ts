@@ -32,10 +32,7 @@ function listOfferedCommands(view: PlayerView): readonly string[] {
     ...frame.pending.flatMap(({ message }) => listMessageActions(frame, message.id)),
     ...ids.flatMap((from) => ids.flatMap((to) => listLinkActions(from, to))),
   ];
-  return [
-    ...actions.map(({ command }) => command),
-    ...sides.map((side) => createPartition(scene, ids, side)),
-  ];
+  return [...actions.map(({ command }) => command), ...sides.map((side) => createPartition(scene, ids, side))];
 }
 
 const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');
@@ -57,8 +54,7 @@ test.each(LEVELS.filter(({ solution }) => solution.length > 0))(
         continue;
       }
       if (shouldRunFirst) await playUntilPaused(player);
-      if (shouldRunFirst)
-        await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
+      if (shouldRunFirst) await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
       shouldRunFirst = false;
       if (player.view.isSolved) break;
       const command = formatAction(parseAction(line));

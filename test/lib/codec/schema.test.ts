@@ -96,9 +96,7 @@ describe('createCodec()', () => {
     const codec = createCodec('list', array(bytes()));
     const random = new Random('shared');
     const lists = Array.from({ length: 500 }, (_, i) =>
-      Array.from({ length: random.int(0, 4) }, () =>
-        new Uint8Array(random.int(0, i % 50 === 0 ? 9_000 : 300)).fill(i),
-      ),
+      Array.from({ length: random.int(0, 4) }, () => new Uint8Array(random.int(0, i % 50 === 0 ? 9_000 : 300)).fill(i)),
     );
     const sharedEncodings = lists.map((list) => codec.encodeShared(list));
     expect(new Set(sharedEncodings.map(({ buffer }) => buffer)).size).toBeLessThan(100);
@@ -152,9 +150,7 @@ describe('nested()', () => {
 });
 
 describe('the binary, Protobuf and JSON codecs', () => {
-  type Tree =
-    | { readonly kind: 'leaf'; readonly mark?: true }
-    | { readonly kind: 'node'; readonly of: readonly Tree[] };
+  type Tree = { readonly kind: 'leaf'; readonly mark?: true } | { readonly kind: 'node'; readonly of: readonly Tree[] };
   const tree: Schema<Tree> = variants({
     leaf: [0, { mark: optional(presenceFlag) }],
     node: [7, { of: array(nested((): Schema<Tree> => tree, 1, 9)) }],

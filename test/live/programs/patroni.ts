@@ -31,28 +31,16 @@ export const PATRONI: Program = {
     const firstPort = await findFreePorts(4);
     const servers = [0, 1].map((i) => startServer(directory, firstPort + 2 * i, nodes.endpoints));
     try {
-      await waitUntil(
-        'both servers run',
-        async () => (await readRoles(servers)) === 'primary replica',
-        START_MS_MAX,
-      );
+      await waitUntil('both servers run', async () => (await readRoles(servers)) === 'primary replica', START_MS_MAX);
       const [primary, replica] = await sortPrimaryFirst(servers);
       query(primary, 'create table t (n int); insert into t values (1)');
       await killLeader(nodes);
       query(primary, 'insert into t values (2)');
       const startMs = performance.now();
       await primary.process.stop('SIGTERM');
-      await waitUntil(
-        'the replica has become the primary',
-        async () => await isPrimary(replica),
-        FAILOVER_MS_MAX,
-      );
+      await waitUntil('the replica has become the primary', async () => await isPrimary(replica), FAILOVER_MS_MAX);
       const failoverMs = performance.now() - startMs;
-      await waitUntil(
-        'the new primary accepts writes',
-        () => query(replica, 'insert into t values (3)') !== '',
-        5_000,
-      );
+      await waitUntil('the new primary accepts writes', () => query(replica, 'insert into t values (3)') !== '', 5_000);
       const rows = query(replica, "select string_agg(n::text, ' ' order by n) from t");
       if (rows !== '1 2 3') throw new Error(`The rows are ${rows}`);
       return `the primary server stayed when the leader was killed, and failed over within ${Math.round(failoverMs)} ms when it exited; no row is lost`;
@@ -66,9 +54,7 @@ const formatLocalAddress = (port: number): string => `127.0.0.1:${port}`;
 
 function startServer(directory: string, restPort: number, endpoints: readonly string[]): Server {
   const postgresPort = restPort + 1;
-  const binDirectory = dirname(
-    realpathSync(spawnSync('which', ['initdb'], { encoding: 'utf8' }).stdout.trim()),
-  );
+  const binDirectory = dirname(realpathSync(spawnSync('which', ['initdb'], { encoding: 'utf8' }).stdout.trim()));
   const accessRules = [
     'local all all trust',
     'host all all 127.0.0.1/32 trust',
@@ -126,18 +112,7 @@ async function sortPrimaryFirst(servers: readonly Server[]): Promise<readonly [S
 
 /** Runs a query with `psql`, and returns its trimmed output. */
 function query({ postgresPort }: Server, sql: string): string {
-  const args = [
-    '-h',
-    '127.0.0.1',
-    '-p',
-    String(postgresPort),
-    '-U',
-    'postgres',
-    '-d',
-    'postgres',
-    '-Atc',
-    sql,
-  ];
+  const args = ['-h', '127.0.0.1', '-p', String(postgresPort), '-U', 'postgres', '-d', 'postgres', '-Atc', sql];
   const { status, stdout, stderr } = spawnSync('psql', args, { encoding: 'utf8' });
   if (status !== 0) throw new Error(`${sql}: ${stderr}`);
   return stdout.trim();

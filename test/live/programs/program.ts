@@ -25,11 +25,7 @@ export function findMissingCommands({ requiredCommands }: Program): readonly str
 export async function killLeader(nodes: NodeProcesses): Promise<void> {
   let leader: number | undefined;
   // On a busy machine the nodes may not report a leader at once.
-  await waitUntil(
-    'a leader is elected',
-    async () => (leader = await nodes.findLeader()) !== undefined,
-    10_000,
-  );
+  await waitUntil('a leader is elected', async () => (leader = await nodes.findLeader()) !== undefined, 10_000);
   await nodes.kill(defined(leader, 'leader'));
 }
 

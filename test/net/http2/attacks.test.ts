@@ -50,10 +50,7 @@ describe('a flood closes the connection:', () => {
       'resets (CVE-2023-44487)',
       2_000,
       (i) =>
-        Buffer.concat([
-          buildHeaders(3 + 2 * i),
-          buildFrame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled)),
-        ]),
+        Buffer.concat([buildHeaders(3 + 2 * i), buildFrame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
     ],
   ])('%s', (_name, budget, createFrame) => {
     const startMs = performance.now();
@@ -116,9 +113,7 @@ describe('header fields', () => {
   test('cannot be continued forever with empty frames', () => {
     const conversation = openConversation();
     conversation.send(buildFrame(FrameType.headers, 0, 1));
-    expect(flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(
-      enhanceYourCalm,
-    );
+    expect(flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1))[1]).toBe(enhanceYourCalm);
   });
 
   test('cannot be amplified by short references to a large field', () => {
@@ -126,9 +121,7 @@ describe('header fields', () => {
     // The block adds a field of 4,000 bytes to the table, and then refers to it with one byte each time.
     const largeField = Buffer.concat([Buffer.of(0x40, 1, 97, 0x7f, 0xa1, 0x1e), Buffer.alloc(4000, 'x')]);
     const bomb = Buffer.concat([largeField, Buffer.alloc(10_000, 0x80 | 62)]);
-    expect(findGoAwayCode(conversation.send(buildFrame(FrameType.headers, endHeaders, 1, bomb)))).toBe(
-      enhanceYourCalm,
-    );
+    expect(findGoAwayCode(conversation.send(buildFrame(FrameType.headers, endHeaders, 1, bomb)))).toBe(enhanceYourCalm);
   });
 });
 

@@ -7,14 +7,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import {
-  PREFACE,
-  REQUEST,
-  buildFrame,
-  buildHeaders,
-  buildSettings,
-  uint32,
-} from '../../support/http2-frames.ts';
+import { PREFACE, REQUEST, buildFrame, buildHeaders, buildSettings, uint32 } from '../../support/http2-frames.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);

@@ -114,9 +114,7 @@ describe('node:http2', () => {
     const client = openSession();
     const request = client.request({ ':method': 'POST', ':path': '/' });
     request.write(Buffer.alloc(100_000));
-    const status = await new Promise((resolve) =>
-      request.on('response', (headers) => resolve(headers[':status'])),
-    );
+    const status = await new Promise((resolve) => request.on('response', (headers) => resolve(headers[':status'])));
     expect(status).toBe(413);
     await new Promise((resolve) => request.on('close', resolve));
     expect(request.rstCode).toBe(constants.NGHTTP2_NO_ERROR);
@@ -166,9 +164,7 @@ describe('@grpc/grpc-js', () => {
   test('makes unary calls, also concurrently', async () => {
     const client = createGrpcClient();
     const messages = Array.from({ length: 300 }, (_, i) => Buffer.from(`message ${i}`));
-    const responses = messages.map(
-      (message) => new Promise((resolve) => callUnary(client, message, resolve)),
-    );
+    const responses = messages.map((message) => new Promise((resolve) => callUnary(client, message, resolve)));
     expect(await Promise.all(responses)).toEqual(messages);
   });
 
@@ -212,11 +208,7 @@ describe('command-line clients', () => {
 
   test('h2load', requirePrograms('h2load'), async () => {
     const loadArgs = ['--clients=3', '--max-concurrent-streams=50', '--requests=3000'];
-    const { stdout } = await run('h2load', [
-      ...loadArgs,
-      '--header-table-size=0',
-      `http://127.0.0.1:${port}/`,
-    ]);
+    const { stdout } = await run('h2load', [...loadArgs, '--header-table-size=0', `http://127.0.0.1:${port}/`]);
     expect(stdout).toContain('3000 succeeded, 0 failed');
   });
 
@@ -302,8 +294,7 @@ describe('our own client', () => {
     const slowResponse = sendRequest(client, Buffer.alloc(10_000_000));
     const { stream, getReceivedBytes } = await pausedStream;
     handleStream = echo;
-    for (let i = 0; i < 10; i++)
-      expect(await sendRequest(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
+    for (let i = 0; i < 10; i++) expect(await sendRequest(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
     expect(getReceivedBytes()).toBe(4_194_304);
     stream.resume();
     expect(await slowResponse).toEqual([OK_HEADERS[0], '0 bytes', 'closed']);

@@ -99,9 +99,7 @@ test('all data arrives, even while other streams are paused or cancelled', async
     });
     const client = new Http2Connection(clientSocket, { role: 'client' });
     // The requests begin before the server's settings have arrived.
-    const pendingResponses = Array.from({ length: 10 }, () =>
-      sendRequest(client, random, random.int(1, 6_000_000)),
-    );
+    const pendingResponses = Array.from({ length: 10 }, () => sendRequest(client, random, random.int(1, 6_000_000)));
     const responses = await Promise.all(pendingResponses);
     expect(responses.filter((bytes) => bytes === RESPONSE_BYTES)).toHaveLength(10 - cancelledCount);
   }

@@ -37,11 +37,7 @@ describe('keeps the connection open after', () => {
       [buildFrame(22, 255, 7, toBuffer('?')), buildHeaders(1)],
       ['1 open'],
     ],
-    [
-      '§4.1 a reserved bit',
-      [buildFrame(FrameType.ping, 0, 2 ** 31, Buffer.alloc(8)), buildHeaders(1)],
-      ['1 open'],
-    ],
+    ['§4.1 a reserved bit', [buildFrame(FrameType.ping, 0, 2 ** 31, Buffer.alloc(8)), buildHeaders(1)], ['1 open']],
     [
       '§5.1 PRIORITY on an idle stream',
       [buildFrame(FrameType.priority, 0, 9, Buffer.alloc(5)), buildHeaders(1)],
@@ -111,11 +107,7 @@ describe('ends the connection after', () => {
       [buildHeaders(1), buildFrame(FrameType.data, 0, 1, Buffer.alloc(16_385))],
       frameSize,
     ],
-    [
-      '§4.3 a header block that is interrupted',
-      [buildFrame(FrameType.headers, 0, 1), dataFrame(1, 'a')],
-      protocol,
-    ],
+    ['§4.3 a header block that is interrupted', [buildFrame(FrameType.headers, 0, 1), dataFrame(1, 'a')], protocol],
     [
       '§4.3 HEADERS of another stream within a header block',
       [buildFrame(FrameType.headers, 0, 1), buildHeaders(3)],
@@ -163,31 +155,19 @@ describe('ends the connection after', () => {
     ],
     ['§6.5.2 MAX_FRAME_SIZE below the minimum', [buildSettings([Setting.maxFrameSize, 16_383])], protocol],
     ['§6.5.2 MAX_FRAME_SIZE above the maximum', [buildSettings([Setting.maxFrameSize, 2 ** 24])], protocol],
-    [
-      '§6.6 PUSH_PROMISE from a client',
-      [buildFrame(FrameType.pushPromise, endHeaders, 1, uint32(2))],
-      protocol,
-    ],
+    ['§6.6 PUSH_PROMISE from a client', [buildFrame(FrameType.pushPromise, endHeaders, 1, uint32(2))], protocol],
     ['§6.7 PING on a stream', [buildFrame(FrameType.ping, 0, 1, Buffer.alloc(8))], protocol],
     ['§6.7 PING of six bytes', [buildFrame(FrameType.ping, 0, 0, Buffer.alloc(6))], frameSize],
     ['§6.8 GOAWAY on a stream', [buildFrame(FrameType.goAway, 0, 1, Buffer.alloc(8))], protocol],
     ['§6.8 GOAWAY that is too short', [buildFrame(FrameType.goAway, 0, 0, Buffer.alloc(7))], frameSize],
     ['§6.9 WINDOW_UPDATE of zero for the connection', [windowUpdate(0, 0)], protocol],
     ['§6.9 WINDOW_UPDATE of zero for a stream', [buildHeaders(1), windowUpdate(1, 0)], protocol],
-    [
-      '§6.9 WINDOW_UPDATE of three bytes',
-      [buildFrame(FrameType.windowUpdate, 0, 0, Buffer.alloc(3))],
-      frameSize,
-    ],
+    ['§6.9 WINDOW_UPDATE of three bytes', [buildFrame(FrameType.windowUpdate, 0, 0, Buffer.alloc(3))], frameSize],
     ['§6.9.1 a connection window above 2^31 - 1', [windowUpdate(0, 2 ** 31 - 1)], flowControl],
     ['§6.9.1 a stream window above 2^31 - 1', [buildHeaders(1), windowUpdate(1, 2 ** 31 - 1)], flowControl],
     [
       '§6.9.2 SETTINGS that raise a stream window above 2^31 - 1',
-      [
-        buildHeaders(1),
-        windowUpdate(1, 2 ** 31 - 65_536),
-        buildSettings([Setting.initialWindowSize, 65_536]),
-      ],
+      [buildHeaders(1), windowUpdate(1, 2 ** 31 - 65_536), buildSettings([Setting.initialWindowSize, 65_536])],
       flowControl,
     ],
     [
@@ -261,14 +241,8 @@ test('§5.1 frames that a client sends after its response are ignored', () => {
   conversation.send(buildHeaders(1));
   conversation.streams.get(1)?.end();
   expect(conversation.read().map(({ type }) => type)).toEqual([FrameType.data, FrameType.resetStream]);
-  expect(conversation.send(dataFrame(1, 'late'), buildHeaders(1, endStream, []), buildHeaders(3))).toEqual(
-    [],
-  );
-  expect(conversation.events).toEqual([
-    '1 open /etcdserverpb.KV/Put',
-    '1 close',
-    '3 open /etcdserverpb.KV/Put',
-  ]);
+  expect(conversation.send(dataFrame(1, 'late'), buildHeaders(1, endStream, []), buildHeaders(3))).toEqual([]);
+  expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 close', '3 open /etcdserverpb.KV/Put']);
 });
 
 describe('§3.4 the connection preface', () => {
@@ -351,8 +325,7 @@ test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the ne
     buildHeaders(1, endStream),
     buildHeaders(3, endStream),
   );
-  for (const id of [1, 3])
-    conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
+  for (const id of [1, 3]) conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
   expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
 });
 

@@ -31,13 +31,7 @@ describe('FieldReader reads the examples of RFC 7541', () => {
   const requests = [
     [':method: GET', ':scheme: http', ':path: /', ':authority: www.example.com'],
     [':method: GET', ':scheme: http', ':path: /', ':authority: www.example.com', 'cache-control: no-cache'],
-    [
-      ':method: GET',
-      ':scheme: https',
-      ':path: /index.html',
-      ':authority: www.example.com',
-      'custom-key: custom-value',
-    ],
+    [':method: GET', ':scheme: https', ':path: /index.html', ':authority: www.example.com', 'custom-key: custom-value'],
   ];
 
   test('C.3, plain', () => {
@@ -92,15 +86,9 @@ describe('FieldReader', () => {
   test('empties the table when its size is 0, or when a field is larger than the table', () => {
     const reader = new FieldReader();
     const indexedLiteral = Buffer.from([0x40, 1, 97, 1, 98]);
-    const oversizedLiteral = Buffer.concat([
-      Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]),
-      Buffer.alloc(4128, 'x'),
-    ]);
+    const oversizedLiteral = Buffer.concat([Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]), Buffer.alloc(4128, 'x')]);
     const newestEntryRef = Buffer.of(0x80 | 62);
-    expect(formatFields(reader.read(Buffer.concat([indexedLiteral, newestEntryRef])))).toEqual([
-      'a: b',
-      'a: b',
-    ]);
+    expect(formatFields(reader.read(Buffer.concat([indexedLiteral, newestEntryRef])))).toEqual(['a: b', 'a: b']);
     expect(reader.read(Buffer.of(0x20))).toEqual([]);
     expect(() => reader.read(newestEntryRef)).toThrow('Index is in neither the static nor the dynamic table');
     reader.read(Buffer.concat([Buffer.of(0x3f, 0xe1, 0x1f), indexedLiteral]));
@@ -109,12 +97,7 @@ describe('FieldReader', () => {
   });
 
   test('caches a repeated block only if it always decodes to the same fields', () => {
-    const [addA1, addA2, newestRef, staticBlock] = [
-      '4001 61 01 31',
-      '4001 61 01 32',
-      'be',
-      '82 84 0001 62 01 33',
-    ];
+    const [addA1, addA2, newestRef, staticBlock] = ['4001 61 01 31', '4001 61 01 32', 'be', '82 84 0001 62 01 33'];
     const staticLines = [':method: GET', ':path: /', 'b: 3'];
     const blocks = [
       staticBlock,
@@ -146,11 +129,7 @@ describe('FieldReader', () => {
     ['an integer with too many continuation bytes', [0xff, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00], compression],
     ['a truncated integer', [0xff], compression],
     ['a value that is missing', [0x40, 1, 97], compression],
-    [
-      'a Huffman string that contains the EOS symbol',
-      [0x40, 1, 97, 0x84, 0xff, 0xff, 0xff, 0xff],
-      compression,
-    ],
+    ['a Huffman string that contains the EOS symbol', [0x40, 1, 97, 0x84, 0xff, 0xff, 0xff, 0xff], compression],
     ['Huffman padding of more than seven bits', [0x40, 1, 97, 0x82, 0x1f, 0xff], compression],
     ['Huffman padding of zeros', [0x40, 1, 97, 0x81, 0x18], compression],
     ['an empty name', [0x40, 0, 0], protocol],
@@ -194,19 +173,12 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
     name: random.pick([':path', ':method', 'te', 'user-agent', 'x']),
     value: random.pick(['GET', 'trailers', '/etcdserverpb.KV/Range', 'grpc-go/1.59.0']),
   });
-  const huffmanBlock = Buffer.from(
-    '418cf1e3c2e5f23a6ba0ab90f4ff408825a849e95ba97d7f8925a849e95bb8e8b4bf',
-    'hex',
-  );
+  const huffmanBlock = Buffer.from('418cf1e3c2e5f23a6ba0ab90f4ff408825a849e95ba97d7f8925a849e95bb8e8b4bf', 'hex');
   const rounds = scaleIterations(250_000);
   let rejectedCount = 0;
   let reader = new FieldReader();
   for (let round = 0; round < rounds; round++) {
-    const parts = [
-      encodeFields([generateField(), generateField()]),
-      huffmanBlock,
-      Buffer.of(random.int(0x80, 0xff)),
-    ];
+    const parts = [encodeFields([generateField(), generateField()]), huffmanBlock, Buffer.of(random.int(0x80, 0xff))];
     const block = Buffer.concat(random.toShuffled(parts));
     // This also covers literals that are added to the table.
     if (random.chance(0.5)) block[0] = (block[0] ?? 0) | 0x40;

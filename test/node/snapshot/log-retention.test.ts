@@ -64,15 +64,9 @@ describe('LogRetention', () => {
     const retention = new LogRetention();
     retention.recordDelivery(2, 700, 0);
     expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 650)] })).toBe(700);
-    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [createPeer(2, 750)] })).toBe(
-      750,
-    );
-    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [createPeer(2, 750)] })).toBe(
-      750,
-    );
-    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_001, peers: [createPeer(2, 750)] })).toBe(
-      990,
-    );
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [createPeer(2, 750)] })).toBe(750);
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [createPeer(2, 750)] })).toBe(750);
+    expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_001, peers: [createPeer(2, 750)] })).toBe(990);
   });
 
   test('forgets a follower that has caught up or is no longer a member', () => {

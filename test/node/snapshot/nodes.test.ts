@@ -177,9 +177,7 @@ describe('a leader', () => {
     network.heal();
     expect(network.runUntil(() => leader.running.status().storage === 'failed', 20_000)).toBe(true);
     expect(observer.partBytes.get(3)).toBeUndefined();
-    expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(
-      1,
-    );
+    expect(observer.findEvents('storage: stops voting and acknowledging: Cannot open snapshot')).toHaveLength(1);
     expect(observer.events.join('\n')).toMatch(/checksum is [0-9a-f]{8}, expected [0-9a-f]{8}/);
     expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
   });
@@ -194,31 +192,26 @@ describe('a leader', () => {
     expect(leader.fs.openFileCount).toBe(openFileCount - 1);
   });
 
-  test(
-    'keeps the log that a follower needs after its snapshot, although many more snapshots are saved',
-    LONG,
-    () => {
-      const { network, observer } = startWithSnapshot(MANY_SNAPSHOTS);
-      const leader = network.runUntilElected();
-      network.link(leader.id, 3, { jitterMs: 50 });
-      network.link(3, leader.id, { jitterMs: 50 });
-      for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
-        network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
-        network.run(network.nowMs + 4);
-      }
-      network.run(network.nowMs + 5000);
-      expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
-      expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-      expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
-      // Once the follower has caught up, the log is compacted again.
-      network.link(leader.id, 3, { jitterMs: 1 });
-      network.link(3, leader.id, { jitterMs: 1 });
-      for (let i = 0; i < 250; i++)
-        network.submitAndWait(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
-      const { first, last } = leader.running.status().raft;
-      expect(last.index - first).toBeLessThan(115);
-    },
-  );
+  test('keeps the log that a follower needs after its snapshot, although many more snapshots are saved', LONG, () => {
+    const { network, observer } = startWithSnapshot(MANY_SNAPSHOTS);
+    const leader = network.runUntilElected();
+    network.link(leader.id, 3, { jitterMs: 50 });
+    network.link(3, leader.id, { jitterMs: 50 });
+    for (let i = 0; i < 500 && leader.running.status().raft.role === 'leader'; i++) {
+      network.submit(leader.id, createWriteRequest(createPut(`w${i % 7}`, `${i}`)));
+      network.run(network.nowMs + 4);
+    }
+    network.run(network.nowMs + 5000);
+    expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
+    expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
+    expect(network.host(3).running.stateHash === leader.running.stateHash).toBe(true);
+    // Once the follower has caught up, the log is compacted again.
+    network.link(leader.id, 3, { jitterMs: 1 });
+    network.link(3, leader.id, { jitterMs: 1 });
+    for (let i = 0; i < 250; i++) network.submitAndWait(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
+    const { first, last } = leader.running.status().raft;
+    expect(last.index - first).toBeLessThan(115);
+  });
 
   test('keeps the log for a follower that has installed a snapshot, even if its confirmation is lost', () => {
     const { network, observer } = startWithSnapshot(MANY_SNAPSHOTS);

@@ -5,11 +5,7 @@
 import { assert } from '../../../src/lib/assert.ts';
 import { equalBytes } from '../../../src/lib/bytes.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';
-import {
-  type ReceiverView,
-  SnapshotReceiver,
-  type TransferEnd,
-} from '../../../src/node/snapshot/receiver.ts';
+import { type ReceiverView, SnapshotReceiver, type TransferEnd } from '../../../src/node/snapshot/receiver.ts';
 import { type EndedTransfer, SnapshotSender } from '../../../src/node/snapshot/sender.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { SnapshotSource } from '../../../src/storage/checkpoint.ts';
@@ -131,9 +127,7 @@ export class TransferFixture {
 
   /** Whether the snapshot was installed exactly once, and equals the one that was sent. */
   get isInstalledIntact(): boolean {
-    return (
-      this.installCount === 1 && equalBytes(this.receiverFs.peekFile(this.snapshotPath), this.snapshotBytes)
-    );
+    return this.installCount === 1 && equalBytes(this.receiverFs.peekFile(this.snapshotPath), this.snapshotBytes);
   }
 
   #createReceiver(): SnapshotReceiver {
@@ -158,8 +152,7 @@ export class TransferFixture {
   #deliverDueEnvelopes(): void {
     const dueEnvelopes = this.#inFlight.filter(({ atMs }) => atMs <= this.nowMs);
     this.#inFlight = this.#inFlight.filter(({ atMs }) => atMs > this.nowMs);
-    for (const { envelope } of dueEnvelopes.toSorted((a, b) => a.atMs - b.atMs))
-      this.#handleEnvelope(envelope);
+    for (const { envelope } of dueEnvelopes.toSorted((a, b) => a.atMs - b.atMs)) this.#handleEnvelope(envelope);
   }
 
   #handleEnvelope(envelope: Envelope): void {
@@ -177,8 +170,7 @@ export class TransferFixture {
   #send(to: number, envelope: Envelope): void {
     const { delaysMs, isDamaged = false } = this.planDelivery(this.envelopeCount++, envelope);
     const sentEnvelope = isDamaged ? corruptPart(envelope) : envelope;
-    for (const delayMs of delaysMs)
-      this.#inFlight.push({ atMs: this.nowMs + delayMs, to, envelope: sentEnvelope });
+    for (const delayMs of delaysMs) this.#inFlight.push({ atMs: this.nowMs + delayMs, to, envelope: sentEnvelope });
   }
 }
 

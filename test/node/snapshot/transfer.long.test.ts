@@ -24,12 +24,7 @@ const MIB = 1024 * 1024;
 /** The number of parts that may be in flight at once. */
 const WINDOW_PARTS = MIB / SLICE_BYTES;
 const LOST: Delivery = { delaysMs: [] };
-const FAULTS: readonly Delivery[] = [
-  LOST,
-  { delaysMs: [1, 2] },
-  { delaysMs: [1], isDamaged: true },
-  { delaysMs: [7] },
-];
+const FAULTS: readonly Delivery[] = [LOST, { delaysMs: [1, 2] }, { delaysMs: [1], isDamaged: true }, { delaysMs: [7] }];
 
 /** Returns the parts of a transfer over a good link. The first part is the offer. */
 function collectParts(fixture: TransferFixture): readonly Part[] {
@@ -60,9 +55,7 @@ describe('a snapshot in transfer', () => {
         const end = fixture.run();
         if (end?.ok !== true || !fixture.isInstalledIntact)
           expect.fail(`envelope ${faultIndex}: ${JSON.stringify(fault)}`);
-        expect(fixture.sentPartCount).toBeLessThanOrEqual(
-          2 * Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES),
-        );
+        expect(fixture.sentPartCount).toBeLessThanOrEqual(2 * Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
         expect(fixture.nowMs, `envelope ${faultIndex}: ${JSON.stringify(fault)}`).toBeLessThan(600);
       }
     }
@@ -75,8 +68,7 @@ describe('a snapshot in transfer', () => {
           for (let k = i + 1; k < 10; k += 2) {
             const fixture = new TransferFixture(1.5 * SLICE_BYTES).start();
             fixture.planDelivery = (index) => (index === i ? first : index === k ? second : ON_TIME);
-            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact)
-              expect.fail(`envelopes ${i} and ${k}`);
+            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact) expect.fail(`envelopes ${i} and ${k}`);
           }
         }
       }
@@ -123,8 +115,7 @@ describe('SnapshotSender', () => {
     let maxInFlightBytes = 0;
     fixture.planDelivery = (_index, envelope) => {
       if (envelope.kind === 'snapshotPart') sentBytes += envelope.bytes.length;
-      if (envelope.kind === 'snapshotAck')
-        maxInFlightBytes = Math.max(maxInFlightBytes, sentBytes - envelope.offset);
+      if (envelope.kind === 'snapshotAck') maxInFlightBytes = Math.max(maxInFlightBytes, sentBytes - envelope.offset);
       return { delaysMs: [5] };
     };
     expect(fixture.run()?.ok).toBe(true);
@@ -137,8 +128,7 @@ describe('SnapshotSender', () => {
     const fixture = new TransferFixture(20 * SLICE_BYTES).start();
     let lostCount = 0;
     fixture.planDelivery = (_index, envelope) => {
-      if (envelope.kind !== 'snapshotPart' || envelope.offset !== 10 * SLICE_BYTES || lostCount > 0)
-        return ON_TIME;
+      if (envelope.kind !== 'snapshotPart' || envelope.offset !== 10 * SLICE_BYTES || lostCount > 0) return ON_TIME;
       lostCount += 1;
       return LOST;
     };
@@ -196,8 +186,7 @@ describe('SnapshotSender', () => {
   test('requests the confirmation again if it was lost', () => {
     const fixture = new TransferFixture(3 * SLICE_BYTES).start();
     let confirmationCount = 0;
-    fixture.planDelivery = (_index, { kind }) =>
-      kind === 'snapshotEnd' && confirmationCount++ < 2 ? LOST : ON_TIME;
+    fixture.planDelivery = (_index, { kind }) => (kind === 'snapshotEnd' && confirmationCount++ < 2 ? LOST : ON_TIME);
     expect(fixture.run()?.ok).toBe(true);
     expect([fixture.installCount, confirmationCount]).toEqual([1, 3]);
   });
@@ -228,9 +217,9 @@ describe('SnapshotSender', () => {
     expect(() => fixture.sender.start(2, fixture.term, newerSnapshot, fixture.nowMs)).toThrow(
       'newer snapshot is opened',
     );
-    expect(() =>
-      fixture.sender.start(2, fixture.term + 1, { ...newerSnapshot, logBase: 9 }, fixture.nowMs),
-    ).toThrow('is opened');
+    expect(() => fixture.sender.start(2, fixture.term + 1, { ...newerSnapshot, logBase: 9 }, fixture.nowMs)).toThrow(
+      'is opened',
+    );
     expect(fixture.run()?.ok).toBe(true);
   });
 
@@ -325,8 +314,7 @@ describe('SnapshotReceiver', () => {
         const partCrc32 = crc32(bytes);
         const response = receiver.receive(1, { ...partHeader, crc32: 5, offset, partCrc32, bytes }, view);
         expect(response).toMatchObject({ offset: offset + SLICE_BYTES });
-        if (offset % (4 * MIB) === 0)
-          maxGrowthBytes = Math.max(maxGrowthBytes, measureBufferBytes() - baselineBytes);
+        if (offset % (4 * MIB) === 0) maxGrowthBytes = Math.max(maxGrowthBytes, measureBufferBytes() - baselineBytes);
       }
       // The buffers of the last four MiB may not have been swept yet.
       expect(maxGrowthBytes).toBeLessThan(8 * MIB);

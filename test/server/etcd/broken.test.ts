@@ -14,16 +14,7 @@ import { ConnectionAdmission } from '../../../src/server/admission.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { StoreService } from './store-service.ts';
 
-const INTEGERS = [
-  '0',
-  '1',
-  '-1',
-  '2',
-  '7',
-  '9007199254740993',
-  '-9223372036854775808',
-  '9223372036854775807',
-];
+const INTEGERS = ['0', '1', '-1', '2', '7', '9007199254740993', '-9223372036854775808', '9223372036854775807'];
 const KEYS = ['', 'AA==', 'YQ==', 'Yg==', 'Yw==', '/w=='];
 
 const INTEGER_FIELDS = (
@@ -52,11 +43,8 @@ function generateFields(random: Random, depth = 0): Record<string, unknown> {
   addFields(['peerURLs'], () => [random.pick(['', 'http://127.0.0.1:8003', 'https://127.0.0.1:8004'])]);
   if (depth > 2) return fields;
   const generateNested = (): unknown => generateFields(random, depth + 1);
-  addFields(['compare', 'success', 'failure'], () =>
-    Array.from({ length: random.int(0, 3) }, generateNested),
-  );
-  if (depth === 0)
-    addFields(['create_request', 'cancel_request', 'progress_request', 'leader'], generateNested);
+  addFields(['compare', 'success', 'failure'], () => Array.from({ length: random.int(0, 3) }, generateNested));
+  if (depth === 0) addFields(['create_request', 'cancel_request', 'progress_request', 'leader'], generateNested);
   else fields[random.pick(TXN_OP_FIELDS)] = generateNested();
   return fields;
 }

@@ -47,9 +47,7 @@ export class CallScript {
     if (verb === 'hear') return await this.#receive(Number(rest[0]), rest[1] === 'events');
     if (verb === 'head') {
       const [method = ''] = rest;
-      return this.#formatRevision(
-        await callMethod(this.#client, method, this.#parseRequest(rest.slice(1).join(' '))),
-      );
+      return this.#formatRevision(await callMethod(this.#client, method, this.#parseRequest(rest.slice(1).join(' '))));
     }
     const requestStart = command.indexOf('{');
     const request = requestStart < 0 ? undefined : this.#parseRequest(command.slice(requestStart));
@@ -131,8 +129,7 @@ export class CallScript {
     const lines = shouldCountEvents
       ? listNewEvents().map((event) => this.#placeholders.formatValue(event))
       : responses.map((response) => this.#formatResponse(response));
-    const hasFragments =
-      shouldCountEvents && responses.some((response) => asFields(response)['fragment'] === true);
+    const hasFragments = shouldCountEvents && responses.some((response) => asFields(response)['fragment'] === true);
     stream.consumedCount += responses.length;
     return [...(hasFragments ? ['in fragments'] : []), ...lines].join('\n');
   }

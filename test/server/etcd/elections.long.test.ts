@@ -46,9 +46,7 @@ class FailoverClient {
     for (;;) {
       const client = at(this.#clients, this.#nodeIndex % this.#clients.length);
       const [error, response] = await new Promise<readonly [unknown, unknown]>((resolve) => {
-        client.makeUnaryRequest(path, encode, decode, request, (callError, value) =>
-          resolve([callError, value]),
-        );
+        client.makeUnaryRequest(path, encode, decode, request, (callError, value) => resolve([callError, value]));
       });
       if (error === null) return response;
       if (getValueAtPath(error, 'code') !== 14 || performance.now() > endMs) throw error;

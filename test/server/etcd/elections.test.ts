@@ -34,11 +34,7 @@ afterEach(async () => {
 });
 
 /** Starts a call that waits for a lock or campaigns in an election, and returns once its key is in the queue. */
-async function startWaiting(
-  lease: number,
-  path = LOCK,
-  headers: Readonly<Record<string, string>> = {},
-): Promise<Call> {
+async function startWaiting(lease: number, path = LOCK, headers: Readonly<Record<string, string>> = {}): Promise<Call> {
   const call = client.open(path, headers);
   call.send({ name: b64('l'), lease });
   call.stream.end();
@@ -151,8 +147,7 @@ describe('a client that waits for a lock', () => {
 
   test('blocks no other client, however many wait, and causes no requests until its turn', LONG, async () => {
     const count = 300; // This exceeds the in-flight limit of a connection.
-    for (let id = 100; id < 100 + count; id++)
-      service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
+    for (let id = 100; id < 100 + count; id++) service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
     const calls = Array.from({ length: count }, (_, i) => {
       const call = client.open(i % 2 === 0 ? LOCK : CAMPAIGN);
       call.send({ name: b64('l'), lease: 100 + i });
@@ -171,9 +166,7 @@ describe('a client that waits for a lock', () => {
 
 /** Returns the values that an observer has received. */
 function listValues({ responses }: Call): readonly string[] {
-  return responses.map((response) =>
-    Buffer.from(String(getValueAtPath(response, 'kv', 'value')), 'base64').toString(),
-  );
+  return responses.map((response) => Buffer.from(String(getValueAtPath(response, 'kv', 'value')), 'base64').toString());
 }
 
 describe('an observer of an election', () => {
@@ -192,22 +185,18 @@ describe('an observer of an election', () => {
     expect(listValues(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
-  test(
-    'uses little memory while it does not read, and gets the newest value when it resumes',
-    LONG,
-    async () => {
-      service.apply(createPut('l/7', 'x', 7n));
-      const call = client.open(OBSERVE);
-      call.send({ name: b64('l') });
-      await waitUntil(() => call.responses.length === 1);
-      call.stream.pause();
-      for (let i = 0; i < 40; i++) {
-        service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
-        await tick();
-      }
-      call.stream.resume();
-      await waitUntil(() => listValues(call).at(-1)?.startsWith('39') === true);
-      expect(call.responses.length).toBeLessThan(10);
-    },
-  );
+  test('uses little memory while it does not read, and gets the newest value when it resumes', LONG, async () => {
+    service.apply(createPut('l/7', 'x', 7n));
+    const call = client.open(OBSERVE);
+    call.send({ name: b64('l') });
+    await waitUntil(() => call.responses.length === 1);
+    call.stream.pause();
+    for (let i = 0; i < 40; i++) {
+      service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
+      await tick();
+    }
+    call.stream.resume();
+    await waitUntil(() => listValues(call).at(-1)?.startsWith('39') === true);
+    expect(call.responses.length).toBeLessThan(10);
+  });
 });

@@ -28,17 +28,14 @@ import { Placeholders, callMethod, base64, asFields } from './placeholders.ts';
 const ENV = { ETCDCTL_API: '3' };
 /** The reason why the scripts cannot run on this machine, or undefined if they can. */
 export const ETCDCTL_PROBLEM: string | undefined = findEtcdctlProblem();
-if (ETCDCTL_PROBLEM !== undefined)
-  process.stderr.write(`Tests with etcdctl are skipped: ${ETCDCTL_PROBLEM}\n`);
+if (ETCDCTL_PROBLEM !== undefined) process.stderr.write(`Tests with etcdctl are skipped: ${ETCDCTL_PROBLEM}\n`);
 
 function findEtcdctlProblem(): string | undefined {
   const { stdout } = spawnSync('etcdctl', ['version'], { encoding: 'utf8', env: { ...process.env, ...ENV } });
   const [, version] = /^etcdctl version: (\S+)/.exec(stdout ?? '') ?? [];
   if (version?.startsWith('3.4.') === true) return undefined;
   const problem =
-    version === undefined
-      ? 'it is not installed'
-      : `it is ${version}, but the scripts expect the output of 3.4`;
+    version === undefined ? 'it is not installed' : `it is ${version}, but the scripts expect the output of 3.4`;
   return `${problem}. "micromamba create -n etcd -c conda-forge etcd" has 3.4, and so has Debian 12 as "etcd-client"`;
 }
 
@@ -175,9 +172,7 @@ export class EtcdctlScript {
   #expandPlaceholders(text: string): string {
     return text
       .replaceAll(/(?<=^|[ =/"])([@L]\d+)(?=$|[ ;|"])/g, (placeholder) =>
-        defined(this.#placeholders.resolve(placeholder), placeholder).toString(
-          placeholder.startsWith('L') ? 16 : 10,
-        ),
+        defined(this.#placeholders.resolve(placeholder), placeholder).toString(placeholder.startsWith('L') ? 16 : 10),
       )
       .replaceAll(/(?<=^|,)~(\d)/g, (_, node: string) => this.#formatEndpoint(node))
       .replace(/^LEADER$/, this.#leaderId)
@@ -207,9 +202,7 @@ export class EtcdctlScript {
     if (/^[[{]/.test(line)) return this.#formatJson(line);
     if (/^"(?:ClusterID|MemberID|RaftTerm)"/.test(line)) return '';
     return line
-      .replaceAll(/(?<=^Leadership .*(?:from|to) )\w+/g, (id) =>
-        id === this.#leaderId ? 'LEADER' : 'FOLLOWER',
-      )
+      .replaceAll(/(?<=^Leadership .*(?:from|to) )\w+/g, (id) => (id === this.#leaderId ? 'LEADER' : 'FOLLOWER'))
       .replace(/^("(?:DBSize|Leader|Raft\w+)" : |"Version" : (?=")).*/, '$1~')
       .replace(/^\w+, started, \w+, http:\S+, http:\S+,/, '~, started, ~, ~, ~,')
       .replaceAll(
@@ -237,19 +230,13 @@ function toHex(id: unknown): string {
  * transaction. Within a section, `put k# v *9` stands for nine puts, in which `#` counts up.
  */
 function expandInput(text: string): string {
-  const expandedText = text.replaceAll(/\b(\w)\*(\d+)/g, (_, char: string, count) =>
-    char.repeat(Number(count)),
-  );
+  const expandedText = text.replaceAll(/\b(\w)\*(\d+)/g, (_, char: string, count) => char.repeat(Number(count)));
   const sections = TXN_SECTIONS.exec(expandedText)?.slice(1);
   if (sections === undefined) return expandedText;
-  return sections
-    .map((section) => [...section.split('; ').flatMap(expandRepetition), '\n'].join(''))
-    .join('');
+  return sections.map((section) => [...section.split('; ').flatMap(expandRepetition), '\n'].join('')).join('');
 }
 
 function expandRepetition(step: string): readonly string[] {
   const [, operation = step, count = '1'] = /^(.*) \*(\d+)$/.exec(step) ?? [];
-  return step === ''
-    ? []
-    : Array.from({ length: Number(count) }, (_, i) => `${operation.replace('#', String(i))}\n`);
+  return step === '' ? [] : Array.from({ length: Number(count) }, (_, i) => `${operation.replace('#', String(i))}\n`);
 }

@@ -52,9 +52,7 @@ export class GrpcClient {
       te: 'trailers',
       ...extraHeaders,
     };
-    const headerBlock = encodeFields(
-      Object.entries(requestHeaders).map(([name, value]) => ({ name, value })),
-    );
+    const headerBlock = encodeFields(Object.entries(requestHeaders).map(([name, value]) => ({ name, value })));
     const deferred: { resolve?: (outcome: Outcome) => void } = {};
     const outcome = new Promise<Outcome>((resolve) => (deferred.resolve = resolve));
     const stream = this.#http2.request(headerBlock, {
@@ -85,11 +83,7 @@ export class GrpcClient {
   }
 
   /** Makes a call with one request, which is given in the JSON form of the gateway. */
-  call(
-    path: string,
-    request: unknown,
-    extraHeaders: Readonly<Record<string, string>> = {},
-  ): Promise<Outcome> {
+  call(path: string, request: unknown, extraHeaders: Readonly<Record<string, string>> = {}): Promise<Outcome> {
     const call = this.open(path, extraHeaders);
     call.send(request);
     call.stream.end();

@@ -33,8 +33,7 @@ afterEach(async () => {
 
 /** Makes the node live but not ready. */
 function makeNodeLag(): void {
-  service.intercept = ({ kind }) =>
-    kind === 'ready' ? createErrorReply('unavailable', 'It lags') : undefined;
+  service.intercept = ({ kind }) => (kind === 'ready' ? createErrorReply('unavailable', 'It lags') : undefined);
 }
 
 function makeNodeFail(): void {

@@ -107,19 +107,16 @@ describe.each([
     ['a message with an invalid field', '{"ID":"x"}', 'ID'],
     ['half a message followed by the end', '{"ID":', 'not complete'],
     ['half a message followed by nothing', '{"ID":', 'did not arrive in time'],
-  ])(
-    '%s ends the stream with an error, after the responses to earlier messages',
-    async (name, text, errorText) => {
-      const { body, lines, hasEnded } = post('/v3/lease/keepalive');
-      body.write(`{"ID":5}${text}`);
-      if (name.endsWith('the end')) body.end();
-      await expect.poll(hasEnded).toBe(true);
-      expect(lines()).toHaveLength(2);
-      expect(lines()[0]).toMatch(RENEWAL_RESPONSE);
-      expect(lines()[1]).toMatch(/^\{"error":/);
-      expect(lines()[1]).toContain(errorText);
-    },
-  );
+  ])('%s ends the stream with an error, after the responses to earlier messages', async (name, text, errorText) => {
+    const { body, lines, hasEnded } = post('/v3/lease/keepalive');
+    body.write(`{"ID":5}${text}`);
+    if (name.endsWith('the end')) body.end();
+    await expect.poll(hasEnded).toBe(true);
+    expect(lines()).toHaveLength(2);
+    expect(lines()[0]).toMatch(RENEWAL_RESPONSE);
+    expect(lines()[1]).toMatch(/^\{"error":/);
+    expect(lines()[1]).toContain(errorText);
+  });
 });
 
 test('a stream waits for the responses to earlier requests on its connection', async () => {
@@ -128,9 +125,7 @@ test('a stream waits for the responses to earlier requests on its connection', a
   service.deliver = (send) => void heldReplies.push(send);
   const body = '{"key":"YQ=="}';
   wire.socket.write(`POST /v3/kv/put HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
-  wire.socket.write(
-    'POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n{"ID":5}\r\n',
-  );
+  wire.socket.write('POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n{"ID":5}\r\n');
   await expect.poll(() => service.requests.length).toBe(1);
   await new Promise((resolve) => void setTimeout(resolve, 50));
   expect(service.requests).toHaveLength(1);

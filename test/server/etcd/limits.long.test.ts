@@ -44,9 +44,7 @@ describe('responses', () => {
     expect(responses).toMatchObject([{ header: { revision: '52' }, count: '50' }]);
     expect(responses[0]).not.toHaveProperty('more');
     const kvs = getValueAtPath(responses[0], 'kvs');
-    const lengths = Array.isArray(kvs)
-      ? kvs.map((keyValue) => String(getValueAtPath(keyValue, 'value')).length)
-      : [];
+    const lengths = Array.isArray(kvs) ? kvs.map((keyValue) => String(getValueAtPath(keyValue, 'value')).length) : [];
     expect(lengths).toEqual(Array.from({ length: 50 }, () => Math.ceil(MIB / 3) * 4));
     const limited = await client.call('/etcdserverpb.KV/Range', { ...range, limit: 20, keys_only: false });
     expect(limited.responses).toMatchObject([{ more: true, count: '50' }]);

@@ -59,10 +59,7 @@ const toGrpcPath = (name: string): string => (name.includes('.') ? `/${name}` : 
 type Case = readonly [grpc: string, gateway: string, request: unknown, response: unknown];
 
 /** Builds the cases for methods that always fail. */
-function createFailingCases(
-  paths: readonly (readonly [grpc: string, gateway: string])[],
-  ...error: unknown[]
-): Case[] {
+function createFailingCases(paths: readonly (readonly [grpc: string, gateway: string])[], ...error: unknown[]): Case[] {
   return paths.map((path) => [...path, {}, error]);
 }
 
@@ -82,12 +79,7 @@ const CALLS: readonly Case[] = [
     { key: b64('a'), revision: 9 },
     [11, 'etcdserver: mvcc: required revision is a future revision'],
   ],
-  [
-    'KV/Put',
-    '/kv/put',
-    { key: b64('a'), value: b64('3'), prev_kv: true },
-    { header: header(4), prev_kv: KV_A },
-  ],
+  ['KV/Put', '/kv/put', { key: b64('a'), value: b64('3'), prev_kv: true }, { header: header(4), prev_kv: KV_A }],
   ['KV/Put', '/kv/put', { value: b64('3') }, [3, 'etcdserver: key is not provided']],
   ['KV/Put', '/kv/put', { key: b64('a'), lease: '8' }, [5, 'etcdserver: requested lease not found']],
   [
@@ -124,12 +116,7 @@ const CALLS: readonly Case[] = [
   ],
   ['KV/Txn', '/kv/txn', { success: [{}] }, [3, 'etcdserver: key not found']],
   ['KV/Compact', '/kv/compaction', { revision: '2' }, { header: header() }],
-  [
-    'KV/Compact',
-    '/kv/compaction',
-    { revision: 9 },
-    [11, 'etcdserver: mvcc: required revision is a future revision'],
-  ],
+  ['KV/Compact', '/kv/compaction', { revision: 9 }, [11, 'etcdserver: mvcc: required revision is a future revision']],
   ['Lease/LeaseGrant', '/lease/grant', { TTL: 30, ID: 9 }, { header: header(), ID: '9', TTL: '30' }],
   ['Lease/LeaseGrant', '/lease/grant', { TTL: 30, ID: '7' }, [9, 'etcdserver: lease already exists']],
   ['Lease/LeaseRevoke', '/lease/revoke', { ID: 7 }, { header: header(4) }],
@@ -200,12 +187,7 @@ const CALLS: readonly Case[] = [
     { header: header(4) },
   ],
   ['v3electionpb.Election/Leader', '/election/leader', { name: b64('e') }, [2, 'election: no leader']],
-  [
-    'v3electionpb.Election/Resign',
-    '/election/resign',
-    { leader: { key: b64('b'), rev: 3 } },
-    { header: header(4) },
-  ],
+  ['v3electionpb.Election/Resign', '/election/resign', { leader: { key: b64('b'), rev: 3 } }, { header: header(4) }],
   [
     'Maintenance/Status',
     '/maintenance/status',
@@ -227,12 +209,7 @@ const CALLS: readonly Case[] = [
     { header: header(), hash: 1_848_723_582, compact_revision: '-1' },
   ]),
   ['Maintenance/MoveLeader', '/maintenance/transfer-leadership', { targetID: 3 }, { header: header() }],
-  [
-    'Maintenance/MoveLeader',
-    '/maintenance/transfer-leadership',
-    {},
-    [9, 'etcdserver: bad leader transferee'],
-  ],
+  ['Maintenance/MoveLeader', '/maintenance/transfer-leadership', {}, [9, 'etcdserver: bad leader transferee']],
   ['Auth/AuthStatus', '/auth/status', {}, { header: header() }],
   ['Auth/AuthEnable', '/auth/enable', {}, [9, 'etcdserver: root user does not exist']],
   ['Auth/AuthDisable', '/auth/disable', {}, { header: header() }],
@@ -282,21 +259,18 @@ describe('unary methods', () => {
     expect(isError ? [code, message] : [code, responses]).toEqual(isError ? expected : [0, [expected]]);
   });
 
-  test.each(CALLS)(
-    '%s through the gateway (/v3%s) responds to %j',
-    async (_, gatewayPath, request, expected) => {
-      const body = JSON.stringify(request);
-      const response = await fetch(`http://127.0.0.1:${server.port}/v3${gatewayPath}`, {
-        method: 'POST',
-        body,
-      });
-      const json: unknown = await response.json();
-      const isError = Array.isArray(expected);
-      expect(response.ok).toBe(!isError);
-      if (isError) expect(json).toEqual({ code: expected[0], message: expected[1], error: expected[1] });
-      else expect(json).toEqual(expected);
-    },
-  );
+  test.each(CALLS)('%s through the gateway (/v3%s) responds to %j', async (_, gatewayPath, request, expected) => {
+    const body = JSON.stringify(request);
+    const response = await fetch(`http://127.0.0.1:${server.port}/v3${gatewayPath}`, {
+      method: 'POST',
+      body,
+    });
+    const json: unknown = await response.json();
+    const isError = Array.isArray(expected);
+    expect(response.ok).toBe(!isError);
+    if (isError) expect(json).toEqual({ code: expected[0], message: expected[1], error: expected[1] });
+    else expect(json).toEqual(expected);
+  });
 
   test('the cases cover every unary method', () => {
     const isCovered = (path: string): boolean => CALLS.some(([grpc]) => path === toGrpcPath(grpc));
@@ -428,11 +402,7 @@ describe('calls', () => {
   );
 
   test('requests from a web page are rejected', async () => {
-    const { headers } = await client.call(
-      '/etcdserverpb.KV/Put',
-      { key: b64('a') },
-      { origin: 'http://evil' },
-    );
+    const { headers } = await client.call('/etcdserverpb.KV/Put', { key: b64('a') }, { origin: 'http://evil' });
     expect(headers.get(':status')).toBe('403');
     expect(service.requests).toEqual([]);
   });

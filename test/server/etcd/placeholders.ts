@@ -81,11 +81,7 @@ export function findMethodPath(method: string): string {
 }
 
 /** Makes a call that must succeed, and returns its response in the form of etcd's JSON gateway. */
-export async function callMethod(
-  client: GrpcClient,
-  method: string,
-  request: unknown = {},
-): Promise<unknown> {
+export async function callMethod(client: GrpcClient, method: string, request: unknown = {}): Promise<unknown> {
   const { responses, code = 0, message } = await client.call(findMethodPath(method), request);
   assert(code === 0, message);
   return at(responses, 0);

@@ -50,9 +50,7 @@ async function readContents(client: GrpcClient, lastRevision: number): Promise<r
   // etcd lists leases in a different order.
   responses.push(Array.isArray(leases) && new Set(leases.map((lease) => asFields(lease)['ID'])));
   for (const ID of [11, 12]) {
-    const { grantedTTL, TTL, keys } = asFields(
-      await callMethod(client, 'LeaseTimeToLive', { ID, keys: true }),
-    );
+    const { grantedTTL, TTL, keys } = asFields(await callMethod(client, 'LeaseTimeToLive', { ID, keys: true }));
     responses.push([grantedTTL, Number(TTL) > 800, Array.isArray(keys) && new Set(keys)]);
   }
   return responses;
@@ -84,11 +82,7 @@ test.each(['memory', 'lsm'] as const)(
 
     const port = await findFreePorts(2);
     const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
-    const urls = [
-      `--listen-client-urls=${url}`,
-      `--advertise-client-urls=${url}`,
-      `--listen-peer-urls=${peerUrl}`,
-    ];
+    const urls = [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, `--listen-peer-urls=${peerUrl}`];
     const args = ['--data-dir', etcdDataDir, '--logger=zap', '--log-outputs=stdout', ...urls];
     const etcd = new CliProcess(args, { program: 'etcd' });
     await etcd.waitForOutput(/serving client traffic/, 10_000);
@@ -106,11 +100,7 @@ test('a store is restored from the database file of a stopped etcd', needsEtcd, 
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
   const port = await findFreePorts(2);
   const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
-  const urls = [
-    `--listen-client-urls=${url}`,
-    `--advertise-client-urls=${url}`,
-    `--listen-peer-urls=${peerUrl}`,
-  ];
+  const urls = [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, `--listen-peer-urls=${peerUrl}`];
   const args = ['--data-dir', join(folder, 'etcd'), '--logger=zap', '--log-outputs=stdout', ...urls];
   const etcd = new CliProcess(args, { program: 'etcd' });
   await etcd.waitForOutput(/serving client traffic/, 10_000);

@@ -50,9 +50,7 @@ export class StoreService implements NodeService {
   }
 
   watch(request: WatchRequest, options: SubmitOptions, onEvent: (event: WatchEvent) => void): Watch {
-    return this.#watches.open(request, onEvent, (readRequest, onReply) =>
-      this.submit(readRequest, options, onReply),
-    );
+    return this.#watches.open(request, onEvent, (readRequest, onReply) => this.submit(readRequest, options, onReply));
   }
 
   #scheduleWatchDelivery(): void {
@@ -61,10 +59,7 @@ export class StoreService implements NodeService {
 
   /** Applies an operation directly, without a client. */
   apply(operation: Operation): void {
-    this.machine.apply(
-      this.machine.applied + 1,
-      encodeCommand({ kind: 'operation', operation, session: undefined }),
-    );
+    this.machine.apply(this.machine.applied + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
     this.#scheduleWatchDelivery();
   }
 

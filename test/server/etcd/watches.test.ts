@@ -70,10 +70,7 @@ class Store implements NodeService {
   }
 
   apply(operation: Operation): void {
-    this.machine.apply(
-      this.machine.applied + 1,
-      encodeCommand({ kind: 'operation', operation, session: undefined }),
-    );
+    this.machine.apply(this.machine.applied + 1, encodeCommand({ kind: 'operation', operation, session: undefined }));
   }
 
   put(key: string, valueBytes = 1): void {
@@ -207,9 +204,7 @@ function findPrematureProgress(
     if (created || canceled) return [];
     const reportedRevision = header?.revision ?? 0;
     return (id === -1 ? [...receivedCounts.keys()] : [id])
-      .map(
-        (watch) => `${watch}: ${expectedEvents.get(watch)?.[receivedCounts.get(watch) ?? 0] ?? '@Infinity'}`,
-      )
+      .map((watch) => `${watch}: ${expectedEvents.get(watch)?.[receivedCounts.get(watch) ?? 0] ?? '@Infinity'}`)
       .filter((next) => Number(next.split('@')[1]) <= reportedRevision)
       .map((next) => `${reportedRevision} was reported before ${next}`);
   });
@@ -261,8 +256,7 @@ test('each watch receives exactly the changes that it asked for, however slowly 
         id,
         model.history
           .filter(
-            ({ revision, keyValue }) =>
-              revision >= start_revision && !filters.includes(keyValue === undefined ? 1 : 0),
+            ({ revision, keyValue }) => revision >= start_revision && !filters.includes(keyValue === undefined ? 1 : 0),
           )
           .filter(({ key }) => key >= '\0' && (range_end === '\0' || key < 'b'))
           .map(({ key, revision }) => `${key}@${revision}`),
@@ -385,16 +379,8 @@ describe('a revision that exceeds the usual size of a response', () => {
 
   test('arrives in fragments if the client accepts them', () => {
     const { responses } = deleteLargeValues({ fragment: true });
-    const fragments = responses.map(({ header, events, fragment }) => [
-      header?.revision,
-      events.length,
-      fragment,
-    ]);
-    expect(fragments).toEqual([
-      ...Array.from({ length: 19 }, () => [22, 1, true]),
-      [22, 1, false],
-      [23, 1, false],
-    ]);
+    const fragments = responses.map(({ header, events, fragment }) => [header?.revision, events.length, fragment]);
+    expect(fragments).toEqual([...Array.from({ length: 19 }, () => [22, 1, true]), [22, 1, false], [23, 1, false]]);
   });
 });
 
@@ -424,8 +410,7 @@ test('no other response comes between the fragments of a revision', async () => 
     for (let i = 10; i < 30; i++) store.put(`big/${i}`, MIB);
     const client = new Client(store);
     client.unsentBytesFactor = seed % 2;
-    for (let id = 0; id < 4; id++)
-      client.createWatch({ ...ALL_KEYS, prev_kv: true, fragment: random.chance(0.7) });
+    for (let id = 0; id < 4; id++) client.createWatch({ ...ALL_KEYS, prev_kv: true, fragment: random.chance(0.7) });
     const deleteRevision = store.summary.revision + 1;
     const getLastRevision = (): number => store.summary.revision;
     store.apply({ kind: 'deleteRange', range: createPrefixRange('big/'), prevKv: false });
@@ -495,19 +480,14 @@ test.each([
   { start: -1, compacted: 1, events: [], reportedCompactRevision: 1 },
   { start: 0, compacted: 2, events: ['a@3'], reportedCompactRevision: undefined },
   { start: 1, compacted: 0, events: ['a@2', 'a@3'], reportedCompactRevision: undefined },
-])(
-  'a watch from revision $start after a compaction at $compacted gets the same response as from etcd',
-  (testCase) => {
-    const store = new Store();
-    store.put('a');
-    if (testCase.compacted > 0) store.apply({ kind: 'compact', revision: testCase.compacted });
-    const client = new Client(store);
-    client.createWatch({ key: 'a', start_revision: testCase.start });
-    store.put('a');
-    store.runUntilIdle();
-    expect(client.listEvents(0)).toEqual(testCase.events);
-    expect(client.responses.find(({ canceled }) => canceled)?.compact_revision).toBe(
-      testCase.reportedCompactRevision,
-    );
-  },
-);
+])('a watch from revision $start after a compaction at $compacted gets the same response as from etcd', (testCase) => {
+  const store = new Store();
+  store.put('a');
+  if (testCase.compacted > 0) store.apply({ kind: 'compact', revision: testCase.compacted });
+  const client = new Client(store);
+  client.createWatch({ key: 'a', start_revision: testCase.start });
+  store.put('a');
+  store.runUntilIdle();
+  expect(client.listEvents(0)).toEqual(testCase.events);
+  expect(client.responses.find(({ canceled }) => canceled)?.compact_revision).toBe(testCase.reportedCompactRevision);
+});

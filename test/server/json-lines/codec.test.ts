@@ -67,10 +67,7 @@ describe('decodeRequest() rejects', () => {
       'limit is 9007199254740992, expected a whole number, 1 or more',
     ],
     ['{"Delete":{"key":"a","session":7}}', 'session is 7, expected an object'],
-    [
-      '{"Delete":{"key":"a","session":{"id":1,"seq":1}}}',
-      'acked_below is missing, expected a whole number, 0 or more',
-    ],
+    ['{"Delete":{"key":"a","session":{"id":1,"seq":1}}}', 'acked_below is missing, expected a whole number, 0 or more'],
     [
       '{"Delete":{"key":"a","session":{"id":0,"seq":1,"acked_below":1}}}',
       'id is 0, expected a whole number, 1 or more',
@@ -108,17 +105,11 @@ describe('decodeRequest() rejects', () => {
     ['{"AddNode":{"server":{"node_id":"4","addr":"h:1","x":1}}}', 'field x is unknown'],
     ['{"AddNode":{"server":{"node_id":4,"addr":"h:1"},"learner":1}}', 'learner is 1, expected true or false'],
     ['{"RemoveNode":{}}', 'node_id is missing, expected the number of a node, from 1 to 2147483647'],
-    [
-      '{"PromoteNode":{"node_id":null}}',
-      'node_id is null, expected the number of a node, from 1 to 2147483647',
-    ],
+    ['{"PromoteNode":{"node_id":null}}', 'node_id is null, expected the number of a node, from 1 to 2147483647'],
     ['{"TransferLeader":{"to":2}}', 'field to is unknown'],
     ['{"Compact":{"index":2}}', 'field index is unknown'],
     ['{"Get":{"key":"a","session":{"id":1,"seq":1,"acked_below":1}}}', 'field session is unknown'],
-    [
-      '{"Set":{"key":"a","value":"1","ttl_ms":0}}',
-      'ttl_ms is 0, expected a whole number from 1 to 9000000000000',
-    ],
+    ['{"Set":{"key":"a","value":"1","ttl_ms":0}}', 'ttl_ms is 0, expected a whole number from 1 to 9000000000000'],
     ['{"Txn":{}}', 'then is missing, expected a list of at most 128'],
     ['{"Txn":{"then":[{"Scan":{"prefix":"a"}}]}}', 'then[0] is "Scan", expected Set, Get or Delete'],
     ['{"Txn":{"then":[{"Set":{"key":"a"}}]}}', 'value is missing, expected text'],
@@ -178,15 +169,9 @@ describe('decodeRequest() rejects', () => {
     expect(findRejection(buildGet(keyBytesMax + 1))).toBe(
       'too_large: Cannot accept request: key is 65537, keyBytesMax is 65536',
     );
-    expect(findRejection(buildScan(keyBytesMax + 2))).toContain(
-      'too_large: Cannot accept request: prefix is 65538',
-    );
-    expect(findRejection(buildSet(requestBytesMax + 1))).toContain(
-      'value is 1572865, requestBytesMax is 1572864',
-    );
-    expect(findRejection(buildLimitedScan(scanRowsMax + 1))).toContain(
-      'limit is 10001, scanRowsMax is 10000',
-    );
+    expect(findRejection(buildScan(keyBytesMax + 2))).toContain('too_large: Cannot accept request: prefix is 65538');
+    expect(findRejection(buildSet(requestBytesMax + 1))).toContain('value is 1572865, requestBytesMax is 1572864');
+    expect(findRejection(buildLimitedScan(scanRowsMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
   });
 
   test('invalid UTF-8 at every position of a request', () => {
@@ -230,11 +215,7 @@ describe('parseJson()', () => {
 
   test('takes linear time for backslashes and quotes', () => {
     const startMs = performance.now();
-    for (const text of [
-      `"${'\\\\'.repeat(700_000)}"`,
-      `"${'\\"'.repeat(700_000)}"`,
-      `"${'\\'.repeat(1_400_001)}"`,
-    ]) {
+    for (const text of [`"${'\\\\'.repeat(700_000)}"`, `"${'\\"'.repeat(700_000)}"`, `"${'\\'.repeat(1_400_001)}"`]) {
       tryParse(() => parseJson(text));
     }
     expect(performance.now() - startMs).toBeLessThan(5_000);
@@ -264,9 +245,7 @@ function generateValue(random: Random, depth: number): unknown {
 
 function generateText(random: Random): string {
   const alphabet = ['a', '"', '\\', '\n', '\u0000', 'é', '😀', '\u2028', '{', ':', '__proto__', '/'];
-  return Array.from({ length: random.int(0, 6) }, () => alphabet[random.int(0, alphabet.length - 1)]).join(
-    '',
-  );
+  return Array.from({ length: random.int(0, 6) }, () => alphabet[random.int(0, alphabet.length - 1)]).join('');
 }
 
 function corruptText(text: string, random: Random): string {

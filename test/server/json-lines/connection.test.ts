@@ -80,8 +80,7 @@ describe('json lines: requests and replies', () => {
       '{"status":"ok","revision":2,"data":[{"key":"h3","value":"vh3","revision":2,"created":2,"version":1}],"more":false}',
       '{"status":"ok","revision":2,"data":[{"key":"x","value":"vx","revision":2,"created":2,"version":1}],"more":false}',
     ]);
-    const { query } =
-      service.requests.flatMap((request) => (request.kind === 'query' ? [request] : [])).at(-1) ?? {};
+    const { query } = service.requests.flatMap((request) => (request.kind === 'query' ? [request] : [])).at(-1) ?? {};
     expect(query).toMatchObject({ kind: 'page', range: createPrefixRange('x'), limit: 1000 });
   });
 
@@ -90,10 +89,7 @@ describe('json lines: requests and replies', () => {
       { Cas: { key: 'k', expected: null, value: '1' } },
       { Cas: { key: 'k', expected: '1', value: '2' } },
     );
-    expect(replies).toEqual([
-      '{"status":"ok","index":1,"revision":2}',
-      '{"status":"ok","index":2,"revision":3}',
-    ]);
+    expect(replies).toEqual(['{"status":"ok","index":1,"revision":2}', '{"status":"ok","index":2,"revision":3}']);
     expect(service.data.get('k')).toEqual(encodeUtf8('2'));
   });
 
@@ -195,9 +191,7 @@ describe('json lines: errors of the node', () => {
 
   test('a follower that knows no leader reports null', async () => {
     service.intercept = () => ({ kind: 'error', code: 'not_leader', message: 'x' });
-    expect(await sendRequests({ Get: { key: 'a' } })).toEqual([
-      '{"error":"x","code":"not_leader","leader":null}',
-    ]);
+    expect(await sendRequests({ Get: { key: 'a' } })).toEqual(['{"error":"x","code":"not_leader","leader":null}']);
   });
 
   test.each([
@@ -267,13 +261,10 @@ describe('json lines: bytes', () => {
     ]);
   });
 
-  test.each(['YQ', 'YQ=', 'YR==', 'Y Q==', 'YQ==\n', '-_8=', 'é'])(
-    '%j is not canonical base64',
-    async (key) => {
-      const [reply] = await sendRequests({ Get: { key, encoding: 'base64' } });
-      expect(reply).toContain('expected canonical base64');
-    },
-  );
+  test.each(['YQ', 'YQ=', 'YR==', 'Y Q==', 'YQ==\n', '-_8=', 'é'])('%j is not canonical base64', async (key) => {
+    const [reply] = await sendRequests({ Get: { key, encoding: 'base64' } });
+    expect(reply).toContain('expected canonical base64');
+  });
 
   test.each(['__proto__', 'constructor', 'toString', '', '\u0000', '😀', '10', '\ufeff', '\u2028', '"\\\n'])(
     'the key %j is a key like any other',
@@ -346,20 +337,18 @@ describe('json lines: lines', () => {
     ['an escape for each character', '\\u0041', 1],
     ['an escape for two bytes', '\\u00fc', 2],
     ['an escape for a byte of an emoji', '\\ud83d\\ude00', 4],
-  ])(
-    'a key and a value at their limits are accepted, with each character as %s',
-    async (_, spelling, bytes) => {
-      const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
-      const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
-      const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
-      expect(reply).toContain('"status":"ok"');
-    },
-  );
+  ])('a key and a value at their limits are accepted, with each character as %s', async (_, spelling, bytes) => {
+    const key = spelling.repeat(LIMITS.keyBytesMax / bytes);
+    const value = spelling.repeat((LIMITS.requestBytesMax - LIMITS.keyBytesMax) / bytes);
+    const [reply] = await sendAndReadLines(server.port, `{"Set":{"key":"${key}","value":"${value}"}}\n`);
+    expect(reply).toContain('"status":"ok"');
+  });
 
   test('CR LF ends a line, and blank lines are ignored', async () => {
-    expect(
-      await sendAndReadLines(server.port, '\n\r\n  \n"OpenSession"\r\n\n\t{"Get":{"key":"a"}} \r\n', 2),
-    ).toEqual(['{"status":"ok","session":1}', '{"status":"not_found"}']);
+    expect(await sendAndReadLines(server.port, '\n\r\n  \n"OpenSession"\r\n\n\t{"Get":{"key":"a"}} \r\n', 2)).toEqual([
+      '{"status":"ok","session":1}',
+      '{"status":"not_found"}',
+    ]);
   });
 
   test('a request that arrives byte by byte is one request', async () => {
@@ -388,11 +377,7 @@ describe('json lines: lines', () => {
     const heldReplies: (() => void)[] = [];
     service.deliver = (send) => heldReplies.push(send);
     const wire = await openWire(server.port);
-    const [set, get, del] = [
-      { Set: { key: 'a', value: '1' } },
-      { Get: { key: 'a' } },
-      { Delete: { key: 'a' } },
-    ];
+    const [set, get, del] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }, { Delete: { key: 'a' } }];
     wire.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
     const batchSizes: number[] = [];
     while (batchSizes.length < 4) {

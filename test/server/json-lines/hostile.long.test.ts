@@ -81,9 +81,7 @@ beforeEach(async () => {
 });
 
 afterEach(async ({ task }) => {
-  expect(await sendAndReadLines(server.port, '{"Get":{"key":"honest"}}\n')).toEqual([
-    '{"status":"not_found"}',
-  ]);
+  expect(await sendAndReadLines(server.port, '{"Get":{"key":"honest"}}\n')).toEqual(['{"status":"not_found"}']);
   expect(service.data.has('smuggled')).toBe(false);
   await server.close();
   expect(server.connectionCount).toBe(0);
@@ -126,10 +124,7 @@ describe('hostile: lines', () => {
     await openServer({ lineMs: 60_000 });
     const [reply] = await sendAndReadLines(server.port, buildPaddedRequest(LIMITS.lineBytesMax));
     expect(reply).toContain('"status":"ok"');
-    const response = await sendAndReadAll(
-      server.port,
-      buildPaddedRequest(LIMITS.lineBytesMax + 1) + SMUGGLED_SET,
-    );
+    const response = await sendAndReadAll(server.port, buildPaddedRequest(LIMITS.lineBytesMax + 1) + SMUGGLED_SET);
     expect(response).toBe(
       `{"status":"error","code":"too_large","message":"Cannot read request: the line is over lineBytesMax, which is ${LIMITS.lineBytesMax}"}\n`,
     );
@@ -242,8 +237,7 @@ describe('hostile: lines', () => {
         const wire = await openWire(server.port);
         wire.socket.end(Buffer.concat([bytes, Buffer.from('\n')]));
         const response = await wire.closed;
-        for (const reply of response.split('\n').slice(0, -1))
-          expect(() => JSON.parse(reply) as unknown).not.toThrow();
+        for (const reply of response.split('\n').slice(0, -1)) expect(() => JSON.parse(reply) as unknown).not.toThrow();
       }),
     );
     for (const request of service.requests)
@@ -252,17 +246,14 @@ describe('hostile: lines', () => {
 });
 
 describe('hostile: other protocols', () => {
-  test.each(['POST', 'GET', 'OPTIONS'])(
-    'an HTTP %s with a command in its body does not execute it',
-    async (method) => {
-      const response = await sendAndReadAll(
-        server.port,
-        `${method} / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${SMUGGLED_SET.length}\r\n\r\n${SMUGGLED_SET}`,
-      );
-      expect(response).toMatch(/^HTTP\/1\.1 404 /);
-      expect(service.requests).toEqual([]);
-    },
-  );
+  test.each(['POST', 'GET', 'OPTIONS'])('an HTTP %s with a command in its body does not execute it', async (method) => {
+    const response = await sendAndReadAll(
+      server.port,
+      `${method} / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${SMUGGLED_SET.length}\r\n\r\n${SMUGGLED_SET}`,
+    );
+    expect(response).toMatch(/^HTTP\/1\.1 404 /);
+    expect(service.requests).toEqual([]);
+  });
 
   test.each([
     ['Host: evil\r\n', 'a line begins with'],

@@ -86,8 +86,7 @@ test('Txn runs one of its branches, and reports each step like a single request'
     { ...ok, succeeded: true, results: [ok, { status: 'ok', data: '1' }, { ...ok, existed: true }] },
     { ...ok, succeeded: false, results: [{ status: 'ok', data: '2' }, { status: 'not_found' }] },
   ]);
-  const duplicateKeyTxn =
-    '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
+  const duplicateKeyTxn = '{"Txn":{"then":[{"Set":{"key":"c","value":"1"}},{"Set":{"key":"c","value":"2"}}]}}';
   const message = 'Cannot write: the store says duplicateKey';
   expect(await sendRequests(duplicateKeyTxn)).toEqual([{ status: 'error', code: 'bad_request', message }]);
 });
@@ -115,9 +114,7 @@ test('Lock admits one holder, whose token renews and releases it, and is shared 
   const write = { if: [{ key: 'job', token }], then: [{ Set: { key: 'by holder', value: '1' } }] };
   expect(await sendRequests({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: true }]);
   const nextToken = cluster.client().lock('job', (_signal, next) => next);
-  expect(
-    await sendRequests({ Lock: { ...lock, token } }, { Unlock: { name: 'job', token: token + 1 } }),
-  ).toEqual([
+  expect(await sendRequests({ Lock: { ...lock, token } }, { Unlock: { name: 'job', token: token + 1 } })).toEqual([
     { ...ok, token },
     { status: 'error', code: 'compare_failed', message: 'The lock is not held with this token any more' },
   ]);

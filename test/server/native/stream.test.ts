@@ -48,9 +48,7 @@ class NativeTestCall {
   readonly stream: Http2Stream;
   readonly receivedItems: NodeItem<RemoteReply>[] = [];
   readonly headerFields: HeaderField[] = [];
-  readonly #splitter = new MessageSplitter(2 ** 31, (message) =>
-    this.receivedItems.push(...decodeNodeItems(message)),
-  );
+  readonly #splitter = new MessageSplitter(2 ** 31, (message) => this.receivedItems.push(...decodeNodeItems(message)));
 
   constructor(http2: Http2Connection, cluster: string | undefined) {
     this.stream = http2.request(encodeCallHeaders(cluster), {
@@ -67,9 +65,7 @@ class NativeTestCall {
   }
 
   sendRequest(request: Request, count = 1): this {
-    return this.send(
-      ...Array.from({ length: count }, (_, id) => ({ kind: 'request', id, request }) as const),
-    );
+    return this.send(...Array.from({ length: count }, (_, id) => ({ kind: 'request', id, request }) as const));
   }
 
   watch(id: number, prefix: string): this {
@@ -82,9 +78,7 @@ class NativeTestCall {
 
   /** Returns the events that a watch has received. */
   listEvents(id: number): readonly WatchEvent[] {
-    return this.receivedItems.flatMap((item) =>
-      item.kind === 'event' && item.id === id ? [item.event] : [],
-    );
+    return this.receivedItems.flatMap((item) => (item.kind === 'event' && item.id === id ? [item.event] : []));
   }
 
   /** Waits for the call to end, and returns its status. */
@@ -95,8 +89,7 @@ class NativeTestCall {
 }
 
 /** Builds a short message with its length prefix. */
-const frameMessage = (...bytes: readonly number[]): Uint8Array =>
-  Uint8Array.of(0, 0, 0, 0, bytes.length, ...bytes);
+const frameMessage = (...bytes: readonly number[]): Uint8Array => Uint8Array.of(0, 0, 0, 0, bytes.length, ...bytes);
 
 const PUT = createWriteRequest(createPut('smuggled', '1'));
 
@@ -130,9 +123,7 @@ beforeEach(() => {
 afterEach(async () => {
   const honestCall = openConnection().startCall('test').sendRequest({ kind: 'ready' });
   await waitUntil(() => honestCall.receivedItems.length > 0);
-  expect(honestCall.receivedItems).toEqual([
-    { kind: 'reply', id: 0, reply: { kind: 'ok', index: expect.anything() } },
-  ]);
+  expect(honestCall.receivedItems).toEqual([{ kind: 'reply', id: 0, reply: { kind: 'ok', index: expect.anything() } }]);
   for (const { socket } of connections) socket.destroy();
   connections = [];
   await server.close();
@@ -160,10 +151,7 @@ describe('a call is rejected without executing any of its requests', () => {
 });
 
 describe('a call ends, and its further input is ignored,', () => {
-  const tooManyItems = Buffer.concat([
-    Buffer.of(0, 0, 0, 0x4e, 0x20),
-    Buffer.from('0a022200'.repeat(5_000), 'hex'),
-  ]);
+  const tooManyItems = Buffer.concat([Buffer.of(0, 0, 0, 0x4e, 0x20), Buffer.from('0a022200'.repeat(5_000), 'hex')]);
 
   test.each<[string, Uint8Array]>([
     ['for bytes that are not Protobuf', frameMessage(0xff, 0xff, 0xff)],
@@ -213,9 +201,7 @@ describe('a call ends, and its further input is ignored,', () => {
 
 describe('the server bounds the memory of a client', () => {
   test('with requests that get no response', async () => {
-    const call = (await startServerAndConnect({ inFlightMax: 20, writeBufferBytesMax: 30 * MIB })).startCall(
-      'test',
-    );
+    const call = (await startServerAndConnect({ inFlightMax: 20, writeBufferBytesMax: 30 * MIB })).startCall('test');
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
     for (let i = 0; i < 50; i++) call.sendRequest({ kind: 'ready' }, 10);
@@ -254,9 +240,7 @@ describe('the server bounds the memory of a client', () => {
   });
 
   test('with more messages than fit into the read buffer', async () => {
-    const call = (await startServerAndConnect({ inFlightMax: 1, readBufferBytesMax: 20_000 })).startCall(
-      'test',
-    );
+    const call = (await startServerAndConnect({ inFlightMax: 1, readBufferBytesMax: 20_000 })).startCall('test');
     service.deliver = () => undefined;
     for (let i = 0; i < 200; i++) call.sendRequest({ kind: 'ready' });
     expect(await call.waitForEnd()).toMatchObject({ code: 8, message: /too many requests/ });

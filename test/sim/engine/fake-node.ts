@@ -93,9 +93,7 @@ export class FakeNode {
   /** Returns the node's state, with the changes since the last call. */
   takeObservation(): Observation {
     const baseIndex = this.first - 1;
-    const unchangedCount = this.#isFirstObservation
-      ? baseIndex
-      : Math.max(baseIndex, this.#countUnchangedEntries());
+    const unchangedCount = this.#isFirstObservation ? baseIndex : Math.max(baseIndex, this.#countUnchangedEntries());
     const isTruncated = !this.#isFirstObservation && unchangedCount < this.#observedEntries.length;
     const appended = this.entries
       .slice(unchangedCount)
@@ -145,11 +143,7 @@ export class FakeNode {
 
   #countUnchangedEntries(): number {
     let i = 0;
-    while (
-      i < this.#observedEntries.length &&
-      i < this.entries.length &&
-      this.#observedEntries[i] === this.entries[i]
-    )
+    while (i < this.#observedEntries.length && i < this.entries.length && this.#observedEntries[i] === this.entries[i])
       i += 1;
     return i;
   }

@@ -163,9 +163,7 @@ describe('generatePartition()', () => {
 
   test('a ring gives every node a different majority', () => {
     const cutPairs = new Set(generatePartition('ring', NODES, 3, new Random(1)).map(String));
-    const reachableGroups = NODES.map((from) =>
-      NODES.filter((to) => to === from || !cutPairs.has(`${from},${to}`)),
-    );
+    const reachableGroups = NODES.map((from) => NODES.filter((to) => to === from || !cutPairs.has(`${from},${to}`)));
     for (const group of reachableGroups) expect(group.length).toBe(3);
     expect(new Set(reachableGroups.map(String)).size).toBe(NODES.length);
   });

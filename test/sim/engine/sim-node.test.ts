@@ -130,13 +130,11 @@ describe('SimNode', () => {
   test('reports its whole log in the first observation after a start', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
-    const lastIndex = expectUp(driver.runTurn([createPutRequest('a', '1'), createPutRequest('b', '2')]))
-      .observation.raft.last.index;
+    const lastIndex = expectUp(driver.runTurn([createPutRequest('a', '1'), createPutRequest('b', '2')])).observation
+      .raft.last.index;
     driver.call({ kind: 'crash' });
     const { observation } = expectUp(driver.start());
-    expect(observation.appended.map(({ index }) => index)).toEqual(
-      Array.from({ length: lastIndex }, (_, i) => i + 1),
-    );
+    expect(observation.appended.map(({ index }) => index)).toEqual(Array.from({ length: lastIndex }, (_, i) => i + 1));
   });
 
   test('is empty after a wipe', () => {
@@ -167,18 +165,14 @@ describe('SimNode', () => {
     expect(failed.replies).toMatchObject([{ reply: { kind: 'error' } }]);
     driver.call({ kind: 'crash' });
     driver.startAsLeader();
-    expect(expectUp(driver.runTurn([createPutRequest('a', '2')])).replies).toMatchObject([
-      { reply: { kind: 'done' } },
-    ]);
+    expect(expectUp(driver.runTurn([createPutRequest('a', '2')])).replies).toMatchObject([{ reply: { kind: 'done' } }]);
   });
 
   test('reports a full disk, and becomes leader again after a restart with free space', () => {
     const driver = new NodeDriver();
     driver.startAsLeader();
     driver.setDiskState({ freeBytes: 20 });
-    expect(expectUp(driver.runTurn([createPutRequest('a', 'x'.repeat(100))])).observation.storage).toBe(
-      'full',
-    );
+    expect(expectUp(driver.runTurn([createPutRequest('a', 'x'.repeat(100))])).observation.storage).toBe('full');
     driver.call({ kind: 'crash' });
     driver.setDiskState({});
     driver.startAsLeader();

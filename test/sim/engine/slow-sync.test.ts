@@ -98,11 +98,7 @@ function createCluster(afterMs: number): {
   scheduler.start(1);
   scheduler.start(2);
   scheduler.run(10);
-  scheduler.submit(
-    1,
-    OPEN_SESSION,
-    (response) => void responses.push(response === 'lost' ? response : response.kind),
-  );
+  scheduler.submit(1, OPEN_SESSION, (response) => void responses.push(response === 'lost' ? response : response.kind));
   return { host, scheduler, responses };
 }
 

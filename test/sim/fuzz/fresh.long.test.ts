@@ -27,13 +27,8 @@ test.each([
   },
 );
 
-test(
-  `finds no violation with continuous membership changes: seeds from ${FIRST_SEED} on`,
-  { timeout: 240_000 },
-  () => {
-    const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberTurnover);
-    expect(seeds.length).toBeGreaterThan(10);
-    for (const seed of seeds)
-      expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
-  },
-);
+test(`finds no violation with continuous membership changes: seeds from ${FIRST_SEED} on`, { timeout: 240_000 }, () => {
+  const seeds = Array.from({ length: 300 }, (_, i) => FIRST_SEED + i).filter(hasMemberTurnover);
+  expect(seeds.length).toBeGreaterThan(10);
+  for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, showed: '' }), `seed ${seed}`).toBeUndefined();
+});

@@ -468,22 +468,19 @@ describe('monotonic state', () => {
   test.each([
     ['full', undefined],
     ['ok', 'monotonic state'],
-  ] as const)(
-    'lets a crash lose the term only if the disk was full: disk %s',
-    (storage, violatedInvariant) => {
-      const cluster = new FakeCluster().elect('ab').commit();
-      const previousTerm = cluster.node(2).term;
-      cluster.node(2).storage = storage;
-      cluster.node(2).voteFor(previousTerm + 1, 0);
-      cluster.observe(2);
-      cluster.crash(2);
-      cluster.start(2);
-      cluster.node(2).storage = 'ok';
-      cluster.node(2).voteFor(previousTerm, 1);
-      if (violatedInvariant === undefined) cluster.observe(2);
-      else expectViolation(violatedInvariant, () => cluster.observe(2));
-    },
-  );
+  ] as const)('lets a crash lose the term only if the disk was full: disk %s', (storage, violatedInvariant) => {
+    const cluster = new FakeCluster().elect('ab').commit();
+    const previousTerm = cluster.node(2).term;
+    cluster.node(2).storage = storage;
+    cluster.node(2).voteFor(previousTerm + 1, 0);
+    cluster.observe(2);
+    cluster.crash(2);
+    cluster.start(2);
+    cluster.node(2).storage = 'ok';
+    cluster.node(2).voteFor(previousTerm, 1);
+    if (violatedInvariant === undefined) cluster.observe(2);
+    else expectViolation(violatedInvariant, () => cluster.observe(2));
+  });
 });
 
 describe('assertion', () => {

@@ -42,12 +42,7 @@ describe('a lease of an earlier term', () => {
     const winner = createLeader(2, 5);
     checker.checkNode(winner, IDLE_TURN, [createLeader(1, 4, 1000), winner], 1000);
     expectViolation('linearizable read', () =>
-      new LeaderChecker({ storageStallMs: 100 }).checkNode(
-        winner,
-        IDLE_TURN,
-        [createLeader(1, 4, 1001), winner],
-        1000,
-      ),
+      new LeaderChecker({ storageStallMs: 100 }).checkNode(winner, IDLE_TURN, [createLeader(1, 4, 1001), winner], 1000),
     );
   });
 

@@ -1,12 +1,7 @@
 /**
  * Tests the checks of responses. Each request gets one response of the right kind, and a retried command gets the same response.
  */
-import {
-  createGetReply,
-  createGetRequest,
-  createUnmetReply,
-  createPutReply,
-} from '../../support/requests.ts';
+import { createGetReply, createGetRequest, createUnmetReply, createPutReply } from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -66,24 +61,16 @@ describe('the invariant "classified errors"', () => {
 
 describe('the invariant "exactly once"', () => {
   test('requires the same response to a retried command', () => {
-    createChecker(
-      [createSetRequest([1, 1]), createPutReply(5)],
-      [createSetRequest([1, 1]), createPutReply(5)],
-    );
+    createChecker([createSetRequest([1, 1]), createPutReply(5)], [createSetRequest([1, 1]), createPutReply(5)]);
     expectViolation('exactly once', () =>
-      createChecker(
-        [createSetRequest([1, 1]), createPutReply(5)],
-        [createSetRequest([1, 1]), createPutReply(6)],
-      ),
+      createChecker([createSetRequest([1, 1]), createPutReply(5)], [createSetRequest([1, 1]), createPutReply(6)]),
     );
   });
 
   test('compares responses byte by byte', () => {
     const cas: Request = createWriteRequest(createCas('k', undefined, 'v'), { id: 1, seq: 1, ackedBelow: 0 });
     createChecker([cas, createFailedCas('a')], [cas, createFailedCas('a')]);
-    expectViolation('exactly once', () =>
-      createChecker([cas, createFailedCas('a')], [cas, createFailedCas('b')]),
-    );
+    expectViolation('exactly once', () => createChecker([cas, createFailedCas('a')], [cas, createFailedCas('b')]));
   });
 
   test('detects two writes at one index', () => {
@@ -92,10 +79,7 @@ describe('the invariant "exactly once"', () => {
       createChecker([createSetRequest(), createPutReply(5)], [createSetRequest(), createPutReply(5)]),
     );
     expectViolation('exactly once', () =>
-      createChecker(
-        [createSetRequest([1, 1]), createPutReply(5)],
-        [createSetRequest([1, 2]), createPutReply(5)],
-      ),
+      createChecker([createSetRequest([1, 1]), createPutReply(5)], [createSetRequest([1, 2]), createPutReply(5)]),
     );
   });
 

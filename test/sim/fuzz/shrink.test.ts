@@ -56,9 +56,7 @@ function shrinkScript(
   if (failure === undefined) throw new Error('Expected the whole script to fail');
   const shrinkResult = shrink(run, { seed: 1 }, failure, runsMax);
   const replay = run({ seed: 1, omit: new Set(shrinkResult.omit) });
-  expect(replay.failure, 'a replay without the omitted faults fails in the same way').toEqual(
-    shrinkResult.failure,
-  );
+  expect(replay.failure, 'a replay without the omitted faults fails in the same way').toEqual(shrinkResult.failure);
   return shrinkResult.failure.script.map((step) => step.number);
 }
 

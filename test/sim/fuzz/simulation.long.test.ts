@@ -21,10 +21,7 @@ describe('a run', () => {
 
   test('has the same result with and without a trace', () => {
     const lines: string[] = [];
-    const traced = createNodeRunner('full')(
-      { seed: SEED, trace: (line) => void lines.push(line) },
-      mutantRegistry,
-    );
+    const traced = createNodeRunner('full')({ seed: SEED, trace: (line) => void lines.push(line) }, mutantRegistry);
     expect(traced).toEqual(baseline);
     expect(lines.length).toBeGreaterThan(100);
   });

@@ -15,8 +15,7 @@ function createRunResult(seed: number, invariant?: string): RunResult {
     paths: ['a', ...(seed > 1 ? ['b'] : [])],
     isVacuous: seed === 2,
   } as const;
-  const failure =
-    invariant === undefined ? undefined : { invariant, message: '', atMs: 0, event: 0, script: [] };
+  const failure = invariant === undefined ? undefined : { invariant, message: '', atMs: 0, event: 0, script: [] };
   return { report, failure };
 }
 

@@ -69,13 +69,11 @@ class FakeStore {
 
   #apply(operation: KvOperation): Reply {
     const index = (this.index += 1);
-    if (operation.kind === 'deleteRange')
-      return createDeleteReply(index, this.values.delete(operation.range.start));
+    if (operation.kind === 'deleteRange') return createDeleteReply(index, this.values.delete(operation.range.start));
     if (operation.kind !== 'put') throw new Error(`Unexpected operation: ${operation.kind}`);
     const { key, value, onlyIf } = operation;
     const actual = this.values.get(key);
-    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value)
-      return createUnmetReply(index, actual);
+    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value) return createUnmetReply(index, actual);
     this.values.set(key, fromLatin1(value));
     return createPutReply(index);
   }
@@ -111,11 +109,7 @@ class Harness {
   }
 
   /** Advances the time, and passes every request to `respond`. If that returns undefined, the request gets no response. */
-  run(
-    ms: number,
-    respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined,
-    canBegin = true,
-  ): void {
+  run(ms: number, respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined, canBegin = true): void {
     for (let t = 0; t < ms; t += 5) {
       this.nowMs += 5;
       for (const pendingRequest of this.pendingRequests.splice(0)) {
@@ -185,9 +179,7 @@ function createUnreliableHandler(
 }
 
 /** Returns a function that runs the clients against a store that misbehaves after a while. */
-function createFaultyRun(
-  respondWrongly: (harness: Harness, pendingRequest: PendingRequest) => Reply,
-): () => void {
+function createFaultyRun(respondWrongly: (harness: Harness, pendingRequest: PendingRequest) => Reply): () => void {
   return () => {
     const harness = new Harness();
     harness.run(1000, ({ request }) => harness.store.respond(request));
@@ -215,9 +207,7 @@ describe('Workload', () => {
     expect(ok).toBe(harness.workload.history.length);
     expect(ok).toBeGreaterThan(500);
     expect([failed, unknown]).toEqual([0, 0]);
-    const keys = new Set(
-      harness.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)),
-    );
+    const keys = new Set(harness.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)));
     expect([...keys].toSorted()).toEqual(['k0', 'k1', 'k2']);
     expect(harness.workload.checkLinearizable()).toBe(true);
   });
@@ -260,9 +250,7 @@ describe('Workload', () => {
     const retriedWrites = [...attempts.values()].filter((requests) => requests.length > 1);
     expect(retriedWrites.length).toBeGreaterThan(20);
     for (const requests of retriedWrites) {
-      const tags = new Set(
-        requests.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)),
-      );
+      const tags = new Set(requests.map(({ request }) => JSON.stringify(decodeWriteOperation(request)?.session)));
       expect(tags.size).toBe(1);
     }
   });
@@ -343,8 +331,7 @@ describe('a faulty store is detected', () => {
     expectViolation(
       'linearizable read',
       createFaultyRun((harness, { request }) => {
-        if (getWrittenValue(request) === undefined)
-          return { kind: 'error', code: 'unavailable', message: '' };
+        if (getWrittenValue(request) === undefined) return { kind: 'error', code: 'unavailable', message: '' };
         harness.store.index += 1;
         return createPutReply(harness.store.index);
       }),
@@ -356,8 +343,7 @@ describe('a faulty store is detected', () => {
     expectViolation(
       'linearizable read',
       createFaultyRun((harness, { request }) => {
-        if (staleValues.size === 0)
-          for (const [key, value] of harness.store.values) staleValues.set(key, value);
+        if (staleValues.size === 0) for (const [key, value] of harness.store.values) staleValues.set(key, value);
         if (request.kind !== 'query' || request.query.kind !== 'row') return harness.store.respond(request);
         return createGetReply(staleValues.get(request.query.key));
       }),
@@ -369,9 +355,7 @@ describe('a faulty store is detected', () => {
       'linearizable read',
       createFaultyRun((harness, { request }) => {
         const response = harness.store.respond(request);
-        return getWrittenValue(request) !== undefined
-          ? { kind: 'error', code: 'unavailable', message: '' }
-          : response;
+        return getWrittenValue(request) !== undefined ? { kind: 'error', code: 'unavailable', message: '' } : response;
       }),
     );
   });
@@ -381,8 +365,7 @@ describe('a faulty store is detected', () => {
       'state machine safety',
       createFaultyRun((harness, { request }) => {
         const operation = decodeWriteOperation(request)?.operation;
-        if (operation?.kind !== 'put' || operation.onlyIf === undefined)
-          return harness.store.respond(request);
+        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return harness.store.respond(request);
         harness.store.index += 1;
         const { value } = operation.onlyIf;
         return createUnmetReply(harness.store.index, value === undefined ? undefined : fromLatin1(value));
@@ -398,16 +381,11 @@ describe('histories', () => {
     const { history } = harness.workload;
     const unknownOperations = history.filter(({ outcome }) => outcome === 'unknown');
     expect(unknownOperations.length).toBeGreaterThan(5);
-    expect(unknownOperations.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(
-      true,
-    );
+    expect(unknownOperations.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(true);
     const scans = history.filter(({ action }) => action.kind === 'txn');
     expect(scans.length).toBeGreaterThan(5);
-    for (const { action } of scans)
-      expect(listSteps(action).map((step) => step.key)).toEqual(['k0', 'k1', 'k2']);
-    const times = history.flatMap(({ start, end }: Operation) =>
-      end === undefined ? [start] : [start, end],
-    );
+    for (const { action } of scans) expect(listSteps(action).map((step) => step.key)).toEqual(['k0', 'k1', 'k2']);
+    const times = history.flatMap(({ start, end }: Operation) => (end === undefined ? [start] : [start, end]));
     expect(new Set(times).size).toBe(times.length);
   });
 });

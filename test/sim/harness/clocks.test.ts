@@ -43,19 +43,16 @@ const CLOCKS: Readonly<Record<string, () => number>> = {
 
 /** Only newer versions of Node.js have `Temporal`. Its values print as dates, times or both. */
 const TEMPORAL_NOW: unknown = Reflect.get(Object(Reflect.get(globalThis, 'Temporal')), 'Now');
-const TEMPORAL_CLOCKS = ['instant', 'zonedDateTimeISO', 'plainDateTimeISO', 'plainTimeISO'].flatMap(
-  (name) => {
-    const now = (): string =>
-      String(Reflect.apply(Reflect.get(Object(TEMPORAL_NOW), name), TEMPORAL_NOW, []));
-    const clock = (): number =>
-      Date.parse(
-        now()
-          .replace(/\[.*/, '')
-          .replace(/^(?=\d\d:)/, '2026-01-01T'),
-      );
-    return TEMPORAL_NOW === undefined ? [] : [[`Temporal.Now.${name}()`, clock] as const];
-  },
-);
+const TEMPORAL_CLOCKS = ['instant', 'zonedDateTimeISO', 'plainDateTimeISO', 'plainTimeISO'].flatMap((name) => {
+  const now = (): string => String(Reflect.apply(Reflect.get(Object(TEMPORAL_NOW), name), TEMPORAL_NOW, []));
+  const clock = (): number =>
+    Date.parse(
+      now()
+        .replace(/\[.*/, '')
+        .replace(/^(?=\d\d:)/, '2026-01-01T'),
+    );
+  return TEMPORAL_NOW === undefined ? [] : [[`Temporal.Now.${name}()`, clock] as const];
+});
 
 test.each([...Object.entries(CLOCKS), ...TEMPORAL_CLOCKS])('%s returns simulated time', async (_, clock) => {
   const elapsedSeconds: number[] = [];

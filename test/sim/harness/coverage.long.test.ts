@@ -44,10 +44,7 @@ test('a simulation that runs out of time fails, and says how much time it needs'
     /^No fault found, but only \d+ of \d+ fault points were tried\. Give the test \d+ s\.\n/,
   );
   const [, seconds] = /simulate\(\{ timeoutMs: (\d+)_000 \}/.exec(error.message) ?? [];
-  const faultError = await captureFailure(
-    { timeoutMs: Number(seconds) * 1000 },
-    createJobSimulation(0, true),
-  );
+  const faultError = await captureFailure({ timeoutMs: Number(seconds) * 1000 }, createJobSimulation(0, true));
   expect(faultError.message).toMatch(/is killed/);
 });
 
@@ -74,9 +71,7 @@ test('a run that does not end in time is reported with its events', async () => 
     await server.done;
   });
   expect(error).toMatchObject({ code: 'simulation_incomplete' });
-  expect(error.message).toMatch(
-    /^A run does not end in time: its test still waits after 0\.9 s[^]*anna +n=\d+/,
-  );
+  expect(error.message).toMatch(/^A run does not end in time: its test still waits after 0\.9 s[^]*anna +n=\d+/);
 });
 
 test('virtual time waits for a module, however long it takes to load', async () => {

@@ -14,11 +14,7 @@ interface SharedLock {
 }
 
 /** Waits for a lock, and holds it for a moment. Records a takeover if the previous holder has not finished. */
-async function holdLockBriefly(
-  { name, client }: ProcessContext,
-  ttlMs: number,
-  lock: SharedLock,
-): Promise<void> {
+async function holdLockBriefly({ name, client }: ProcessContext, ttlMs: number, lock: SharedLock): Promise<void> {
   while (!(await client.cas('lock', undefined, name, { ttlMs }))) await sleep(ttlMs / 5);
   if (lock.holder !== undefined) lock.takeovers.push(`${lock.holder} to ${name}`);
   lock.holder = name;

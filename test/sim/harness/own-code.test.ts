@@ -16,9 +16,7 @@ async function competeForLock({ client }: ProcessContext, shared: { latestToken:
       // Right after its own pause, a process may find that it has been superseded.
       const wasPaused = performance.now() - lastMs > 2 * POLL_MS;
       if (!signal.aborted && shared.latestToken > token && !wasPaused)
-        throw new Error(
-          `The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`,
-        );
+        throw new Error(`The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`);
     }
   };
   for (;;) {
@@ -33,8 +31,7 @@ async function competeForLock({ client }: ProcessContext, shared: { latestToken:
 
 async function runLockCompetition({ spawn }: Simulation): Promise<void> {
   const shared = { latestToken: 0 };
-  for (const name of ['anna', 'ben'])
-    spawn(name, (context) => competeForLock(context, shared), { restarts: true });
+  for (const name of ['anna', 'ben']) spawn(name, (context) => competeForLock(context, shared), { restarts: true });
   await sleep(15_000);
 }
 

@@ -29,9 +29,7 @@ class FakeDatabase {
   #lastInsertion: Promise<unknown> = Promise.resolve();
 
   insert(): Promise<void> {
-    const insertion = this.#lastInsertion
-      .then(() => sleep(5 * Math.random()))
-      .then(() => void (this.rowCount += 1));
+    const insertion = this.#lastInsertion.then(() => sleep(5 * Math.random())).then(() => void (this.rowCount += 1));
     this.#lastInsertion = insertion;
     return insertion;
   }
@@ -42,32 +40,28 @@ class FakeDatabase {
   }
 }
 
-test(
-  'a service keeps running when its callers are killed, and dead callers get no results',
-  LONG,
-  async () => {
-    await simulate({ seeds: 30 }, async ({ spawn, service }) => {
-      const database = service(new FakeDatabase());
-      // Vitest waits for each `expect().rejects`, even in a process that was killed.
-      const server = async (): Promise<void> => {
-        await database.insert();
-        const errorMessage = await database.fail().catch(getErrorMessage);
-        expect(errorMessage).toBe('No');
-      };
-      await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
-      expect(database.rowCount).toBeGreaterThan(1);
-    });
-    await simulate({ seeds: 1 }, async ({ spawn, service }) => {
-      const database = service(new FakeDatabase());
-      let hasResult = false;
-      const anna = spawn('anna', () => database.insert().then(() => (hasResult = true)));
-      await sleep(1);
-      anna.crash();
-      await sleep(10);
-      expect([database.rowCount, hasResult]).toEqual([1, false]);
-    });
-  },
-);
+test('a service keeps running when its callers are killed, and dead callers get no results', LONG, async () => {
+  await simulate({ seeds: 30 }, async ({ spawn, service }) => {
+    const database = service(new FakeDatabase());
+    // Vitest waits for each `expect().rejects`, even in a process that was killed.
+    const server = async (): Promise<void> => {
+      await database.insert();
+      const errorMessage = await database.fail().catch(getErrorMessage);
+      expect(errorMessage).toBe('No');
+    };
+    await Promise.all(['anna', 'ben'].map((name) => spawn(name, server, { restarts: true }).done));
+    expect(database.rowCount).toBeGreaterThan(1);
+  });
+  await simulate({ seeds: 1 }, async ({ spawn, service }) => {
+    const database = service(new FakeDatabase());
+    let hasResult = false;
+    const anna = spawn('anna', () => database.insert().then(() => (hasResult = true)));
+    await sleep(1);
+    anna.crash();
+    await sleep(10);
+    expect([database.rowCount, hasResult]).toEqual([1, false]);
+  });
+});
 
 test('Vitest waits in virtual time', async () => {
   await simulate({ seeds: 3 }, async ({ spawn, client }) => {

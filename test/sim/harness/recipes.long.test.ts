@@ -42,8 +42,7 @@ async function checkCronRecipe({ spawn }: Simulation): Promise<void> {
   const server = (): unknown => {
     let shouldRun: (key: string, ttlMs: number) => Promise<boolean>;
     const cron = {
-      setRunCoordinator: (coordinator: { readonly shouldRun: typeof shouldRun }) =>
-        void ({ shouldRun } = coordinator),
+      setRunCoordinator: (coordinator: { readonly shouldRun: typeof shouldRun }) => void ({ shouldRun } = coordinator),
       schedule: async () => {
         for (;;) {
           await sleep(2000 - (performance.now() % 2000));

@@ -22,10 +22,7 @@ const WORK_MS = 12_000;
  */
 const RECOVERY_MS = 15_000;
 
-async function readNumber(
-  store: { getText(key: string): Promise<string | undefined> },
-  key: string,
-): Promise<number> {
+async function readNumber(store: { getText(key: string): Promise<string | undefined> }, key: string): Promise<number> {
   return Number((await store.getText(key)) ?? 0);
 }
 

@@ -38,9 +38,7 @@ test('simulate() reports the seed and the events of a failure, and keeps the err
     'b        visits=1',
     'test     get visits → 1',
   ]);
-  expect(replayHint).toMatch(
-    /OXIDE_SEED=1\n.*npx oxide-kv replay node_modules\/\.cache\/oxide-kv\/seed-1-\w{4}\.okv/,
-  );
+  expect(replayHint).toMatch(/OXIDE_SEED=1\n.*npx oxide-kv replay node_modules\/\.cache\/oxide-kv\/seed-1-\w{4}\.okv/);
 });
 
 test('replaying the file of a failure reproduces what the store did', async () => {
@@ -176,29 +174,21 @@ test('a simulation is aborted by the signal of its test', async () => {
   expect(runs).toBe(5);
 });
 
-test(
-  'a simulation without the seeds option ends before the default timeout of test runners',
-  LONG,
-  async () => {
-    const waitBuffer = new Int32Array(new SharedArrayBuffer(4));
-    const { runs } = await simulate({}, () => void Atomics.wait(waitBuffer, 0, 0, 400));
-    expect(runs).toBeGreaterThan(1);
-    expect(runs).toBeLessThan(10);
-  },
-);
+test('a simulation without the seeds option ends before the default timeout of test runners', LONG, async () => {
+  const waitBuffer = new Int32Array(new SharedArrayBuffer(4));
+  const { runs } = await simulate({}, () => void Atomics.wait(waitBuffer, 0, 0, 400));
+  expect(runs).toBeGreaterThan(1);
+  expect(runs).toBeLessThan(10);
+});
 
-test(
-  'a test that awaits a server that never returns fails with a hint before the timeout',
-  LONG,
-  async () => {
-    const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
-      await spawn('anna', async () => {
-        for (;;) await sleep(1);
-      }).done;
-    });
-    expect(error.message).toMatch(/^A run does not end/);
-  },
-);
+test('a test that awaits a server that never returns fails with a hint before the timeout', LONG, async () => {
+  const error = await captureFailure({ hangTimeoutMs: 86_400_000 }, async ({ spawn }) => {
+    await spawn('anna', async () => {
+      for (;;) await sleep(1);
+    }).done;
+  });
+  expect(error.message).toMatch(/^A run does not end/);
+});
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
   // The simulation cannot detect this wait, just as with import() in test runners.

@@ -46,9 +46,7 @@ test.each<[string, Body]>([
     },
   ],
 ])('a test that %s is warned that its process was not tested', async (_, body) => {
-  expect(await captureWarnings(() => simulate({ seeds: 3 }, body))).toMatch(
-    /^[^\n]* ends before anna could[^\n]*$/,
-  );
+  expect(await captureWarnings(() => simulate({ seeds: 3 }, body))).toMatch(/^[^\n]* ends before anna could[^\n]*$/);
 });
 
 test.each<[string, Body]>([

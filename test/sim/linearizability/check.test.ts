@@ -22,19 +22,13 @@ describe('checkHistory() accepts', () => {
     ['an empty history', ''],
     ['a read of an absent key', '1 get k - 0-1'],
     ['a read after a write', '1 set k a 0-1 \n 2 get k a 2-3'],
-    [
-      'reads during a write that see the old and then the new value',
-      '1 set k a 0-9 \n 2 get k - 1-2 \n 2 get k a 3-4',
-    ],
+    ['reads during a write that see the old and then the new value', '1 set k a 0-9 \n 2 get k - 1-2 \n 2 get k a 3-4'],
     ['writes in either order', '1 set k a 0-5 \n 2 set k b 1-6 \n 3 get k a 7-8'],
     ['an operation that starts at the instant another ends', '1 set k a 0-5 \n 2 get k - 5-6'],
     ['a failed write that nobody saw', '1 set k a 0-1! \n 2 get k - 2-3'],
     ['an unknown write that never took effect', '1 set k a 0-? \n 2 get k - 2-3'],
     ['an unknown write that took effect late', '1 set k a 0-? \n 2 get k - 2-3 \n 2 get k a 9-10'],
-    [
-      'an unknown write between two others',
-      '1 set k a 0-? \n 2 set k b 1-2 \n 3 get k b 3-4 \n 3 get k a 5-6',
-    ],
+    ['an unknown write between two others', '1 set k a 0-? \n 2 set k b 1-2 \n 3 get k b 3-4 \n 3 get k a 5-6'],
     ['an unknown read', '1 set k a 0-1 \n 2 get k x 2-? \n 2 get k a 3-4'],
     ['a cas that swaps', '1 set k a 0-1 \n 2 cas k a b done 2-3 \n 3 get k b 4-5'],
     ['a cas whose comparison fails', '1 set k a 0-1 \n 2 cas k b c refused 2-3 \n 3 get k a 4-5'],
@@ -42,26 +36,14 @@ describe('checkHistory() accepts', () => {
     ['one of two concurrent swaps', '1 cas k - a done 0-5 \n 2 cas k - b refused 1-4'],
     ['an unknown cas that took effect', '1 set k a 0-1 \n 2 cas k a b 2-? \n 3 get k b 4-5'],
     ['unknown swaps in a row', '1 cas k - a 0-? \n 2 cas k a b 0-? \n 3 cas k b c 0-? \n 4 get k c 4-5'],
-    [
-      'a failed cas that only an unknown write explains',
-      '1 set k a 0-? \n 2 cas k - b refused 1-2 \n 3 get k a 5-6',
-    ],
+    ['a failed cas that only an unknown write explains', '1 set k a 0-? \n 2 cas k - b refused 1-2 \n 3 get k a 5-6'],
     ['a failed cas explained by an unread unknown write', '1 set k a 0-? \n 2 cas k - b refused 1-2'],
-    [
-      'a delete explained by an unread unknown write',
-      '1 set k a 0-? \n 2 delete k there 1-2 \n 3 get k - 3-4',
-    ],
+    ['a delete explained by an unread unknown write', '1 set k a 0-? \n 2 delete k there 1-2 \n 3 get k - 3-4'],
     ['deletes', '1 set k a 0-1 \n 1 delete k there 2-3 \n 1 delete k absent 4-5 \n 2 get k - 6-7'],
-    [
-      'a delete that does not report whether the key existed',
-      '1 set k a 0-1 \n 1 delete k 2-3 \n 2 get k - 6-7',
-    ],
+    ['a delete that does not report whether the key existed', '1 set k a 0-1 \n 1 delete k 2-3 \n 2 get k - 6-7'],
     ['a value that is set again', '1 set k a 0-1 \n 1 set k b 2-3 \n 1 set k a 4-5 \n 2 get k a 6-7'],
     ['a transaction on two keys', '1 set a x & set b x 0-1 \n 2 get a x & get b x 2-3'],
-    [
-      'a transaction that reads its own writes',
-      '1 set a x & get a x & set a y & delete a there 0-1 \n 2 get a - 2-3',
-    ],
+    ['a transaction that reads its own writes', '1 set a x & get a x & set a y & delete a there 0-1 \n 2 get a - 2-3'],
     ['a transaction whose cas fails', '1 cas a z y refused & set b x 0-1 \n 2 get a - & get b x 2-3'],
     ['the key __proto__', '1 set __proto__ a 0-1 \n 2 get __proto__ a 2-3 \n 3 get constructor - 0-1'],
   ])('%s', (_, text) => {
@@ -75,11 +57,7 @@ describe('checkHistory() rejects', () => {
     ['a lost write', '1 set k a 0-1 \n 2 get k - 2-3', 2],
     ['a value that no operation wrote', '1 get k z 0-1', 1],
     ['a value from the future', '1 get k a 0-1 \n 2 set k a 2-3', 2],
-    [
-      'a read that returns an older value than an earlier read',
-      '1 set k a 0-9 \n 2 get k a 1-2 \n 3 get k - 3-4',
-      3,
-    ],
+    ['a read that returns an older value than an earlier read', '1 set k a 0-9 \n 2 get k a 1-2 \n 3 get k - 3-4', 3],
     ['reads in different orders', '1 set k a 0-3 \n 2 set k b 0-3 \n 3 get k a 4-5 \n 4 get k b 6-7', 4],
     ['a failed write that was seen', '1 set k a 0-1! \n 2 get k a 2-3', 2],
     ['a failed delete that took effect', '1 set k a 0-1 \n 2 delete k 2-3! \n 3 get k - 4-5', 2],
@@ -105,11 +83,7 @@ describe('checkHistory() rejects', () => {
       '1 set a x 0-9 \n 2 set b x 0-9 \n 3 get a x & get b - 1-8 \n 4 get a - & get b x 1-8',
       4,
     ],
-    [
-      'an unknown transaction that took effect in part',
-      '1 set a x & set b x 0-? \n 2 get a x 1-2 \n 2 get b - 3-4',
-      3,
-    ],
+    ['an unknown transaction that took effect in part', '1 set a x & set b x 0-? \n 2 get a x 1-2 \n 2 get b - 3-4', 3],
     ['write skew', '1 get a - & set b x 0-9 \n 2 get b - & set a x 0-9', 2],
   ])('%s', (_, text, lineCount) => {
     const verdict = checkHistory(parseHistoryScript(text));
@@ -120,9 +94,7 @@ describe('checkHistory() rejects', () => {
 
   test('a violation on one key among many, and names the key', () => {
     const validLines = Array.from({ length: 50 }, (_, i) => `1 set g${i} a 0-1 \n 2 get g${i} a 2-3`);
-    const verdict = checkHistory(
-      parseHistoryScript(`${validLines.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`),
-    );
+    const verdict = checkHistory(parseHistoryScript(`${validLines.join('\n')} \n 1 set bad a 0-1 \n 2 get bad - 2-3`));
     expect(verdict).toMatchObject({ kind: 'violation', keys: ['bad'] });
   });
 });
@@ -132,9 +104,7 @@ describe('the explanation', () => {
     const history = parseHistoryScript('1 set k b 2-3 \n 2 get k a 4-5');
     const verdict = checkHistory(history, { initialState: 'unknown' });
     if (verdict.kind !== 'violation') throw new Error('Expected a violation');
-    expect(verdict.explanation.reason).toMatch(
-      /^No order fits. The longest is #1. Next must be #2, but it saw "a"/,
-    );
+    expect(verdict.explanation.reason).toMatch(/^No order fits. The longest is #1. Next must be #2, but it saw "a"/);
   });
 
   test.each([
@@ -180,8 +150,7 @@ function hasOrder(remainingOperations: readonly Operation[], values: ReadonlyMap
   const okOperations = remainingOperations.filter(({ outcome }) => outcome === 'ok');
   if (okOperations.length === 0) return true;
   return remainingOperations.some((next) => {
-    if (next.outcome === 'fail' || okOperations.some(({ end }) => end !== undefined && end < next.start))
-      return false;
+    if (next.outcome === 'fail' || okOperations.some(({ end }) => end !== undefined && end < next.start)) return false;
     const nextValues = new Map(values);
     for (const step of listSteps(next.action)) {
       if (!applyStep(step, nextValues, next.outcome === 'ok')) return false;
@@ -247,11 +216,7 @@ function falsifyResponse(random: Random, step: Step): Step {
 }
 
 /** Returns the history with a few responses, outcomes and times changed. */
-function corruptHistory(
-  random: Random,
-  history: readonly Operation[],
-  probability: number,
-): readonly Operation[] {
+function corruptHistory(random: Random, history: readonly Operation[], probability: number): readonly Operation[] {
   return history.map((operation) => {
     if (!random.chance(probability)) return operation;
     const { action } = operation;
@@ -280,11 +245,7 @@ describe('checkHistory() agrees with trying every order', () => {
       { ...SMALL_HISTORY, ratios: { ...SMALL_HISTORY.ratios, set: 0.2, cas: 0.5, unknown: 0.4 } },
       1500,
     ],
-    [
-      'of transactions on two keys',
-      { ...SMALL_HISTORY, keys: 2, ratios: { ...SMALL_HISTORY.ratios, txn: 0.5 } },
-      2000,
-    ],
+    ['of transactions on two keys', { ...SMALL_HISTORY, keys: 2, ratios: { ...SMALL_HISTORY.ratios, txn: 0.5 } }, 2000],
     [
       'of mostly unknown operations',
       {
@@ -307,8 +268,7 @@ describe('checkHistory() agrees with trying every order', () => {
       if (verdict.kind !== expected) expect.fail(`seed ${seed}: ${verdict.kind}, not ${expected}`);
       if (verdict.kind !== 'violation') continue;
       violationCount += 1;
-      if (!isValidExplanation(verdict.explanation))
-        expect.fail(`seed ${seed}: the explanation proves nothing`);
+      if (!isValidExplanation(verdict.explanation)) expect.fail(`seed ${seed}: the explanation proves nothing`);
       if (verdict.explanation.reason.includes('does not fit'))
         expect.fail(`seed ${seed}: ${verdict.explanation.reason}`);
     }
@@ -327,10 +287,7 @@ describe('checkHistory() agrees with trying every order', () => {
       );
       if (hasUnknownCasResult) continue;
       const { key } = at(listSteps(at(history, 0).action), 0);
-      const initialStates = [
-        new Map(),
-        ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([[key, value]])),
-      ];
+      const initialStates = [new Map(), ...['v1', 'v2', 'v3', 'other'].map((value) => new Map([[key, value]]))];
       const isViolation = !initialStates.some((values) => hasOrder(history, values));
       const { kind } = checkHistory(history, { initialState: 'unknown' });
       if (isViolation) violationCount += 1;
@@ -378,10 +335,7 @@ describe('checkHistory() on runs of a correct store', () => {
     ['of 300 operations on a key', MIXED_HISTORY],
     ['with repeated values', { ...MIXED_HISTORY, values: 3 }],
     ['with many unknown operations', { ...MIXED_HISTORY, ratios: { ...MIXED_HISTORY.ratios, unknown: 0.2 } }],
-    [
-      'with transactions and scans',
-      { ...MIXED_HISTORY, keys: 4, ratios: { ...MIXED_HISTORY.ratios, txn: 0.3 } },
-    ],
+    ['with transactions and scans', { ...MIXED_HISTORY, keys: 4, ratios: { ...MIXED_HISTORY.ratios, txn: 0.3 } }],
   ])('accepts all histories %s', (_, params) => {
     for (let seed = 1; seed <= scaleIterations(200); seed++) {
       const verdict = checkHistory(generateCorrectHistory(new Random(`correct ${seed}`), params));
@@ -399,8 +353,7 @@ describe('checkHistory() on runs of a correct store', () => {
       testedCount += 1;
       const verdict = checkHistory(staleHistory);
       expect(verdict.kind, `seed ${seed}`).toBe('violation');
-      if (verdict.kind === 'violation')
-        expect(verdict.explanation.lines.length, `seed ${seed}`).toBeLessThan(9);
+      if (verdict.kind === 'violation') expect(verdict.explanation.lines.length, `seed ${seed}`).toBeLessThan(9);
     }
     expect(testedCount).toBeGreaterThan(count / 2);
   });
@@ -410,9 +363,7 @@ describe('checkHistory() on runs of a correct store', () => {
     let explainedCount = 0;
     for (let seed = 1; seed <= count; seed++) {
       const history = generateCorrectHistory(new Random(`mutant ${seed}`), MIXED_HISTORY);
-      const readValues = new Set(
-        history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])),
-      );
+      const readValues = new Set(history.flatMap(({ action }) => (action.kind === 'get' ? [action.value] : [])));
       const observedWrite = history.find(
         ({ action, outcome }) => action.kind === 'set' && outcome === 'ok' && readValues.has(action.value),
       );
@@ -422,8 +373,7 @@ describe('checkHistory() on runs of a correct store', () => {
       const verdict = checkHistory(corruptedHistory);
       expect(verdict.kind, `seed ${seed}`).toBe('violation');
       if (verdict.kind !== 'violation') continue;
-      if (verdict.explanation.lines.some(({ operation }) => operation.outcome === 'fail'))
-        explainedCount += 1;
+      if (verdict.explanation.lines.some(({ operation }) => operation.outcome === 'fail')) explainedCount += 1;
     }
     expect(explainedCount).toBeGreaterThan(0.8 * count);
   });

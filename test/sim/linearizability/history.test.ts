@@ -28,14 +28,8 @@ function parseText(text: string): ReturnType<typeof parseHistory> {
 
 describe('formatOperation() and parseHistory()', () => {
   test.each([
-    [
-      '1 set k v 10-25',
-      '{"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}',
-    ],
-    [
-      '2 get k - 11-19',
-      '{"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}',
-    ],
+    ['1 set k v 10-25', '{"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}'],
+    ['2 get k - 11-19', '{"process":2,"op":"get","key":"k","value":null,"start":"11","end":"19","outcome":"ok"}'],
     [
       '3 cas k v w done 30-41',
       '{"process":3,"op":"cas","key":"k","value":"w","expected":"v","swapped":true,"start":"30","end":"41","outcome":"ok"}',
@@ -83,9 +77,7 @@ describe('formatOperation() and parseHistory()', () => {
       { start: 1_732_300_000_000_000_001n, end: 1_732_300_000_000_000_002n },
     ]);
     expect(parseText(createGetLine('-5', '7'))).toMatchObject([{ start: -5n, end: 7n }]);
-    expect(() => parseText(createGetLine('1732300000000000001', '1732300000000000002'))).toThrow(
-      /start is 173/,
-    );
+    expect(() => parseText(createGetLine('1732300000000000001', '1732300000000000002'))).toThrow(/start is 173/);
   });
 
   test('accept extra fields, carriage returns, empty lines and a missing final newline', () => {
@@ -165,9 +157,7 @@ describe('parseHistory() rejects', () => {
 
   test('more steps than the limit', () => {
     const list = Array.from({ length: 50 }, () => '{"op":"get","key":"k","value":null}').join();
-    const line = encodeUtf8(
-      `{"process":1,"op":"txn","ops":[${list}],"start":"1","end":"2","outcome":"ok"}\n`,
-    );
+    const line = encodeUtf8(`{"process":1,"op":"txn","ops":[${list}],"start":"1","end":"2","outcome":"ok"}\n`);
     const reader = new HistoryReader({ ...HISTORY_LIMITS, stepsMax: 100 });
     reader.push(line);
     reader.push(line);
@@ -215,16 +205,12 @@ test('parseHistory() throws only HistoryError for any input', () => {
       if (random.chance(0.5)) bytes[offset] = random.int(0, 255);
       else
         bytes.set(
-          encodeUtf8(at(jsonFragments, random.int(0, jsonFragments.length - 1))).subarray(
-            0,
-            bytes.length - offset,
-          ),
+          encodeUtf8(at(jsonFragments, random.int(0, jsonFragments.length - 1))).subarray(0, bytes.length - offset),
           offset,
         );
     }
     const error = catchError(() => parseHistory(bytes.subarray(0, random.int(0, bytes.length))));
-    if (error !== undefined && !(error instanceof HistoryError))
-      throw new Error(`seed ${seed}`, { cause: error });
+    if (error !== undefined && !(error instanceof HistoryError)) throw new Error(`seed ${seed}`, { cause: error });
     if (error !== undefined) rejectionCount += 1;
   }
   expect(rejectionCount).toBeGreaterThan(seedCount / 3);
@@ -234,14 +220,5 @@ test('parseHistory() throws only HistoryError for any input', () => {
 test('HistoryClock keeps the order of events that have the same time in milliseconds', () => {
   const clock = new HistoryClock();
   const times = [0, 0, 1.5, 1.5, 1.500_000_1, 1.5, 2, 1e9 + 0.1].map((ms) => clock.createTimestamp(ms));
-  expect(times).toEqual([
-    0n,
-    1n,
-    1_500_000n,
-    1_500_001n,
-    1_500_002n,
-    1_500_003n,
-    2_000_000n,
-    1_000_000_000_100_000n,
-  ]);
+  expect(times).toEqual([0n, 1n, 1_500_000n, 1_500_001n, 1_500_002n, 1_500_003n, 2_000_000n, 1_000_000_000_100_000n]);
 });

@@ -63,16 +63,12 @@ describe('checkHistory() within limits', () => {
   });
 
   test('handles times that are far apart', () => {
-    const history = parseHistoryScript(
-      '1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4',
-    );
+    const history = parseHistoryScript('1 set k a 0-1 \n 1 set k b 9007199254740993-9007199254740995 \n 2 get k a 3-4');
     expect(checkHistory(history).kind).toBe('linearizable');
     const [first, second, third] = [at(history, 0), at(history, 1), at(history, 2)];
     const lateRead = { ...third, start: 9_007_199_254_740_996n, end: 9_007_199_254_740_997n };
     expect(checkHistory([first, second, lateRead]).kind).toBe('violation');
-    expect(checkHistory([first, second, { ...lateRead, start: 9_007_199_254_740_995n }]).kind).toBe(
-      'linearizable',
-    );
+    expect(checkHistory([first, second, { ...lateRead, start: 9_007_199_254_740_995n }]).kind).toBe('linearizable');
   });
 });
 
@@ -90,9 +86,7 @@ describe('checkHistory() finishes in time', () => {
     ['300 operations of 32 clients on a key', { ...MIXED_HISTORY, processes: 32 }, 1, 500],
   ])('%s', (_, params, keys, limitMs) => {
     const history = Array.from({ length: keys }, (__, i) =>
-      generateCorrectHistory(new Random(`time ${i}`), params).map((operation) =>
-        withKey(operation, `key ${i}`),
-      ),
+      generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
     ).flat();
     const check = (): void => expect(checkHistory(history)).toEqual({ kind: 'linearizable' });
     expect(measureMinCpuMs(limitMs, () => check)).toBeLessThan(limitMs);
@@ -118,10 +112,9 @@ describe('shrinking', () => {
             expect(checkSuspects(takePrefix(suspects, time), 'empty'), `${name} ${seed}: until ${time}`).toBe(
               'linearizable',
             );
-            expect(
-              checkSuspects(takeSuffix(suspects, time), 'unknown'),
-              `${name} ${seed}: since ${time}`,
-            ).toBe('linearizable');
+            expect(checkSuspects(takeSuffix(suspects, time), 'unknown'), `${name} ${seed}: since ${time}`).toBe(
+              'linearizable',
+            );
           }
         }
       }

@@ -12,11 +12,7 @@ import { ClientHistory } from '../../../src/sim/linearizability/client-history.t
 import { createRequestListener } from '../../../src/sim/time-travel/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import {
-  generateCorrectHistory,
-  MIXED_HISTORY,
-  parseHistoryScript,
-} from '../linearizability/history-script.ts';
+import { generateCorrectHistory, MIXED_HISTORY, parseHistoryScript } from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
@@ -45,10 +41,7 @@ function recordAll(history: ClientHistory, operations: readonly Operation[]): vo
 describe('the verdict', () => {
   test('lists exactly the responses that contradict each other', () => {
     const history = createHistory();
-    recordAll(
-      history,
-      parseHistoryScript('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'),
-    );
+    recordAll(history, parseHistoryScript('1 set a x 0-1 \n 1 set k red 2-3 \n 1 set k blue 4-5 \n 1 set b x 6-7'));
     expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: [] });
     recordAll(history, parseHistoryScript('1 get k red 8-9'));
     const contradiction = defined(history.status.violation, 'contradiction');
@@ -69,10 +62,7 @@ describe('the verdict', () => {
   test('reports no violation if the writes of other programs are not recorded', () => {
     const history = createHistory();
     history.markWriteMissed();
-    recordAll(
-      history,
-      parseHistoryScript('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'),
-    );
+    recordAll(history, parseHistoryScript('1 set k red 0-1 \n 1 get k blue 2-3 \n 1 set a x 4-5 \n 1 get a x 6-7'));
     expect(history.status).toEqual({ responseCount: 4, violation: undefined, uncheckableKeys: ['k'] });
   });
 });

@@ -10,14 +10,11 @@ function parseAction(text: string): Action {
 }
 
 describe('parseCommand()', () => {
-  test.each(COMMANDS.map(({ syntax }) => syntax))(
-    'parses "%s", and formats the action as the same text',
-    (form) => {
-      const action = parseAction(form);
-      expect(formatAction(action)).toBe(form);
-      expect(JSON.stringify(parseAction(formatAction(action)))).toBe(JSON.stringify(action));
-    },
-  );
+  test.each(COMMANDS.map(({ syntax }) => syntax))('parses "%s", and formats the action as the same text', (form) => {
+    const action = parseAction(form);
+    expect(formatAction(action)).toBe(form);
+    expect(JSON.stringify(parseAction(formatAction(action)))).toBe(JSON.stringify(action));
+  });
 
   test('accepts plain numbers for nodes, and "cut" for "isolate"', () => {
     expect(parseAction('cut leader')).toEqual(parseAction('isolate leader'));

@@ -25,16 +25,10 @@ describe('parseCondition()', () => {
     expect(parseCondition('leader 2')?.text).toBe('leader n2');
   });
 
-  test.each([
-    '',
-    'leader 0',
-    'leader n1 n2',
-    'committed',
-    'committed x',
-    'three leaders',
-    'color =',
-    'equals',
-  ])('rejects "%s"', (text) => expect(parseCondition(text)).toBeUndefined());
+  test.each(['', 'leader 0', 'leader n1 n2', 'committed', 'committed x', 'three leaders', 'color =', 'equals'])(
+    'rejects "%s"',
+    (text) => expect(parseCondition(text)).toBeUndefined(),
+  );
 });
 
 describe('a condition', () => {
@@ -93,9 +87,7 @@ describe('a condition', () => {
   test('counts a write as lost once no node has it any more', async () => {
     const { leader } = cluster.view();
     await runCommand(`isolate n${leader}`);
-    const pendingWrite = expect(runCommand(`set color pink via n${leader}`)).rejects.toThrow(
-      /may or may not/,
-    );
+    const pendingWrite = expect(runCommand(`set color pink via n${leader}`)).rejects.toThrow(/may or may not/);
     await runCommand('run until copies 1');
     await expect(runCommand('expect lost')).rejects.toThrow('a node still has it');
     await runCommand('run 2s');

@@ -35,11 +35,7 @@ let server: CliProcess;
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
   address = `127.0.0.1:${await findFreePorts(1)}`;
-  const args = [
-    join(ROOT, 'dist/bin/oxide-etcd.js'),
-    `--listen-client-urls=http://${address}`,
-    '--log-outputs=stdout',
-  ];
+  const args = [join(ROOT, 'dist/bin/oxide-etcd.js'), `--listen-client-urls=http://${address}`, '--log-outputs=stdout'];
   server = new CliProcess(args, { program: process.execPath });
   await server.waitForOutput(/ready to serve client requests/);
 }, 60_000);
@@ -49,30 +45,25 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-test(
-  'the shell sessions in the guide print the documented output',
-  requirePrograms('etcdctl', 'curl'),
-  async () => {
-    const steps = findBlocks('etcd').join('').split(/^\$ /m).slice(1);
-    expect(steps.length).toBeGreaterThan(15);
-    for (const step of steps) {
-      const [command = '', ...lines] = step.split('\n');
-      const args = ['-ec', command.replace('localhost:2379', address)];
-      const output = await runAndReadOutput(args, folder, {
-        binary: 'sh',
-        env: { ETCDCTL_ENDPOINTS: address },
-      });
-      expect(output, command).toBe(lines.join('\n'));
-    }
-  },
-);
+test('the shell sessions in the guide print the documented output', requirePrograms('etcdctl', 'curl'), async () => {
+  const steps = findBlocks('etcd').join('').split(/^\$ /m).slice(1);
+  expect(steps.length).toBeGreaterThan(15);
+  for (const step of steps) {
+    const [command = '', ...lines] = step.split('\n');
+    const args = ['-ec', command.replace('localhost:2379', address)];
+    const output = await runAndReadOutput(args, folder, {
+      binary: 'sh',
+      env: { ETCDCTL_ENDPOINTS: address },
+    });
+    expect(output, command).toBe(lines.join('\n'));
+  }
+});
 
 const unindent = (code: string): string => code.replaceAll(/^\t+/gm, '');
 
 test('the Go excerpts in the guide match the test programs', () => {
   expect(findBlocks('excerpt')).not.toEqual([]);
-  for (const excerpt of findBlocks('excerpt'))
-    expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
+  for (const excerpt of findBlocks('excerpt')) expect(unindent(readPage(SOURCE))).toContain(unindent(excerpt));
 });
 
 /** Runs the test of one version of a program with a key of its own, and returns the verdict. */
@@ -102,15 +93,12 @@ describe("etcd's Go client", requirements, () => {
   });
 
   // These programs wait for real seconds and do not disturb each other, so they all run at once.
-  test.concurrent.each(['keep-alive', 'expiry'])(
-    '%s: only the faulty program fails, every time',
-    async (name) => {
-      const pairs = RUN_INDEXES.map((index) =>
-        Promise.all([runProgram(name, 'faulty', index), runProgram(name, 'correct', index)]),
-      );
-      expect(await Promise.all(pairs)).toEqual(
-        RUN_INDEXES.map(() => ['fail: the service is no longer registered\n', 'pass\n']),
-      );
-    },
-  );
+  test.concurrent.each(['keep-alive', 'expiry'])('%s: only the faulty program fails, every time', async (name) => {
+    const pairs = RUN_INDEXES.map((index) =>
+      Promise.all([runProgram(name, 'faulty', index), runProgram(name, 'correct', index)]),
+    );
+    expect(await Promise.all(pairs)).toEqual(
+      RUN_INDEXES.map(() => ['fail: the service is no longer registered\n', 'pass\n']),
+    );
+  });
 });

@@ -23,17 +23,7 @@ function openExecutor(cluster: ShownCluster): { executor: Executor; run: (line: 
 
 test('actions that need virtual time fail with a message that suggests the simulated demo', async () => {
   const { run } = openExecutor(await getSharedCluster());
-  const timeCommands = [
-    'run',
-    'stop',
-    'run 1s',
-    'run until leader',
-    'step',
-    'back',
-    'faster',
-    'undo',
-    'share',
-  ];
+  const timeCommands = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messageCommands = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
   for (const line of [...timeCommands, ...messageCommands, 'power cut'])
     await expect(run(line), line).rejects.toThrow('demo --simulated');

@@ -56,10 +56,7 @@ test('a write is lost if two of five nodes count as a majority', async () => {
   const executor = await startExecutor('commits-one-short');
   await writeToMinority(executor);
   const { violation } = executor.history.status;
-  expect(violation?.lines.map(({ text }) => text)).toEqual([
-    'set "color" to "red"',
-    'get "color" saw nothing',
-  ]);
+  expect(violation?.lines.map(({ text }) => text)).toEqual(['set "color" to "red"', 'get "color" saw nothing']);
 });
 
 test('"expect history" fails with the responses that contradict each other', async () => {
@@ -67,9 +64,7 @@ test('"expect history" fails with the responses that contradict each other', asy
   expect(await runCommand(executor, 'expect history')).toEqual({ text: 'Yes: history' });
   await writeToMinority(executor);
   const violationText = 'set "color" to "red", then get "color" saw nothing';
-  await expect(runCommand(executor, 'expect history')).rejects.toThrow(
-    `Expected history, found ${violationText}`,
-  );
+  await expect(runCommand(executor, 'expect history')).rejects.toThrow(`Expected history, found ${violationText}`);
 });
 
 test('the same actions cause no violation in the correct store', async () => {

@@ -45,14 +45,8 @@ describe('a violation', () => {
       [createPutStep('k', 'a', 2), createPutStep('k', 'b', 3), createGetStep('k', 'a', 2, 9)],
     ],
     ['a lost write whose revision is used again', [createPutStep('k', 'a', 2), createPutStep('j', 'b', 2)]],
-    [
-      'a lost write whose revision another program got',
-      [createPutStep('k', 'a', 2), createGetStep('k', 'b', 2, 2)],
-    ],
-    [
-      'a lost key',
-      [createPutStep('k', 'a', 2), createPutStep('j', 'b', 3), createGetStep('k', undefined, 0, 3)],
-    ],
+    ['a lost write whose revision another program got', [createPutStep('k', 'a', 2), createGetStep('k', 'b', 2, 2)]],
+    ['a lost key', [createPutStep('k', 'a', 2), createPutStep('j', 'b', 3), createGetStep('k', undefined, 0, 3)]],
     ['a lost deletion', [createPutStep('k', 'a', 2), DELETED, createGetStep('k', 'a', 2, 9)]],
     ['a lost compare-and-set', [createPutStep('k', 'a', 2), SWAPPED, createGetStep('k', 'a', 2, 9)]],
     [
@@ -123,9 +117,7 @@ test('a correct store has no violation, despite overlapping requests, timeouts a
           await pendingResult.then(delay);
           return pendingResult;
         };
-        await (isRecorded ? history.record('load', step, send, (reply) => reply) : send()).catch(
-          () => undefined,
-        );
+        await (isRecorded ? history.record('load', step, send, (reply) => reply) : send()).catch(() => undefined);
       }
     };
     await Promise.all([runClient(true), runClient(true), runClient(true), runClient(seed % 2 === 0)]);

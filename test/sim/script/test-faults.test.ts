@@ -110,34 +110,31 @@ describe.each([
     unavailablePattern: /"code":"unavailable"/,
     unknownPattern: /"code":"unknown"/,
   },
-])(
-  'through $protocol',
-  ({ watch, write, eventPattern, compactedPattern, unavailablePattern, unknownPattern }) => {
-    test.each([
-      ['release watches', eventPattern],
-      ['disconnect watches', unavailablePattern],
-      ['compact\nrelease watches', compactedPattern],
-    ])('a held watch gets nothing until %j', async (script, expected) => {
-      const read = watch();
-      await waitForMatch(read, /revision/);
-      await run('hold watches');
-      await put('a');
-      await put('a');
-      expect(read()).not.toMatch(eventPattern);
-      await run(script);
-      await waitForMatch(read, expected);
-      expect(eventPattern.test(read())).toBe(expected === eventPattern);
-    });
+])('through $protocol', ({ watch, write, eventPattern, compactedPattern, unavailablePattern, unknownPattern }) => {
+  test.each([
+    ['release watches', eventPattern],
+    ['disconnect watches', unavailablePattern],
+    ['compact\nrelease watches', compactedPattern],
+  ])('a held watch gets nothing until %j', async (script, expected) => {
+    const read = watch();
+    await waitForMatch(read, /revision/);
+    await run('hold watches');
+    await put('a');
+    await put('a');
+    expect(read()).not.toMatch(eventPattern);
+    await run(script);
+    await waitForMatch(read, expected);
+    expect(eventPattern.test(read())).toBe(expected === eventPattern);
+  });
 
-    test('a failed write is not applied, and one without a response is applied once', async () => {
-      await run('fail 1\nlose response');
-      await waitForMatch(write(), unavailablePattern);
-      expect(await readVersion('a')).toBe(0);
-      await waitForMatch(write(), unknownPattern);
-      expect(await readVersion('a')).toBe(1);
-    });
-  },
-);
+  test('a failed write is not applied, and one without a response is applied once', async () => {
+    await run('fail 1\nlose response');
+    await waitForMatch(write(), unavailablePattern);
+    expect(await readVersion('a')).toBe(0);
+    await waitForMatch(write(), unknownPattern);
+    expect(await readVersion('a')).toBe(1);
+  });
+});
 
 describe('watches', () => {
   test('end with `Unavailable` when disconnected, and fail on release if their revision was compacted while they were held', async () => {
@@ -154,9 +151,7 @@ describe('watches', () => {
     await readRevision();
     expect(watches.map(({ responses }) => responses.length)).toEqual([1, 1, 1]);
     await run('release watches');
-    await until('every watch has a second response', () =>
-      watches.every(({ responses }) => responses.length === 2),
-    );
+    await until('every watch has a second response', () => watches.every(({ responses }) => responses.length === 2));
     for (const { responses } of [earlyWatch, lateWatch])
       expect(responses[1]).toMatchObject({ canceled: true, compact_revision: revision });
     expect(watchAtCompaction.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
@@ -293,9 +288,7 @@ describe('reset', () => {
     expect(Object(at((await call('Lease/LeaseLeases', {})).responses, 0)).leases).toBeUndefined();
     expect(await readRevision()).toBeGreaterThan(revision);
     for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
-    await until('the watch has an event', () =>
-      watch.responses.some((response) => 'events' in Object(response)),
-    );
+    await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
     await run('run 100ms');
     const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
     const hardware = { disk: 'healthy', clock: 'normal' };
@@ -308,9 +301,7 @@ describe('reset', () => {
   test('keeps watches open, or ends them with the compaction error if the history is lost', async () => {
     const watch = await openWatch();
     await run('crash leader\nreset\nset a 1');
-    await until('the watch has an event', () =>
-      watch.responses.some((response) => 'events' in Object(response)),
-    );
+    await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
     await run('wipe n1\nwipe n2\nreset');
     await until('the watch has ended', () => 'compact_revision' in Object(watch.responses.at(-1)));
   });
@@ -331,9 +322,7 @@ test('the NOSPACE alarm rejects every request that adds data, until the last ala
     call('KV/Txn', { failure: [{ request_txn: { success: [{ request_put: { key } }] } }] }),
     call('Lease/LeaseGrant', { TTL: '60' }),
   ]);
-  expect(rejections.map(({ message }) => message)).toEqual(
-    Array(3).fill('etcdserver: mvcc: database space exceeded'),
-  );
+  expect(rejections.map(({ message }) => message)).toEqual(Array(3).fill('etcdserver: mvcc: database space exceeded'));
   expect(await readVersion('a')).toBe(1);
   await call('KV/DeleteRange', { key });
   expect(await readVersion('a')).toBe(0);

@@ -50,13 +50,10 @@ test('time runs by default and after a reset, so a lease expires by itself', asy
   await expect.poll(() => hasKey('session'), { timeout: 10_000 }).toBe(false);
 });
 
-test.each(['run', 'stop'])(
-  'a jump in time keeps the clock running or stopped, as "%s" left it',
-  async (command) => {
-    await run(`${command}\nrun 62m\nrun until leader`);
-    expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
-  },
-);
+test.each(['run', 'stop'])('a jump in time keeps the clock running or stopped, as "%s" left it', async (command) => {
+  await run(`${command}\nrun 62m\nrun until leader`);
+  expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
+});
 
 test.each(['heal', 'crash n3', 'freeze n3', 'disk n3 full', 'load on'])(
   'requests do not move a stopped clock after "%s"',

@@ -71,9 +71,7 @@ const SUITE: Suite = {
 
   'a watch continues after a partition': async (client, { run }) => {
     const watcher = await client.watch().key('color').create();
-    const watchedValue = new Promise((resolve) =>
-      watcher.once('put', ({ value }) => resolve(value.toString())),
-    );
+    const watchedValue = new Promise((resolve) => watcher.once('put', ({ value }) => resolve(value.toString())));
     await run('isolate leader');
     await client.put('color').value('green');
     expect(await watchedValue).toBe('green');

@@ -72,9 +72,7 @@ test('time stays stopped while a watch waits, and the same requests give the sam
   const otherStore = await TestStore.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
   const client = connectTo(otherStore);
   const secondPut = await put(client, 'a');
-  expect(Object(at(firstPut.responses, 0)).header.revision).toBe(
-    Object(at(secondPut.responses, 0)).header.revision,
-  );
+  expect(Object(at(firstPut.responses, 0)).header.revision).toBe(Object(at(secondPut.responses, 0)).header.revision);
   client.close();
   await otherStore.stop();
 });

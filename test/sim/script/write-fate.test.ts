@@ -18,10 +18,7 @@ afterEach(async () => {
 });
 
 /** Writes to an isolated leader, and returns the state of that write after each command. */
-async function trackWrite(
-  request: ClientRequest,
-  ...commands: readonly string[]
-): Promise<readonly string[]> {
+async function trackWrite(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });
   const executor = new Executor(cluster);
   cleanups.push(
@@ -44,8 +41,7 @@ async function trackWrite(
   for (const command of commands) {
     await runCommand(command.replace('LEADER', `n${leader}`));
     const outcome = write?.outcome;
-    const holders =
-      write !== undefined && outcome === 'logged' ? listNodesWithWrite(write, cluster.view().nodes) : [];
+    const holders = write !== undefined && outcome === 'logged' ? listNodesWithWrite(write, cluster.view().nodes) : [];
     states.push([outcome, ...holders.map((id) => (id === leader ? 'LEADER' : id))].join(' '));
   }
   await Promise.all([executor.close(), response]);

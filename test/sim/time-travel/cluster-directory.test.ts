@@ -82,9 +82,7 @@ describe('the data directory of a VirtualCluster', () => {
     rmSync(join(dataDir, 'node-1'), { recursive: true });
     const second = await startCluster({ dataDir });
     const rejectingNodes = new Set<number>();
-    second.onEvent(
-      ({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && rejectingNodes.add(node),
-    );
+    second.onEvent(({ kind, node, text }) => kind === 'rejectPeer' && text.includes('n1') && rejectingNodes.add(node));
     await until('both other nodes reject n1', () => rejectingNodes.size === 2);
     expect(await second.client().getText('color')).toBe('red');
   });

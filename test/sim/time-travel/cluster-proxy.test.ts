@@ -57,10 +57,7 @@ test.each([...FAULTS, 'disk leader failing'])('no call is affected by "%s"', asy
     put(),
   ]);
   expect([health.status, putOutcome.code, status.leader]).toEqual([200, 0, status.header.member_id]);
-  await until(
-    'both streams have responses',
-    () => listVersions().length >= 2 && renewals.responses.length === 1,
-  );
+  await until('both streams have responses', () => listVersions().length >= 2 && renewals.responses.length === 1);
   expect(listVersions()).toEqual([1, 2]);
 });
 
@@ -108,10 +105,7 @@ test.each(['crash n1\ncrash n2', 'crash n1\ncrash n2\ncrash n3', 'partition n1 |
     expect((await fetch(`http://${address}/do`, { method: 'POST', body })).status).toBe(200);
     const listLaterVersions = watch();
     await put();
-    await until(
-      'the watches have the write',
-      () => listVersions().length >= 2 && listLaterVersions().length > 0,
-    );
+    await until('the watches have the write', () => listVersions().length >= 2 && listLaterVersions().length > 0);
     expect([listVersions(), listLaterVersions()]).toEqual([[1, 2], [2]]);
   },
 );

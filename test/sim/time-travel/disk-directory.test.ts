@@ -36,10 +36,7 @@ function readRealFiles(path: string): ReadonlyMap<string, string> {
 
 /** Returns the contents of the files that would survive any power cut as hex, by path. */
 function readDurableFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
-  const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(
-    new Random('unused'),
-    'worst',
-  );
+  const crashedDisk = new CrashFileSystem({ image: structuredClone(fs.image) }).crash(new Random('unused'), 'worst');
   const files: (readonly [string, string])[] = [];
   const walk = (path: string): void => {
     for (const name of crashedDisk.list(path)) {

@@ -40,10 +40,7 @@ test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 
     for (const id of nodes) scheduler.start(id);
     for (const [i, id] of eager.slice(0, 3).entries()) {
       scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
-      expect([scheduler.leader, scheduler.node(id).observation?.raft.term], `seed ${seed}`).toEqual([
-        id,
-        i + 1,
-      ]);
+      expect([scheduler.leader, scheduler.node(id).observation?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
       scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());
       scheduler.crash(id);
     }

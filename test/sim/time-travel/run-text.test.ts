@@ -35,9 +35,7 @@ async function runCommands(cluster: VirtualCluster, commands: readonly string[])
 }
 
 /** Replays a run on a new cluster, with an executor that observes it. */
-async function replay(
-  run: SharedRun,
-): Promise<{ readonly cluster: VirtualCluster; readonly executor: Executor }> {
+async function replay(run: SharedRun): Promise<{ readonly cluster: VirtualCluster; readonly executor: Executor }> {
   const cluster = await VirtualCluster.start({ ...run, mutantRegistry: mutantRegistry, isForReplay: true });
   const executor = await runCommands(cluster, []);
   await cluster.playSharedRun(run);
@@ -106,9 +104,7 @@ describe('a run as text', () => {
     expect(await cluster.time.share()).toBe(text);
     const events: ClusterEvent[] = [];
     cluster.onEvent((event) => events.push(event));
-    expect(events.map(({ text: eventText }) => eventText)).toEqual(
-      expect.arrayContaining(['load on', 'crash n1']),
-    );
+    expect(events.map(({ text: eventText }) => eventText)).toEqual(expect.arrayContaining(['load on', 'crash n1']));
     cluster.time.control('eventBack');
     expect(cluster.view().atMs).toBeLessThan(first.view().atMs);
     cluster.time.control('event');
@@ -157,8 +153,7 @@ describe('a run as text', () => {
     const [pendingWrite, changes] = [client.set('w/a', '1'), client.watch('w/', { after: 0 })];
     const watchedValues: string[] = [];
     const reading = (async () => {
-      for await (const { value } of changes)
-        watchedValues.push(String(decodeUtf8(value ?? new Uint8Array(0))));
+      for await (const { value } of changes) watchedValues.push(String(decodeUtf8(value ?? new Uint8Array(0))));
     })();
     await executor.perform({ kind: 'runFor', ms: 100 });
     await pendingWrite;
@@ -234,9 +229,7 @@ describe('a run as text', () => {
     );
     const offset = 8;
     const otherCharacter = text[offset] === 'A' ? 'B' : 'A';
-    expect(await readRejection(text.slice(0, offset) + otherCharacter + text.slice(offset + 1))).toContain(
-      'damaged',
-    );
+    expect(await readRejection(text.slice(0, offset) + otherCharacter + text.slice(offset + 1))).toContain('damaged');
     expect(await readRejection(forgeText('AAAA'))).toMatch(/unpacked|its contents are invalid/);
     expect(await readRejection('x'.repeat(9_000_000))).toContain('characters');
     expect(await readRejection(await encodeRun({ ...createRun(), version: 'latest; rm' }))).toContain(

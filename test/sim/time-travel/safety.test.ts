@@ -101,13 +101,7 @@ describe('a rule that is switched off', () => {
       `${WRITE_SCRIPT}; power cut; restart all; run until leader; get x`,
       undefined,
     ],
-    [
-      'looks-only-at-the-index',
-      'Log Matching',
-      3,
-      `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`,
-      'AppendEntries',
-    ],
+    ['looks-only-at-the-index', 'Log Matching', 3, `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`, 'AppendEntries'],
     [
       'looks-only-at-the-index',
       'State Machine Safety',
@@ -172,10 +166,7 @@ test('conditions can refer to logs and terms', () =>
       'snapshot on n3',
       'follower n1',
     ];
-    const check = async (
-      trueConditions: readonly string[],
-      falseConditions: readonly string[],
-    ): Promise<void> => {
+    const check = async (trueConditions: readonly string[], falseConditions: readonly string[]): Promise<void> => {
       for (const text of trueConditions) await runCommands(executor, `expect ${text}`);
       for (const text of [...falseConditions, 'violated'])
         await expect(runCommands(executor, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);

@@ -61,9 +61,7 @@ describe('TimeTravel', () => {
       leader: 0,
       time: { isRunning: false, isPast: false },
     });
-    expect(
-      user.cluster.nodes.filter(({ state, client }) => state === 'running' && client !== ''),
-    ).toHaveLength(4);
+    expect(user.cluster.nodes.filter(({ state, client }) => state === 'running' && client !== '')).toHaveLength(4);
     expect(await pendingWrite).toMatchObject({ code: 'unknown' });
     await user.run('run until leader n2');
     const { cluster } = await User.start({ ...setup });
@@ -132,10 +130,7 @@ describe('TimeTravel', () => {
     const thirdNode = 6 - firstLeader - secondLeader;
     await user.run(`isolate n${thirdNode}`);
     expect(cluster.view()).toMatchObject({ atMs, leader: 0, time: { isPast: false } });
-    expect(cluster.time.commands().map(({ text }) => text)).toEqual([
-      `crash n${firstLeader}`,
-      `isolate n${thirdNode}`,
-    ]);
+    expect(cluster.time.commands().map(({ text }) => text)).toEqual([`crash n${firstLeader}`, `isolate n${thirdNode}`]);
     await user.run('run 1s');
     do {
       expect(cluster.view().leader).toBe(0);

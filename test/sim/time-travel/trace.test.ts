@@ -109,9 +109,9 @@ describe('a trace', () => {
           for (const { id } of sent) inFlightIds.add(id);
           expect(received.filter(({ id }) => !inFlightIds.delete(id))).toEqual([]);
           for (const { message, status } of pending) if (status === 'lost') inFlightIds.delete(message.id);
-          expect(
-            new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id)),
-          ).toEqual(inFlightIds);
+          expect(new Set(pending.filter(({ status }) => status !== 'lost').map(({ message }) => message.id))).toEqual(
+            inFlightIds,
+          );
         }
       }),
   );

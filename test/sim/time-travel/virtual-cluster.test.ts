@@ -254,13 +254,9 @@ describe('hardware fault commands', () => {
   test('a node with a fast clock times out although heartbeats arrive on time', async () => {
     const { student, leader } = await startWithLeader();
     const fastClockId = (leader % NODES.length) + 1;
-    await student.stepUntil(
-      () => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.leader === leader,
-    );
+    await student.stepUntil(() => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.leader === leader);
     await student.enter(`clock n${fastClockId} fast`);
-    await student.stepUntil(
-      () => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.role === 'preCandidate',
-    );
+    await student.stepUntil(() => student.cluster.view().nodes[fastClockId - 1]?.status?.raft.role === 'preCandidate');
     expect(student.cluster.view().leader).toBe(leader);
   });
 

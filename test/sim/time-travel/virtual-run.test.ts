@@ -123,8 +123,6 @@ describe('VirtualRun', () => {
     const host = createHost();
     await expect(run.replay(host, { ...position, actCount: 1000 })).rejects.toThrow('the recording is full');
     expect(run.position).toEqual(position);
-    await expect(run.replay(host, { ...position, hash: '0' })).rejects.toThrow(
-      'The run has diverged before 1.200 s',
-    );
+    await expect(run.replay(host, { ...position, hash: '0' })).rejects.toThrow('The run has diverged before 1.200 s');
   });
 });

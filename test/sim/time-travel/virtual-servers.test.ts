@@ -37,9 +37,7 @@ describe('the servers of a VirtualCluster', () => {
     cluster.time.control('run');
     const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
     const server = at(cluster.nodes, 0).client;
-    expect(
-      await sendLine(server, { Cas: { key: 'k', expected: largeValue, value: largeValue } }),
-    ).toMatchObject({
+    expect(await sendLine(server, { Cas: { key: 'k', expected: largeValue, value: largeValue } })).toMatchObject({
       status: 'error',
       code: 'too_large',
     });

@@ -4,12 +4,7 @@ import { describe, expect, test } from 'vitest';
 
 import { StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import {
-  type CrashFileSystem,
-  type Errno,
-  type CallInterceptor,
-  PowerCut,
-} from '../../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, type Errno, type CallInterceptor, PowerCut } from '../../../src/sim/engine/disk.ts';
 import type { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import type { LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import {
@@ -78,8 +73,7 @@ function createBaseDisk(): CrashFileSystem {
   const fs = newDisk();
   fs.makeDirectory(DIRECTORY);
   fs.syncDirectory('data');
-  for (const [name, text] of BASE_FILES)
-    fs.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
+  for (const [name, text] of BASE_FILES) fs.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return fs;
 }
 
@@ -88,8 +82,7 @@ function copyDisk(fs: CrashFileSystem): CrashFileSystem {
   const copy = newDisk();
   copy.makeDirectory(DIRECTORY);
   copy.syncDirectory('data');
-  for (const [name, text] of captureFiles(fs))
-    copy.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
+  for (const [name, text] of captureFiles(fs)) copy.overwriteFile(`${DIRECTORY}/${name}`, Buffer.from(text, 'latin1'));
   return copy;
 }
 
@@ -212,57 +205,48 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
     [`${errno} once`, (n: number) => failNthCall(n, { kind: 'error', errno })] as const,
     [
       `${errno} on every call from the nth`,
-      (n: number) => (call: { readonly number: number }) =>
-        call.number >= n ? { kind: 'error', errno } : undefined,
+      (n: number) => (call: { readonly number: number }) => (call.number >= n ? { kind: 'error', errno } : undefined),
     ] as const,
   ]);
 
-  test.each(faults)(
-    '%s: reads stay correct, both immediately and after a restart',
-    (name, createIntercept) => {
-      let failures = 0;
-      const random = new Random(name);
-      for (
-        let n = random.int(1, FAULT_STRIDE);
-        n <= faultFreeRun.calls;
-        n += random.int(1, 2 * FAULT_STRIDE)
-      ) {
-        const fs = createBaseDisk();
-        fs.intercept = createIntercept(n);
-        let store: LsmStore | undefined;
-        let isDone = false;
-        try {
-          store = openStore(fs, OPTIONS);
-          run(store);
-          isDone = true;
-        } catch (error) {
-          if (!(error instanceof StorageError)) throw error;
-          failures += 1;
-        }
-        fs.intercept = undefined;
-        if (store !== undefined) {
-          // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
-          const results = collectResults(store.engine).join();
-          const isLegalState = [oldContents, unflushedContents, faultFreeRun.contents].some(
-            (state) => state.readResults.join() === results,
-          );
-          if (!isLegalState || (isDone && results !== faultFreeRun.contents.readResults.join()))
-            expect.fail(`call ${n}: wrong read results`);
-        }
-        if (random.chance(0.5)) {
-          store?.close();
-          expect(fs.openFileCount, `call ${n}`).toBe(0);
-        }
-        const contents = recoverCached(
-          random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
-        );
-        const isNew = isSame(contents, faultFreeRun.contents);
-        if (!isNew && !isSame(contents, oldContents))
-          expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
+  test.each(faults)('%s: reads stay correct, both immediately and after a restart', (name, createIntercept) => {
+    let failures = 0;
+    const random = new Random(name);
+    for (let n = random.int(1, FAULT_STRIDE); n <= faultFreeRun.calls; n += random.int(1, 2 * FAULT_STRIDE)) {
+      const fs = createBaseDisk();
+      fs.intercept = createIntercept(n);
+      let store: LsmStore | undefined;
+      let isDone = false;
+      try {
+        store = openStore(fs, OPTIONS);
+        run(store);
+        isDone = true;
+      } catch (error) {
+        if (!(error instanceof StorageError)) throw error;
+        failures += 1;
       }
-      expect(failures).toBeGreaterThan(2);
-    },
-  );
+      fs.intercept = undefined;
+      if (store !== undefined) {
+        // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
+        const results = collectResults(store.engine).join();
+        const isLegalState = [oldContents, unflushedContents, faultFreeRun.contents].some(
+          (state) => state.readResults.join() === results,
+        );
+        if (!isLegalState || (isDone && results !== faultFreeRun.contents.readResults.join()))
+          expect.fail(`call ${n}: wrong read results`);
+      }
+      if (random.chance(0.5)) {
+        store?.close();
+        expect(fs.openFileCount, `call ${n}`).toBe(0);
+      }
+      const contents = recoverCached(
+        random.chance(0.3) ? copyDisk(fs) : fs.crash(random, random.chance(0.5) ? 'worst' : 'any'),
+      );
+      const isNew = isSame(contents, faultFreeRun.contents);
+      if (!isNew && !isSame(contents, oldContents)) expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
+    }
+    expect(failures).toBeGreaterThan(2);
+  });
 });
 
 /** Runs random flushes, compactions, restarts, power cuts and installations on a tree, and compares it with a model. */
@@ -304,8 +288,7 @@ function runRandomOperations(seed: string): {
 
   for (let step = 0; step < 60; step++) {
     const choice = random.int(0, 9);
-    if (choice <= 3)
-      writeRandomVersions(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
+    if (choice <= 3) writeRandomVersions(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
     else if (choice <= 5) {
       const versions = model.versions.length;
       saveCheckpoint(store, { index: durable.index + 1, term: 1 }, [seed]);

@@ -48,9 +48,7 @@ describe('LsmStore', () => {
     for (let key = 0; key < 1000; key += 7) {
       const name = `key${String(key).padStart(5, '0')}`;
       for (const revision of [300, 600, 1000, NOW])
-        expect(describeVersion(store.engine.get(name, revision))).toBe(
-          describeVersion(model.get(name, revision)),
-        );
+        expect(describeVersion(store.engine.get(name, revision))).toBe(describeVersion(model.get(name, revision)));
     }
   });
 
@@ -73,14 +71,7 @@ describe('LsmStore', () => {
     const { fs, store } = createFilledStore();
     store.close();
     const image = captureFiles(fs);
-    for (const name of [
-      '000900.sst',
-      '000901.state',
-      'MANIFEST-000099',
-      'CURRENT.tmp',
-      'incoming-x.part',
-      '.DS_Store',
-    ])
+    for (const name of ['000900.sst', '000901.state', 'MANIFEST-000099', 'CURRENT.tmp', 'incoming-x.part', '.DS_Store'])
       fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
     openStore(fs).close();
     expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...image]));
@@ -175,8 +166,7 @@ describe('LsmStore', () => {
     const fs = newDisk();
     const store = openStore(fs);
     saveCheckpoint(store, { index: 7, term: 2 }, ['first']);
-    const findStateFile = (): string =>
-      fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
+    const findStateFile = (): string => fs.list(DIRECTORY).find((file) => file.endsWith('.state')) ?? expect.fail();
     const firstStateBytes = fs.peekFile(`${DIRECTORY}/${findStateFile()}`);
     store.close();
     const otherFs = newDisk();
@@ -323,9 +313,7 @@ describe('back-pressure', () => {
   test('puts must come in revision order, even across flushes and restarts', () => {
     const { fs, store, writer } = createFilledStore();
     const staleVersion = { key: 'x', sub: 0, created: 1, version: 1, lease: 0n, value: '' };
-    expect(() => store.engine.put({ ...staleVersion, revision: writer.revision - 1 })).toThrow(
-      'in revision order',
-    );
+    expect(() => store.engine.put({ ...staleVersion, revision: writer.revision - 1 })).toThrow('in revision order');
     store.close();
     const reopenedStore = openStore(fs);
     expect(() => reopenedStore.engine.put({ ...staleVersion, revision: writer.revision - 1 })).toThrow(
@@ -336,10 +324,7 @@ describe('back-pressure', () => {
 
 describe('compaction', () => {
   test('is aborted on a full disk and retried later, without losing data or leaving files', () => {
-    const { fs, store, model, writer, index } = createFilledStore(
-      { ...TINY_OPTIONS, level0Tables: 5 },
-      { rounds: 4 },
-    );
+    const { fs, store, model, writer, index } = createFilledStore({ ...TINY_OPTIONS, level0Tables: 5 }, { rounds: 4 });
     writeRandomVersions(writer, new Random('more'), { count: 60 });
     saveCheckpoint(store, { index: index + 1, term: 1 });
     const filesBefore = fs.list(DIRECTORY);

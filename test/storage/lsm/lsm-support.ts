@@ -65,11 +65,7 @@ export function newDisk(): CrashFileSystem {
   return fs;
 }
 
-export function openStore(
-  fs: CrashFileSystem,
-  options: LsmOptions = TINY_OPTIONS,
-  compactor?: Compactor,
-): LsmStore {
+export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY_OPTIONS, compactor?: Compactor): LsmStore {
   return tidyStore(openWithOrphans(fs, options, compactor));
 }
 
@@ -94,9 +90,7 @@ export function openWithOrphans(
 /** Maps the name of each file in the store's directory to its contents, as a Latin-1 string. */
 export function captureFiles(fs: CrashFileSystem): ReadonlyMap<string, string> {
   return new Map(
-    fs
-      .list(DIRECTORY)
-      .map((name) => [name, Buffer.from(fs.peekFile(`${DIRECTORY}/${name}`)).toString('latin1')]),
+    fs.list(DIRECTORY).map((name) => [name, Buffer.from(fs.peekFile(`${DIRECTORY}/${name}`)).toString('latin1')]),
   );
 }
 
@@ -105,10 +99,7 @@ export function listExpectedFiles(fs: CrashFileSystem): readonly string[] {
   const manifest = new Manifest({ fs, directory: DIRECTORY });
   const { state, name } = manifest;
   manifest.close();
-  const tableFiles = Array.from(
-    iterateTables(state.levels),
-    ({ meta }) => `${formatFileNumber(meta.number)}.sst`,
-  );
+  const tableFiles = Array.from(iterateTables(state.levels), ({ meta }) => `${formatFileNumber(meta.number)}.sst`);
   const files = ['CURRENT', name, ...tableFiles];
   if (state.checkpoint !== undefined) files.push(`${formatFileNumber(state.checkpoint.number)}.state`);
   return files.toSorted();

@@ -41,11 +41,7 @@ describe('sending and receiving', () => {
     };
     store.install(incoming);
     fs.intercept = undefined;
-    expect(writeCalls).toEqual([
-      'write data/lsm/MANIFEST-n',
-      'write data/lsm/CURRENT.tmp',
-      'rename data/lsm/CURRENT',
-    ]);
+    expect(writeCalls).toEqual(['write data/lsm/MANIFEST-n', 'write data/lsm/CURRENT.tmp', 'rename data/lsm/CURRENT']);
     expect(countTablesPerLevel(store)).toEqual(countTablesPerLevel(sender));
     expect(readContents(store)).toEqual(readContents(sender));
     store.close();
@@ -172,9 +168,7 @@ describe('sending and receiving', () => {
     const filesBefore = new Set(fs.list(DIRECTORY));
     const incoming = store.receive(getSourceIdentity(sender, source));
     deliverParts(incoming, readParts(source), new Random(1));
-    const receivedTables = fs
-      .list(DIRECTORY)
-      .filter((name) => !filesBefore.has(name) && name.endsWith('.sst'));
+    const receivedTables = fs.list(DIRECTORY).filter((name) => !filesBefore.has(name) && name.endsWith('.sst'));
     expect(receivedTables.length).toBe(countTablesPerLevel(sender).reduce((sum, count) => sum + count, 0));
     const damagedFile = `${DIRECTORY}/${receivedTables[1] ?? ''}`;
     const bytes = fs.peekFile(damagedFile);

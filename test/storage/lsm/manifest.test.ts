@@ -126,16 +126,10 @@ describe('Manifest', () => {
     const manifest = openManifest(createEmptyDisk());
     manifest.append(createEdit(1));
     expect(() => manifest.append({ added: [], removed: [77], nextNumber: 9 })).toThrow('removes table 77');
-    expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow(
-      'moves the next number back',
-    );
-    expect(() => manifest.append({ ...createEdit(2), nextNumber: 4 })).toThrow(
-      'the next free file number is 4',
-    );
+    expect(() => manifest.append({ added: [], removed: [], nextNumber: 1 })).toThrow('moves the next number back');
+    expect(() => manifest.append({ ...createEdit(2), nextNumber: 4 })).toThrow('the next free file number is 4');
     manifest.append(createEdit(2));
-    expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow(
-      'horizon back',
-    );
+    expect(() => manifest.append({ added: [], removed: [], horizon: 1, nextNumber: 9 })).toThrow('horizon back');
     expect(manifest.state).toEqual(STATES[2]);
   });
 
@@ -195,19 +189,7 @@ describe('parseEdit()', () => {
 
   test('rejects an edit in which any field is missing or has the wrong type', () => {
     const validEdit: unknown = JSON.parse(formatEdit(createEdit(3)));
-    const invalidValues: readonly unknown[] = [
-      undefined,
-      null,
-      -1,
-      0.5,
-      'x',
-      '\u0100',
-      {},
-      [],
-      2 ** 53,
-      2 ** 32,
-      7,
-    ];
+    const invalidValues: readonly unknown[] = [undefined, null, -1, 0.5, 'x', '\u0100', {}, [], 2 ** 53, 2 ** 32, 7];
     let rejectedCount = 0;
     // Tries each invalid value in each field below `value`. `rebuildEdit` returns the whole edit with `value` replaced.
     const mutateFields = (value: unknown, rebuildEdit: (replacement: unknown) => unknown): void => {

@@ -59,17 +59,12 @@ function filterVisibleNaively(all: readonly Version[], revision: number): readon
       !isTombstone(version) &&
       version.revision <= revision &&
       !all.some(
-        (other) =>
-          other.key === version.key && other.revision <= revision && other.revision > version.revision,
+        (other) => other.key === version.key && other.revision <= revision && other.revision > version.revision,
       ),
   );
 }
 
-function dropCompactedNaively(
-  all: readonly Version[],
-  horizon: number,
-  isDeepest: boolean,
-): readonly Version[] {
+function dropCompactedNaively(all: readonly Version[], horizon: number, isDeepest: boolean): readonly Version[] {
   return all.filter((version) => {
     if (version.revision > horizon) return true;
     const isShadowed = all.some(
@@ -103,11 +98,7 @@ describe('mergeRuns()', () => {
   });
 
   test('closing the merged iterator closes all runs, and it yields nothing more', () => {
-    const runs = [
-      new TrackedRun([put('a', 1), put('c', 3)]),
-      new TrackedRun([put('b', 2)]),
-      new TrackedRun([]),
-    ];
+    const runs = [new TrackedRun([put('a', 1), put('c', 3)]), new TrackedRun([put('b', 2)]), new TrackedRun([])];
     const merged = mergeRuns(runs);
     merged.next();
     merged.return?.();
@@ -168,9 +159,7 @@ describe('dropCompacted()', () => {
       const horizon = randomBelow(random, 64);
       const kept = [...dropCompacted(all.values(), horizon, random.chance(0.5))];
       for (let revision = horizon; revision < 64; revision += 7) {
-        expect(filterVisibleNaively(kept, revision), `seed ${seed}`).toEqual(
-          filterVisibleNaively(all, revision),
-        );
+        expect(filterVisibleNaively(kept, revision), `seed ${seed}`).toEqual(filterVisibleNaively(all, revision));
       }
     }
   });

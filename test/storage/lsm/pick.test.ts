@@ -238,9 +238,9 @@ const CASES: readonly Case[] = [
 
 describe('pickCompaction()', () => {
   test.each(CASES)('$name', ({ levels, horizon = 0, cursors = [], expected }) => {
-    expect(
-      formatPlan(pickCompaction({ levels: parseLevels(levels), options: OPTIONS, horizon, cursors })),
-    ).toBe(expected);
+    expect(formatPlan(pickCompaction({ levels: parseLevels(levels), options: OPTIONS, horizon, cursors }))).toBe(
+      expected,
+    );
   });
 
   test('any tree eventually needs no more compactions if nothing is written', () => {
@@ -260,8 +260,7 @@ describe('pickCompaction()', () => {
           added: simulateCompaction(plan, random, horizon, () => (lastFileNumber += 1)),
           removed: plan.inputs.map(({ meta }) => meta.number),
         });
-        if (typeof editedLevels === 'string')
-          expect.fail(`seed ${seed}: ${formatPlan(plan)}: ${editedLevels}`);
+        if (typeof editedLevels === 'string') expect.fail(`seed ${seed}: ${formatPlan(plan)}: ${editedLevels}`);
         levels = editedLevels;
       }
       expect(steps, `seed ${seed}`).toBeLessThan(2000);
@@ -373,8 +372,7 @@ describe('finding tables', () => {
       for (const [level, tables] of randomLevels(new Random(`find/${seed}`)).entries()) {
         for (const key of letters) {
           const tablesWithKey = tables.filter(({ meta }) => meta.first <= key && key <= meta.last);
-          if (level > 0 && findTable(tables, key) !== tablesWithKey[0])
-            mismatches.push(`${seed}: findTable ${key}`);
+          if (level > 0 && findTable(tables, key) !== tablesWithKey[0]) mismatches.push(`${seed}: findTable ${key}`);
           const overlappingTables = findOverlapping(tables, { first: key, last: key });
           if (!isSame(overlappingTables, tablesWithKey)) mismatches.push(`${seed}: findOverlapping ${key}`);
           for (const end of [...letters.filter((letter) => letter > key), undefined]) {

@@ -54,9 +54,7 @@ describe('Retention', () => {
             remove: () => void filesOnDisk.delete(name),
           })),
         );
-        tree = new Map(
-          [...tree].filter(([name]) => !retiredFiles.some(([retiredName]) => retiredName === name)),
-        );
+        tree = new Map([...tree].filter(([name]) => !retiredFiles.some(([retiredName]) => retiredName === name)));
         tree.set(String(step), retention.epoch);
         filesOnDisk.add(String(step));
       }

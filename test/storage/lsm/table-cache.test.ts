@@ -10,14 +10,7 @@ import type { Table } from '../../../src/storage/lsm/table.ts';
 import type { File } from '../../../src/storage/fs.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import {
-  randomBelow,
-  createTableDisk,
-  openTable,
-  normalizeVersions,
-  put,
-  writeVersions,
-} from './table-support.ts';
+import { randomBelow, createTableDisk, openTable, normalizeVersions, put, writeVersions } from './table-support.ts';
 
 function addTables(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {
   return metas.map((meta) => {
@@ -97,9 +90,7 @@ describe('the block cache', () => {
       const tableIndex = randomBelow(random, 4);
       const expectedVersion = at(createVersions(50, String(tableIndex)), randomBelow(random, 50));
       const found = at(tables, tableIndex).get(expectedVersion.key, 99);
-      expect(found === undefined ? [] : normalizeVersions([found])).toEqual(
-        normalizeVersions([expectedVersion]),
-      );
+      expect(found === undefined ? [] : normalizeVersions([found])).toEqual(normalizeVersions([expectedVersion]));
       expect(cache.usedBytes).toBeLessThanOrEqual(6000);
     }
     expect(fs.callCount - callCount).toBeGreaterThan(100);

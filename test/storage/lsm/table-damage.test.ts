@@ -85,11 +85,7 @@ function isSame(a: Version | undefined, b: Version | undefined): boolean {
 }
 
 /** Returns whether every read of a damaged table either throws {@link CorruptionError} or returns what was written. */
-function isReadCorrectOrRejected(
-  { versions, meta }: TableFixture,
-  bytes: Uint8Array,
-  versionIndex: number,
-): boolean {
+function isReadCorrectOrRejected({ versions, meta }: TableFixture, bytes: Uint8Array, versionIndex: number): boolean {
   const table = createTable(bytes, meta);
   const target = versions[versionIndex % versions.length];
   const reads = [

@@ -74,9 +74,7 @@ export function randomVersions(random: Random, count: number): readonly Version[
       versions.push(tombstone(key, revision, sub));
       continue;
     }
-    const lease = random.chance(0.2)
-      ? BigInt.asIntN(64, BigInt(randomBelow(random, 2 ** 31)) * -0x1_2345_6789n)
-      : 0n;
+    const lease = random.chance(0.2) ? BigInt.asIntN(64, BigInt(randomBelow(random, 2 ** 31)) * -0x1_2345_6789n) : 0n;
     const isFirst = random.chance(0.5);
     const value = random.chance(0.02) ? 'v'.repeat(5000) : 'v'.repeat(randomBelow(random, 40));
     versions.push(
@@ -113,11 +111,7 @@ export function writeVersions(
   return writer.finish();
 }
 
-export function openTable(
-  fs: CrashFileSystem,
-  meta: TableMeta,
-  cache: BlockCache = new BlockCache(2 ** 20),
-): Table {
+export function openTable(fs: CrashFileSystem, meta: TableMeta, cache: BlockCache = new BlockCache(2 ** 20)): Table {
   return new Table({ fs, directory: 'tables', meta, cache });
 }
 

@@ -6,14 +6,7 @@ import type { Call } from '../../../src/sim/engine/disk.ts';
 import { TableFileWriter } from '../../../src/storage/lsm/table-writer.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import {
-  createTableDisk,
-  openTable,
-  normalizeVersions,
-  put,
-  tombstone,
-  writeVersions,
-} from './table-support.ts';
+import { createTableDisk, openTable, normalizeVersions, put, tombstone, writeVersions } from './table-support.ts';
 
 function createWriter(fs: CrashFileSystem): TableFileWriter {
   return new TableFileWriter({ fs, directory: 'tables', number: 1, blockBytes: 512, bloomBitsPerKey: 10 });
@@ -29,9 +22,7 @@ function prepareAdd(...versions: readonly Version[]): () => void {
 
 /** Returns `count` versions with values of 16 KiB. */
 function createLargeVersions(count: number): readonly Version[] {
-  return Array.from({ length: count }, (_, i) =>
-    put(`k${String(i).padStart(4, '0')}`, 1, 'v'.repeat(16_384)),
-  );
+  return Array.from({ length: count }, (_, i) => put(`k${String(i).padStart(4, '0')}`, 1, 'v'.repeat(16_384)));
 }
 
 describe('a table writer', () => {
@@ -104,9 +95,7 @@ describe('a table writer', () => {
   test('compresses shared key prefixes, and encodes the put that creates a key in few bytes', () => {
     const fs = createTableDisk();
     const prefix = 'a-long-common-beginning/'.repeat(10);
-    const versions = Array.from({ length: 1000 }, (_, i) =>
-      put(`${prefix}${String(i).padStart(4, '0')}`, 5, ''),
-    );
+    const versions = Array.from({ length: 1000 }, (_, i) => put(`${prefix}${String(i).padStart(4, '0')}`, 5, ''));
     expect(writeVersions(fs, versions, { blockBytes: 8192 }).bytes / 1000).toBeLessThan(35);
   });
 
@@ -118,9 +107,7 @@ describe('a table writer', () => {
 
   test('rejects invalid versions', () => {
     expect(prepareAdd(put('a', 0))).toThrow('A version is created at or before its revision');
-    expect(prepareAdd(put('a', 1, 'v', { created: 2 }))).toThrow(
-      'A version is created at or before its revision',
-    );
+    expect(prepareAdd(put('a', 1, 'v', { created: 2 }))).toThrow('A version is created at or before its revision');
     expect(prepareAdd({ ...tombstone('a', 1), value: 'v'.repeat(1) })).toThrow('A tombstone is empty');
     expect(prepareAdd(put('\u0100', 1))).toThrow('A key is a latin-1 string');
   });

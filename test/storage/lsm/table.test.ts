@@ -48,9 +48,7 @@ describe('a table', () => {
       for (let i = 0; i < 120; i++) {
         const existing = at(versions, randomBelow(random, versions.length));
         const key = random.chance(0.7) ? existing.key : randomKey(random);
-        const revision = random.chance(0.7)
-          ? existing.revision - randomBelow(random, 2)
-          : randomBelow(random, 2 ** 42);
+        const revision = random.chance(0.7) ? existing.revision - randomBelow(random, 2) : randomBelow(random, 2 ** 42);
         const found = table.get(key, revision);
         const expected = naiveGet(versions, key, revision);
         expect(found === undefined ? [] : normalizeVersions([found]), label).toEqual(

@@ -138,9 +138,7 @@ describe('Wal, power cut at every call', () => {
             // A power cut during the append itself may leave all of its record.
             const allTexts = ['a', 'b', ...earlierTexts, step === 'start' ? 'x'.repeat(100) : 'd'];
             const found = recoverTexts(crashedFs);
-            expect(found).toEqual(
-              allTexts.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)),
-            );
+            expect(found).toEqual(allTexts.slice(0, step === 'synced' ? Infinity : Math.max(2, found.length)));
           },
         );
       }
@@ -245,10 +243,7 @@ class WalStressTest {
   #runRandomOperation(): void {
     const random = this.#random;
     if (random.chance(0.65)) {
-      const text = `${this.#serial++}:`.padEnd(
-        random.chance(0.1) ? random.int(500, 3000) : random.int(4, 60),
-        '.',
-      );
+      const text = `${this.#serial++}:`.padEnd(random.chance(0.1) ? random.int(500, 3000) : random.int(4, 60), '.');
       this.#expectedTexts.push(text);
       appendText(this.#wal, text);
     } else if (this.#wal.shouldRoll() || random.chance(0.05)) {

@@ -66,11 +66,7 @@ describe('findDamage()', () => {
     const offset = offsets.get('b2') ?? 0;
     flipBit(fs, 'wal/000002.wal', offset + 15);
     expect(() => openWal(fs)).toThrow(CorruptionError);
-    expect(summarizeDamage(fs)).toEqual([
-      { segment: 2, offset },
-      ['a1', 'b1', 'c1', 'a2'],
-      ['c2', 'a3', 'b3', 'c3'],
-    ]);
+    expect(summarizeDamage(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2'], ['c2', 'a3', 'b3', 'c3']]);
   });
 
   test('returns the records after the last of several gaps as the newest', () => {
@@ -95,11 +91,7 @@ describe('findDamage()', () => {
     const { fs, offsets } = createThreeSegments();
     const offset = offsets.get('c2') ?? 0;
     fs.overwriteFile('wal/000002.wal', fs.peekFile('wal/000002.wal').slice(0, offset));
-    expect(summarizeDamage(fs)).toEqual([
-      { segment: 2, offset },
-      ['a1', 'b1', 'c1', 'a2', 'b2'],
-      ['a3', 'b3', 'c3'],
-    ]);
+    expect(summarizeDamage(fs)).toEqual([{ segment: 2, offset }, ['a1', 'b1', 'c1', 'a2', 'b2'], ['a3', 'b3', 'c3']]);
   });
 
   test('returns undefined when the newest record may be damaged', () => {
@@ -108,8 +100,7 @@ describe('findDamage()', () => {
       flipBit(fs, 'wal/000003.wal', (offsets.get('a3') ?? 0) + 15);
       if (damageKind === 'lastRecord') flipBit(fs, 'wal/000003.wal', (offsets.get('c3') ?? 0) + 15);
       const bytes = fs.peekFile('wal/000003.wal');
-      if (damageKind === 'trailingBytes')
-        fs.overwriteFile('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
+      if (damageKind === 'trailingBytes') fs.overwriteFile('wal/000003.wal', Uint8Array.from([...bytes, 1, 2, 3]));
       if (damageKind === 'headerOnly') {
         flipBit(fs, 'wal/000002.wal', (offsets.get('c2') ?? 0) + 15);
         fs.overwriteFile('wal/000003.wal', bytes.slice(0, SEGMENT_HEADER_BYTES));
@@ -156,8 +147,7 @@ describe('quarantineDamage()', () => {
   test('keeps at most eight removed segments for inspection', () => {
     const { fs } = createThreeSegments();
     fs.makeDirectory('damaged');
-    for (let number = 1; number <= 9; number++)
-      fs.overwriteFile(`damaged/00000${number}.wal`, new Uint8Array(1));
+    for (let number = 1; number <= 9; number++) fs.overwriteFile(`damaged/00000${number}.wal`, new Uint8Array(1));
     const originalBytes = fs.peekFile('wal/000002.wal');
     quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 40 }));
     expect(fs.list('wal')).toEqual(['000001.wal', '000002.wal']);

@@ -78,10 +78,7 @@ describe('a log that is extended in advance', () => {
         expect(truncation).toEqual(
           tail === garbage ? { segment: 1, offset: intactBytes.length, bytes: tail.length } : undefined,
         );
-        expect([wal.bytes, crashWorstCase(fs).peekFile(FIRST_SEGMENT)]).toEqual([
-          intactBytes.length,
-          intactBytes,
-        ]);
+        expect([wal.bytes, crashWorstCase(fs).peekFile(FIRST_SEGMENT)]).toEqual([intactBytes.length, intactBytes]);
       }
     }
   });

@@ -30,12 +30,7 @@ function flipBit(bytes: Uint8Array, bit: number): Uint8Array {
 
 /** Asserts that every method throws an error that names the first failure. */
 function expectFailedLog(wal: Wal): void {
-  for (const call of [
-    () => appendText(wal, 'x'),
-    () => wal.sync(),
-    () => wal.roll(),
-    () => wal.removeBefore(1),
-  ]) {
+  for (const call of [() => appendText(wal, 'x'), () => wal.sync(), () => wal.roll(), () => wal.removeBefore(1)]) {
     expect(call).toThrow(StorageError);
     expect(call).toThrow(/failed before and is not trusted: Cannot .* "wal\/000001.wal": E/);
   }
@@ -194,9 +189,7 @@ describe('Wal.open() and torn tails', () => {
   test('Wal.open() truncates at a hole in the unsynced tail although a later record survived (etcd 6378)', () => {
     const intactBytes = buildSegment([['synced'], ['lost one', 'survivor']]);
     const holeOffset = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
-    const bytesWithHole = intactBytes
-      .slice()
-      .fill(0, holeOffset, holeOffset + RECORD_HEADER_BYTES + 'lost one'.length);
+    const bytesWithHole = intactBytes.slice().fill(0, holeOffset, holeOffset + RECORD_HEADER_BYTES + 'lost one'.length);
     const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
     const { wal, records, truncation } = openWal(fs);
     expect(decodeTexts(records)).toEqual(['synced']);
@@ -210,9 +203,7 @@ describe('Wal.open() and torn tails', () => {
   test('Wal.open() reports a hole as damage when a later record proves that it was durable', () => {
     const intactBytes = buildSegment([['synced'], ['lost one', 'survivor'], ['witness']]);
     const holeOffset = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'synced'.length;
-    const bytesWithHole = intactBytes
-      .slice()
-      .fill(0, holeOffset, holeOffset + RECORD_HEADER_BYTES + 'lost one'.length);
+    const bytesWithHole = intactBytes.slice().fill(0, holeOffset, holeOffset + RECORD_HEADER_BYTES + 'lost one'.length);
     const witnessOffset = intactBytes.length - RECORD_HEADER_BYTES - 'witness'.length;
     const fs = createDiskWithSegments({ '000001.wal': bytesWithHole });
     expect(() => openWal(fs)).toThrow(CorruptionError);
@@ -423,9 +414,7 @@ describe('Wal and a failing disk', () => {
       expect(() => appendText(wal, 'does not fit')).toThrow(/Cannot write "wal\/000001.wal": ENOSPC/);
       expect([fs.peekFile(FIRST_SEGMENT).length, wal.bytes, wal.hasFailed]).toEqual([bytes, bytes, false]);
     }
-    expect(() => appendText(wal, 'does not fit')).toThrow(
-      expect.objectContaining({ isResourceExhausted: true }),
-    );
+    expect(() => appendText(wal, 'does not fit')).toThrow(expect.objectContaining({ isResourceExhausted: true }));
     wal.sync();
     expect(recoverTexts(crashWorstCase(fs))).toEqual(['synced', 'not synced']);
   });

@@ -98,8 +98,7 @@ function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine 
 }
 
 function listEngine(engine: EngineStats): readonly Row[] {
-  if (engine.kind === 'memory')
-    return [['in memory', `${engine.versions} versions, ${formatBytes(engine.bytes)}`]];
+  if (engine.kind === 'memory') return [['in memory', `${engine.versions} versions, ${formatBytes(engine.bytes)}`]];
   const { memtableBytes, memtableBytesMax, pressurePercent } = engine;
   const levels = engine.levels.slice(0, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1);
   const totalBytes = levels.reduce((sum, { bytes }) => sum + bytes, 0);

@@ -65,8 +65,7 @@ function drawPrompt({ kind, text }: NonNullable<Controls['input']>, width: numbe
   const example = kind === 'command' ? 'set KEY VALUE · get KEY · del KEY · crash n1' : 'a part of a key';
   // A long line scrolls, so that its end stays visible.
   let visibleText = makePrintable(text.slice(-width));
-  while (measureWidth(visibleText) > width - help.length - 4)
-    visibleText = visibleText.replace(/^.\p{Mn}*/su, '');
+  while (measureWidth(visibleText) > width - help.length - 4) visibleText = visibleText.replace(/^.\p{Mn}*/su, '');
   return (
     <SpaceBetween>
       <Span>

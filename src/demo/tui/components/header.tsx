@@ -19,8 +19,7 @@ const VERDICT_LABELS = {
 export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasChart: boolean }): ReactNode {
   const { summary, nodes } = snapshot;
   const { leader, term, runningCount, quorum, clientAddress, acknowledgedCount, verdict, time } = summary;
-  const health =
-    leader === 0 ? 'NO LEADER' : nodes.some(({ faults }) => faults.length > 0) ? 'DEGRADED' : 'HEALTHY';
+  const health = leader === 0 ? 'NO LEADER' : nodes.some(({ faults }) => faults.length > 0) ? 'DEGRADED' : 'HEALTHY';
   const isWide = width >= 105;
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
@@ -33,11 +32,7 @@ export function Header({ snapshot, width, hasChart }: RowProps & { readonly hasC
           <Metric name="up" value={`${runningCount}/${nodes.length}`} />
           {(isWide || time === undefined) && <Metric name="quorum" value={quorum} />}
         </Span>
-        {time === undefined ? (
-          <Muted>{describeRealCluster(summary, isWide)}</Muted>
-        ) : (
-          <VirtualTime time={time} />
-        )}
+        {time === undefined ? <Muted>{describeRealCluster(summary, isWide)}</Muted> : <VirtualTime time={time} />}
       </SpaceBetween>
       <SpaceBetween>
         <Box columnGap={1}>
@@ -70,9 +65,7 @@ function VirtualTime({ time }: { readonly time: NonNullable<Summary['time']> }):
     <Box columnGap={1}>
       <Accent>simulated</Accent>
       <Span>{(atMs / 1000).toFixed(isRunning ? 1 : 3)}s</Span>
-      <Span tone={isRunning ? 'muted' : 'warning'}>
-        {isRunning ? speedText : isPast ? 'rewound' : 'paused'}
-      </Span>
+      <Span tone={isRunning ? 'muted' : 'warning'}>{isRunning ? speedText : isPast ? 'rewound' : 'paused'}</Span>
     </Box>
   );
 }

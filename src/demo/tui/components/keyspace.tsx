@@ -42,18 +42,14 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
       height={height}
     >
       <Muted>{alignLeft('key', keyWidth) + alignLeft('value', valueWidth) + headings.join('')}</Muted>
-      {rows.length === 0 && (
-        <Muted>{filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.'}</Muted>
-      )}
+      {rows.length === 0 && <Muted>{filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.'}</Muted>}
       {rows.map((row, position) => (
         <Box key={position}>
           <Span tone={row.isPinned ? 'action' : 'plain'}>
             {alignLeft(row.isPinned ? `› ${row.key}` : row.key, keyWidth - 1)}{' '}
           </Span>
           <Span bold={row.value !== undefined}>{alignLeft(row.value ?? '(none)', valueWidth)}</Span>
-          <Span>
-            {nodes.map(({ id }, column) => drawReplica(row, id, keyspace, at(headings, column).length))}
-          </Span>
+          <Span>{nodes.map(({ id }, column) => drawReplica(row, id, keyspace, at(headings, column).length))}</Span>
         </Box>
       ))}
     </Panel>

@@ -18,18 +18,14 @@ export interface LogPlan {
 
 /** Chooses cells that are wide enough for every index and term, and as many columns as fit into `width`. */
 export function planLogs(nodes: readonly NodeSummary[], width: number): LogPlan {
-  const cellWidth = Math.max(
-    ...nodes.flatMap(({ lastIndex, term }) => [`${lastIndex}`.length, `(${term})`.length]),
-  );
+  const cellWidth = Math.max(...nodes.flatMap(({ lastIndex, term }) => [`${lastIndex}`.length, `(${term})`.length]));
   const count = Math.floor(width / (cellWidth + 1));
   return { columns: chooseColumns(nodes, count), cellWidth, padding: ' '.repeat(width % (cellWidth + 1)) };
 }
 
 /** Returns the indexes above the logs. */
 export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string {
-  return (
-    columns.map((column) => `${alignCenter(column === 'gap' ? '' : column, cellWidth)} `).join('') + padding
-  );
+  return columns.map((column) => `${alignCenter(column === 'gap' ? '' : column, cellWidth)} `).join('') + padding;
 }
 
 /**
@@ -40,9 +36,7 @@ export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly lo
   const { columns, cellWidth, padding } = logs;
   // If the commitIndex is hidden in a gap, the bar follows that gap.
   const firstUncommitted = columns.findIndex((column) => column !== 'gap' && column > node.commitIndex);
-  const barPosition = columns.includes(node.commitIndex)
-    ? columns.indexOf(node.commitIndex)
-    : firstUncommitted - 1;
+  const barPosition = columns.includes(node.commitIndex) ? columns.indexOf(node.commitIndex) : firstUncommitted - 1;
   return (
     <Span>
       {columns.map((column, position) => (
@@ -64,9 +58,7 @@ function drawCell(node: NodeSummary, index: LogColumn, width: number): ReactNode
   // The entry is so old that the node no longer reports its term.
   if (term === undefined) return <Muted>{alignCenter('?', width)}</Muted>;
   const isCommitted = index <= node.commitIndex;
-  return (
-    <Span {...getTermStyle(term, isCommitted)}>{alignCenter(isCommitted ? term : `(${term})`, width)}</Span>
-  );
+  return <Span {...getTermStyle(term, isCommitted)}>{alignCenter(isCommitted ? term : `(${term})`, width)}</Span>;
 }
 
 /** Explains the symbols in the logs. */

@@ -68,9 +68,7 @@ export function NodeTable({ snapshot, width, layout }: RowProps & { readonly lay
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
   const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} `;
-  const headings = layout.hasCards
-    ? alignLeft('index', nameWidth + 3)
-    : ' '.repeat(nameWidth) + stateHeadings;
+  const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = layout.hasCards || width >= 115;
   const logs = planLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
   return (

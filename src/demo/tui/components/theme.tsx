@@ -26,9 +26,7 @@ const TONE_COLORS: Readonly<Record<Tone, string | undefined>> = {
 const TERM_BACKGROUND_COLORS = [25, 94, 29, 97, 24, 125];
 const TERM_TEXT_COLORS = [33, 172, 35, 135, 37, 169];
 
-export const ROLE_STYLES: Readonly<
-  Record<NodeSummary['role'], { symbol: string; name: string; tone: Tone }>
-> = {
+export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string; name: string; tone: Tone }>> = {
   leader: { symbol: '★', name: 'LEADER', tone: 'good' },
   candidate: { symbol: '◆', name: 'candidate', tone: 'warning' },
   preCandidate: { symbol: '◇', name: 'pre-vote', tone: 'warning' },
@@ -59,11 +57,7 @@ export function getTermStyle(term: number, isFilled: boolean): TextProps {
 }
 
 /** One line with its first child on the left and its second on the right. */
-export function SpaceBetween({
-  children,
-}: {
-  readonly children: readonly [ReactNode, ReactNode];
-}): ReactNode {
+export function SpaceBetween({ children }: { readonly children: readonly [ReactNode, ReactNode] }): ReactNode {
   return (
     <Box flexShrink={0} justifyContent="space-between">
       {children[0]}

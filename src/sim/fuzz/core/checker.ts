@@ -127,10 +127,7 @@ export class CoreChecker {
       memoryLog.baseIndex < requiredIndex &&
       memoryLog.hashAt(requiredIndex) !== at(this.#committedEntries, requiredIndex).hash
     )
-      fail(
-        'leader completeness',
-        `n${node.id} leads term ${term} without the committed entry ${requiredIndex}`,
-      );
+      fail('leader completeness', `n${node.id} leads term ${term} without the committed entry ${requiredIndex}`);
   }
 
   /** Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log Matching). */
@@ -140,10 +137,8 @@ export class CoreChecker {
       const position = encodePosition(index, term);
       const knownHash = this.#hashes.get(position);
       if (knownHash === undefined) this.#hashes.set(position, hash);
-      else if (knownHash !== hash)
-        fail('log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
-      if (kind === 'config' && node.role === 'leader' && node.term === term)
-        this.#checkConfigChange(node, index);
+      else if (knownHash !== hash) fail('log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
+      if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkConfigChange(node, index);
     }
     const { memoryLog } = node;
     const first = memoryLog.entries[0];
@@ -160,11 +155,7 @@ export class CoreChecker {
    *
    * @param onNewProposal called for each newly committed proposal
    */
-  checkCommit(
-    node: Replica,
-    index: LogIndex,
-    onNewProposal: (proposal: number, index: LogIndex) => void,
-  ): void {
+  checkCommit(node: Replica, index: LogIndex, onNewProposal: (proposal: number, index: LogIndex) => void): void {
     const previousCommit = this.committedIndex;
     for (let i = previousCommit + 1; i <= index; i++) {
       const entry = defined(node.memoryLog.entryAt(i), 'a committed entry');
@@ -242,10 +233,7 @@ export class CoreChecker {
     const { commit, applied, last } = status;
     const base = status.first - 1;
     if (base > commit || applied > commit || commit > last.index)
-      fail(
-        'index order',
-        `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`,
-      );
+      fail('index order', `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`);
     // The index of a configuration is no longer known once its entry is compacted.
     const { configIndex } = node.memoryLog;
     if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasFailed)
@@ -274,10 +262,7 @@ export class CoreChecker {
     const { commit } = node.core.status;
     const previousConfigIndex = memoryLog.findConfigIndexBefore(index);
     if (previousConfigIndex > commit)
-      fail(
-        'configuration safety',
-        `n${node.id} has the members of ${previousConfigIndex} and of ${index} uncommitted`,
-      );
+      fail('configuration safety', `n${node.id} has the members of ${previousConfigIndex} and of ${index} uncommitted`);
     if (memoryLog.termAt(commit) !== term)
       fail(
         'configuration safety',
@@ -291,9 +276,7 @@ export class CoreChecker {
     if (index < node.memoryLog.baseIndex && committedHash !== undefined) return;
     if (committedHash !== undefined && committedHash === node.memoryLog.hashAt(index)) return;
     const reason =
-      committedHash === undefined
-        ? 'which no leader has committed'
-        : 'where another log was committed before';
+      committedHash === undefined ? 'which no leader has committed' : 'where another log was committed before';
     fail('committed is immutable', `n${node.id} commits ${index}, ${reason}`);
   }
 
@@ -321,15 +304,11 @@ export class CoreChecker {
         `n${node.id} acknowledges ${match} in term ${term}, its disk ends at ${log.lastIndex} in term ${hardState.term}`,
       );
     const leader = at(this.#nodes, message.to - 1);
-    const leaderHash =
-      leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
+    const leaderHash = leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
     if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash)
       fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
     const observedNode = this.#getObserved(node);
-    if (
-      diskHash === undefined ||
-      (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match)
-    )
+    if (diskHash === undefined || (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match))
       return;
     observedNode.ackedLog = { term, index: match, hash: diskHash };
   }
@@ -347,15 +326,11 @@ export class CoreChecker {
       // The match index of a member that was removed and added again restarts at 0.
       const since = memoryLog.config.since.get(id) ?? 0;
       const lastObserved = observedNode.matches.get(id);
-      const previousMatch =
-        lastObserved === undefined || lastObserved.since !== since ? 0 : lastObserved.match;
+      const previousMatch = lastObserved === undefined || lastObserved.since !== since ? 0 : lastObserved.match;
       const { disk } = at(this.#nodes, id - 1);
       // The leader forgets the entries that a damaged follower reports as lost.
       if (match < previousMatch && !disk.isDamaged)
-        fail(
-          'monotonic state',
-          `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`,
-        );
+        fail('monotonic state', `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`);
       if (match === lastObserved?.match && since === lastObserved.since) continue;
       observedNode.matches.set(id, { match, since });
       if (disk.hardState.term > term || match <= disk.log.baseIndex || since < disk.createdAtIndex) continue;

@@ -36,9 +36,7 @@ export class Clients implements Watcher {
     const random = this.#newLeaderRandom;
     if (!random.chance(this.#cluster.plan.newLeaderRequestChance)) return false;
     const kind = random.chance(0.6) ? 'read' : 'propose';
-    this.#cluster.time.schedule(random.ratio() * random.ratio() * 5, () =>
-      this.#sendRequests(node, kind, 1, random),
-    );
+    this.#cluster.time.schedule(random.ratio() * random.ratio() * 5, () => this.#sendRequests(node, kind, 1, random));
     return false;
   }
 

@@ -256,8 +256,7 @@ export class CoreCluster {
     const term = disk.log.termAt(index);
     // While the disk is full, a newer snapshot may be waiting for space.
     if (node.raft === undefined || node.hasFailed || node.isDiskFull) return;
-    if (index <= disk.snapshot.position.index || term === undefined || index < node.memoryLog.baseIndex)
-      return;
+    if (index <= disk.snapshot.position.index || term === undefined || index < node.memoryLog.baseIndex) return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
     const config = index === node.appliedIndex ? node.appliedConfig : node.core.log.configAt(index);
     const compactIndex = Math.max(0, index - trailingEntries);
@@ -410,8 +409,7 @@ export class CoreCluster {
     let shouldCrash = false;
     if (write !== undefined) this.#submitWrite(node, write);
     const installedIndex = write?.snapshot?.position.index;
-    for (const event of output.events)
-      shouldCrash = this.#handleEvent(node, event, installedIndex) || shouldCrash;
+    for (const event of output.events) shouldCrash = this.#handleEvent(node, event, installedIndex) || shouldCrash;
     if (output.apply.length > 0) {
       this.checker.checkEntriesToApply(node, output.apply);
       node.pendingApplies.push({ seq: node.disk.submittedSeq, entries: output.apply, snapshot: undefined });
@@ -420,8 +418,7 @@ export class CoreCluster {
       this.checker.checkMessage(node, message);
       if (this.#hooks === undefined) this.network.send(message);
       else this.#hooks.send(message);
-      for (const watcher of this.watchers)
-        shouldCrash = watcher.onMessageSent?.(node, message) === true || shouldCrash;
+      for (const watcher of this.watchers) shouldCrash = watcher.onMessageSent?.(node, message) === true || shouldCrash;
     }
     if (shouldCrash) {
       // Usually, the node crashes before the write of the same output is durable.
@@ -516,8 +513,7 @@ export class CoreCluster {
     const isLate = this.lateReportChance > 0 && this.#random.chance(this.lateReportChance);
     for (const report of reports)
       if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);
-      else if (!node.isSyncing)
-        this.enqueueInput(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
+      else if (!node.isSyncing) this.enqueueInput(node, report, 1 + this.#random.ratio() * this.plan.raft.electionMs);
   }
 
   /**
@@ -528,13 +524,10 @@ export class CoreCluster {
     const { disk } = node;
     const wasDiskFull = node.isDiskFull;
     node.isDiskFull = disk.realLog?.write(disk.listPendingUpTo(seq)) === false;
-    if (node.isDiskFull || wasDiskFull)
-      this.#stability.resetDeadlines(node, node.clock.read(this.time.nowMs));
+    if (node.isDiskFull || wasDiskFull) this.#stability.resetDeadlines(node, node.clock.read(this.time.nowMs));
     if (node.isDiskFull) {
       node.isSyncing = true;
-      this.#scheduleUnlessCrashed(node, this.plan.raft.electionMs / 4, () =>
-        this.#finishSync(node, disk.submittedSeq),
-      );
+      this.#scheduleUnlessCrashed(node, this.plan.raft.electionMs / 4, () => this.#finishSync(node, disk.submittedSeq));
       return [{ kind: 'exhaustion', isExhausted: true }];
     }
     for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending)

@@ -51,8 +51,7 @@ export class ModelDisk {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };
     this.log = new ModelLog(config);
     this.createdAtIndex = committedEnd === undefined ? 0 : committedEnd.index + 1;
-    if (committedEnd !== undefined)
-      this.#damage = { ...committedEnd, last: committedEnd.index, term: Infinity };
+    if (committedEnd !== undefined) this.#damage = { ...committedEnd, last: committedEnd.index, term: Infinity };
   }
 
   get pendingCount(): number {

@@ -52,11 +52,7 @@ export class FaultContext {
    * Calls `change` with a `delta` of 1 for each link, and with -1 after `durationMs` to undo the change. Returns the rounded
    * duration.
    */
-  changeLinks(
-    links: readonly CoreLink[],
-    durationMs: number,
-    change: (link: CoreLink, delta: 1 | -1) => void,
-  ): number {
+  changeLinks(links: readonly CoreLink[], durationMs: number, change: (link: CoreLink, delta: 1 | -1) => void): number {
     for (const link of links) change(link, 1);
     this.after(durationMs, () => {
       for (const link of links) change(link, -1);

@@ -29,8 +29,7 @@ export function heal(cluster: CoreCluster): void {
   endFaults(cluster, random);
   const downNodes = random.chance(0.5) ? pickMinority(cluster, random) : [];
   for (const node of downNodes) cluster.crash(node, random.int(0, node.disk.pendingCount));
-  for (const node of cluster.nodes)
-    if (node.raft === undefined && !downNodes.includes(node)) cluster.start(node);
+  for (const node of cluster.nodes) if (node.raft === undefined && !downNodes.includes(node)) cluster.start(node);
   awaitElection(cluster, random);
   checkRequests(cluster);
   for (const node of downNodes) cluster.start(node);
@@ -59,9 +58,7 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config]);
   // A learner may become a voter by an acknowledgement that it sent just before it crashed.
-  const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(
-    ({ voters }) => voters.length > 0,
-  );
+  const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(({ voters }) => voters.length > 0);
   const downNodes = new Set<Replica>();
   for (let tries = nodes.length; tries > 0; tries--) {
     const node = random.pick(nodes);
@@ -102,9 +99,7 @@ function awaitElection(cluster: CoreCluster, random: Random): void {
 function findAgreedLeader({ leader, runningNodes }: CoreCluster): Replica | undefined {
   if (leader === undefined) return undefined;
   const members = listMembers(leader.memoryLog.config);
-  const hasMemberWithoutLeader = runningNodes.some(
-    ({ id, core }) => members.includes(id) && core.leader !== leader.id,
-  );
+  const hasMemberWithoutLeader = runningNodes.some(({ id, core }) => members.includes(id) && core.leader !== leader.id);
   return hasMemberWithoutLeader ? undefined : leader;
 }
 
@@ -112,8 +107,7 @@ function checkRequests(cluster: CoreCluster): void {
   const { counts } = cluster.requests;
   const targetCount = counts.ok + REQUEST_COUNT;
   const limitMs =
-    computeElectionLimitMs(cluster) +
-    (cluster.checker.committedIndex + counts.open + REQUEST_COUNT) * ENTRY_MS;
+    computeElectionLimitMs(cluster) + (cluster.checker.committedIndex + counts.open + REQUEST_COUNT) * ENTRY_MS;
   const describeFailure = (): string => `${targetCount - counts.ok} of ${REQUEST_COUNT} requests unanswered`;
   runUntil(cluster, limitMs, describeFailure, () => {
     const remainingCount = targetCount - counts.ok;
@@ -151,12 +145,7 @@ function awaitConvergence(cluster: CoreCluster): void {
 }
 
 /** Runs until `isDone` holds, or throws after the limit. */
-function runUntil(
-  cluster: CoreCluster,
-  limitMs: number,
-  describeFailure: () => string,
-  isDone: () => boolean,
-): void {
+function runUntil(cluster: CoreCluster, limitMs: number, describeFailure: () => string, isDone: () => boolean): void {
   const endMs = cluster.time.nowMs + limitMs;
   const stepMs = cluster.plan.raft.electionMs / 10;
   while (!isDone()) {

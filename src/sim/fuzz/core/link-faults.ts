@@ -30,16 +30,7 @@ const KINDS_BY_ROLE: Readonly<Record<Role, readonly MessageKind[]>> = {
   leader: ['appendReply', 'appendReject', 'heartbeatReply'],
 };
 
-type TransientFault =
-  | 'partition'
-  | 'mute'
-  | 'lose'
-  | 'double'
-  | 'delay'
-  | 'hold'
-  | 'replay'
-  | 'echo'
-  | 'hints';
+type TransientFault = 'partition' | 'mute' | 'lose' | 'double' | 'delay' | 'hold' | 'replay' | 'echo' | 'hints';
 type LastingFault = 'losing links' | 'doubling links' | 'slow links' | 'lowered hints';
 
 export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
@@ -98,8 +89,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     });
     return `${description} on ${linksText} for ${durationMs} ms`;
   },
-  lose: (fault) =>
-    degradeLinks(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
+  lose: (fault) => degradeLinks(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
   double: (fault) => degradeLinks(fault, 'duplication', () => fault.random.ratio()),
   delay: (fault) => degradeLinks(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
@@ -113,8 +103,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     const kind = random.pick(REPLAYED_KINDS);
     const oldMessages = cluster.network.listRecent(kind);
     if (oldMessages.length === 0) return undefined;
-    for (let i = 0; i < count; i++)
-      cluster.network.deliverAfter(random.pick(oldMessages), fault.pickDurationMs(2));
+    for (let i = 0; i < count; i++) cluster.network.deliverAfter(random.pick(oldMessages), fault.pickDurationMs(2));
     return `replay ${count} old messages (${kind})`;
   },
   /** A node that changes its role receives old messages that the new role handles. */
@@ -139,19 +128,14 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
 };
 
 /** Makes some links lose, duplicate or delay more messages for a while. */
-function degradeLinks(
-  fault: FaultContext,
-  field: 'loss' | 'duplication' | 'spanMs',
-  generate: () => number,
-): string {
+function degradeLinks(fault: FaultContext, field: 'loss' | 'duplication' | 'spanMs', generate: () => number): string {
   const { links, linksText } = fault.pickLinks();
   const amount = generate();
   const durationMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, delta) => {
     link[field] = Math.max(0, link[field] + delta * amount);
   });
   const verbs = { loss: 'lose', duplication: 'double', spanMs: 'delay' };
-  const amountText =
-    field === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
+  const amountText = field === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
   return `${verbs[field]} ${amountText} on ${linksText} for ${durationMs} ms`;
 }
 

@@ -102,12 +102,7 @@ export class CoreNetwork {
   readonly #recentMessages: Map<MessageKind, { next: number; readonly ring: Message[] }> = new Map();
 
   /** @param onArrival delivers a message to its receiver, whether or not the receiver is running */
-  constructor(
-    plan: CorePlan,
-    nodes: readonly Replica[],
-    time: Timeline,
-    onArrival: (message: Message) => void,
-  ) {
+  constructor(plan: CorePlan, nodes: readonly Replica[], time: Timeline, onArrival: (message: Message) => void) {
     this.#onArrival = onArrival;
     this.#nodes = nodes;
     this.#time = time;
@@ -132,10 +127,7 @@ export class CoreNetwork {
     const recentMessages = this.#recentMessages.get(kind);
     return recentMessages === undefined
       ? []
-      : [
-          ...recentMessages.ring.slice(recentMessages.next),
-          ...recentMessages.ring.slice(0, recentMessages.next),
-        ];
+      : [...recentMessages.ring.slice(recentMessages.next), ...recentMessages.ring.slice(0, recentMessages.next)];
   }
 
   /**
@@ -143,11 +135,7 @@ export class CoreNetwork {
    *
    * @param connectionId the connection on which the message was sent
    */
-  deliverAfter(
-    message: Message,
-    delayMs: number,
-    connectionId: number = this.#getConnectionId(message),
-  ): void {
+  deliverAfter(message: Message, delayMs: number, connectionId: number = this.#getConnectionId(message)): void {
     this.#time.schedule(delayMs, () => {
       if (connectionId === this.#getConnectionId(message)) this.#onArrival(message);
     });

@@ -54,11 +54,7 @@ function isReplacingEntries({ entries }: Append, { disk }: Replica): boolean {
  * Returns two inputs: the append as it was before its entries were committed, extended to all entries so far, and a snapshot that
  * ends before the last of them. Returns no inputs while too few entries are committed.
  */
-function buildAppendAndSnapshot(
-  { random, cluster }: FaultContext,
-  leader: Replica,
-  message: Append,
-): readonly Input[] {
+function buildAppendAndSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
   const { prev, from, term } = message;
   const { memoryLog, core, commitIndex } = leader;
   const endIndex = Math.max(commitIndex, prev.index + message.entries.length);

@@ -140,8 +140,7 @@ export class ModelLog {
     const lastKeptIndex = Math.max(this.baseIndex, index);
     this.#entries.splice(lastKeptIndex - this.baseIndex);
     this.#hashes.truncateAfter(lastKeptIndex);
-    while (this.#configs.length > 1 && at(this.#configs, this.#configs.length - 1).index > index)
-      this.#configs.pop();
+    while (this.#configs.length > 1 && at(this.#configs, this.#configs.length - 1).index > index) this.#configs.pop();
   }
 
   /** Compacts the log up to `index`. */

@@ -107,8 +107,7 @@ export const NODE_FAULTS: Readonly<
   },
   'uneven clocks': (fault) => {
     const { nodes, time, plan } = fault.cluster;
-    for (const node of nodes)
-      node.clock.setRate(generateClockRate(fault.random, plan.clockSpread), time.nowMs);
+    for (const node of nodes) node.clock.setRate(generateClockRate(fault.random, plan.clockSpread), time.nowMs);
     return 'every clock runs at its own rate';
   },
   'late timers': (fault) => {
@@ -148,9 +147,7 @@ export const NODE_FAULTS: Readonly<
     if (peers.length === 0) return undefined;
     const peer = random.pick(peers);
     for (let i = random.int(1, 5); i > 0; i--)
-      fault.after(fault.pickDurationMs(2), () =>
-        cluster.enqueueInput(node, { kind: 'unreachable', peer: peer.id }),
-      );
+      fault.after(fault.pickDurationMs(2), () => cluster.enqueueInput(node, { kind: 'unreachable', peer: peer.id }));
     return `report to n${node.id} that n${peer.id} is unreachable`;
   },
   /** Sends many requests at once, to all leaders and some other nodes. */
@@ -201,8 +198,7 @@ function crashOnTrigger(fault: FaultContext): string {
   let remainingCount = random.pick([1, 1, 2, 5]);
   const chance = random.pick([1, 1, 0.3]);
   const trigger = (node: Replica, output: Message | Event): boolean => {
-    if (remainingCount <= 0 || (target !== undefined && node !== target) || !matches(node, output))
-      return false;
+    if (remainingCount <= 0 || (target !== undefined && node !== target) || !matches(node, output)) return false;
     if (!random.chance(chance)) return false;
     remainingCount -= 1;
     if (remainingCount === 0) cluster.watchers.delete(watcher);

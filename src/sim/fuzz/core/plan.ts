@@ -77,15 +77,7 @@ const TURNOVER_FAULTS = [
 const TURNOVER_TIMEOUTS = 40;
 
 /** The additional faults of runs with real logs. */
-const REAL_LOG_FAULTS = [
-  'crash',
-  'crash',
-  'crash all',
-  'full disk',
-  'full disk',
-  'early snapshot',
-  'compact',
-] as const;
+const REAL_LOG_FAULTS = ['crash', 'crash', 'crash all', 'full disk', 'full disk', 'early snapshot', 'compact'] as const;
 
 export type CoreFaultKind =
   | (typeof LASTING_FAULTS)[number]
@@ -252,8 +244,7 @@ function generateFaults(
   const faults: PlannedFault<CoreFaultKind>[] = [];
   const isScenariosOnly = random.chance(0.4);
   for (const kind of LASTING_FAULTS) {
-    if (random.chance(isScenariosOnly ? 0.15 : 0.35))
-      faults.push({ number: faults.length + 1, atMs: 0, kind });
+    if (random.chance(isScenariosOnly ? 0.15 : 0.35)) faults.push({ number: faults.length + 1, atMs: 0, kind });
   }
   if (isScenariosOnly) return [...faults, ...generateScenarios(random, electionMs, faults.length)];
   const weights = TRANSIENT_FAULTS.map((kind) =>

@@ -124,8 +124,7 @@ export class RealLog {
   }
 
   #removeSomeSegments(): void {
-    while (this.#store.hasSegmentsToRemove && this.#options.random.chance(0.5))
-      this.#store.removeNextSegment();
+    while (this.#store.hasSegmentsToRemove && this.#options.random.chance(0.5)) this.#store.removeNextSegment();
   }
 
   #isRecoverableDiskFull(error: unknown): boolean {

@@ -27,23 +27,15 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
   const model = { hardState: { ...hardState, commit: Math.max(hardState.commit, index) }, entries };
   const matchesRecoveredEntry = (entry: Entry, i: number): boolean => {
     const recoveredEntry = recovered.entries[i];
-    if (
-      recoveredEntry === undefined ||
-      entry.index !== recoveredEntry.index ||
-      entry.term !== recoveredEntry.term
-    )
+    if (recoveredEntry === undefined || entry.index !== recoveredEntry.index || entry.term !== recoveredEntry.term)
       return false;
     return equalBytes(entry.encoded, recoveredEntry.encoded);
   };
   const { term, vote, commit } = recovered.hardState;
   const isHardStateEqual =
     term === model.hardState.term && vote === model.hardState.vote && commit === model.hardState.commit;
-  if (isHardStateEqual && entries.length === recovered.entries.length && entries.every(matchesRecoveredEntry))
-    return;
-  fail(
-    'durability',
-    `the disk of n${id} has ${formatState(model)}, and a restart finds ${formatState(recovered)}`,
-  );
+  if (isHardStateEqual && entries.length === recovered.entries.length && entries.every(matchesRecoveredEntry)) return;
+  fail('durability', `the disk of n${id} has ${formatState(model)}, and a restart finds ${formatState(recovered)}`);
 }
 
 /**
@@ -68,10 +60,7 @@ export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker):
     if (checker.getHash(entry.index, entry.term) !== log.lastHash)
       fail('log matching', `${description}: its entries up to ${entry.index} match no log that ever existed`);
   }
-  if (
-    hardState.commit > log.lastIndex ||
-    !checker.isCommitted(hardState.commit, log.hashAt(hardState.commit))
-  )
+  if (hardState.commit > log.lastIndex || !checker.isCommitted(hardState.commit, log.hashAt(hardState.commit)))
     fail(
       'committed is immutable',
       `${description}: its commit index is ${hardState.commit}, but that entry is not committed`,
@@ -84,19 +73,13 @@ export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker):
     ...pendingWrites.map(({ write }) => findLastUnchangedIndex(write)),
   );
   if (lastUnchangedIndex > index && log.hashAt(lastUnchangedIndex) !== disk.log.hashAt(lastUnchangedIndex))
-    fail(
-      'durability',
-      `${description}: entry ${lastUnchangedIndex} was durable, and nothing has replaced it`,
-    );
+    fail('durability', `${description}: entry ${lastUnchangedIndex} was durable, and nothing has replaced it`);
   Object.assign(disk, { log, hardState, lostLog, snapshot });
   return lastUnchangedIndex;
 }
 
 /** Returns the last log index that a write leaves unchanged. */
-function findLastUnchangedIndex({
-  append,
-  snapshot,
-}: Replica['disk']['pendingWrites'][number]['write']): LogIndex {
+function findLastUnchangedIndex({ append, snapshot }: Replica['disk']['pendingWrites'][number]['write']): LogIndex {
   const snapshotIndex = snapshot?.keepLog === false ? snapshot.position.index : Infinity;
   return Math.min(append?.after ?? Infinity, snapshotIndex);
 }

@@ -89,8 +89,7 @@ export class Replica {
    * obsolete.
    */
   handleConfigEvent({ phase, index, config }: ConfigEvent, snapshotIndex: LogIndex | undefined): void {
-    if (phase !== 'committed' && (snapshotIndex === undefined || index > snapshotIndex))
-      this.effectiveConfig = config;
+    if (phase !== 'committed' && (snapshotIndex === undefined || index > snapshotIndex)) this.effectiveConfig = config;
   }
 
   /** Discards the replica's volatile state. */
@@ -122,10 +121,7 @@ export class Replica {
  * Returns whether the first node rejects the handshake of the second. A member that has rejoined with a new disk is rejected
  * until one of the two nodes has the log entry that added the member again.
  */
-export function shouldReject(
-  { memoryLog: { config } }: Replica,
-  { id, disk, memoryLog: peerLog }: Replica,
-): boolean {
+export function shouldReject({ memoryLog: { config } }: Replica, { id, disk, memoryLog: peerLog }: Replica): boolean {
   const joinIndex = config.since.get(id) ?? 0;
   return (
     listMembers(config).includes(id) &&

@@ -70,11 +70,7 @@ export class RequestTracker {
    *
    * @param getProposalId returns the id of the proposal that is committed at an index
    */
-  recordOutcome(
-    node: NodeId,
-    outcome: RequestOutcome,
-    getProposalId: (index: LogIndex) => number | undefined,
-  ): void {
+  recordOutcome(node: NodeId, outcome: RequestOutcome, getProposalId: (index: LogIndex) => number | undefined): void {
     const request = this.get(outcome.id);
     if (request.node !== node)
       fail('correct outcome', `n${node} answers request ${outcome.id}, which went to n${request.node}`);
@@ -89,11 +85,7 @@ export class RequestTracker {
     if (SUCCESS_KINDS[request.kind] !== outcome.kind)
       fail('correct outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
     if (outcome.kind === 'readable') this.#checkRead(request, outcome.index);
-    else if (
-      outcome.kind === 'committed' &&
-      request.kind === 'propose' &&
-      getProposalId(outcome.index) !== request.id
-    )
+    else if (outcome.kind === 'committed' && request.kind === 'propose' && getProposalId(outcome.index) !== request.id)
       fail(
         'correct outcome',
         `request ${request.id} is reported as committed at ${outcome.index}, where ${getProposalId(outcome.index) ?? 'nothing'} is committed`,
@@ -106,8 +98,7 @@ export class RequestTracker {
     const request = this.get(id);
     if (request.index !== 0)
       fail('correct outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
-    if (request.state === 'failed')
-      fail('correct outcome', `request ${id} was refused and is committed at ${index}`);
+    if (request.state === 'failed') fail('correct outcome', `request ${id} was refused and is committed at ${index}`);
     request.index = index;
   }
 

@@ -61,9 +61,7 @@ function parseScenario({ moves }: Scenario, voterCount: number): readonly Move[]
   const text = typeof moves === 'string' ? moves : moves(voterCount);
   return text.split(/[,\n]/).flatMap((phrase) => {
     const [verb = '', ...tokens] = phrase.trim().split(' ');
-    const nodeGroups = tokens
-      .map((token) => parseNodes(token, voterCount))
-      .filter((each) => each !== undefined);
+    const nodeGroups = tokens.map((token) => parseNodes(token, voterCount)).filter((each) => each !== undefined);
     const kinds = tokens.flatMap((token) => MESSAGE_KINDS.filter((kind) => kind === token));
     const numbers = tokens.map(Number).filter((each) => !Number.isNaN(each));
     assert(nodeGroups.length + kinds.length + numbers.length === tokens.length, `Cannot read "${phrase}"`);

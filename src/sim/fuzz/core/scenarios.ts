@@ -121,9 +121,7 @@ class ScenarioPlayer {
 
   /** Cuts all links of a node, except those to `peers`. */
   #cutLinksExcept(node: Replica, peers: readonly NodeRef[]): void {
-    const connectedIds = new Set(
-      [node, ...peers.map((other) => this.#resolveNode(other))].map(({ id }) => id),
-    );
+    const connectedIds = new Set([node, ...peers.map((other) => this.#resolveNode(other))].map(({ id }) => id));
     const isCut = ({ from, to }: CoreLink): boolean =>
       (from === node.id || to === node.id) && !(connectedIds.has(from) && connectedIds.has(to));
     this.#changeLinks(node, 'cut', isCut, (link, delta) => link.cut(delta));
@@ -139,9 +137,7 @@ class ScenarioPlayer {
     if (attemptsLeft === 0 || node.role === 'leader') return;
     if (node.raft !== undefined && node.role !== 'candidate')
       this.#context.cluster.enqueueInput(node, { kind: 'campaign' });
-    this.#context.after(this.#context.unitMs * ELECTION_ATTEMPT_INTERVAL, () =>
-      this.#elect(node, attemptsLeft - 1),
-    );
+    this.#context.after(this.#context.unitMs * ELECTION_ATTEMPT_INTERVAL, () => this.#elect(node, attemptsLeft - 1));
   }
 
   /**

@@ -64,8 +64,7 @@ export class StabilityChecker {
   recordPersisted(node: Replica, seq: number): void {
     const { pendingWrites } = this.#getContact(node.id);
     let durableCount = 0;
-    while (durableCount < pendingWrites.length && at(pendingWrites, durableCount).seq <= seq)
-      durableCount += 1;
+    while (durableCount < pendingWrites.length && at(pendingWrites, durableCount).seq <= seq) durableCount += 1;
     pendingWrites.splice(0, durableCount);
   }
 
@@ -75,13 +74,7 @@ export class StabilityChecker {
   }
 
   /** Records a message that a node receives. `isOnlyInput` is true if the message is the only input of the turn. */
-  recordMessage(
-    node: Replica,
-    message: Message,
-    nowMs: number,
-    isOnlyInput: boolean,
-    electionMs: number,
-  ): void {
+  recordMessage(node: Replica, message: Message, nowMs: number, isOnlyInput: boolean, electionMs: number): void {
     const contact = this.#getContact(node.id);
     const isKnownFollower = isOnlyInput && node.role === 'follower';
     contact.mustRejectPreVote = false;
@@ -91,8 +84,7 @@ export class StabilityChecker {
       contact.leaderContactTerm = message.term;
     } else if (message.kind === 'vote') {
       const isPlainPreVote = message.pre && message.transfer === undefined;
-      const isLeaderAlive =
-        contact.leaderContactTerm === node.term && nowMs - contact.leaderContactMs < electionMs;
+      const isLeaderAlive = contact.leaderContactTerm === node.term && nowMs - contact.leaderContactMs < electionMs;
       contact.mustRejectPreVote = isKnownFollower && isPlainPreVote && isLeaderAlive;
     } else if (message.kind !== 'voteReply' && message.term === node.term) {
       contact.lastResponseMs[message.from - 1] = nowMs;

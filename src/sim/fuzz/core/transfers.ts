@@ -58,11 +58,7 @@ export class SnapshotTransfers {
     const deliver = (): boolean => {
       if (peer.raft === undefined || peer.disk !== disk) return false;
       this.storeReceived(snapshot);
-      this.#enqueueInput(
-        peer,
-        { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } },
-        0,
-      );
+      this.#enqueueInput(peer, { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } }, 0);
       return true;
     };
     this.#time.schedule(delayMs, () => {

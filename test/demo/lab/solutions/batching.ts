@@ -27,8 +27,7 @@ export default class Raft {
 
   flush() {
     this.io.persist({ currentTerm: this.currentTerm, votedFor: this.votedFor, log: this.log });
-    for (const [to, message] of this.outbox.splice(0))
-      this.io.send(to, { term: this.currentTerm, ...message });
+    for (const [to, message] of this.outbox.splice(0)) this.io.send(to, { term: this.currentTerm, ...message });
   }
 
   commit(index: number) {
@@ -82,14 +81,9 @@ export default class Raft {
   }
 
   onMessage(from: number, m: any) {
-    if (m.term > this.currentTerm)
-      Object.assign(this, { role: 'follower', currentTerm: m.term, votedFor: null });
+    if (m.term > this.currentTerm) Object.assign(this, { role: 'follower', currentTerm: m.term, votedFor: null });
     const result =
-      m.term < this.currentTerm
-        ? m.type.endsWith('Reply')
-          ? undefined
-          : {}
-        : (this as any)[m.type](from, m);
+      m.term < this.currentTerm ? (m.type.endsWith('Reply') ? undefined : {}) : (this as any)[m.type](from, m);
     if (result) this.outbox.push([from, { type: `${m.type}Reply`, ...result }]);
     this.flush();
   }
@@ -120,9 +114,7 @@ export default class Raft {
     if (conflictTerm === undefined) return { conflictIndex: this.log.length };
     if (conflictTerm !== m.prevLogTerm)
       return { conflictTerm, conflictIndex: this.log.findIndex((e) => e.term === conflictTerm) };
-    const news = m.entries.findIndex(
-      (e: Entry, i: number) => this.log[m.prevLogIndex + 1 + i]?.term !== e.term,
-    );
+    const news = m.entries.findIndex((e: Entry, i: number) => this.log[m.prevLogIndex + 1 + i]?.term !== e.term);
     if (news >= 0) this.log = this.log.slice(0, m.prevLogIndex + 1 + news).concat(m.entries.slice(news));
     this.commit(Math.min(m.leaderCommit, m.prevLogIndex + m.entries.length));
     return { success: true, matchIndex: m.prevLogIndex + m.entries.length };
@@ -137,9 +129,7 @@ export default class Raft {
         this.log.findLastIndex((e) => e.term === m.conflictTerm) + 1 || m.conflictIndex,
       );
     if (m.success) peer.match = Math.max(peer.match, m.matchIndex);
-    const sorted = [this.log.length - 1, ...this.io.peers.map((p) => this.progress[p].match)].sort(
-      (a, b) => b - a,
-    );
+    const sorted = [this.log.length - 1, ...this.io.peers.map((p) => this.progress[p].match)].sort((a, b) => b - a);
     const median = sorted[sorted.length >> 1];
     if (this.log[median]?.term === this.currentTerm) this.commit(median);
   }

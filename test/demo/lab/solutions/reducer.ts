@@ -46,8 +46,7 @@ function timeOut(s: State, io: Io): State {
 
 const HANDLERS: Record<string, (s: State, from: number, m: any, io: Io) => State> = {
   vote_request(s, from, m) {
-    const isLogOk =
-      m.logTerm > lastTerm(s.log) || (m.logTerm === lastTerm(s.log) && m.logLength >= s.log.length);
+    const isLogOk = m.logTerm > lastTerm(s.log) || (m.logTerm === lastTerm(s.log) && m.logLength >= s.log.length);
     const granted = m.term === s.term && isLogOk && [undefined, from].includes(s.vote);
     return post(granted ? rearm({ ...s, vote: from }) : s, from, { type: 'vote_response', granted });
   },
@@ -62,13 +61,10 @@ const HANDLERS: Record<string, (s: State, from: number, m: any, io: Io) => State
 
   log_request(s, from, m) {
     if (m.term === s.term) s = rearm({ ...s, role: 'follower' });
-    const isLogOk =
-      s.log.length >= m.prefixLength && lastTerm(s.log.slice(0, m.prefixLength)) === m.prefixTerm;
+    const isLogOk = s.log.length >= m.prefixLength && lastTerm(s.log.slice(0, m.prefixLength)) === m.prefixTerm;
     if (m.term !== s.term || !isLogOk) return post(s, from, { type: 'log_response', ack: 0, success: false });
     const ack = m.prefixLength + m.suffix.length;
-    const isKnown = m.suffix.every(
-      (entry: Entry, i: number) => s.log[m.prefixLength + i]?.term === entry.term,
-    );
+    const isKnown = m.suffix.every((entry: Entry, i: number) => s.log[m.prefixLength + i]?.term === entry.term);
     const log = isKnown ? s.log : [...s.log.slice(0, m.prefixLength), ...m.suffix];
     const commitLength = Math.max(s.commitLength, m.leaderCommit);
     return post({ ...s, log, commitLength }, from, { type: 'log_response', ack, success: true });

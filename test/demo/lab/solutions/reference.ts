@@ -82,8 +82,7 @@ export default class Raft {
 
   onRequestVote(from: number, m: MessageOfType<'RequestVote'>) {
     const lastTerm = this.log[this.lastIndex].term;
-    const isUpToDate =
-      m.lastLogTerm > lastTerm || (m.lastLogTerm === lastTerm && m.lastLogIndex >= this.lastIndex);
+    const isUpToDate = m.lastLogTerm > lastTerm || (m.lastLogTerm === lastTerm && m.lastLogIndex >= this.lastIndex);
     const isFree = this.votedFor === null || this.votedFor === from;
     const voteGranted = m.term === this.currentTerm && isFree && isUpToDate;
     if (voteGranted) {

@@ -49,8 +49,7 @@ export default class Raft {
     this.hasLeader = false;
     this.yes.clear();
     this.wait();
-    for (const p of this.io.peers)
-      this.tell(p, type, { size: this.log.length, top: this.termAt(this.log.length) });
+    for (const p of this.io.peers) this.tell(p, type, { size: this.log.length, top: this.termAt(this.log.length) });
   }
 
   feed(p: number) {

@@ -15,11 +15,7 @@ function createEntry(index: number, term: number, text = 'abcd') {
   return makeEntry({ index, term, kind: 'command', payload: new TextEncoder().encode(text) });
 }
 
-function createWrite(
-  seq: number,
-  after: number,
-  ...entries: readonly ReturnType<typeof createEntry>[]
-): Write {
+function createWrite(seq: number, after: number, ...entries: readonly ReturnType<typeof createEntry>[]): Write {
   const term = entries.at(-1)?.term ?? 1;
   const index = after + entries.length;
   return {
@@ -31,11 +27,8 @@ function createWrite(
 }
 
 /** Creates the event with which a core reports a configuration. */
-const createConfigEvent = (
-  index: number,
-  phase: 'appended' | 'rolledBack' | 'committed',
-  ...voters: number[]
-) => ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
+const createConfigEvent = (index: number, phase: 'appended' | 'rolledBack' | 'committed', ...voters: number[]) =>
+  ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
 
 const isOneOf =
   (...ids: readonly number[]) =>
@@ -63,9 +56,7 @@ describe('ModelLog', () => {
 
   it('keeps its hashes through truncation, compaction and copying', () => {
     const log = new ModelLog(initialConfig);
-    expect(
-      log.write(createWrite(1, 0, createEntry(1, 1), createEntry(2, 1), createEntry(3, 1)), undefined),
-    ).toBe(0);
+    expect(log.write(createWrite(1, 0, createEntry(1, 1), createEntry(2, 1), createEntry(3, 1)), undefined)).toBe(0);
     expect(log.write(createWrite(2, 1, createEntry(2, 2)), undefined)).toBe(1);
     const { lastHash } = log;
     log.compact(1);
@@ -142,32 +133,22 @@ describe('RequestTracker', () => {
   it('detects a read that misses entries committed before it began', () => {
     const requests = new RequestTracker();
     const { id } = requests.begin('read', 1, 7);
-    expect(() =>
-      requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, lookUpIn({})),
-    ).toThrow('sees the log up to 6, but 7 was committed before it began');
+    expect(() => requests.recordOutcome(1, { id, ok: true, kind: 'readable', index: 6 }, lookUpIn({}))).toThrow(
+      'sees the log up to 6, but 7 was committed before it began',
+    );
   });
 
   it('detects a response that is duplicated, from another node, of the wrong kind, or contradicted by the log', () => {
     const requests = new RequestTracker();
     const [id1, id2, id3, id4] = [1, 2, 3, 4].map(() => requests.begin('propose', 1, 0).id);
     requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }));
-    expect(() => requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }))).toThrow(
-      'answered twice',
-    );
-    expect(() => requests.recordOutcome(2, createCommitted(id2, 6), lookUpIn({ 6: 2 }))).toThrow(
-      'which went to n1',
-    );
-    expect(() => requests.recordOutcome(1, createCommitted(id2, 6), lookUpIn({ 6: 9 }))).toThrow(
-      'where 9 is',
-    );
+    expect(() => requests.recordOutcome(1, createCommitted(id1, 5), lookUpIn({ 5: 1 }))).toThrow('answered twice');
+    expect(() => requests.recordOutcome(2, createCommitted(id2, 6), lookUpIn({ 6: 2 }))).toThrow('which went to n1');
+    expect(() => requests.recordOutcome(1, createCommitted(id2, 6), lookUpIn({ 6: 9 }))).toThrow('where 9 is');
     expect(() =>
       requests.recordOutcome(1, { id: id3 ?? 0, ok: true, kind: 'readable', index: 1 }, lookUpIn({})),
     ).toThrow('was answered readable');
-    requests.recordOutcome(
-      1,
-      { id: id4 ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } },
-      lookUpIn({}),
-    );
+    requests.recordOutcome(1, { id: id4 ?? 0, ok: false, reason: { kind: 'notLeader', leader: 0 } }, lookUpIn({}));
     expect(() => requests.recordCommit(id4 ?? 0, 8)).toThrow('was refused and is committed');
   });
 });

@@ -106,15 +106,12 @@ describe('the model of the log', () => {
     for (let seed = 1; seed <= scaleIterations(100); seed++) runRandomWrites(`real log ${seed}`);
   });
 
-  it.each(['cuts-only-in-memory', 'never-syncs'])(
-    'differs from a log with a broken safety hook: %s',
-    (name) => {
-      const { safetyHooks } = mutantRegistry(name);
-      expect(() => {
-        for (let seed = 1; seed <= 20; seed++) runRandomWrites(`real log ${seed}`, safetyHooks);
-      }).toThrow();
-    },
-  );
+  it.each(['cuts-only-in-memory', 'never-syncs'])('differs from a log with a broken safety hook: %s', (name) => {
+    const { safetyHooks } = mutantRegistry(name);
+    expect(() => {
+      for (let seed = 1; seed <= 20; seed++) runRandomWrites(`real log ${seed}`, safetyHooks);
+    }).toThrow();
+  });
 
   it('detects a missing entry, a different entry, and a different vote', () => {
     const follower = new Follower('bad');
@@ -175,24 +172,18 @@ describe('the comparison detects a log', () => {
     node.disk.syncOldest();
     realLog.cutPower([]);
     realLog.recoveredState = { ...realLog.recoveredState, hardState: { term: 1, vote: 0, commit: 1 } };
-    expect(() => adoptLog(node, realLog, checker)).toThrow(
-      'its commit index is 1, but that entry is not committed',
-    );
+    expect(() => adoptLog(node, realLog, checker)).toThrow('its commit index is 1, but that entry is not committed');
   });
 });
 
 describe('runLog()', () => {
-  it(
-    'is deterministic, and finds no violation in correct cores with correct logs',
-    { timeout: 180_000 },
-    () => {
-      for (let seed = 1; seed <= scaleIterations(30); seed++) {
-        const { report, failure } = runLog({ seed }, mutantRegistry);
-        expect(failure, `seed ${seed}`).toBeUndefined();
-        if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
-      }
-    },
-  );
+  it('is deterministic, and finds no violation in correct cores with correct logs', { timeout: 180_000 }, () => {
+    for (let seed = 1; seed <= scaleIterations(30); seed++) {
+      const { report, failure } = runLog({ seed }, mutantRegistry);
+      expect(failure, `seed ${seed}`).toBeUndefined();
+      if (seed === 1) expect(runLog({ seed }, mutantRegistry).report, `seed ${seed}`).toEqual(report);
+    }
+  });
 
   it.each([
     ['cuts-only-in-memory', 12],

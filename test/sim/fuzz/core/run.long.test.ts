@@ -47,10 +47,7 @@ describe('runCore()', () => {
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
     const [first, second, third] = numbers;
     expect(first !== undefined && second !== undefined && third !== undefined).toBe(true);
-    const { failure } = runCore(
-      { seed: 1, broken: 'commits-one-short', omit: new Set([first ?? 0]) },
-      mutantRegistry,
-    );
+    const { failure } = runCore({ seed: 1, broken: 'commits-one-short', omit: new Set([first ?? 0]) }, mutantRegistry);
     expect(failure?.script.map(({ number }) => number)).not.toContain(first);
     expect(runWithAllFaults.report.hash).not.toBe(runSeed(1, [third ?? 0]).report.hash);
     const faultlessRun = runSeed(1, numbers);
@@ -123,9 +120,7 @@ describe('lease reads', () => {
       expect(failingSeed).toBeDefined();
       // The fastest clock is 1.4 / 0.6 times as fast as the slowest, so a lease must be shorter by that factor.
       const retestedSeeds = [...seeds.slice(0, 5), failingSeed ?? 0];
-      expect(retestedSeeds.map((seed) => findFailure(seed, 1 - 0.6 / 1.4))).toEqual(
-        retestedSeeds.map(() => undefined),
-      );
+      expect(retestedSeeds.map((seed) => findFailure(seed, 1 - 0.6 / 1.4))).toEqual(retestedSeeds.map(() => undefined));
     },
     TIMEOUT_MS,
   );
