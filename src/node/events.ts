@@ -131,7 +131,7 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
 export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
   // A pre-vote is not binding, and the candidate reports its result.
-  return event.kind === 'vote' && event.pre ? 3 : LEVELS[event.kind];
+  return event.kind === 'vote' && event.isPreVote ? 3 : LEVELS[event.kind];
 }
 
 /**
@@ -144,8 +144,8 @@ export function toEventDetail(event: Event): NodeEventDetail {
     case 'term':
       return { kind: 'term', term: event.term, cause: event.cause };
     case 'vote': {
-      const { candidate, term, pre, rejection } = event;
-      return { kind: 'vote', candidate, term, isPreVote: pre, rejection };
+      const { candidate, term, isPreVote, rejection } = event;
+      return { kind: 'vote', candidate, term, isPreVote, rejection };
     }
     case 'noQuorum':
       return { kind: 'noQuorum', votes: event.voters, needed: event.majorities };
@@ -189,7 +189,7 @@ export function describeEvent(event: Event, isLeader: boolean): string {
       return `${formatNodeNames(event.voters)} cannot elect a leader: ${event.reason}`;
     case 'vote': {
       const verb = event.granted ? 'grants' : 'refuses';
-      const voteKind = event.pre ? 'pre-vote' : 'vote';
+      const voteKind = event.isPreVote ? 'pre-vote' : 'vote';
       return `${verb} n${event.candidate} its ${voteKind} for term ${event.term}: ${event.reason}`;
     }
     case 'commit':

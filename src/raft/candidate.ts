@@ -34,15 +34,13 @@ export class Candidate implements RoleState {
     // in a crash could win the same term twice, with two different logs. A pre-vote depends on no write.
     const { last } = core.log;
     const body: MessageBody =
-      transfer === undefined
-        ? { kind: 'vote', pre: isPreVote, last }
-        : { kind: 'vote', pre: isPreVote, last, transfer };
+      transfer === undefined ? { kind: 'vote', isPreVote, last } : { kind: 'vote', isPreVote, last, transfer };
     for (const peer of core.peers.filter((id) => isVoter(core.log.config, id))) {
       if (isPreVote) core.send(peer, body, this.#term);
       else core.sendWhenDurable(peer, body, this.#term);
     }
     // The candidate's own vote counts only once it is durable, like any other vote.
-    core.sendWhenDurable(core.id, { kind: 'voteReply', pre: isPreVote, granted: true }, this.#term);
+    core.sendWhenDurable(core.id, { kind: 'voteReply', isPreVote, granted: true }, this.#term);
   }
 
   get grantingVoters(): readonly NodeId[] {
@@ -94,7 +92,7 @@ export class Candidate implements RoleState {
   #countVote(message: MessageOf<'voteReply'>): void {
     const core = this.#core;
     const isPreVote = this.kind === 'preCandidate';
-    if (message.pre !== isPreVote) return core.drop(message, 'reply to another round of voting');
+    if (message.isPreVote !== isPreVote) return core.drop(message, 'reply to another round of voting');
     if (message.granted && !core.rules.isCurrentReply(message.term, this.#term)) {
       return core.drop(message, `vote for term ${message.term}, but it is now a candidate for term ${this.#term}`);
     }

@@ -478,8 +478,8 @@ export function withHeader(body: MessageBody, from: NodeId, to: NodeId, term: Te
       return { kind, prev, entries, commit, round, from, to, term };
     }
     case 'appendReply': {
-      const { kind, match, round, awaited } = body;
-      if (awaited === true) return { kind, match, round, awaited, from, to, term };
+      const { kind, match, round, hasWaitingRequest } = body;
+      if (hasWaitingRequest === true) return { kind, match, round, hasWaitingRequest, from, to, term };
       return { kind, match, round, from, to, term };
     }
     case 'heartbeat': {
@@ -488,8 +488,8 @@ export function withHeader(body: MessageBody, from: NodeId, to: NodeId, term: Te
       return { kind, commit, round, from, to, term };
     }
     case 'heartbeatReply': {
-      const { kind, round, short } = body;
-      if (short === true) return { kind, round, short, from, to, term };
+      const { kind, round, isExhausted } = body;
+      if (isExhausted === true) return { kind, round, isExhausted, from, to, term };
       return { kind, round, from, to, term };
     }
     case 'vote':

@@ -117,7 +117,7 @@ export class Follower implements RoleState {
     // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that (thesis
     // §6.4).
     const reply = { kind: 'heartbeatReply', round } as const;
-    core.replyToLeader(from, core.isExhausted ? { ...reply, short: true } : reply);
+    core.replyToLeader(from, core.isExhausted ? { ...reply, isExhausted: true } : reply);
     // The leader is alive, so this is a good time to resend read requests that may have been lost.
     this.#reads.resendRequests();
   }
@@ -175,10 +175,10 @@ export class Follower implements RoleState {
           ? `entry ${prev.index} is missing, the log ends at ${log.last.index}`
           : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
       this.#core.emitEvent({ kind: 'reject', peer: from, reason });
-      const reject = { kind: 'appendReject', rejected: prev.index, hint, round } as const;
+      const reject = { kind: 'appendReject', rejectedIndex: prev.index, hint, round } as const;
       // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
       if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, reject);
-      return this.#core.sendWhenDurable(from, { ...reject, lost: true });
+      return this.#core.sendWhenDurable(from, { ...reject, hasLostEntries: true });
     }
     // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends have added.
     const ownLastIndex = log.last.index;
@@ -199,7 +199,7 @@ export class Follower implements RoleState {
 
   #acknowledge(leader: NodeId, match: LogIndex, round: Round): void {
     const reply = { kind: 'appendReply', match, round } as const;
-    this.#core.sendWhenDurable(leader, this.#core.hasWaitingRequest ? { ...reply, awaited: true } : reply);
+    this.#core.sendWhenDurable(leader, this.#core.hasWaitingRequest ? { ...reply, hasWaitingRequest: true } : reply);
   }
 
   /**

@@ -61,7 +61,7 @@ export class HeldMessages {
     const releasedMessages: Message[] = [];
     for (const held of this.#queue) {
       const { message, seq } = held;
-      if (message.term < term && !(message.kind === 'voteReply' && message.pre)) continue;
+      if (message.term < term && !(message.kind === 'voteReply' && message.isPreVote)) continue;
       if (seq === undefined || !canSend(seq)) stillHeld.push(held);
       else releasedMessages.push(message);
     }
@@ -90,8 +90,8 @@ function hasSameRecipientAndTerm(a: { readonly to: NodeId; readonly term: Term }
 function canReplace(later: Message, earlier: Message): boolean {
   if (earlier.kind !== later.kind || !hasSameRecipientAndTerm(earlier, later)) return false;
   if (earlier.kind === 'voteReply' && later.kind === 'voteReply')
-    return earlier.pre === later.pre && earlier.granted === later.granted;
-  if (earlier.kind === 'vote' && later.kind === 'vote') return earlier.pre === later.pre;
+    return earlier.isPreVote === later.isPreVote && earlier.granted === later.granted;
+  if (earlier.kind === 'vote' && later.kind === 'vote') return earlier.isPreVote === later.isPreVote;
   return true;
 }
 

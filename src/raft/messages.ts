@@ -59,17 +59,17 @@ export interface LeaderRound {
 
 export type Message = Header &
   /**
-   * `vote` is RequestVote, or a pre-vote if `pre` is set. `last` is the end of the candidate's log. `transfer` is the round in
-   * which the leader sent this candidate `timeoutNow`.
+   * `vote` is RequestVote. `last` is the end of the candidate's log. `transfer` is the round in which the leader sent this
+   * candidate `timeoutNow`.
    */
   (
     | {
         readonly kind: 'vote';
-        readonly pre: boolean;
+        readonly isPreVote: boolean;
         readonly last: LogPosition;
         readonly transfer?: LeaderRound;
       }
-    | { readonly kind: 'voteReply'; readonly pre: boolean; readonly granted: boolean }
+    | { readonly kind: 'voteReply'; readonly isPreVote: boolean; readonly granted: boolean }
     | {
         readonly kind: 'append';
         readonly prev: LogPosition;
@@ -78,25 +78,26 @@ export type Message = Header &
         readonly round: Round;
       }
     /**
-     * The follower's log matches the leader's and is durable up to `match`. `awaited` means that a request at the follower waits
-     * for these entries (see the {@link Input} `waitingRequest`).
+     * The follower's log matches the leader's and is durable up to `match`. `hasWaitingRequest` means that a request at the
+     * follower waits for these entries (see the {@link Input} `waitingRequest`).
      */
     | {
         readonly kind: 'appendReply';
         readonly match: LogIndex;
         readonly round: Round;
-        readonly awaited?: true;
+        readonly hasWaitingRequest?: true;
       }
     /**
-     * `rejected` is the index of `prev` in the rejected append. `hint` is the position to try next, which skips a whole term of
-     * conflicts (§5.3, last paragraph). `lost` means that the follower's disk has lost acknowledged entries after the hint.
+     * `rejectedIndex` is the index of `prev` in the rejected append. `hint` is the position to try next, which skips a whole
+     * term of conflicts (§5.3, last paragraph). `hasLostEntries` means that the follower's disk has lost acknowledged entries
+     * after the hint.
      */
     | {
         readonly kind: 'appendReject';
-        readonly rejected: LogIndex;
+        readonly rejectedIndex: LogIndex;
         readonly hint: LogPosition;
         readonly round: Round;
-        readonly lost?: true;
+        readonly hasLostEntries?: true;
       }
     /**
      * A heartbeat with `round` 0 only carries the commit index, and gets no reply. `quiesce` marks the last heartbeat before
@@ -108,8 +109,8 @@ export type Message = Header &
         readonly round: Round;
         readonly quiesce?: true;
       }
-    /** `short` means that the follower cannot write because it is short of a resource, such as disk space. */
-    | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly short?: true }
+    /** `isExhausted` means that the follower cannot write because it has run out of a resource, such as disk space. */
+    | { readonly kind: 'heartbeatReply'; readonly round: Round; readonly isExhausted?: true }
     /** Tells a follower that its disk has lost entries up to `index` that it had acknowledged. */
     | { readonly kind: 'lossNotice'; readonly index: LogIndex; readonly round: Round }
     /** Tells the target of a transfer to start an election now. `round` is the leader's newest round (thesis §3.10). */
@@ -295,7 +296,7 @@ export type Event =
   | {
       readonly kind: 'vote';
       readonly candidate: NodeId;
-      readonly pre: boolean;
+      readonly isPreVote: boolean;
       readonly granted: boolean;
       readonly rejection: VoteRejection | undefined;
       readonly term: Term;

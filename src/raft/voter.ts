@@ -14,24 +14,24 @@ export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leader
   core.emitEvent({
     kind: 'vote',
     candidate: message.from,
-    pre: message.pre,
+    isPreVote: message.isPreVote,
     granted,
     rejection: rejection?.kind,
     term: message.term,
     reason:
       rejection?.reason ??
-      (message.pre ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
+      (message.isPreVote ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
   });
-  if (message.pre) {
+  if (message.isPreVote) {
     // A granted pre-vote carries the requested term. A rejection carries the current term, which the candidate may not know.
-    core.send(message.from, { kind: 'voteReply', pre: true, granted }, granted ? message.term : core.term);
+    core.send(message.from, { kind: 'voteReply', isPreVote: true, granted }, granted ? message.term : core.term);
     return;
   }
   if (granted) {
     core.setTerm(core.term, message.from);
     core.resetElectionTimer();
   }
-  core.sendWhenDurable(message.from, { kind: 'voteReply', pre: false, granted });
+  core.sendWhenDurable(message.from, { kind: 'voteReply', isPreVote: false, granted });
 }
 
 function findRejection(
@@ -41,16 +41,16 @@ function findRejection(
 ): { readonly kind: VoteRejection; readonly reason: string } | undefined {
   const { rules, config, log, abstainReason } = core;
   if (abstainReason !== undefined) return { kind: 'lostEntries', reason: abstainReason };
-  if (message.pre && message.term <= core.term)
+  if (message.isPreVote && message.term <= core.term)
     return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). A real vote was already checked
   // when this node adopted its term. With lease reads it is checked again, because this node may have adopted the term from
   // another message while its promise to the old leader still holds.
-  if (message.pre || config.leaseReads) {
+  if (message.isPreVote || config.leaseReads) {
     const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
     if (reason !== undefined) return { kind: 'leaderAlive', reason: reason };
   }
-  if (!message.pre && !rules.canGrantVote(core.vote, message.from))
+  if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from))
     return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };
   if (!rules.isUpToDate(message.last, log.last)) {
     const reason = `log older: ${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term}`;

@@ -148,7 +148,7 @@ class ExhaustionAttack {
     this.#runTurn(ELECTION_WAIT_MS);
     this.#leader = 5 - this.#leader;
     this.#term += 1;
-    this.#send({ kind: 'vote', pre: false, term: this.#term, last: this.#getPosition(this.#log.length) });
+    this.#send({ kind: 'vote', isPreVote: false, term: this.#term, last: this.#getPosition(this.#log.length) });
     this.#runTurn(1);
   }
 
@@ -198,7 +198,7 @@ class ExhaustionAttack {
     if (envelope.kind !== 'raft') return;
     const { message } = envelope;
     const { term, vote, match } = this.#acknowledged;
-    if (message.kind === 'voteReply' && message.granted && !message.pre) {
+    if (message.kind === 'voteReply' && message.granted && !message.isPreVote) {
       if (message.term < term || (message.term === term && vote !== 0 && vote !== to))
         throw new Violation(`the node votes for n${to} in term ${message.term}, after n${vote} in term ${term}`);
       this.#acknowledged = { term: message.term, vote: to, match };
@@ -209,6 +209,7 @@ class ExhaustionAttack {
         vote: message.term > term ? 0 : vote,
         match: Math.max(match, message.match),
       };
-    } else if (message.kind === 'appendReject') this.#matchIndex = Math.min(message.hint.index, message.rejected - 1);
+    } else if (message.kind === 'appendReject')
+      this.#matchIndex = Math.min(message.hint.index, message.rejectedIndex - 1);
   }
 }

@@ -19,13 +19,13 @@ describe('the .proto file of the messages between nodes', () => {
   test('lets protobufjs decode what we encode', () => {
     const original: Envelope = {
       kind: 'raft',
-      message: { kind: 'vote', from: 1, to: 2, term: 2 ** 40, pre: true, last: { index: 7, term: 0 } },
+      message: { kind: 'vote', from: 1, to: 2, term: 2 ** 40, isPreVote: true, last: { index: 7, term: 0 } },
     };
     const decoded = protobufjsType.toObject(protobufjsType.decode(ownCodec.encode(original)), {
       longs: Number,
     });
     expect(decoded).toEqual({
-      raft: { message: { vote: { from: 1, to: 2, term: 2 ** 40, pre: true, last: { index: 7 } } } },
+      raft: { message: { vote: { from: 1, to: 2, term: 2 ** 40, isPreVote: true, last: { index: 7 } } } },
     });
   });
 

@@ -38,7 +38,7 @@ describe('Node without space for its log', () => {
   test('grants a vote only once there is space', () => {
     const solo = new SoloNode().completeHandshakes();
     fillDisk(solo.fs, 20);
-    solo.deliverRaft(3, { kind: 'vote', term: 2, pre: false, last: { index: 9, term: 1 } });
+    solo.deliverRaft(3, { kind: 'vote', term: 2, isPreVote: false, last: { index: 9, term: 1 } });
     expect(withoutHandshakes(solo.runTurns())).toEqual([]);
     expect(solo.node.status().storage).toBe('full');
     const fullDiskEvent =

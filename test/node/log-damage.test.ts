@@ -234,7 +234,7 @@ describe('Node with a damaged log', () => {
     const restarted = new SoloNode({ fs: solo.fs, seed: 2 }).completeHandshakes();
     const events = restarted.node.takeEvents().map(({ text }) => text);
     expect(events.join()).toMatch(/cut before damage.*does not vote until a leader has brought its log up to entry 4/);
-    restarted.deliverRaft(2, { kind: 'vote', term: 4, pre: false, last: { index: 1, term: 1 } });
+    restarted.deliverRaft(2, { kind: 'vote', term: 4, isPreVote: false, last: { index: 1, term: 1 } });
     const sentMessages = restarted.runTurns(60_000);
     const grantedVotes = sentMessages.filter(
       ({ envelope }) => envelope.kind === 'raft' && envelope.message.kind === 'voteReply' && envelope.message.granted,

@@ -521,7 +521,7 @@ test('a node that waits to be added still withholds its vote after contact with 
   });
   joiningNode.runTurns();
   joiningNode.runTurns(10_000);
-  joiningNode.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 5, term: 1 } });
+  joiningNode.deliverRaft(2, { kind: 'vote', isPreVote: false, term: 4, last: { index: 5, term: 1 } });
   expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
 });
 

@@ -99,7 +99,7 @@ describe('Node whose disk fails', () => {
   test('grants neither a vote that it could not persist nor any later vote', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = FAIL_WITH_EIO;
-    const vote = { kind: 'vote', pre: false, last: { index: 0, term: 0 } } as const;
+    const vote = { kind: 'vote', isPreVote: false, last: { index: 0, term: 0 } } as const;
     solo.deliverRaft(2, { ...vote, term: 1 });
     expect(withoutHandshakes(solo.runTurns())).toEqual([]);
     expect(solo.node.status().storage).toBe('failed');
@@ -180,7 +180,7 @@ describe('Node whose disk fails', () => {
     expect(solo.node.status().snapshotIndex).toBe(41);
     solo.fs.intercept = FAIL_WITH_EIO;
     const hint = { index: 0, term: 0 };
-    solo.deliverRaft(3, { kind: 'appendReject', term, rejected: 0, hint, round: 0 });
+    solo.deliverRaft(3, { kind: 'appendReject', term, rejectedIndex: 0, hint, round: 0 });
     solo.runTurns(100);
     expect(solo.node.status().storage).toBe('failed');
   });

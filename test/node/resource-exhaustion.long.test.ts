@@ -238,7 +238,7 @@ test('a node that joins while its disk is full still knows after a restart that 
   joiningNode.runTurns();
   fs.capacityBytes = Infinity;
   expect(withoutHandshakes(joiningNode.runTurns(1000))).toMatchObject([
-    { message: { kind: 'appendReject', lost: true } },
+    { message: { kind: 'appendReject', hasLostEntries: true } },
   ]);
   const logStart = { index: 0, term: 0 };
   const entries = createPutEntries(1, 1, 3);
@@ -248,7 +248,7 @@ test('a node that joins while its disk is full still knows after a restart that 
   const restartedNode = new SoloNode({ fs: fs.crash(new Random(1), 'worst'), voters: [] });
   restartedNode.deliver(2, createHello(2));
   restartedNode.runTurns(10_000);
-  restartedNode.deliverRaft(2, { kind: 'vote', pre: false, term: 4, last: { index: 3, term: 1 } });
+  restartedNode.deliverRaft(2, { kind: 'vote', isPreVote: false, term: 4, last: { index: 3, term: 1 } });
   expect(withoutHandshakes(restartedNode.runTurns())).toMatchObject([
     { message: { kind: 'voteReply', granted: false } },
   ]);

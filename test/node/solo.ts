@@ -129,9 +129,9 @@ export class SoloNode {
   becomeLeader(): number {
     this.runTurns(10_000);
     const { term } = this.node.status().raft;
-    this.deliverRaft(2, { kind: 'voteReply', pre: true, granted: true, term: term + 1 });
+    this.deliverRaft(2, { kind: 'voteReply', isPreVote: true, granted: true, term: term + 1 });
     this.runTurns();
-    this.deliverRaft(2, { kind: 'voteReply', pre: false, granted: true, term: term + 1 });
+    this.deliverRaft(2, { kind: 'voteReply', isPreVote: false, granted: true, term: term + 1 });
     this.runTurns();
     return term + 1;
   }

@@ -358,7 +358,7 @@ function createDamagedDisk(): CrashFileSystem {
   solo.runTurns();
   solo.deliverRaft(2, { ...appendHeader, prev: { index: 3, term: 2 }, entries: createPutEntries(3, 4, 5) });
   solo.runTurns();
-  solo.deliverRaft(3, { kind: 'vote', term: 4, pre: false, last: { index: 9, term: 3 } });
+  solo.deliverRaft(3, { kind: 'vote', term: 4, isPreVote: false, last: { index: 9, term: 3 } });
   solo.runTurns(60_000);
   expect(solo.node.status().raft).toMatchObject({ term: 4, last: { index: 5, term: 3 } });
   solo.node.stop();

@@ -130,15 +130,15 @@ class Host {
     // Half of the cores start as a candidate or a leader, so that those roles receive the messages too.
     if (!random.chance(0.5)) return;
     this.step({ kind: 'campaign' });
-    for (const pre of random.chance(0.3) ? [true] : [true, false]) {
+    for (const isPreVote of random.chance(0.3) ? [true] : [true, false]) {
       for (const from of [2, 3]) {
         const { term } = this.raft.status;
         const reply = {
           kind: 'voteReply',
           from,
           to: 1,
-          term: pre ? term + 1 : term,
-          pre,
+          term: isPreVote ? term + 1 : term,
+          isPreVote,
           granted: true,
         } as const;
         this.step({ kind: 'message', message: reply });
@@ -215,9 +215,9 @@ function generateMessage(random: Random, raft: Raft): Message {
   const round = random.int(0, 40);
   switch (random.int(0, 6)) {
     case 0:
-      return { ...header, kind: 'vote', pre: random.chance(0.5), last: randomPosition() };
+      return { ...header, kind: 'vote', isPreVote: random.chance(0.5), last: randomPosition() };
     case 1:
-      return { ...header, kind: 'voteReply', pre: random.chance(0.5), granted: random.chance(0.5) };
+      return { ...header, kind: 'voteReply', isPreVote: random.chance(0.5), granted: random.chance(0.5) };
     case 2:
       return {
         ...header,
@@ -230,7 +230,7 @@ function generateMessage(random: Random, raft: Raft): Message {
     case 3:
       return { ...header, kind: 'appendReply', match: randomIndex(), round };
     case 4:
-      return { ...header, kind: 'appendReject', rejected: randomIndex(), hint: randomPosition(), round };
+      return { ...header, kind: 'appendReject', rejectedIndex: randomIndex(), hint: randomPosition(), round };
     case 5:
       return { ...header, kind: 'heartbeat', commit: random.chance(0.5) ? commit : randomIndex(), round };
     default:

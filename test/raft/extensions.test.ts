@@ -53,7 +53,7 @@ class Server {
 
   becomeLeader(): void {
     this.fireNextTimer();
-    for (const pre of [true, false]) this.receive(2, 1, { kind: 'voteReply', pre, granted: true });
+    for (const isPreVote of [true, false]) this.receive(2, 1, { kind: 'voteReply', isPreVote, granted: true });
     expect(this.raft.isLeader).toBe(true);
   }
 }
@@ -67,14 +67,16 @@ describe.each(SETTINGS)('%j', (config) => {
     expect(server.raft.status).toMatchObject(
       config.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
     );
-    expect(server.sent.filter((message) => message.kind === 'vote' && message.pre === config.preVote)).toHaveLength(6);
+    expect(
+      server.sent.filter((message) => message.kind === 'vote' && message.isPreVote === config.preVote),
+    ).toHaveLength(6);
   });
 
   test('a candidate that a majority rejects stays a candidate, unless pre-vote is on', () => {
     const server = new Server(config);
     server.fireNextTimer();
     for (const from of [2, 3])
-      server.receive(from, server.raft.term, { kind: 'voteReply', pre: config.preVote, granted: false });
+      server.receive(from, server.raft.term, { kind: 'voteReply', isPreVote: config.preVote, granted: false });
     expect(server.raft.status.role).toBe(config.preVote ? 'follower' : 'candidate');
   });
 
@@ -90,14 +92,14 @@ describe.each(SETTINGS)('%j', (config) => {
   test('a follower of a live leader grants its vote in a higher term, unless stickiness is on', () => {
     const server = new Server(config);
     server.receive(2, 1, HEARTBEAT);
-    server.receive(3, 2, { kind: 'vote', pre: false, last: EMPTY_LOG });
+    server.receive(3, 2, { kind: 'vote', isPreVote: false, last: EMPTY_LOG });
     expect(server.raft.status).toMatchObject(config.stickiness ? { term: 1, vote: 0 } : { term: 2, vote: 3 });
   });
 
   test('a RequestVote with a stale log deposes a leader and gets no vote, unless stickiness is on', () => {
     const server = new Server(config);
     server.becomeLeader();
-    server.receive(3, 2, { kind: 'vote', pre: false, last: EMPTY_LOG });
+    server.receive(3, 2, { kind: 'vote', isPreVote: false, last: EMPTY_LOG });
     expect(server.raft.status).toMatchObject(
       config.stickiness ? { role: 'leader', term: 1 } : { role: 'follower', term: 2, vote: 0 },
     );
@@ -106,7 +108,7 @@ describe.each(SETTINGS)('%j', (config) => {
   test('a follower of a live leader rejects a pre-vote', () => {
     const server = new Server(config);
     server.receive(2, 1, HEARTBEAT);
-    server.receive(3, 2, { kind: 'vote', pre: true, last: EMPTY_LOG });
+    server.receive(3, 2, { kind: 'vote', isPreVote: true, last: EMPTY_LOG });
     expect(server.sent.at(-1)).toMatchObject({ kind: 'voteReply', granted: false, term: 1 });
   });
 });

@@ -95,9 +95,9 @@ class Voter {
   }
 
   /** Sends a request for votes in `term`, and returns whether it is granted. */
-  grantsVote(nowMs: number, term: number, pre: boolean, transfer?: { term: number; round: number }): boolean {
+  grantsVote(nowMs: number, term: number, isPreVote: boolean, transfer?: { term: number; round: number }): boolean {
     const header = { from: 3, to: 1, term };
-    const vote = { ...header, kind: 'vote', pre, last: { index: 9, term: 1 } } as const;
+    const vote = { ...header, kind: 'vote', isPreVote, last: { index: 9, term: 1 } } as const;
     this.receive(nowMs, transfer === undefined ? vote : { ...vote, transfer });
     return this.#drain(nowMs).some(({ send }) =>
       send.some((message) => message.kind === 'voteReply' && message.granted),
@@ -136,7 +136,7 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
       const voter = new Voter({ leaseReads });
       voter.receive(300, HEARTBEAT);
       // A rejected pre-vote moves the follower to term 4, in which it knows no leader.
-      voter.receive(310, { kind: 'voteReply', from: 3, to: 1, term: 4, pre: true, granted: false });
+      voter.receive(310, { kind: 'voteReply', from: 3, to: 1, term: 4, isPreVote: true, granted: false });
       expect(voter.grantsVote(320, 4, false)).toBe(!leaseReads);
       expect(voter.grantsVote(549, 5, true)).toBe(!leaseReads);
       expect(voter.grantsVote(551, 5, true)).toBe(true);

@@ -65,14 +65,15 @@ class SingleCore {
     this.step({ kind: 'campaign' });
     const { term } = this.raft.status;
     for (const peer of PEERS)
-      if (this.role === 'preCandidate') this.receive(peer, term + 1, { kind: 'voteReply', pre: true, granted: true });
+      if (this.role === 'preCandidate')
+        this.receive(peer, term + 1, { kind: 'voteReply', isPreVote: true, granted: true });
   }
 
   becomeLeader(): void {
     this.campaign();
     for (const peer of PEERS)
       if (this.role === 'candidate')
-        this.receive(peer, this.raft.status.term, { kind: 'voteReply', pre: false, granted: true });
+        this.receive(peer, this.raft.status.term, { kind: 'voteReply', isPreVote: false, granted: true });
     expect(this.role).toBe('leader');
     this.sentMessages = [];
   }
@@ -125,7 +126,7 @@ describe('§5.1 terms', () => {
       commit: 1,
       round: 1,
     });
-    core.receive(2, 3, { kind: 'vote', pre: false, last: { index: 9, term: 3 } });
+    core.receive(2, 3, { kind: 'vote', isPreVote: false, last: { index: 9, term: 3 } });
     expect(core.raft.status).toMatchObject({ term: 5, last: LOG_START, commit: 0 });
     expect(core.sentMessages.map(({ kind, term }) => `${kind}@${term}`)).toEqual(['heartbeatReply@5', 'voteReply@5']);
   });
@@ -167,11 +168,11 @@ describe('§5.2 leader election', () => {
     const core = new SingleCore({ voters: 3, term: 4 });
     core.fireNextTimer();
     expect(core.raft.status).toMatchObject({ role: 'preCandidate', term: 4, vote: 0 });
-    core.receive(2, 5, { kind: 'voteReply', pre: true, granted: true });
+    core.receive(2, 5, { kind: 'voteReply', isPreVote: true, granted: true });
     expect(core.raft.status).toMatchObject({ role: 'candidate', term: 5, vote: 1 });
-    expect(core.sentMessages.filter((message) => message.kind === 'vote' && !message.pre).map(({ to }) => to)).toEqual([
-      2, 3,
-    ]);
+    expect(
+      core.sentMessages.filter((message) => message.kind === 'vote' && !message.isPreVote).map(({ to }) => to),
+    ).toEqual([2, 3]);
   });
 
   it("heartbeats reset a follower's election timer, and pre-votes of other nodes do not", () => {
@@ -179,7 +180,7 @@ describe('§5.2 leader election', () => {
     core.receive(2, 1, { kind: 'heartbeat', commit: 0, round: 1 });
     const { deadlineMs } = core.raft;
     for (core.nowMs = 50; core.nowMs < deadlineMs - 20; core.nowMs += 20)
-      core.receive(3, 2, { kind: 'vote', pre: true, last: { index: 9, term: 1 } });
+      core.receive(3, 2, { kind: 'vote', isPreVote: true, last: { index: 9, term: 1 } });
     expect(core.raft.deadlineMs).toBe(deadlineMs);
     expect(core.raft.status).toMatchObject({ vote: 0, term: 1 });
     core.fireNextTimer();
@@ -206,8 +207,9 @@ describe('§5.2 leader election', () => {
     (voters, grantingVoters, rejectingVoters, role) => {
       const core = new SingleCore({ voters });
       core.campaign();
-      for (const from of grantingVoters) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: true });
-      for (const from of rejectingVoters) core.receive(from, 1, { kind: 'voteReply', pre: false, granted: false });
+      for (const from of grantingVoters) core.receive(from, 1, { kind: 'voteReply', isPreVote: false, granted: true });
+      for (const from of rejectingVoters)
+        core.receive(from, 1, { kind: 'voteReply', isPreVote: false, granted: false });
       expect(core.role).toBe(role);
     },
   );
@@ -215,9 +217,9 @@ describe('§5.2 leader election', () => {
   it('a failed pre-vote reports the votes received and needed, and counts a duplicate once', () => {
     const core = new SingleCore({ voters: 5 });
     core.step({ kind: 'campaign' });
-    for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
+    for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', isPreVote: true, granted: true });
     core.fireNextTimer();
-    for (const from of [3, 3, 2]) core.receive(from, 1, { kind: 'voteReply', pre: true, granted: true });
+    for (const from of [3, 3, 2]) core.receive(from, 1, { kind: 'voteReply', isPreVote: true, granted: true });
     const emittedEvents = core.outputs.flatMap(({ events }) => events);
     expect(emittedEvents).toContainEqual({
       kind: 'noQuorum',
@@ -241,7 +243,7 @@ describe('§5.2 leader election', () => {
       [3, 2, false],
     ] as const) {
       const core = new SingleCore({ voters: 3, term: 1, vote });
-      core.receive(candidate, 1, { kind: 'vote', pre: false, last: LOG_START });
+      core.receive(candidate, 1, { kind: 'vote', isPreVote: false, last: LOG_START });
       expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', granted }]);
     }
   });
@@ -316,7 +318,7 @@ describe('§5.3 log replication', () => {
     const core = new SingleCore({ voters: 3, terms: [1, 2], term: 3 });
     core.receive(2, 3, { kind: 'append', prev: { index, term }, entries: [], commit: 0, round: 1 });
     expect(core.sentMessages).toMatchObject([
-      kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejected: replyIndex },
+      kind === 'appendReply' ? { kind, match: replyIndex } : { kind, rejectedIndex: replyIndex },
     ]);
   });
 
@@ -413,10 +415,10 @@ describe('§5.4.1 election restriction', () => {
   ] as const)(
     'a voter with log terms %j grants its vote to a candidate whose log ends at %i@%i: %s',
     (terms, index, term, granted) => {
-      for (const pre of [false, true]) {
+      for (const isPreVote of [false, true]) {
         const core = new SingleCore({ voters: 3, terms });
-        core.receive(2, 3, { kind: 'vote', pre, last: { index, term } });
-        expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', pre, granted }]);
+        core.receive(2, 3, { kind: 'vote', isPreVote, last: { index, term } });
+        expect(core.sentMessages).toMatchObject([{ kind: 'voteReply', isPreVote, granted }]);
       }
     },
   );

@@ -60,8 +60,8 @@ export class ExpectationFailure extends Error {
 
 /** Returns the name that selectors use for the kind of a Raft message. */
 export function getMessageKindName(message: Message): string {
-  if (message.kind === 'vote') return message.pre ? 'preVote' : 'vote';
-  if (message.kind === 'voteReply') return message.pre ? 'preVoteReply' : 'voteReply';
+  if (message.kind === 'vote') return message.isPreVote ? 'preVote' : 'vote';
+  if (message.kind === 'voteReply') return message.isPreVote ? 'preVoteReply' : 'voteReply';
   return message.kind;
 }
 

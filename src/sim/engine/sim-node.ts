@@ -187,9 +187,9 @@ export class SimNode {
       if (envelope.kind !== 'raft') continue;
       this.#output.messageCount += 1;
       const { message } = envelope;
-      if (message.kind === 'voteReply' && message.granted && !message.pre)
+      if (message.kind === 'voteReply' && message.granted && !message.isPreVote)
         this.#output.sentVotes.push({ term: message.term, candidate: message.to });
-      if (message.kind === 'vote' && !message.pre)
+      if (message.kind === 'vote' && !message.isPreVote)
         this.#output.sentVotes.push({ term: message.term, candidate: message.from });
     }
   }

@@ -106,13 +106,13 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
         lastLogIndex: message.last.index,
         lastLogTerm: message.last.term,
       };
-      if (message.pre) return createContent('PreVote', 'request', term, fields, NOTES.preVote);
+      if (message.isPreVote) return createContent('PreVote', 'request', term, fields, NOTES.preVote);
       if (message.transfer === undefined) return createContent('RequestVote', 'request', term, fields);
       return createContent('RequestVote', 'request', term, { ...fields, transfer: true }, NOTES.transfer);
     }
     case 'voteReply': {
-      const { pre, granted } = message;
-      const [rpc, note] = pre ? (['PreVote', NOTES.preVote] as const) : (['RequestVote'] as const);
+      const { isPreVote, granted } = message;
+      const [rpc, note] = isPreVote ? (['PreVote', NOTES.preVote] as const) : (['RequestVote'] as const);
       return createContent(rpc, granted ? 'accepted' : 'rejected', term, { voteGranted: granted }, note);
     }
     case 'append': {
@@ -135,8 +135,8 @@ function describeRaftMessage(message: RaftMessage): MessageContent {
       return createContent('AppendEntries', 'accepted', term, fields, NOTES.match);
     }
     case 'appendReject': {
-      const { rejected, hint } = message;
-      const fields = { success: false, prevLogIndex: rejected, hintIndex: hint.index, hintTerm: hint.term };
+      const { rejectedIndex, hint } = message;
+      const fields = { success: false, prevLogIndex: rejectedIndex, hintIndex: hint.index, hintTerm: hint.term };
       return createContent('AppendEntries', 'rejected', term, fields, NOTES.hint);
     }
     case 'heartbeat': {

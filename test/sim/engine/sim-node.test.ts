@@ -242,7 +242,7 @@ const HELLO = {
 /** Creates a turn in which n2 asks for a vote. */
 function createVoteTurn(term: number, precedingEnvelopes: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
-  const vote: Envelope = { kind: 'raft', message: { kind: 'vote', pre: false, from: 2, to: 1, term, last } };
+  const vote: Envelope = { kind: 'raft', message: { kind: 'vote', isPreVote: false, from: 2, to: 1, term, last } };
   const frames = [{ from: 2, bytes: ENVELOPES_CODEC.encode([...precedingEnvelopes, vote]) }];
   return {
     kind: 'turn',

@@ -106,9 +106,9 @@ export class CoreChecker {
    */
   checkMessage(node: Replica, message: Message): void {
     if (message.kind === 'appendReply') this.#checkAck(node, message);
-    else if (message.kind === 'voteReply' && message.granted && !message.pre)
+    else if (message.kind === 'voteReply' && message.granted && !message.isPreVote)
       this.#checkVote(node, message.term, message.to);
-    else if (message.kind === 'vote' && !message.pre) this.#checkVote(node, message.term, node.id);
+    else if (message.kind === 'vote' && !message.isPreVote) this.#checkVote(node, message.term, node.id);
   }
 
   /**

@@ -189,7 +189,7 @@ export class CoreNetwork {
 
   /** Lowers the hint of a rejection, unless the hint reports how much of a damaged log is left. */
   #withLowerHint(message: Message, { random }: CoreLink): Message {
-    if (message.kind !== 'appendReject' || message.lost === true) return message;
+    if (message.kind !== 'appendReject' || message.hasLostEntries === true) return message;
     if (!random.chance(this.lowerHintChance)) return message;
     const memory = this.#nodes[message.from - 1]?.memoryLog;
     if (memory === undefined) return message;

@@ -16,11 +16,11 @@ type Trigger = (node: Replica, output: Message | Event) => boolean;
 const TRIGGERS: readonly { readonly description: string; readonly matches: Trigger }[] = [
   {
     description: 'requests a vote',
-    matches: (_, output) => output.kind === 'vote' && 'pre' in output && 'last' in output && !output.pre,
+    matches: (_, output) => output.kind === 'vote' && 'isPreVote' in output && 'last' in output && !output.isPreVote,
   },
   {
     description: 'grants a vote',
-    matches: (_, output) => output.kind === 'voteReply' && output.granted && !output.pre,
+    matches: (_, output) => output.kind === 'voteReply' && output.granted && !output.isPreVote,
   },
   { description: 'acknowledges', matches: (_, output) => output.kind === 'appendReply' },
   {

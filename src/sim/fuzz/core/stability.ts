@@ -83,7 +83,7 @@ export class StabilityChecker {
       contact.leaderContactMs = isKnownFollower ? nowMs : -Infinity;
       contact.leaderContactTerm = message.term;
     } else if (message.kind === 'vote') {
-      const isPlainPreVote = message.pre && message.transfer === undefined;
+      const isPlainPreVote = message.isPreVote && message.transfer === undefined;
       const isLeaderAlive = contact.leaderContactTerm === node.term && nowMs - contact.leaderContactMs < electionMs;
       contact.mustRejectPreVote = isKnownFollower && isPlainPreVote && isLeaderAlive;
     } else if (message.kind !== 'voteReply' && message.term === node.term) {
@@ -103,7 +103,7 @@ export class StabilityChecker {
     // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a while.
     if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce')
       contact.deadlineStartMs = nowMs;
-    if (event.kind === 'vote' && event.pre && event.granted && contact.mustRejectPreVote)
+    if (event.kind === 'vote' && event.isPreVote && event.granted && contact.mustRejectPreVote)
       fail(
         'availability',
         `n${node.id} helps n${event.candidate} to depose the leader of term ${contact.leaderContactTerm}, which it has just heard from`,

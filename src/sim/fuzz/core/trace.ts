@@ -52,18 +52,18 @@ export function formatPosition(position: LogPosition): string {
 function formatMessage(message: Message): string {
   switch (message.kind) {
     case 'vote':
-      return `${message.pre ? 'preVote' : 'vote'} last=${formatPosition(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
+      return `${message.isPreVote ? 'preVote' : 'vote'} last=${formatPosition(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
     case 'voteReply':
-      return `${message.pre ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
+      return `${message.isPreVote ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
     case 'append': {
       const entries = message.entries.map((entry) => formatPosition(entry));
       const entriesText = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
       return `append prev=${formatPosition(message.prev)} [${entriesText}] commit=${message.commit}`;
     }
     case 'appendReply':
-      return `appendReply match=${message.match}${message.awaited === true ? ' awaited' : ''}`;
+      return `appendReply match=${message.match}${message.hasWaitingRequest === true ? ' awaited' : ''}`;
     case 'appendReject':
-      return `appendReject ${message.rejected} hint=${formatPosition(message.hint)}${message.lost === true ? ' lost' : ''}`;
+      return `appendReject ${message.rejectedIndex} hint=${formatPosition(message.hint)}${message.hasLostEntries === true ? ' lost' : ''}`;
     case 'heartbeat':
       return `heartbeat${message.round === 0 ? '' : ` ${message.round}`} commit=${message.commit}${message.quiesce === true ? ' quiesce' : ''}`;
     case 'heartbeatReply':
