@@ -13,7 +13,7 @@ import { majority } from '../raft/quorum.ts';
 /** The interval between checks, as long as the log grows. */
 const CHECK_INTERVAL_MS = 10_000;
 
-type CheckMessage = EnvelopeOf<'audit'>;
+type CheckMessage = EnvelopeOf<'corruptionCheck'>;
 
 export interface CorruptionCheckOptions {
   readonly id: NodeId;
@@ -54,7 +54,7 @@ export class CorruptionCheck {
     if (nowMs < this.#nextCheckMs || lastIndex <= this.#checkIndex) return;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     this.#beginCheck(lastIndex);
-    this.#sendToAll({ kind: 'audit', index: lastIndex, hash: '' });
+    this.#sendToAll({ kind: 'corruptionCheck', index: lastIndex, hash: '' });
     this.onApplied(this.#options.machine.applied);
   }
 
@@ -64,7 +64,7 @@ export class CorruptionCheck {
     if (index !== this.#checkIndex || index === 0 || this.#hashes.has(id)) return;
     const hash = machine.stateHash();
     this.#hashes.set(id, hash);
-    this.#sendToAll({ kind: 'audit', index, hash });
+    this.#sendToAll({ kind: 'corruptionCheck', index, hash });
     this.#compareHashes();
   }
 

@@ -20,7 +20,7 @@ import { BootIds } from './boot-ids.ts';
 import { PeerStore } from './peer-store.ts';
 
 type Hello = EnvelopeOf<'hello'>;
-type Rejection = EnvelopeOf<'refusal'>;
+type Rejection = EnvelopeOf<'rejection'>;
 
 /** The maximum number of non-members that are tracked. A new one replaces the oldest. */
 const NON_MEMBERS_MAX = 64;
@@ -226,16 +226,16 @@ export class Handshakes {
     return {
       kind: 'hello',
       cluster: this.#options.cluster,
-      founders: this.initialMembers,
+      initialMembers: this.initialMembers,
       incarnation: this.#options.incarnation,
-      lives: this.bootIds.all,
-      since: this.#ownAddedAtIndex,
+      bootIds: this.bootIds.all,
+      addedAtIndex: this.#ownAddedAtIndex,
       client: clientAddress,
       address: this.#options.addresses?.get(this.#options.id) ?? '',
       engine: this.#options.getEngineKind(),
-      greeted: peer?.isAccepted === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).run : 0,
-      settled: peer?.hasAcceptedOurHello ?? false,
-      yours: peer?.addedAtIndex ?? (this.#isConfigCommitted ? this.#configIndex : 0),
+      acceptedRunId: peer?.isAccepted === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).run : 0,
+      isConfirmed: peer?.hasAcceptedOurHello ?? false,
+      receiverMembershipIndex: peer?.addedAtIndex ?? (this.#isConfigCommitted ? this.#configIndex : 0),
     };
   }
 
@@ -275,7 +275,7 @@ export class Handshakes {
   #describeRejections(id: NodeId): readonly string[] {
     const rejection = this.#peers.get(id)?.receivedRejection;
     const reason = this.getRejectReason(id);
-    const isRejected = rejection !== undefined && rejection.index >= this.#configIndex;
+    const isRejected = rejection !== undefined && rejection.configIndex >= this.#configIndex;
     return [
       ...(reason === undefined ? [] : [`It refuses n${id}: ${reason}`]),
       ...(isRejected ? [formatRejection(id, rejection)] : []),
@@ -303,7 +303,7 @@ export class Handshakes {
     const isAccepted = rejectionReason === undefined;
     peer.isAccepted = isAccepted;
     if (isAccepted) {
-      peer.hasAcceptedOurHello = hello.greeted === this.#options.runId;
+      peer.hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
       peer.knowsOurBootId ||= peer.hasAcceptedOurHello;
       if (peer.hasAcceptedOurHello && peer.receivedRejection === undefined) peer.loggedReceivedReason = '';
       peer.hello = hello;
@@ -341,11 +341,11 @@ export class Handshakes {
   /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
   recordRejection(from: NodeId, rejection: Rejection): boolean {
     const peer = this.#peers.get(from);
-    const isCurrent = rejection.run === this.#options.runId && rejection.index >= this.#configIndex;
+    const isCurrent = rejection.runId === this.#options.runId && rejection.configIndex >= this.#configIndex;
     if (peer === undefined || !isCurrent) return false;
-    const isNew = peer.loggedReceivedReason !== rejection.why;
+    const isNew = peer.loggedReceivedReason !== rejection.reason;
     peer.receivedRejection = rejection;
-    peer.loggedReceivedReason = rejection.why;
+    peer.loggedReceivedReason = rejection.reason;
     return isNew;
   }
 
@@ -360,7 +360,7 @@ export class Handshakes {
   /** A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count. */
   get receivedRejectionText(): string | undefined {
     for (const [id, { isAccepted, receivedRejection }] of this.#peers)
-      if (isAccepted && receivedRejection !== undefined && receivedRejection.index >= this.#configIndex)
+      if (isAccepted && receivedRejection !== undefined && receivedRejection.configIndex >= this.#configIndex)
         return formatRejection(id, receivedRejection);
     return undefined;
   }
@@ -371,30 +371,34 @@ export class Handshakes {
     if (from === id) return `n${from} is this node`;
     const { initialMembers } = this;
     if (hello.cluster !== cluster) {
-      const isEitherJoining = [hello, { founders: initialMembers, since: this.#ownAddedAtIndex }].some(isWaitingToJoin);
+      const isEitherJoining = [hello, { initialMembers, addedAtIndex: this.#ownAddedAtIndex }].some(isWaitingToJoin);
       const remedy = isEitherJoining ? `; ${JOIN_REMEDY}` : '';
       return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
     }
     const hasOtherInitialMembers =
-      initialMembers.length > 0 && hello.founders.length > 0 && !areIdsEqual(initialMembers, hello.founders);
+      initialMembers.length > 0 &&
+      hello.initialMembers.length > 0 &&
+      !areIdsEqual(initialMembers, hello.initialMembers);
     if (hasOtherInitialMembers)
-      return `n${from} was started as one of ${formatNodeNames(hello.founders)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
+      return `n${from} was started as one of ${formatNodeNames(hello.initialMembers)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
     // The peer is a non-member, or it was added again and this node does not know that yet. Its directory is recorded later.
-    if (peer.addedAtIndex === undefined || hello.since > peer.addedAtIndex) return undefined;
+    if (peer.addedAtIndex === undefined || hello.addedAtIndex > peer.addedAtIndex) return undefined;
     const { incarnation } = hello;
     const bootId = getCurrentBootId(hello);
     const presentedDirectory = { since: peer.addedAtIndex, incarnation, ...bootId };
     const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
     // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
     // connection.
-    const isWiped = peer.addedAtIndex === 0 ? !hello.founders.includes(from) : hello.since < peer.addedAtIndex;
+    const isWiped =
+      peer.addedAtIndex === 0 ? !hello.initialMembers.includes(from) : hello.addedAtIndex < peer.addedAtIndex;
     if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
     // The hello may describe the directory from before the member was replaced, because the hello is late or the old node is back
     // with all its data. That directory is accepted but not recorded, since the new one may still come. A new directory has
-    // neither `since` nor `founders`.
-    const isFormerDirectory = hello.since < peer.addedAtIndex && (hello.since > 0 || hello.founders.length > 0);
+    // neither `addedAtIndex` nor `initialMembers`.
+    const isFormerDirectory =
+      hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
     if (recordedDirectory === undefined) this.#peerStore.record(from, presentedDirectory);
     else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.incarnation, incarnation))
@@ -419,10 +423,10 @@ export class Handshakes {
   }
 
   /** Returns whether a hello comes from an old copy of the peer's directory, which lacks its newest boot id. */
-  #isOutdated(from: NodeId, { addedAtIndex }: Peer, { incarnation, lives }: Hello): boolean {
+  #isOutdated(from: NodeId, { addedAtIndex }: Peer, { incarnation, bootIds }: Hello): boolean {
     const recordedDirectory = addedAtIndex === undefined ? undefined : this.#peerStore.getDirectory(from, addedAtIndex);
     return (
-      recordedDirectory?.incarnation === incarnation && !this.#safetyHooks.containsBootId(lives, recordedDirectory)
+      recordedDirectory?.incarnation === incarnation && !this.#safetyHooks.containsBootId(bootIds, recordedDirectory)
     );
   }
 
@@ -442,14 +446,19 @@ export class Handshakes {
 
   /** Returns the notice for a member that was removed, or undefined for any other node. */
   #describeRemoval(from: NodeId, peer: Peer, hello: Hello): string | undefined {
-    const wasMember = hello.since > 0 || hello.founders.includes(from);
-    if (!this.#isConfigCommitted || peer.addedAtIndex !== undefined || !wasMember || hello.since > this.#configIndex)
+    const wasMember = hello.addedAtIndex > 0 || hello.initialMembers.includes(from);
+    if (
+      !this.#isConfigCommitted ||
+      peer.addedAtIndex !== undefined ||
+      !wasMember ||
+      hello.addedAtIndex > this.#configIndex
+    )
       return undefined;
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;
   }
 
   #createRejection(reason: string, runId: number): Rejection {
-    return { kind: 'refusal', why: reason, index: this.#configIndex, run: runId };
+    return { kind: 'rejection', reason, configIndex: this.#configIndex, runId };
   }
 
   /** Restarts the handshake with a peer. `addedAtIndex` is undefined for a non-member. */
@@ -482,17 +491,17 @@ export class Handshakes {
   }
 }
 
-function getCurrentBootId({ lives }: Hello): BootId {
-  return defined(lives.at(-1), 'current boot id');
+function getCurrentBootId({ bootIds }: Hello): BootId {
+  return defined(bootIds.at(-1), 'current boot id');
 }
 
 /** Returns whether a node was started to join a cluster, and has not been added yet. */
-function isWaitingToJoin({ founders, since }: Pick<Hello, 'founders' | 'since'>): boolean {
-  return founders.length === 0 && since === 0;
+function isWaitingToJoin({ initialMembers, addedAtIndex }: Pick<Hello, 'initialMembers' | 'addedAtIndex'>): boolean {
+  return initialMembers.length === 0 && addedAtIndex === 0;
 }
 
-function formatRejection(id: NodeId, { why }: Rejection): string {
-  return `It is refused by n${id}: ${why}`;
+function formatRejection(id: NodeId, { reason }: Rejection): string {
+  return `It is refused by n${id}: ${reason}`;
 }
 
 function describeDuplicate(id: NodeId): string {

@@ -141,16 +141,17 @@ export class Peers {
   #handleHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
     const { rejection, isAccepted, isNew } = this.#node.handshakes.handleHello(from, hello);
     if (rejection !== undefined) this.#node.outbox.add(from, rejection);
-    if (rejection !== undefined && isNew) this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.why}`);
-    if (isAccepted && hello.yours > 0) this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
-    if (isAccepted && !hello.settled) this.#sendHello([from]);
+    if (rejection !== undefined && isNew) this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.reason}`);
+    if (isAccepted && hello.receiverMembershipIndex > 0)
+      this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
+    if (isAccepted && !hello.isConfirmed) this.#sendHello([from]);
     this.#reportRejection();
   }
 
   /** Handles a message in which a peer rejects this node. */
-  onRejection(from: NodeId, rejection: EnvelopeOf<'refusal'>): void {
+  onRejection(from: NodeId, rejection: EnvelopeOf<'rejection'>): void {
     if (this.#node.handshakes.recordRejection(from, rejection))
-      this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${rejection.why}`);
+      this.#node.logEvent(1, 'rejectedByPeer', `is refused by n${from}: ${rejection.reason}`);
     this.#reportRejection();
   }
 
@@ -175,7 +176,7 @@ export class Peers {
   /** Returns the rejection for a duplicate process that connects as a live peer. */
   createDuplicateRejection(peer: NodeId, runId: number, nowMs: number): Envelope {
     const { rejection, isNew } = this.#node.handshakes.rejectDuplicate(peer, runId, nowMs);
-    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${rejection.why}`);
+    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${rejection.reason}`);
     return rejection;
   }
 
@@ -193,7 +194,7 @@ export class Peers {
   #sendHello(ids: readonly NodeId[]): void {
     for (const id of ids) {
       this.#node.outbox.add(id, this.#node.handshakes.createHello(id, this.#clientAddress));
-      if (this.#alarmReason !== '') this.#node.outbox.add(id, { kind: 'alarm', why: this.#alarmReason });
+      if (this.#alarmReason !== '') this.#node.outbox.add(id, { kind: 'alarm', reason: this.#alarmReason });
     }
   }
 }

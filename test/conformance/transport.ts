@@ -21,16 +21,16 @@ export interface TransportFixture {
 export const HELLO: Envelope = {
   kind: 'hello',
   cluster: 'c',
-  founders: [1, 2],
+  initialMembers: [1, 2],
   incarnation: 'i',
-  lives: [{ generation: 1, age: 0, run: 7 }],
-  since: 0,
+  bootIds: [{ generation: 1, age: 0, run: 7 }],
+  addedAtIndex: 0,
   client: '',
   address: '',
   engine: 'memory',
-  greeted: 0,
-  settled: false,
-  yours: 0,
+  acceptedRunId: 0,
+  isConfirmed: false,
+  receiverMembershipIndex: 0,
 };
 
 /** Resolves as soon as `check` no longer throws. */

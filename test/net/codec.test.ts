@@ -224,26 +224,26 @@ const SNAPSHOT_PART: Extract<Envelope, { kind: 'snapshotPart' }> = {
 const HELLO: Extract<Envelope, { kind: 'hello' }> = {
   kind: 'hello',
   cluster: 'c',
-  founders: [1, 2, 3],
+  initialMembers: [1, 2, 3],
   incarnation: '__proto__',
-  lives: [{ generation: 1, age: 0, run: 7 }],
-  since: 40,
+  bootIds: [{ generation: 1, age: 0, run: 7 }],
+  addedAtIndex: 40,
   client: '127.0.0.1:9001',
   address: '',
   engine: 'memory',
-  greeted: 0,
-  settled: false,
-  yours: 0,
+  acceptedRunId: 0,
+  isConfirmed: false,
+  receiverMembershipIndex: 0,
 };
 const SNAPSHOT_OUTCOMES: readonly SnapshotOutcome[] = ['installed', 'tooLarge', 'damaged', 'unreadable'];
 const ALL_ENVELOPES: readonly Envelope[] = [
   ...MESSAGES.map((message): Envelope => ({ kind: 'raft', message })),
   HELLO,
-  { ...HELLO, founders: [], since: 0, engine: 'lsm', greeted: 5, settled: true },
-  { kind: 'refusal', why: 'n2 is on a new data directory', index: MAX_SAFE, run: 7 },
-  { kind: 'refusal', why: '', index: 0, run: 0 },
-  { kind: 'alarm', why: 'the disk failed' },
-  { kind: 'audit', index: 7, hash: '' },
+  { ...HELLO, initialMembers: [], addedAtIndex: 0, engine: 'lsm', acceptedRunId: 5, isConfirmed: true },
+  { kind: 'rejection', reason: 'n2 is on a new data directory', configIndex: MAX_SAFE, runId: 7 },
+  { kind: 'rejection', reason: '', configIndex: 0, runId: 0 },
+  { kind: 'alarm', reason: 'the disk failed' },
+  { kind: 'corruptionCheck', index: 7, hash: '' },
   SNAPSHOT_PART,
   { ...SNAPSHOT_PART, offset: SNAPSHOT_PART.totalBytes, partCrc32: 0, bytes: NO_BYTES },
   { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, offset: 0 },
@@ -457,8 +457,8 @@ describe('ENVELOPES.decodeIfValid()', () => {
       { ...SNAPSHOT_PART, totalBytes: MAX_SAFE, bytes: new Uint8Array(LIMITS.snapshotPartBytesMax + 1) },
     ],
     ['text that is too long', { ...HELLO, client: 'x'.repeat(TEXT_CHARS_MAX + 1) }],
-    ['an initial member with id 0', { ...HELLO, founders: [1, 0] }],
-    ['more initial members than any cluster has', { ...HELLO, founders: Array<number>(1001).fill(1) }],
+    ['an initial member with id 0', { ...HELLO, initialMembers: [1, 0] }],
+    ['more initial members than any cluster has', { ...HELLO, initialMembers: Array<number>(1001).fill(1) }],
   ])('rejects %s', (_, invalidEnvelope) => {
     expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([invalidEnvelope]))).toBeUndefined();
   });

@@ -217,7 +217,7 @@ describe('SocketTransport with untrusted connections', () => {
     const closed = once(second.call.socket, 'close');
     second.call.send([createNumberedEnvelope(7)]);
     await closed;
-    const rejection: Envelope = { kind: 'refusal', why: 'another is there', index: 0, run: 6 };
+    const rejection: Envelope = { kind: 'rejection', reason: 'another is there', configIndex: 0, runId: 6 };
     expect(second.received).toEqual([expect.objectContaining({ id: 1 }), [rejection]]);
     expect(node.received).toEqual([]);
     expect(node.connectedPeers).toEqual([2]);

@@ -75,7 +75,12 @@ export class TestNode {
       onUnauthenticated: (_, reason) => void authFailures.push(reason),
       runId: nextRunId++,
       isAccepted: (id) => id !== UNKNOWN_NODE_ID,
-      createDuplicateRejection: (_, run) => ({ kind: 'refusal', why: 'another is there', index: 0, run }),
+      createDuplicateRejection: (_, runId) => ({
+        kind: 'rejection',
+        reason: 'another is there',
+        configIndex: 0,
+        runId,
+      }),
       onConnected: (id) => {
         connectedPeers.push(id);
         if (shouldSendHello) transportRef.transport?.send(id, [HELLO]);

@@ -10,19 +10,22 @@ describe('a node after a handshake', () => {
   test.each([
     [0, true],
     [5, false],
-  ])('votes for another initial member when a peer reports its removal at index %i: %s', (yours, shouldVote) => {
-    const solo = new SoloNode();
-    for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), yours });
-    solo.deliverRaft(3, { kind: 'vote', term: 1, isPreVote: false, last: { index: 0, term: 0 } });
-    solo.runTurns();
-    expect(solo.node.status().raft.vote).toBe(shouldVote ? 3 : 0);
-    solo.node.stop();
-  });
+  ])(
+    'votes for another initial member when a peer reports its removal at index %i: %s',
+    (receiverMembershipIndex, shouldVote) => {
+      const solo = new SoloNode();
+      for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), receiverMembershipIndex });
+      solo.deliverRaft(3, { kind: 'vote', term: 1, isPreVote: false, last: { index: 0, term: 0 } });
+      solo.runTurns();
+      expect(solo.node.status().raft.vote).toBe(shouldVote ? 3 : 0);
+      solo.node.stop();
+    },
+  );
 
   test('does not vote for a node whose late hello confirms only an earlier boot', () => {
     const solo = new SoloNode();
     const vote = { kind: 'vote', term: 1, isPreVote: false, last: { index: 0, term: 0 } } as const;
-    solo.deliver(3, { ...createHello(3), greeted: solo.node.runId + 1 });
+    solo.deliver(3, { ...createHello(3), acceptedRunId: solo.node.runId + 1 });
     solo.deliverRaft(3, vote);
     solo.runTurns();
     expect(solo.node.status().raft.vote).toBe(0);

@@ -5,7 +5,7 @@ import type { Envelope } from '../../src/net/protocol.ts';
 import { CorruptionCheck } from '../../src/node/corruption-check.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 
-type HashMessage = Extract<Envelope, { readonly kind: 'audit' }>;
+type HashMessage = Extract<Envelope, { readonly kind: 'corruptionCheck' }>;
 
 /** Fake nodes whose state at each index is a string, which is `right` by default. */
 class Replicas {

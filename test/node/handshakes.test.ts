@@ -68,7 +68,7 @@ function createBootIds(...runs: readonly number[]): readonly BootId[] {
 
 /** Returns the reason why a hello is rejected, or undefined if it is not. */
 function getRejectReason(handshakes: Handshakes, from: number, hello: Hello): string | undefined {
-  return handshakes.handleHello(from, hello).rejection?.why;
+  return handshakes.handleHello(from, hello).rejection?.reason;
 }
 
 /** Returns the disk after a power cut that loses everything unsynced. */
@@ -84,7 +84,7 @@ function createDurableDisk(): CrashFileSystem {
 
 describe('an initial member that lost its disk', () => {
   test('is rejected even by nodes that it never connected to before', () => {
-    const joiningHello = { ...createHello(2), founders: [] };
+    const joiningHello = { ...createHello(2), initialMembers: [] };
     expect(getRejectReason(openHandshakes(createDurableDisk()), 2, joiningHello)).toMatch(
       /^n2 is on a new data directory/,
     );
@@ -99,18 +99,18 @@ describe('an initial member that lost its disk', () => {
 
   test('is told that it was removed, and when it was added again', () => {
     const handshakes = openHandshakes(createDurableDisk());
-    expect(handshakes.createHello(2, '').yours).toBe(0);
+    expect(handshakes.createHello(2, '').receiverMembershipIndex).toBe(0);
     const removedConfig = applyChanges([[5, remove(2)]]);
     handshakes.setConfig(removedConfig, 5, false);
-    expect(handshakes.createHello(2, '').yours, 'the removal may be rolled back').toBe(0);
+    expect(handshakes.createHello(2, '').receiverMembershipIndex, 'the removal may be rolled back').toBe(0);
     handshakes.setConfig(removedConfig, 5, true);
-    expect(handshakes.createHello(2, '').yours).toBe(5);
+    expect(handshakes.createHello(2, '').receiverMembershipIndex).toBe(5);
     const readdedConfig = applyChanges([
       [5, remove(2)],
       [9, add(2)],
     ]);
     handshakes.setConfig(readdedConfig, 9, false);
-    expect(handshakes.createHello(2, '').yours).toBe(9);
+    expect(handshakes.createHello(2, '').receiverMembershipIndex).toBe(9);
   });
 });
 
@@ -123,25 +123,25 @@ describe('Handshakes', () => {
     expect(hello).toEqual({
       kind: 'hello',
       cluster: 'test',
-      founders: [1, 2, 3],
+      initialMembers: [1, 2, 3],
       incarnation: 'one',
-      lives: [{ generation: 1, age: 0, run: 5 }],
-      since: 0,
+      bootIds: [{ generation: 1, age: 0, run: 5 }],
+      addedAtIndex: 0,
       client: 'here:1',
       address: '',
       engine: 'memory',
-      greeted: 0,
-      settled: false,
-      yours: 0,
+      acceptedRunId: 0,
+      isConfirmed: false,
+      receiverMembershipIndex: 0,
     });
-    const firstHello = { ...createHello(2), client: 'there:2', greeted: 0 };
+    const firstHello = { ...createHello(2), client: 'there:2', acceptedRunId: 0 };
     expect(getRejectReason(handshakes, 2, firstHello)).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.getHello(2)?.client).toBe('there:2');
-    expect(handshakes.createHello(2, '')).toMatchObject({ greeted: 7, settled: false });
+    expect(handshakes.createHello(2, '')).toMatchObject({ acceptedRunId: 7, isConfirmed: false });
     expect(handshakes.takeDuePeers(1000)).toEqual([2, 3]);
-    expect(getRejectReason(handshakes, 2, { ...firstHello, greeted: 5 })).toBeUndefined();
-    expect(handshakes.createHello(2, '')).toMatchObject({ greeted: 7, settled: true });
+    expect(getRejectReason(handshakes, 2, { ...firstHello, acceptedRunId: 5 })).toBeUndefined();
+    expect(handshakes.createHello(2, '')).toMatchObject({ acceptedRunId: 7, isConfirmed: true });
     expect(handshakes.takeDuePeers(2000)).toEqual([3]);
   });
 
@@ -179,13 +179,13 @@ describe('Handshakes', () => {
     ['of another cluster', { cluster: 'other' }, 'n2 belongs to another cluster: to "other", not to "test"'],
     [
       'that was started to join another cluster',
-      { cluster: 'other', founders: [] },
+      { cluster: 'other', initialMembers: [] },
       'n2 belongs to another cluster: to "other", not to "test"; a node that joins needs an empty directory, ' +
         'an --id of its own, and --peers with the addresses of all initial members',
     ],
     [
       'that was started with other initial members',
-      { founders: [2, 3] },
+      { initialMembers: [2, 3] },
       'n2 was started as one of n2 n3, but this cluster began with n1 n2 n3',
     ],
     [
@@ -229,59 +229,61 @@ describe('Handshakes', () => {
     const fs = createDurableDisk();
     const handshakes = openHandshakes(fs);
     for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
-      expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: bootIds })).toBeUndefined();
+      expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
     // The copy was made during the second boot.
     for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
       for (const instance of [handshakes, openHandshakes(fs.copy())]) {
         instance.onConnected(2);
-        expect(getRejectReason(instance, 2, { ...createHello(2), lives: bootIds })).toBe(
+        expect(getRejectReason(instance, 2, { ...createHello(2), bootIds })).toBe(
           'n2 runs on an old copy of its data directory, or twice. An old copy lacks its latest votes and acknowledgements: ' +
             'stop it, and if there is no newer one, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
         expect(instance.isAccepted(2)).toBe(false);
         expect(instance.listProblems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
       }
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5, 6, 12) })).toBeUndefined();
+    expect(
+      getRejectReason(handshakes, 2, { ...createHello(2), bootIds: createBootIds(3, 4, 5, 6, 12) }),
+    ).toBeUndefined();
     // This is a late hello from an earlier process.
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4, 5) })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: createBootIds(3, 4, 5) })).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.listProblems(0)).toEqual([]);
   });
 
   test('rejects a copy of a directory whose boot id has aged since the copy was made', () => {
     const handshakes = openHandshakes(createDurableDisk());
-    handshakes.handleHello(2, { ...createHello(2), lives: [{ generation: 1, age: 3, run: 7 }] });
+    handshakes.handleHello(2, { ...createHello(2), bootIds: [{ generation: 1, age: 3, run: 7 }] });
     handshakes.onConnected(2);
     const copiedBootId = { generation: 1, age: 2, run: 7 };
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId] })).toBeDefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: [copiedBootId] })).toBeDefined();
     const nextBootId = { generation: 2, age: 0, run: 8 };
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: [copiedBootId, nextBootId] })).toBeDefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: [copiedBootId, nextBootId] })).toBeDefined();
     expect(
-      getRejectReason(handshakes, 2, { ...createHello(2), lives: [{ ...copiedBootId, age: 3 }, nextBootId] }),
+      getRejectReason(handshakes, 2, { ...createHello(2), bootIds: [{ ...copiedBootId, age: 3 }, nextBootId] }),
     ).toBeUndefined();
   });
 
   test('accepts a peer whose directory no longer keeps the boot id that this node knows', () => {
     const handshakes = openHandshakes(createDurableDisk());
-    handshakes.handleHello(2, { ...createHello(2), lives: createBootIds(3, 4) });
+    handshakes.handleHello(2, { ...createHello(2), bootIds: createBootIds(3, 4) });
     const bootIds = createBootIds(3, 4, 5, 6).slice(2);
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: bootIds })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
   });
 
   test('accepts a restarted peer on a full disk, and records its boot id once there is space', () => {
     const fs = createDurableDisk();
     const handshakes = openHandshakes(fs);
-    handshakes.handleHello(2, { ...createHello(2), lives: createBootIds(3) });
+    handshakes.handleHello(2, { ...createHello(2), bootIds: createBootIds(3) });
     fs.capacityBytes = fs.usedBytes;
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3, 4) })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: createBootIds(3, 4) })).toBeUndefined();
     handshakes.onConnected(2);
-    expect(getRejectReason(handshakes, 2, { ...createHello(2), lives: createBootIds(3) })).toBeDefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds: createBootIds(3) })).toBeDefined();
     fs.capacityBytes = Infinity;
     handshakes.handleHello(3, createHello(3));
     expect(
       getRejectReason(openHandshakes(crashWorstCase(fs)), 2, {
         ...createHello(2),
-        lives: createBootIds(3, 5),
+        bootIds: createBootIds(3, 5),
       }),
     ).toBeDefined();
   });
@@ -382,7 +384,7 @@ describe('Handshakes', () => {
 });
 
 describe('Handshakes during membership changes', () => {
-  const joiningHello = { ...createHello(4, 'new'), founders: [] };
+  const joiningHello = { ...createHello(4, 'new'), initialMembers: [] };
 
   test('accepts a node that waits to be added, and records nothing about it', () => {
     const fs = createDurableDisk();
@@ -419,9 +421,9 @@ describe('Handshakes during membership changes', () => {
     const handshakes = openHandshakes(createDurableDisk(), { config, index: 20 });
     handshakes.handleHello(2, createHello(2, 'old'));
     handshakes.onConnected(2);
-    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'new'), founders: [] })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'new'), initialMembers: [] })).toBeUndefined();
     // From now on, the new directory is recorded.
-    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'third'), founders: [] })).toContain(
+    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'third'), initialMembers: [] })).toContain(
       'a new data directory',
     );
   });
@@ -437,7 +439,7 @@ describe('Handshakes during membership changes', () => {
       ]),
       index: 20,
     });
-    expect(getRejectReason(restarted, 2, { ...createHello(2, 'second'), founders: [] })).toBeUndefined();
+    expect(getRejectReason(restarted, 2, { ...createHello(2, 'second'), initialMembers: [] })).toBeUndefined();
     expect(getRejectReason(restarted, 2, createHello(2, 'first'))).toContain('a new data directory');
   });
 
@@ -458,7 +460,12 @@ describe('Handshakes during membership changes', () => {
     handshakes.setConfig(applyChanges([[10, remove(2)]]), 11, true);
     expect(handshakes.isAccepted(2)).toBe(false);
     expect(handshakes.members).toEqual([3]);
-    const rejection = { kind: 'refusal', why: 'n2 is no longer a member of this cluster', index: 11, run: 7 };
+    const rejection = {
+      kind: 'rejection',
+      reason: 'n2 is no longer a member of this cluster',
+      configIndex: 11,
+      runId: 7,
+    };
     expect(handshakes.handleHello(2, createHello(2))).toEqual({
       rejection: rejection,
       isAccepted: true,
@@ -475,25 +482,25 @@ describe('Handshakes during membership changes', () => {
     const handshakes = openHandshakes(createDurableDisk());
     // Another leader may have committed a different configuration at the same index.
     handshakes.setConfig(applyChanges([[10, add(5)]]), 10, false);
-    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 10 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 10 })).toBeUndefined();
     handshakes.setConfig(applyChanges([[10, add(5)]]), 10, true);
-    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 10 })).toContain('no longer a member');
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 10 })).toContain('no longer a member');
     // An intended removal is not a problem.
     expect(handshakes.listProblems(0)).toEqual([]);
-    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 11 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 11 })).toBeUndefined();
   });
 
   test('accepts a node whose addition this node does not know yet, and records nothing', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2, 'first'));
-    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), since: 20 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), addedAtIndex: 20 })).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
-    expect(getRejectReason(handshakes, 4, { ...joiningHello, since: 30 })).toBeUndefined();
+    expect(getRejectReason(handshakes, 4, { ...joiningHello, addedAtIndex: 30 })).toBeUndefined();
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
 
   test('counts a rejection from a member with a newer configuration, but not from one with an older one', () => {
-    const rejection = { kind: 'refusal', why: 'go', index: 5, run: 5 } as const;
+    const rejection = { kind: 'rejection', reason: 'go', configIndex: 5, runId: 5 } as const;
     const nodeBehind = openHandshakes(createDurableDisk(), { index: 4 });
     expect(nodeBehind.recordRejection(2, rejection)).toBe(true);
     // Without a handshake, the peer may belong to another cluster.
@@ -523,7 +530,7 @@ describe('Handshakes during membership changes', () => {
   test('tracks a bounded number of non-members, and every member', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
-    for (let id = 100; id < 300; id++) handshakes.handleHello(id, { ...createHello(id), founders: [] });
+    for (let id = 100; id < 300; id++) handshakes.handleHello(id, { ...createHello(id), initialMembers: [] });
     expect([handshakes.isAccepted(100), handshakes.isAccepted(299), handshakes.isAccepted(2)]).toEqual([
       false,
       true,

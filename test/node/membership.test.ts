@@ -525,12 +525,12 @@ test('a node that waits to be added still withholds its vote after contact with 
   expect(withoutHandshakes(joiningNode.runTurns())).toMatchObject([{ message: { kind: 'voteReply', granted: false } }]);
 });
 
-/** Connects a node to node 3. Returns the `since` field of each hello that it sends, which is the index at which it was added. */
+/** Connects a node to node 3. Returns the `addedAtIndex` of each hello that it sends. */
 function readHelloSince(solo: SoloNode): readonly number[] {
   solo.node.onConnected(3);
   return solo
     .runTurns(1000)
-    .flatMap(({ to, envelope }) => (to === 3 && envelope.kind === 'hello' ? [envelope.since] : []));
+    .flatMap(({ to, envelope }) => (to === 3 && envelope.kind === 'hello' ? [envelope.addedAtIndex] : []));
 }
 
 test('a node whose removal is not committed still reports when it was added, because the others may need its log', () => {

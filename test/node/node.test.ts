@@ -64,7 +64,7 @@ describe('Node with committed entries that the leader lacks', () => {
       round: 1,
     });
     const alarms = solo.runTurns().filter(({ envelope }) => envelope.kind === 'alarm');
-    expect(alarms).toEqual([2, 3].map((to) => ({ to, envelope: { kind: 'alarm', why: reason } })));
+    expect(alarms).toEqual([2, 3].map((to) => ({ to, envelope: { kind: 'alarm', reason } })));
     expect(solo.node.status()).toMatchObject({
       storage: 'failed',
       problems: [`It has stopped: ${reason}`],
@@ -74,19 +74,19 @@ describe('Node with committed entries that the leader lacks', () => {
     expect(solo.node.mustRestart).toBe(false);
     // A peer that connects later gets the alarm too.
     solo.node.onConnected(2);
-    expect(solo.runTurns(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', why: reason } });
+    expect(solo.runTurns(1000)).toContainEqual({ to: 2, envelope: { kind: 'alarm', reason } });
   });
 
   test('is reported as stopped by its peers until it works again', () => {
     const solo = new SoloNode().completeHandshakes();
-    solo.deliver(2, { kind: 'alarm', why: 'its disk failed' }, { kind: 'alarm', why: 'its disk failed' });
+    solo.deliver(2, { kind: 'alarm', reason: 'its disk failed' }, { kind: 'alarm', reason: 'its disk failed' });
     solo.runTurns();
     const alarmEvents = solo.node.takeEvents().filter(({ kind }) => kind === 'alarm');
     expect(alarmEvents.map(({ text }) => text)).toEqual(['hears that n2 has stopped: its disk failed']);
     expect(solo.node.status().problems).toEqual(['n2 has stopped: its disk failed']);
     solo.deliver(2, {
       ...createHello(2),
-      lives: [...createHello(2).lives, { generation: 2, age: 0, run: 8 }],
+      bootIds: [...createHello(2).bootIds, { generation: 2, age: 0, run: 8 }],
     });
     solo.runTurns();
     expect(solo.node.status().problems).toEqual([]);
@@ -370,7 +370,7 @@ describe('a cluster whose leader has a disk failure', () => {
 describe('Node whose leader has not accepted its hello', () => {
   test('holds a write back until the handshake is complete, since the leader would drop it', () => {
     const solo = new SoloNode();
-    solo.deliver(2, { ...createHello(2), greeted: 0, settled: false });
+    solo.deliver(2, { ...createHello(2), acceptedRunId: 0, isConfirmed: false });
     solo.deliverRaft(2, { kind: 'heartbeat', term: 1, commit: 0, round: 1 });
     solo.runTurns();
     solo.submit(createWriteRequest(createPut('a', '1')));
@@ -384,7 +384,7 @@ describe('Node whose leader has not accepted its hello', () => {
 
 describe('Node that is quiesced, and whose leader may be dead', () => {
   test.each([
-    ['holds back', { ...createHello(2), greeted: 0, settled: false }],
+    ['holds back', { ...createHello(2), acceptedRunId: 0, isConfirmed: false }],
     ['forwards only once', createHello(2)],
   ])('wakes for a write that it %s', (_, hello) => {
     const solo = new SoloNode();
@@ -433,7 +433,7 @@ describe('Node that adds a former member again', () => {
     const term = solo.becomeLeader();
     const lateAck = { kind: 'appendReply', term, match: 1, round: 0 } as const;
     solo.deliverRaft(2, lateAck);
-    solo.deliver(4, { ...createHello(4), founders: [] });
+    solo.deliver(4, { ...createHello(4), initialMembers: [] });
     solo.runTurns();
     expect(solo.node.isAccepted(4)).toBe(true);
     solo.submit({ kind: 'changeMembers', changes: [{ kind: 'addLearner', node: 4, address: '' }] });

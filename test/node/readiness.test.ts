@@ -97,7 +97,7 @@ test('a node with a different engine than the cluster reports the mismatch, and 
 
   const leader = new SoloNode().completeHandshakes();
   leader.becomeLeader();
-  leader.deliver(4, { ...createHello(4), founders: [], engine: 'lsm' });
+  leader.deliver(4, { ...createHello(4), initialMembers: [], engine: 'lsm' });
   leader.runTurns();
   const reason =
     'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory';

@@ -22,8 +22,8 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /**
- * A placeholder for the `greeted` field of a hello. `deliver()` replaces it with the node's current boot number, which tells the
- * node that the peer has accepted this boot.
+ * A placeholder for the `acceptedRunId` field of a hello. `deliver()` replaces it with the node's current boot number, which
+ * tells the node that the peer has accepted this boot.
  */
 const CURRENT_BOOT = -1;
 
@@ -95,7 +95,7 @@ export class SoloNode {
   deliver(from: number, ...envelopes: readonly Envelope[]): void {
     const { runId } = this.node;
     const fillInBootNumber = (each: Envelope): Envelope =>
-      each.kind === 'hello' && each.greeted === CURRENT_BOOT ? { ...each, greeted: runId } : each;
+      each.kind === 'hello' && each.acceptedRunId === CURRENT_BOOT ? { ...each, acceptedRunId: runId } : each;
     this.node.receive(from, envelopes.map(fillInBootNumber));
   }
 
@@ -157,16 +157,16 @@ export function createHello(from: number, incarnation = `n${from}`): Extract<Env
   return {
     kind: 'hello',
     cluster: 'test',
-    founders: [1, 2, 3],
+    initialMembers: [1, 2, 3],
     incarnation,
-    lives: [{ generation: 1, age: 0, run: 7 }],
-    since: 0,
+    bootIds: [{ generation: 1, age: 0, run: 7 }],
+    addedAtIndex: 0,
     client: '',
     address: '',
     engine: 'memory',
-    greeted: CURRENT_BOOT,
-    settled: true,
-    yours: 0,
+    acceptedRunId: CURRENT_BOOT,
+    isConfirmed: true,
+    receiverMembershipIndex: 0,
   };
 }
 

@@ -48,9 +48,9 @@ const MESSAGE_KIND_NAMES: Readonly<Record<MessageKindName, true>> = {
   snapshotEnd: true,
   report: true,
   hello: true,
-  refusal: true,
+  rejection: true,
   alarm: true,
-  audit: true,
+  corruptionCheck: true,
 };
 
 /** Thrown when an `expect` does not hold, or when a `run until` times out. */

@@ -88,9 +88,9 @@ export function describeEnvelope(
       return createExtensionContent('Forwarded response', kind, sender.term, NOTES.forward);
     }
     case 'hello':
-    case 'refusal':
+    case 'rejection':
     case 'alarm':
-    case 'audit':
+    case 'corruptionCheck':
       return undefined;
     default:
       return unreachable(envelope);

@@ -197,7 +197,7 @@ test('a node recovers its vote, log and peers from the fixture of a cluster memb
     cluster: 'frozen',
     incarnation: '48e4103f-7b20-4771-acc3-b70eb08636c4',
   };
-  solo.deliver(2, { ...knownPeerHello, lives: [{ generation: 1, age: 0, run: 1259498962 }] });
+  solo.deliver(2, { ...knownPeerHello, bootIds: [{ generation: 1, age: 0, run: 1259498962 }] });
   solo.deliver(3, { ...createHello(3), cluster: 'frozen' });
   solo.runTurns();
   expect([2, 3].map((id) => solo.node.isAccepted(id))).toEqual([true, false]);

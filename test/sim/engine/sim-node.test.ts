@@ -227,16 +227,16 @@ describe('SimNode', () => {
 const HELLO = {
   kind: 'hello',
   cluster: 'simulation',
-  founders: [1, 2, 3],
+  initialMembers: [1, 2, 3],
   incarnation: 'n2-1',
-  lives: [{ generation: 1, age: 0, run: 7 }],
-  since: 0,
+  bootIds: [{ generation: 1, age: 0, run: 7 }],
+  addedAtIndex: 0,
   client: '',
   address: '',
   engine: 'memory',
-  greeted: 0,
-  settled: true,
-  yours: 0,
+  acceptedRunId: 0,
+  isConfirmed: true,
+  receiverMembershipIndex: 0,
 } as const;
 
 /** Creates a turn in which n2 asks for a vote. */
@@ -269,8 +269,8 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
   const sent = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
   const [first] = sent.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));
-  const greeted = first?.kind === 'hello' ? at(first.lives, 0).run : 0;
-  expect(node.call(createVoteTurn(7, [{ ...HELLO, greeted }]))).toMatchObject({
+  const acceptedRunId = first?.kind === 'hello' ? at(first.bootIds, 0).run : 0;
+  expect(node.call(createVoteTurn(7, [{ ...HELLO, acceptedRunId }]))).toMatchObject({
     sentVotes: [{ term: 7, candidate: 2 }],
   });
   const faults = [{ atCall: 1, kind: 'sync', fault: { kind: 'powerCut' } }] as const;
