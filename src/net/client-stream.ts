@@ -1,6 +1,6 @@
 /**
  * The private protocol between clients and nodes in different processes. Each connection carries one bidirectional streaming gRPC
- * call, `/oxide_kv.Clients/Talk`. The client sends the name of its cluster in a header, and a node of another cluster rejects the
+ * call, `/oxide_kv.Clients/Stream`. The client sends the name of its cluster in a header, and a node of another cluster rejects the
  * call.
  */
 import { isErrorCode } from '../lib/errors.ts';
@@ -12,7 +12,7 @@ import { type ClientItem, type NodeItem, replyWithoutStatus, clientItem, eventIt
 import { PREFIX_BYTES, createTrailers, parseGrpcStatus, writePrefix, encodeRequestHeaders } from './grpc-frames.ts';
 import { type ErrorReply, LIMITS, type Reply, createErrorReply } from './protocol.ts';
 
-export const CLIENT_STREAM_PATH = '/oxide_kv.Clients/Talk';
+export const CLIENT_STREAM_PATH = '/oxide_kv.Clients/Stream';
 const CLUSTER_HEADER = 'oxide-kv-cluster';
 const ERROR_CODE_HEADER = 'oxide-kv-error';
 /** The gRPC status `FAILED_PRECONDITION`. */

@@ -1,5 +1,5 @@
 /**
- * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `/oxide_kv.Peers/Talk`. Each
+ * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `/oxide_kv.Peers/Stream`. Each
  * side identifies itself in a handshake header, which holds its protocol number, its node id, a random id of its process, and its
  * version. `oxide-kv proto` prints the messages for programs in other languages.
  */
@@ -27,7 +27,7 @@ const LINGER_MS = 1000;
 /** A connection is closed after this many consecutive checks without input. */
 const IDLE_CHECKS_MAX = 10;
 
-const PATH = '/oxide_kv.Peers/Talk';
+const PATH = '/oxide_kv.Peers/Stream';
 const HANDSHAKE_HEADER = 'oxide-kv-peer';
 const CONTENT_TYPE: HeaderField = { name: 'content-type', value: 'application/grpc' };
 const RESPONSE_HEADERS: readonly HeaderField[] = [{ name: ':status', value: '200' }, CONTENT_TYPE];

@@ -115,7 +115,7 @@ test('proto prints a schema with which another protobuf library decodes a batch'
   const { code, out } = await runInProcess(['proto']);
   expect(code).toBe(0);
   const { root } = protobuf.parse(out);
-  const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Talk'] ?? {};
+  const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Stream'] ?? {};
   expect([requestStream, responseStream, requestType]).toEqual([true, true, 'Batch']);
   const batch = root.lookupType('Batch');
   const decodedBatch = batch.toObject(batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)), {

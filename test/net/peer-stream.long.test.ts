@@ -51,7 +51,7 @@ function feedCorruptedInput(random: Random, role: 'server' | 'client', batches: 
   const pseudoHeaders = role === 'server' ? { ':method': 'POST', ':scheme': 'http' } : { ':status': '200' };
   const headers = {
     ...pseudoHeaders,
-    ':path': '/oxide_kv.Peers/Talk',
+    ':path': '/oxide_kv.Peers/Stream',
     'oxide-kv-peer': `4 2 ${random.int(0, 9)} 0.9.0`,
   };
   const fields = Object.entries(headers).flatMap(([name, value]) =>

@@ -36,7 +36,7 @@ function encodeOpeningFrames(fields: Readonly<Record<string, string>>): Uint8Arr
 }
 
 /** Encodes the beginning of a call whose handshake header is `text`. */
-function encodeCall(text: string, path = '/oxide_kv.Peers/Talk'): Uint8Array {
+function encodeCall(text: string, path = '/oxide_kv.Peers/Stream'): Uint8Array {
   const headers = { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
   return concatBytes([PREFACE, encodeOpeningFrames(headers)]);
 }

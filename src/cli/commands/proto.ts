@@ -9,7 +9,7 @@ const SERVICE_DEFINITION = `
 // header field "oxide-kv-peer": protocol number, node id, a random id of the process, and version. The first field of a batch
 // is the CRC-32 of the rest. A ping and its answer are both empty batches.
 service Peers {
-  rpc Talk(stream Batch) returns (stream Batch);
+  rpc Stream(stream Batch) returns (stream Batch);
 }
 `;
 

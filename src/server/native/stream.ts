@@ -37,7 +37,7 @@ const RESPONSE_HEADERS = encodeFields([
 ]);
 /** The gRPC status `RESOURCE_EXHAUSTED`. */
 const RESOURCE_EXHAUSTED = 8;
-const DUPLICATE_CALL = createErrorReply('bad_request', 'Only one Talk call is allowed per connection');
+const DUPLICATE_CALL = createErrorReply('bad_request', 'Only one Stream call is allowed per connection');
 const STOPPING = createErrorReply('unavailable', 'The node is stopping');
 
 export class NativeCall implements StreamListener {
