@@ -26,7 +26,7 @@ export async function deleteInBatches(
     for (let remainingRange = range; ;) {
       const page = await query({ kind: 'page', range: remainingRange, revision: 0, limit: PAGE_KEYS_MAX });
       if (page.kind !== 'page') throw createRejectionError(page);
-      const lastKeyValue = page.rows.at(-1);
+      const lastKeyValue = page.keyValues.at(-1);
       if (!page.more || lastKeyValue === undefined) return deletedCount + (await deleteBatch(remainingRange));
       const nextStart = `${lastKeyValue.key}\0`;
       deletedCount += await deleteBatch({ start: remainingRange.start, end: nextStart });

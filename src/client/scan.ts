@@ -53,9 +53,9 @@ export async function* readPages(
     const result = await runQuery(pageQuery);
     if (result.kind !== 'page') throw createRejectionError(result);
     if (revision === 0) revision = result.revision;
-    yield { revision, keyValues: result.rows };
-    remainingCount -= result.rows.length;
-    const last = result.rows.at(-1);
+    yield { revision, keyValues: result.keyValues };
+    remainingCount -= result.keyValues.length;
+    const last = result.keyValues.at(-1);
     if (!result.more || last === undefined || remainingCount <= 0) return;
     start = `${last.key}\0`;
   }

@@ -55,7 +55,7 @@ export interface StoreView {
   readonly isRevisionFixed: boolean;
   /** Throws for keys and prefixes that this view does not accept. */
   readonly checkRange?: (range: KeyRange) => void;
-  readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'rows'>>;
+  readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'keyValues'>>;
   /**
    * Commits the writes. Without writes, it only checks that the reads form a consistent snapshot.
    *
@@ -250,7 +250,7 @@ export class TransactionAttempt implements Transaction {
 
   async #readPrefix(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
     const valuesByKey = new Map<string, Buffer>();
-    const { revision, rows: storedKeyValues } = await this.#readRange(createPrefixRange(start));
+    const { revision, keyValues: storedKeyValues } = await this.#readRange(createPrefixRange(start));
     for (const keyValue of storedKeyValues) {
       this.#recordRead(keyValue.key, keyValue.modRevision);
       valuesByKey.set(keyValue.key, toOwnedBuffer(keyValue.value));
@@ -318,12 +318,12 @@ export class TransactionAttempt implements Transaction {
   }
 
   async #readKey(key: string): Promise<StoredKeyValue | undefined> {
-    const [keyValue] = (await this.#readRange(createSingleKeyRange(key))).rows;
+    const [keyValue] = (await this.#readRange(createSingleKeyRange(key))).keyValues;
     this.#recordRead(key, keyValue?.modRevision ?? 0);
     return keyValue;
   }
 
-  async #readRange(range: KeyRange): Promise<Pick<RangeResult, 'revision' | 'rows'>> {
+  async #readRange(range: KeyRange): Promise<Pick<RangeResult, 'revision' | 'keyValues'>> {
     for (const writtenRange of this.#outsideWrites) checkDisjoint(range, writtenRange);
     this.#pendingReads.add(range);
     try {

@@ -64,7 +64,7 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
   return {
     kind: 'range',
     revision: store.readRevision,
-    rows: keyValues,
+    keyValues,
     more,
     count: isWholeKeyspace ? store.count : count,
   };
@@ -106,7 +106,7 @@ export function readPage(store: Store, { range, revision, limit }: PageQuery): P
   const createPage = (more: boolean): PageResult => ({
     kind: 'page',
     revision: store.readRevision,
-    rows: keyValues,
+    keyValues,
     more,
   });
   let bytes = 0;

@@ -176,7 +176,9 @@ function estimateResultBytes(result: OperationResult | TxnStepResult): number {
   if (result.kind === 'put' && result.previous !== undefined)
     return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes([result.previous]);
   if (result.kind === 'deleteRange') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.previous);
-  return result.kind === 'range' ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.rows) : RESULT_OVERHEAD_BYTES;
+  return result.kind === 'range'
+    ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.keyValues)
+    : RESULT_OVERHEAD_BYTES;
 }
 
 function estimateKeyValueBytes(keyValues: readonly KeyValue[]): number {

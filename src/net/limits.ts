@@ -40,7 +40,7 @@ function findExceededLimit(request: Request): string | undefined {
       return request.to === 0 ? undefined : checkNodeId(request.to);
     case 'query': {
       const { query } = request;
-      if (query.kind === 'row') return checkSize('Key', query.key.length, LIMITS.keyBytesMax);
+      if (query.kind === 'get') return checkSize('Key', query.key.length, LIMITS.keyBytesMax);
       return 'range' in query ? checkRangeLimits(query.range) : undefined;
     }
     case 'status':

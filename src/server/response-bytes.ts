@@ -45,9 +45,9 @@ export function measureReply(reply: Reply): number {
 }
 
 function measureResult(result: OperationResult | QueryResult): number {
-  if (result.kind === 'row') return measureKeyValue(result.row);
+  if (result.kind === 'get') return measureKeyValue(result.keyValue);
   if (result.kind === 'put') return measureKeyValue(result.previous);
-  if (result.kind === 'range' || result.kind === 'page') return sum(result.rows, measureKeyValue);
+  if (result.kind === 'range' || result.kind === 'page') return sum(result.keyValues, measureKeyValue);
   if (result.kind === 'deleteRange') return sum(result.previous, measureKeyValue);
   if (result.kind === 'txn') return sum(result.responses, (step) => KEY_VALUE_OVERHEAD_BYTES + measureResult(step));
   if (result.kind === 'leases') return KEY_VALUE_OVERHEAD_BYTES * result.ids.length;

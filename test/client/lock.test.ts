@@ -43,8 +43,8 @@ class Holder {
 
   /** Responds that the client has acquired the lock, or with the key-values that were found instead. */
   async respond(revision: number, foundKeyValues?: readonly KeyValue[]): Promise<void> {
-    const rows = foundKeyValues ?? [];
-    const range = { kind: 'range', revision, rows, more: false, count: rows.length } as const;
+    const keyValues = foundKeyValues ?? [];
+    const range = { kind: 'range', revision, keyValues, more: false, count: keyValues.length } as const;
     const [succeeded, responses] = foundKeyValues === undefined ? [true, []] : [false, [range]];
     const result = { kind: 'txn', revision, succeeded, responses } as const;
     this.port.reply(this.port.lastRequest.id, { kind: 'done', index: revision, result });

@@ -15,8 +15,8 @@ class TwoKeysPerPageStore {
     if (query.kind !== 'page') throw new Error('Expected a page query');
     this.queries.push(query);
     const remainingKeys = Array.from({ length: 10 }, (_, i) => `k${i}`).filter((key) => key >= query.range.start);
-    const rows = remainingKeys.slice(0, Math.min(2, query.limit)).map((key) => ({ key, ...COMMON_FIELDS }));
-    return { kind: 'page', revision: 9, rows, more: remainingKeys.length > rows.length };
+    const keyValues = remainingKeys.slice(0, Math.min(2, query.limit)).map((key) => ({ key, ...COMMON_FIELDS }));
+    return { kind: 'page', revision: 9, keyValues, more: remainingKeys.length > keyValues.length };
   };
 
   scan(limit?: number, after?: string): PagedScan {

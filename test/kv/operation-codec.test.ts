@@ -85,7 +85,7 @@ function generateSamples(count: number): {
       generateRangeQuery(random, machine.store.revision),
       { kind: 'leaseTimeToLive', id: BigInt(random.int(-6, -1)), keys: true },
       { kind: 'leases' },
-      { kind: 'row', key: random.pick(['a', 'b', 'ab']) },
+      { kind: 'get', key: random.pick(['a', 'b', 'ab']) },
       { kind: 'hash', revision: random.int(0, machine.store.revision + 1) },
       ...(isReadOnly(txnQuery) ? [txnQuery] : []),
     ];
@@ -142,7 +142,7 @@ describe('the codecs of operations, queries and results', () => {
       succeeded: true,
       responses: [
         { kind: 'put', revision: 9, previous: keyValue },
-        { kind: 'range', revision: 9, rows: [], more: true, count: 2 },
+        { kind: 'range', revision: 9, keyValues: [], more: true, count: 2 },
       ],
     };
     expect(toHex(OPERATION.encode(writeTxn))).toBe(

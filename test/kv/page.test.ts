@@ -30,9 +30,9 @@ class TestStore {
   readKeysByPage(start: string, end: string | undefined, revision: number): readonly string[][] {
     const pages: string[][] = [];
     for (let pageStart = start; ;) {
-      const { rows, more } = this.readPage(pageStart, end, revision);
-      pages.push(rows.map(({ key }) => key));
-      const last = rows.at(-1);
+      const { keyValues, more } = this.readPage(pageStart, end, revision);
+      pages.push(keyValues.map(({ key }) => key));
+      const last = keyValues.at(-1);
       if (!more || last === undefined) return pages;
       pageStart = `${last.key}\0`;
     }
@@ -59,12 +59,12 @@ describe('a page query', () => {
     store.set('a', encodeUtf8('3'));
     store.set('c', encodeUtf8('4'));
     const page = store.readPage('', undefined, revision);
-    expect(page.rows).toEqual([
+    expect(page.keyValues).toEqual([
       { key: 'a', createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: encodeUtf8('1') },
       { key: 'b', createRevision: 3, modRevision: 3, version: 1, lease: 0n, value: encodeUtf8('2') },
     ]);
-    expect(store.readPage('a', 'b', 0).rows).toMatchObject([{ createRevision: 2, modRevision: 4, version: 2 }]);
-    expect(store.readPage('b', 'a', 0)).toMatchObject({ rows: [], more: false });
+    expect(store.readPage('a', 'b', 0).keyValues).toMatchObject([{ createRevision: 2, modRevision: 4, version: 2 }]);
+    expect(store.readPage('b', 'a', 0)).toMatchObject({ keyValues: [], more: false });
   });
 
   test('is rejected if its revision is compacted or in the future', () => {

@@ -94,8 +94,8 @@ function toJsonValue(value: unknown): unknown {
 function generateExtremeOperation(random: Random, machine: StateMachine): Operation {
   const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
-  const lookup = machine.query({ kind: 'row', key: random.pick(HOSTILE_KEYS) });
-  const sharedLease = lookup.kind === 'row' ? (lookup.row?.lease ?? 0n) : 0n;
+  const lookup = machine.query({ kind: 'get', key: random.pick(HOSTILE_KEYS) });
+  const sharedLease = lookup.kind === 'get' ? (lookup.keyValue?.lease ?? 0n) : 0n;
   const lease = random.pick([
     id,
     sharedLease,

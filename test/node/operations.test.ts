@@ -87,10 +87,10 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     for (const node of [leader, follower]) {
       expect(read(network, node, 'color')).toMatchObject({
         revision: 3,
-        rows: [{ value: encodeUtf8('blue'), version: 2 }],
+        keyValues: [{ value: encodeUtf8('blue'), version: 2 }],
       });
       expect(read(network, node, 'color', 2)).toMatchObject({
-        rows: [{ value: encodeUtf8('green'), version: 1 }],
+        keyValues: [{ value: encodeUtf8('green'), version: 1 }],
       });
     }
   });
@@ -121,7 +121,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     const request = createWriteRequest(put('a', '1'), session);
     const firstReply = network.submitAndWait(leader, request);
     expect(network.submitAndWait(leader, request)).toEqual(firstReply);
-    expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 1 }] });
+    expect(read(network, leader, 'a')).toMatchObject({ keyValues: [{ version: 1 }] });
   });
 
   test('cannot use the session of a node, even with its id, at any node', () => {
@@ -142,7 +142,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
       for (const node of [leader, follower]) expect(write(node, request)).toMatchObject({ code: 'session_expired' });
     }
     for (const id of [leader, follower]) write(id, createWriteRequest(put('a', '2')));
-    expect(read(network, leader, 'a')).toMatchObject({ rows: [{ version: 4 }] });
+    expect(read(network, leader, 'a')).toMatchObject({ keyValues: [{ version: 4 }] });
   });
 
   test('get session ids that are far apart, whichever id they request', () => {
@@ -191,7 +191,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(status?.snapshotIndex).toBeGreaterThan(10);
     expect(status?.engine.kind).toBe(storage.kind);
     const result = read(network, 1, 'k3');
-    expect(result).toMatchObject({ revision: 61, rows: [{ version: 9 }] });
+    expect(result).toMatchObject({ revision: 61, keyValues: [{ version: 9 }] });
   });
 });
 
@@ -199,14 +199,14 @@ describe('a serializable read needs no leader, and may be stale', () => {
   const rangeQuery = { ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('k') };
   const keyValues = [{ value: encodeUtf8('old') }];
   test.each<{ readonly query: Query; readonly result: object }>([
-    { query: rangeQuery, result: { rows: keyValues } },
+    { query: rangeQuery, result: { keyValues } },
     {
       query: { kind: 'page', range: createSingleKeyRange('k'), revision: 0, limit: 1 },
-      result: { rows: keyValues },
+      result: { keyValues },
     },
     {
       query: { kind: 'txn', compares: [], success: [rangeQuery], failure: [] },
-      result: { succeeded: true, responses: [{ rows: keyValues }] },
+      result: { succeeded: true, responses: [{ keyValues }] },
     },
     { query: { kind: 'leases' }, result: { ids: [7n] } },
     { query: { kind: 'leaseTimeToLive', id: 7n, keys: true }, result: { lease: { keys: ['k'] } } },

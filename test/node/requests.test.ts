@@ -86,7 +86,7 @@ describe('Requests on a leader', () => {
     fixture.serveReads(createMachine(2), () => 0);
     expect(fixture.outcome).toBeUndefined();
     fixture.serveReads(createMachine(3), () => 0);
-    expect(fixture.soleReplies).toMatchObject([{ result: { row: { value: encodeUtf8('v3') } } }]);
+    expect(fixture.soleReplies).toMatchObject([{ result: { keyValue: { value: encodeUtf8('v3') } } }]);
   });
 
   test.each<{ readonly description: string; readonly request: ReadRequest }>([
@@ -190,7 +190,7 @@ describe('a lease read', () => {
     expect(fixture.dispatch(226, SELF, true)).toEqual({ ...EMPTY_DISPATCH, quorumReads: [id] });
     fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 2 }, 227);
     fixture.serveReads(createMachine(2), () => 10_000);
-    expect(fixture.soleReplies).toMatchObject([{ result: { row: { value: encodeUtf8('v2') } } }]);
+    expect(fixture.soleReplies).toMatchObject([{ result: { keyValue: { value: encodeUtf8('v2') } } }]);
   });
 
   test('is served while the lease is valid', () => {
@@ -199,7 +199,7 @@ describe('a lease read', () => {
     fixture.dispatch(0, SELF, true);
     fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 1, validUntilMs: 225 }, 1);
     fixture.serveReads(createMachine(1), () => 224);
-    expect(fixture.soleReplies).toMatchObject([{ result: { row: { value: encodeUtf8('v1') } } }]);
+    expect(fixture.soleReplies).toMatchObject([{ result: { keyValue: { value: encodeUtf8('v1') } } }]);
   });
 });
 
@@ -252,7 +252,7 @@ describe('Requests on a follower', () => {
     fixture.serveReads(createMachine(2), () => 2);
     expect(fixture.soleReplies).toEqual([]);
     fixture.serveReads(createMachine(3), () => 3);
-    expect(fixture.soleReplies).toMatchObject([{ result: { row: { value: encodeUtf8('v3') } } }]);
+    expect(fixture.soleReplies).toMatchObject([{ result: { keyValue: { value: encodeUtf8('v3') } } }]);
   });
 
   test('forwards a read like a write if it cannot read locally', () => {

@@ -67,7 +67,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
       network.run(network.nowMs + 1000);
       for (const { id, running } of network.hosts) {
         expect(timeRequest(network, id, GET)).toMatchObject({
-          reply: { kind: 'read', result: { row: { value: encodeUtf8('v'.repeat(300)) } } },
+          reply: { kind: 'read', result: { keyValue: { value: encodeUtf8('v'.repeat(300)) } } },
         });
         const { reply, elapsedMs } = timeRequest(network, id, createPutRequest(`refused by n${id}`));
         expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });

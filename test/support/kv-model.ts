@@ -100,7 +100,7 @@ export class KvModel {
     const more = query.limit > 0 && selected.length > query.limit;
     if (more) selected = selected.slice(0, query.limit);
     if (query.keysOnly) selected = selected.map((keyValue) => ({ ...keyValue, value: new Uint8Array(0) }));
-    return { kind: 'range', revision: currentRevision, rows: selected, more, count: inRange.length };
+    return { kind: 'range', revision: currentRevision, keyValues: selected, more, count: inRange.length };
   }
 
   #apply(operation: Operation): OperationResult {

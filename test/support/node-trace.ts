@@ -20,7 +20,7 @@ export function formatReply(outcome: Reply | 'lost'): string {
       return `ok at ${outcome.index}${existed}`;
     }
     case 'read': {
-      const keyValue = outcome.result.kind === 'row' ? outcome.result.row : undefined;
+      const keyValue = outcome.result.kind === 'get' ? outcome.result.keyValue : undefined;
       return keyValue === undefined ? 'no such key' : `"${decodeUtf8(keyValue.value) ?? '?'}"`;
     }
     case 'session':

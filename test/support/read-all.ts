@@ -11,5 +11,5 @@ export const READ_ALL: ReadRequest = {
 /** Returns the key-values in the response to {@link READ_ALL}, or undefined for any other response. */
 export function extractKeyValues(reply: Reply | undefined): readonly KeyValue[] | undefined {
   const result = reply?.kind === 'read' ? reply.result : undefined;
-  return result?.kind === 'page' && !result.more ? result.rows : undefined;
+  return result?.kind === 'page' && !result.more ? result.keyValues : undefined;
 }

@@ -5,7 +5,7 @@ import { toLatin1 } from '../../src/lib/bytes.ts';
 import type { ReadRequest, Reply } from '../../src/net/protocol.ts';
 
 export function createGetRequest(key: string): ReadRequest {
-  return { kind: 'query', query: { kind: 'row', key } };
+  return { kind: 'query', query: { kind: 'get', key } };
 }
 
 export function createLogCommand(operation: Operation, session?: CommandSession): Command {
@@ -15,8 +15,8 @@ export function createLogCommand(operation: Operation, session?: CommandSession)
 /** Returns the latin-1 value in the response to {@link createGetRequest}, or `absent`. For other responses, returns their kind or code. */
 export function extractValue(reply: Reply | undefined): string {
   if (reply === undefined) return 'no answer';
-  if (reply.kind === 'read' && reply.result.kind === 'row')
-    return reply.result.row === undefined ? 'absent' : toLatin1(reply.result.row.value);
+  if (reply.kind === 'read' && reply.result.kind === 'get')
+    return reply.result.keyValue === undefined ? 'absent' : toLatin1(reply.result.keyValue.value);
   return reply.kind === 'error' ? reply.code : reply.kind;
 }
 
@@ -41,7 +41,7 @@ export function createGetReply(value: Uint8Array | undefined, index = 1): Reply 
   return {
     kind: 'read',
     index,
-    result: { kind: 'row', revision: 1, row: value && createKeyValue('', value) },
+    result: { kind: 'get', revision: 1, keyValue: value && createKeyValue('', value) },
   };
 }
 

@@ -118,20 +118,20 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
  */
 export function buildReadCall({ query }: ReadRequest, keysMax = Infinity): Call<NodeResponse> {
   switch (query.kind) {
-    case 'row':
-      return buildRangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, rows: [keyValue] }) =>
-        createReadResponse({ kind: 'row', revision, row: keyValue }),
+    case 'get':
+      return buildRangeCall(createRangeQuery(createSingleKeyRange(query.key)), ({ revision, keyValues: [keyValue] }) =>
+        createReadResponse({ kind: 'get', revision, keyValue }),
       );
     case 'range':
       return query === NEWEST_REVISION_QUERY
         ? buildTxnCall(createTxn([], []), createReadResponse)
         : buildRangeCall(query, createReadResponse);
     case 'page':
-      return buildRangeCall(buildPageQuery(query, keysMax), ({ revision, rows, more }) =>
+      return buildRangeCall(buildPageQuery(query, keysMax), ({ revision, keyValues, more }) =>
         createReadResponse({
           kind: 'page',
           revision: query.revision > 0 ? query.revision : revision,
-          rows,
+          keyValues,
           more,
         }),
       );
@@ -307,7 +307,7 @@ function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision
     return {
       kind: 'range',
       revision,
-      rows: rangeResponse.kvs.map(decodeKeyValue),
+      keyValues: rangeResponse.kvs.map(decodeKeyValue),
       more: rangeResponse.more,
       count: rangeResponse.count,
     };

@@ -75,7 +75,7 @@ export class EtcdRequests {
         continue;
       }
       if (result?.kind === 'page') {
-        const bytes = result.rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+        const bytes = result.keyValues.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
         if (bytes < PAGE_BYTES_MAX) this.#keysPerPage = Math.min(PAGE_KEYS_LIMIT, 2 * keysMax);
       }
       return outcome;

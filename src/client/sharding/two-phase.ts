@@ -271,7 +271,7 @@ export class TwoPhaseCommit {
       const shardLocks = locks.filter((lock) => lock.shard === shard);
       const locksWithTtl = shardLocks.filter(({ isTimed }) => isCommitted && isTimed === true);
       const ranges = locksWithTtl.map(({ key }) => createSingleKeyRange(LEASE_PREFIX + key));
-      const leaseHolders = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).rows;
+      const leaseHolders = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).keyValues;
       const steps = shardLocks.map((lock) => buildReleaseTxn(lock, isCommitted ? leaseHolders : undefined));
       await this.#executeTxn(shard, createTxn([], steps));
     };
@@ -283,7 +283,10 @@ export class TwoPhaseCommit {
    */
   async #readCommitted(shard: number, ranges: readonly KeyRange[]): Promise<RangeRead> {
     for (;;) {
-      const { revision, rows: keyValuesAndLocks } = await this.#read(shard, [...ranges, ...ranges.map(getLockRange)]);
+      const { revision, keyValues: keyValuesAndLocks } = await this.#read(shard, [
+        ...ranges,
+        ...ranges.map(getLockRange),
+      ]);
       const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
       const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
         // A locked key can still expire. A reader that sees the expiry is ordered after the transaction that read the key, so
@@ -292,7 +295,7 @@ export class TwoPhaseCommit {
         return (lock.does !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
       // A transaction that is undecided now was also undecided at the time of the read.
-      if (!(await Promise.all(lockReleases)).includes(true)) return { revision, rows: keyValues };
+      if (!(await Promise.all(lockReleases)).includes(true)) return { revision, keyValues };
     }
   }
 
@@ -304,9 +307,9 @@ export class TwoPhaseCommit {
   async #validateReads(parts: readonly ShardPart[], { reads }: ReadWriteSet, attempt: number): Promise<boolean> {
     if (reads.size === 1) return true;
     const checkUnchanged = async ({ shard, ranges }: ShardPart): Promise<void> => {
-      const { rows } = await this.#readCommitted(shard, ranges);
-      const keys = [...ranges.map(({ start }) => start), ...rows.map(({ key }) => key)];
-      const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(rows, key));
+      const { keyValues } = await this.#readCommitted(shard, ranges);
+      const keys = [...ranges.map(({ start }) => start), ...keyValues.map(({ key }) => key)];
+      const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(keyValues, key));
       if (!isUnchanged) throw new ConflictError();
     };
     // A key that still has the same revision did not change between the two reads. An absent key may have been created and
@@ -354,7 +357,7 @@ export class TwoPhaseCommit {
   /** Reads the state of a transaction from its record. @param shouldAbort whether to abort an undecided transaction */
   async #readCommitState(id: TransactionId, shouldAbort: boolean): Promise<CommitState> {
     for (;;) {
-      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)])).rows;
+      const [record] = (await this.#read(id.home, [createSingleKeyRange(RECORD_PREFIX + id.coordinator)])).keyValues;
       if (record === undefined) return 'forgotten';
       const [, lastNumber, outcome] =
         /^(\d+)(?: (committed|aborted))?$/.exec(toLatin1(record.value)) ?? throwUnreadableKey(record);
@@ -423,9 +426,9 @@ export class TwoPhaseCommit {
 
   /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
   async applyCommitted(shard: number, range: KeyRange): Promise<void> {
-    const { rows } = await this.#read(shard, [getLockRange(range)], true);
+    const { keyValues } = await this.#read(shard, [getLockRange(range)], true);
     await Promise.all(
-      rows.map(({ key }) => this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK_PREFIX.length))])),
+      keyValues.map(({ key }) => this.#readCommitted(shard, [createSingleKeyRange(key.slice(LOCK_PREFIX.length))])),
     );
   }
 
@@ -436,8 +439,8 @@ export class TwoPhaseCommit {
   async sweep(): Promise<void> {
     const readFromAllShards = async (prefix: string) => {
       const shardReads = Array.from(this.#shards.keys(), async (shard) => {
-        const { rows } = await this.#read(shard, [createPrefixRange(prefix)], true);
-        return rows.map((keyValue) => ({ ...keyValue, shard }));
+        const { keyValues } = await this.#read(shard, [createPrefixRange(prefix)], true);
+        return keyValues.map((keyValue) => ({ ...keyValue, shard }));
       });
       return (await Promise.all(shardReads)).flat();
     };
@@ -446,7 +449,7 @@ export class TwoPhaseCommit {
     const lockReleases = locks.map(async ({ key, shard }) => {
       await this.#waitForLocks({
         shard,
-        keyValues: (await this.#read(shard, [createSingleKeyRange(key)])).rows,
+        keyValues: (await this.#read(shard, [createSingleKeyRange(key)])).keyValues,
       });
     });
     await Promise.all(lockReleases);
@@ -499,16 +502,16 @@ export class TwoPhaseCommit {
     const steps = ranges.map((range) => ({ ...createRangeQuery(range), keysOnly }));
     const result = await this.#getHost(shard).query(createTxn([], steps));
     if (result.kind !== 'txn') throw createRejectionError(result);
-    return { revision: result.revision, rows: collectKeyValues(result) };
+    return { revision: result.revision, keyValues: collectKeyValues(result) };
   }
 }
 
 /** Collects all key-values that a transaction has read. */
 export function collectKeyValues({ responses }: TxnResult): readonly KeyValue[] {
-  return responses.flatMap((each) => (each.kind === 'range' ? each.rows : []));
+  return responses.flatMap((each) => (each.kind === 'range' ? each.keyValues : []));
 }
 
-type RangeRead = Pick<RangeResult, 'revision' | 'rows'>;
+type RangeRead = Pick<RangeResult, 'revision' | 'keyValues'>;
 
 function findModRevision(keyValues: readonly KeyValue[], key: string): number {
   return keyValues.find((keyValue) => keyValue.key === key)?.modRevision ?? 0;

@@ -62,7 +62,7 @@ export const Election = {
       createLeaderQuery(name),
       false,
       { ...wrapLockCaller(output), admission: output.admission },
-      ({ revision, rows: [leader] }) => {
+      ({ revision, keyValues: [leader] }) => {
         if (leader === undefined) output.fail(NO_ELECTED_LEADER);
         else respond(output, { header: context.createHeader(revision), kv: toEtcdKeyValue(leader) });
       },

@@ -58,7 +58,7 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   #readLeader(name: string): void {
     this.#watch.cancel();
     const permit = new Permit(() =>
-      this.#context.read(createLeaderQuery(name), false, this.#output, ({ revision, rows: [leader] }) => {
+      this.#context.read(createLeaderQuery(name), false, this.#output, ({ revision, keyValues: [leader] }) => {
         if (this.#output.isEnded) return;
         if (leader !== undefined) this.#send(leader, revision);
         this.#releasePermit();

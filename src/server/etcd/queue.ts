@@ -101,7 +101,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
     const txn = { ...createTxn([compareEmpty(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {
-      const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.rows[0] : undefined;
+      const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.keyValues[0] : undefined;
       const createRevision = keyValue?.createRevision ?? revision;
       const entry = { name, key, lease, createRevision, enteredRevision: revision };
       // An existing key may already hold the lock from an earlier call, so this call must not delete it.
@@ -127,7 +127,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     this.#context.read(createTxn([], [ownKeyQuery, predecessorQuery]), false, caller, ({ revision, responses }) => {
       if (this.#output.isEnded) return;
       const [ownKey, predecessor] = responses.map((response) =>
-        response.kind === 'range' ? response.rows[0] : undefined,
+        response.kind === 'range' ? response.keyValues[0] : undefined,
       );
       if (ownKey?.createRevision !== entry.createRevision) {
         this.#entry = undefined;

@@ -29,8 +29,8 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
       else output.fail(error);
     },
   };
-  context.read(query, isLocal, caller, ({ revision, rows, more, count }) => {
-    output.send({ header: context.createHeader(revision), kvs: rows.map(toEtcdKeyValue), more, count });
+  context.read(query, isLocal, caller, ({ revision, keyValues, more, count }) => {
+    output.send({ header: context.createHeader(revision), kvs: keyValues.map(toEtcdKeyValue), more, count });
     output.finish();
   });
 }
@@ -49,14 +49,14 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
       const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
         const limit = Math.min(keysLeft, PAGE_KEYS_MAX);
-        context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ rows }) => {
+        context.read({ kind: 'page', range, revision, limit }, isLocal, output, ({ keyValues }) => {
           if (output.isEnded) return;
-          const kvs = rows.map(toEtcdKeyValue);
+          const kvs = keyValues.map(toEtcdKeyValue);
           onPart({
             kvs: query.keysOnly ? kvs.map((keyValue) => ({ ...keyValue, value: EMPTY_VALUE })) : kvs,
           });
-          const lastKey = rows.at(-1)?.key;
-          const remainingCount = keysLeft - rows.length;
+          const lastKey = keyValues.at(-1)?.key;
+          const remainingCount = keysLeft - keyValues.length;
           if (lastKey === undefined || remainingCount === 0) done();
           // This uses `bind`, because a closure would retain the key-values of this page until the client has read them.
           else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));

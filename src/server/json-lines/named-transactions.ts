@@ -41,7 +41,7 @@ function createDecisionRequest(
   } as const;
   return createParsedWrite(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [firstResponse] = responses;
-    const keyValue = !succeeded && firstResponse?.kind === 'range' ? firstResponse.rows[0] : undefined;
+    const keyValue = !succeeded && firstResponse?.kind === 'range' ? firstResponse.keyValues[0] : undefined;
     if (keyValue === undefined) return JSON.stringify(buildResponse(decision, revision));
     return JSON.stringify(
       buildResponse(toLatin1(keyValue.value) === 'aborted' ? 'aborted' : 'committed', keyValue.modRevision),

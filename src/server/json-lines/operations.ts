@@ -59,7 +59,7 @@ export function createParsedWrite(
 /** Encodes the result of an operation, or of a step in a transaction. */
 function encodeResult(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
   if (result.kind === 'refused') return encodeError(createRejectionError(result, 'write'));
-  if (result.kind === 'range') return encodeValue(result.rows[0]?.value, isBase64);
+  if (result.kind === 'range') return encodeValue(result.keyValues[0]?.value, isBase64);
   if (result.kind === 'put' && result.isUnmet === true) return encodeMismatch(result.previous?.value, isBase64);
   const okPrefix = `{"status":"ok","index":${index},"revision":${result.revision}`;
   if (result.kind === 'deleteRange') return `${okPrefix},"existed":${result.deleted > 0}}`;
@@ -101,8 +101,8 @@ function createReadRequest(
 }
 
 export function createGetRequest(body: ReadOptions & { readonly key: Uint8Array }, isBase64: boolean): ParsedRequest {
-  return createReadRequest({ kind: 'row', key: toLatin1(body.key) }, body, (result) =>
-    result.kind === 'row' ? encodeValue(result.row?.value, isBase64) : encodeError(createRejectionError(result)),
+  return createReadRequest({ kind: 'get', key: toLatin1(body.key) }, body, (result) =>
+    result.kind === 'get' ? encodeValue(result.keyValue?.value, isBase64) : encodeError(createRejectionError(result)),
   );
 }
 

@@ -36,7 +36,7 @@ export function encodeValue(value: Uint8Array | undefined, isBase64: boolean): s
 /** Encodes a page of key-values. If any key or value is not UTF-8, all of them are in base64. */
 export function encodePage(page: PageResult, isBase64: boolean): string {
   const lines: string[] = [];
-  for (const keyValue of page.rows) {
+  for (const keyValue of page.keyValues) {
     const bytes = fromLatin1(keyValue.key);
     const [key, value] = isBase64
       ? [toBase64(bytes), toBase64(keyValue.value)]

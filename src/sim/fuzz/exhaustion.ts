@@ -22,7 +22,7 @@ const ELECTION_TIMEOUTS_MAX = 20;
 const REQUEST_COUNT = 24;
 const FINAL_WRITE_COUNT = 4;
 const KEY = 'short';
-const READ_REQUEST: Request = { kind: 'query', query: { kind: 'row', key: KEY } };
+const READ_REQUEST: Request = { kind: 'query', query: { kind: 'get', key: KEY } };
 
 /** Exhausts first the disk space and then the file descriptors of a healthy cluster. Throws if an invariant is violated. */
 export function checkResourceExhaustion(run: RunState): void {

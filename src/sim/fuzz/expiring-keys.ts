@@ -84,11 +84,11 @@ export class ExpiringKeys {
   #read(node: NodeId, expiringKey: ExpiringKey): void {
     const onResponse: ResponseCallback = (response) => {
       if (response === 'lost' || response.kind !== 'read') return;
-      if (response.result.kind !== 'row' || response.result.row !== undefined) return;
+      if (response.result.kind !== 'get' || response.result.keyValue !== undefined) return;
       const earlyMs = expiringKey.earliestExpiryMs - this.#options.nowMs();
       if (earlyMs > 0) fail('time to live', `${expiringKey.key} expired ${Math.ceil(earlyMs)} ms early`);
     };
-    this.#options.send(node, { kind: 'query', query: { kind: 'row', key: expiringKey.key } }, onResponse, {
+    this.#options.send(node, { kind: 'query', query: { kind: 'get', key: expiringKey.key } }, onResponse, {
       forward: true,
     });
   }

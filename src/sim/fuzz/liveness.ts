@@ -181,7 +181,7 @@ function awaitElection(run: RunState, { healthyIds, slowIds }: HealthyNodes): vo
   for (const id of healthyIds)
     scheduler.schedule(
       START_MS,
-      () => void scheduler.submit(id, { kind: 'query', query: { kind: 'row', key: 'live' } }),
+      () => void scheduler.submit(id, { kind: 'query', query: { kind: 'get', key: 'live' } }),
     );
   const isDone = (): boolean => {
     const members = findLeaderAndMembers(run, healthyIds, slowIds);

@@ -42,7 +42,7 @@ export function corruptDeposedLeader(run: RunState): void {
     scheduler.network.cut(id, other);
     scheduler.network.cut(other, id);
     // A request wakes a quiescent node, which would not stand for election otherwise.
-    scheduler.submit(other, { kind: 'query', query: { kind: 'row', key: 'tampered' } });
+    scheduler.submit(other, { kind: 'query', query: { kind: 'get', key: 'tampered' } });
   }
   for (let i = 0; i < 4 * WRITE_COUNT; i++)
     scheduler.submit(id, createWriteRequest(createPut('tampered', `never committed ${i}`)));

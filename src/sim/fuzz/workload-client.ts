@@ -132,7 +132,7 @@ export class WorkloadClient {
       case 'txn':
         return SCAN_REQUEST;
       case 'get':
-        return { kind: 'query', query: { kind: 'row', key: textToLatin1(action.key) } };
+        return { kind: 'query', query: { kind: 'get', key: textToLatin1(action.key) } };
       case 'delete':
         return createWriteRequest(createDelete(textToLatin1(action.key)), this.#nextSessionTag());
       case 'set':
@@ -214,11 +214,14 @@ export class WorkloadClient {
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
     if (action.kind === 'txn' && result?.kind === 'page') {
       const values = new Map(
-        result.rows.map((keyValue) => [decodeUtf8Lossy(fromLatin1(keyValue.key)), decodeUtf8Lossy(keyValue.value)]),
+        result.keyValues.map((keyValue) => [
+          decodeUtf8Lossy(fromLatin1(keyValue.key)),
+          decodeUtf8Lossy(keyValue.value),
+        ]),
       );
       return this.#recordSuccess(task, createScan(this.#workload.keys, values));
     }
-    if (action.kind === 'get' && result?.kind === 'row') return this.#endRead(task, action.key, result.row);
+    if (action.kind === 'get' && result?.kind === 'get') return this.#endRead(task, action.key, result.keyValue);
     if (action.kind === 'cas' && result?.kind === 'put' && result.isUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
       this.#endRead(task, action.key, result.previous);

@@ -164,7 +164,7 @@ function formatRequest(request: Request): string {
 
 function formatQuery(query: Query): string {
   switch (query.kind) {
-    case 'row':
+    case 'get':
       return query.key === '' ? '' : `get ${formatData(query.key)}`;
     case 'range':
     case 'page': {
@@ -209,11 +209,11 @@ function formatStep(step: TxnStep): string {
 }
 
 function formatReadResult(result: QueryResult): string {
-  if (result.kind === 'row') return result.row === undefined ? 'nothing' : formatValue(result.row.value);
+  if (result.kind === 'get') return result.keyValue === undefined ? 'nothing' : formatValue(result.keyValue.value);
   if (result.kind !== 'range' && result.kind !== 'page') return result.kind;
-  const [keyValue] = result.rows;
+  const [keyValue] = result.keyValues;
   if (keyValue === undefined) return 'nothing';
-  return result.rows.length === 1 ? formatValue(keyValue.value) : `${result.rows.length} keys`;
+  return result.keyValues.length === 1 ? formatValue(keyValue.value) : `${result.keyValues.length} keys`;
 }
 
 function formatValue(value: Uint8Array): string {

@@ -16,11 +16,12 @@ const HEX_DIGITS_MIN = 14;
  * @throws OxideError `bad_request` if there is no such lease
  */
 export async function expireLease(keyOrLeaseId: string, client: StoreClient): Promise<void> {
-  const lookup = await client.query({ kind: 'row', key: textToLatin1(keyOrLeaseId) });
-  if (lookup.kind !== 'row') throw createRejectionError(lookup);
+  const lookup = await client.query({ kind: 'get', key: textToLatin1(keyOrLeaseId) });
+  if (lookup.kind !== 'get') throw createRejectionError(lookup);
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
-  if (lookup.row?.lease === 0n) throw new OxideError('bad_request', `key "${keyOrLeaseId}" has no lease: ${remedy}`);
-  for (const id of lookup.row === undefined ? parseLeaseIds(keyOrLeaseId) : [lookup.row.lease]) {
+  if (lookup.keyValue?.lease === 0n)
+    throw new OxideError('bad_request', `key "${keyOrLeaseId}" has no lease: ${remedy}`);
+  for (const id of lookup.keyValue === undefined ? parseLeaseIds(keyOrLeaseId) : [lookup.keyValue.lease]) {
     const result = await client.executeOperation({ kind: 'leaseRevoke', id });
     if (result.kind === 'leaseRevoke') return;
   }

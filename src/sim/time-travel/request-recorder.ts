@@ -111,7 +111,7 @@ export function createRequestListener(history: ClientHistory): ClientRequestList
 function parseStep(request: Request): Step | undefined {
   if (request.kind === 'query') {
     const { query, serializable } = request;
-    return query.kind === 'row' && serializable !== true
+    return query.kind === 'get' && serializable !== true
       ? { kind: 'get', key: decodeForDisplay(query.key) }
       : undefined;
   }
@@ -145,7 +145,7 @@ function addResult(step: Step, response: Exclude<ClientResponse, 'lost'>): Step 
   const result = response.kind === 'read' || response.kind === 'done' ? response.result : undefined;
   switch (step.kind) {
     case 'get': {
-      const keyValue = result?.kind === 'row' ? result.row : undefined;
+      const keyValue = result?.kind === 'get' ? result.keyValue : undefined;
       return { ...step, value: keyValue && decodeUtf8Lossy(keyValue.value) };
     }
     case 'set':

@@ -23,7 +23,7 @@ import { DISK_STATES, type RunSettings, createLinkQuality, buildSchedulerOptions
 /** How long to wait for a node that lags behind the leader. */
 const CATCH_UP_MS = 1000;
 /** A query that reads nothing, and only serves to wake a quiesced node. */
-const WAKE_UP_QUERY: Request = { kind: 'query', query: { kind: 'row', key: '' } };
+const WAKE_UP_QUERY: Request = { kind: 'query', query: { kind: 'get', key: '' } };
 /** The longest slice of work before the event loop gets control again. */
 const SLICE_MS = 10;
 

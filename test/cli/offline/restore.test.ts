@@ -166,7 +166,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
       expect(runQuery(solo, ALL_KEYS_QUERY)).toEqual({
         kind: 'page',
         revision,
-        rows: KEY_VALUES,
+        keyValues: KEY_VALUES,
         more: false,
       });
       expect(runQuery(solo, { kind: 'leases' })).toMatchObject({ ids: [-7n, 99n] });
@@ -200,9 +200,9 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     solo.node.stop();
     const restartedNode = startNode(fs, engine);
     const page = { ...ALL_KEYS_QUERY, range: createSingleKeyRange('soon') };
-    expect(runQuery(restartedNode, page)).toMatchObject({ rows: [{ key: 'soon' }] });
+    expect(runQuery(restartedNode, page)).toMatchObject({ keyValues: [{ key: 'soon' }] });
     for (let i = 0; i < 10; i++) restartedNode.runTurns(1000);
-    expect(runQuery(restartedNode, page)).toMatchObject({ rows: [] });
+    expect(runQuery(restartedNode, page)).toMatchObject({ keyValues: [] });
   });
 
   test('may be empty', () => {
@@ -210,7 +210,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     restore(fs, engine);
     expect(runQuery(startNode(fs, engine), ALL_KEYS_QUERY)).toMatchObject({
       revision: RESTORED_REVISION,
-      rows: [],
+      keyValues: [],
     });
   });
 });
@@ -302,7 +302,7 @@ describe('the database file of an etcd member', () => {
     const fs = createDisk(buildDatabaseWith({ key }));
     restore(fs, engine);
     expect(runQuery(startNode(fs, engine), ALL_KEYS_QUERY)).toMatchObject({
-      rows: [{ key: 'apple' }, { key }],
+      keyValues: [{ key: 'apple' }, { key }],
     });
   });
 

@@ -34,7 +34,7 @@ export function identifyKeyValue(keyValue: KeyValue): string {
 /** Returns a string that identifies a response. */
 export function identifyResponse({ succeeded, revision, responses }: TxnResult): string {
   const parts = responses.map((response) =>
-    response.kind === 'range' ? response.rows.map(identifyKeyValue).join() : response.kind,
+    response.kind === 'range' ? response.keyValues.map(identifyKeyValue).join() : response.kind,
   );
   return `${succeeded}${revision}:${parts.join('|')}`;
 }

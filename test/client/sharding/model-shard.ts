@@ -96,8 +96,8 @@ export class ModelShard {
   }
 
   #read({ range }: RangeQuery): TxnStepResult {
-    const rows = this.#listRange(range);
-    return { kind: 'range', revision: this.revision, rows, more: false, count: rows.length };
+    const keyValues = this.#listRange(range);
+    return { kind: 'range', revision: this.revision, keyValues, more: false, count: keyValues.length };
   }
 
   #put({ key, value }: Put): TxnStepResult {

@@ -19,7 +19,7 @@ function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
   let nowMs = 0;
   const respond = (request: Request): Reply => {
     counts.set(request.kind, (counts.get(request.kind) ?? 0) + 1);
-    if (request.kind === 'query' && request.query.kind === 'row') {
+    if (request.kind === 'query' && request.query.kind === 'get') {
       const isPresent = (expiryMsByKey.get(request.query.key) ?? 0) > nowMs;
       return createGetReply(isPresent ? new Uint8Array(1) : undefined);
     }

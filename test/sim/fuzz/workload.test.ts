@@ -38,9 +38,9 @@ class FakeStore {
   respond(request: Request): Reply {
     switch (request.kind) {
       case 'query': {
-        if (request.query.kind === 'row') return createGetReply(this.values.get(request.query.key));
-        const rows = Array.from(this.values, ([key, value]) => createKeyValue(key, value));
-        const result = { kind: 'page', revision: 1, rows, more: false } as const;
+        if (request.query.kind === 'get') return createGetReply(this.values.get(request.query.key));
+        const keyValues = Array.from(this.values, ([key, value]) => createKeyValue(key, value));
+        const result = { kind: 'page', revision: 1, keyValues, more: false } as const;
         return { kind: 'read', index: this.index, result };
       }
       case 'write':
@@ -202,7 +202,7 @@ describe('Workload', () => {
     });
     expect(pendingCountMax).toBeLessThanOrEqual(4);
     const kinds = new Set(harness.sentRequests.map(({ request }) => getKind(request)));
-    expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'page', 'put', 'row', 'write']);
+    expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'get', 'page', 'put', 'write']);
     const { ok, failed, unknown } = harness.workload.counts;
     expect(ok).toBe(harness.workload.history.length);
     expect(ok).toBeGreaterThan(500);
@@ -344,7 +344,7 @@ describe('a faulty store is detected', () => {
       'linearizable read',
       createFaultyRun((harness, { request }) => {
         if (staleValues.size === 0) for (const [key, value] of harness.store.values) staleValues.set(key, value);
-        if (request.kind !== 'query' || request.query.kind !== 'row') return harness.store.respond(request);
+        if (request.kind !== 'query' || request.query.kind !== 'get') return harness.store.respond(request);
         return createGetReply(staleValues.get(request.query.key));
       }),
     );
