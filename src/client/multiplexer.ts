@@ -89,7 +89,7 @@ export class StreamMultiplexer {
 
   #dispatch(id: number, event: WatchEvent): void {
     const onEvent = this.#watches.get(id);
-    if (event.kind === 'refused' || event.kind === 'error') this.#watches.delete(id);
+    if (event.kind === 'rejected' || event.kind === 'error') this.#watches.delete(id);
     onEvent?.(event);
   }
 

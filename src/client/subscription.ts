@@ -50,7 +50,7 @@ export class Subscription {
     let hasWatchStarted = this.#watch !== undefined;
     while (!this.#isEnded) {
       const event = await this.#nextEvent();
-      if (event?.kind === 'refused') throw createRejectionError(event, 'watch');
+      if (event?.kind === 'rejected') throw createRejectionError(event, 'watch');
       if (event?.kind === 'changes') {
         const { revision: after, skip = 0 } = event;
         this.#request = { ...this.#request, after, skip };
@@ -63,7 +63,7 @@ export class Subscription {
         // A watch that had started is reopened without delay, because the store might compact the next changes meanwhile.
         if (!hasWatchStarted) await sleepFor(this.#options.clock, RETRY_DELAY_MS);
       }
-      hasWatchStarted = event?.kind === 'begun';
+      hasWatchStarted = event?.kind === 'started';
     }
     return undefined;
   }

@@ -80,7 +80,7 @@ export function createSnapshotView(host: TransactionHost): StoreView {
   let firstRead: Promise<RangeResult> | undefined;
   const readRange = async (range: KeyRange): Promise<RangeResult> => {
     const result = await host.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
-    if (result.kind === 'refused' && result.reason === 'compacted') throw new ConflictError();
+    if (result.kind === 'rejected' && result.reason === 'compacted') throw new ConflictError();
     if (result.kind !== 'range') throw createRejectionError(result);
     if (revision === 0) ({ revision } = result);
     return { ...result, revision };

@@ -68,7 +68,7 @@ export async function resetCluster(
 export async function compactHistory(client: StoreClient, revision?: number): Promise<number> {
   const targetRevision = revision ?? (await client.query(NEWEST_REVISION_QUERY)).revision;
   const result = await client.executeOperation({ kind: 'compact', revision: targetRevision });
-  if (result.kind !== 'refused') return targetRevision;
+  if (result.kind !== 'rejected') return targetRevision;
   if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;
   return throwBadRequest(
     `Cannot compact to revision ${targetRevision}: the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`,

@@ -18,7 +18,7 @@ const CODE_BY_REASON: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
 
 /** Creates the error for a rejection, or for a result of the wrong kind. `action` names what failed, such as "write". */
 export function createRejectionError(result: QueryResult | OperationResult, action = 'read keys'): OxideError {
-  if (result.kind !== 'refused')
+  if (result.kind !== 'rejected')
     return new OxideError('unknown', `Cannot ${action}: the response is of kind "${result.kind}"`);
   return new OxideError(
     CODE_BY_REASON.get(result.reason) ?? 'bad_request',
@@ -26,7 +26,11 @@ export function createRejectionError(result: QueryResult | OperationResult, acti
   );
 }
 
-function describeRejection({ reason, revision, compactedRevision }: Extract<QueryResult, { kind: 'refused' }>): string {
+function describeRejection({
+  reason,
+  revision,
+  compactedRevision,
+}: Extract<QueryResult, { kind: 'rejected' }>): string {
   switch (reason) {
     case 'compacted':
       return `history before revision ${compactedRevision} was compacted meanwhile, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;

@@ -41,10 +41,10 @@ export const watch: Schema<WatchRequest> = struct({
 });
 export const event: Schema<WatchEvent> = converted(
   variants({
-    begun: [1, { revision: natural() }],
+    started: [1, { revision: natural() }],
     read: [2, { changes }],
     error: [3, { code: errorCode, message: truncatedText, leader: optional(leader) }],
   }),
-  (it) => (it.kind === 'begun' || it.kind === 'error' ? it : { kind: 'read' as const, changes: it }),
+  (it) => (it.kind === 'started' || it.kind === 'error' ? it : { kind: 'read' as const, changes: it }),
   (encoded) => (encoded.kind === 'read' ? encoded.changes : encoded),
 );

@@ -65,8 +65,8 @@ export class WatchFaults {
     const watch: OpenWatch = { source: ENDED_WATCH, onEvent, heldAfterRevision, heldEvent: undefined };
     this.#openWatches.add(watch);
     watch.source = openSource((event) => {
-      if (this.#isHolding && event.kind === 'begun') watch.heldAfterRevision = after ?? event.revision;
-      if (this.#isHolding && (event.kind === 'changes' || event.kind === 'refused')) watch.heldEvent = event;
+      if (this.#isHolding && event.kind === 'started') watch.heldAfterRevision = after ?? event.revision;
+      if (this.#isHolding && (event.kind === 'changes' || event.kind === 'rejected')) watch.heldEvent = event;
       else this.#deliver(watch, event);
     });
     return {
@@ -86,13 +86,13 @@ export class WatchFaults {
     // whether the watch fails would depend on their size.
     if (heldAfterRevision + 1 < compactedRevision) {
       const revision = Math.max(source.revision, compactedRevision);
-      this.#deliver(watch, { kind: 'refused', reason: 'compacted', revision, compactedRevision });
+      this.#deliver(watch, { kind: 'rejected', reason: 'compacted', revision, compactedRevision });
     } else if (heldEvent !== undefined) this.#deliver(watch, heldEvent);
   }
 
   #deliver(watch: OpenWatch, event: WatchEvent): void {
     if (!this.#openWatches.has(watch)) return;
-    if (event.kind === 'error' || event.kind === 'refused') this.#cancel(watch);
+    if (event.kind === 'error' || event.kind === 'rejected') this.#cancel(watch);
     watch.onEvent(event);
   }
 

@@ -344,7 +344,7 @@ export class AdmissionController implements PoolMember {
       bytes = 0;
     };
     const source = service.watch(request, options, (event) => {
-      if (event.kind !== 'changes' && event.kind !== 'begun') release();
+      if (event.kind !== 'changes' && event.kind !== 'started') release();
       onEvent(event);
     });
     return new CountedWatch(source, release);

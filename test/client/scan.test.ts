@@ -71,7 +71,7 @@ test('sends nothing until it is awaited, and reads once however often it is awai
 });
 
 test('fails with the reason when its revision has been compacted', async () => {
-  const rejection = { kind: 'refused', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
+  const rejection = { kind: 'rejected', reason: 'compacted', revision: 9, compactedRevision: 5 } as const;
   const scan = new PagedScan(() => readPages(async () => rejection, createPrefixRange('k')));
   await expect(scan).rejects.toMatchObject({
     code: 'unavailable',

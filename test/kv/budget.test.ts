@@ -140,7 +140,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     const replica = new Replica(engine).fill(10);
     const linesBefore = replica.machine.formatStateLines();
     const reason = limit.includes('Visited') ? 'tooManyVisits' : 'tooManyChanges';
-    expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'refused', reason });
+    expect(replica.apply(operation, { [limit]: cost - 1 })).toMatchObject({ kind: 'rejected', reason });
     expect(replica.machine.formatStateLines()).toEqual(linesBefore);
     expect(replica.apply(operation, { [limit]: cost })).toEqual(new Replica(engine).fill(10).apply(operation));
   });
@@ -275,8 +275,8 @@ describe('the budget', () => {
       };
       const hashBefore = reference.machine.stateHash();
       const result = reference.apply(operation, limits);
-      if (result.kind === 'refused') reasons.add(result.reason);
-      expect(result.kind !== 'refused' || reference.machine.stateHash() === hashBefore).toBe(true);
+      if (result.kind === 'rejected') reasons.add(result.reason);
+      expect(result.kind !== 'rejected' || reference.machine.stateHash() === hashBefore).toBe(true);
       for (const replica of compactingReplicas) {
         expect(replica.apply(operation, limits)).toEqual(result);
         if (random.chance(0.02)) replica.flushAndCompact();

@@ -158,7 +158,7 @@ describe('the codecs of operations, queries and results', () => {
         .join(''),
     );
     const rejection = {
-      kind: 'refused',
+      kind: 'rejected',
       reason: 'rangeTooLarge',
       revision: 1,
       compactedRevision: 2,

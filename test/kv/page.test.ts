@@ -71,10 +71,10 @@ describe('a page query', () => {
     const { machine } = new TestStore();
     const readPageAt = (revision: number): unknown =>
       machine.query({ kind: 'page', range: { start: '', end: undefined }, revision, limit: 10 });
-    expect(readPageAt(99)).toMatchObject({ kind: 'refused', reason: 'futureRevision' });
+    expect(readPageAt(99)).toMatchObject({ kind: 'rejected', reason: 'futureRevision' });
     for (let i = 1; i <= 3; i++) machine.apply(i, encodeCommand(createLogCommand(createPut('a', String(i)))));
     const operation = { kind: 'compact', revision: 3 } as const;
     machine.apply(4, encodeCommand(createLogCommand(operation)));
-    expect(readPageAt(2)).toMatchObject({ kind: 'refused', reason: 'compacted' });
+    expect(readPageAt(2)).toMatchObject({ kind: 'rejected', reason: 'compacted' });
   });
 });

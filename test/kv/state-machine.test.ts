@@ -70,7 +70,7 @@ describe('StateMachine', () => {
           if (isReadable && query.revision <= model.revision) {
             expect(machine.query(query), `seed ${seed}, query ${i}`).toEqual(model.range(query));
           } else {
-            expect(machine.query(query).kind).toBe('refused');
+            expect(machine.query(query).kind).toBe('rejected');
           }
         }
         let bytes = 0;
@@ -175,7 +175,7 @@ describe('StateMachine', () => {
     expect(applyCommand(machine, createSessionCommand(2, put('a', '2', 9n)))).toEqual(rejection);
     expect(applyCommand(machine, createSessionCommand(3, put('a', '3')))).toEqual(deleteResponse);
     expect(machine.store.revision).toBe(revision);
-    expect(rejection).toMatchObject({ result: { kind: 'refused', reason: 'leaseNotFound' } });
+    expect(rejection).toMatchObject({ result: { kind: 'rejected', reason: 'leaseNotFound' } });
   });
 
   it('rejects state lines that are truncated, duplicated, out of order or changed in any one character', () => {
@@ -270,7 +270,7 @@ describe('StateMachine', () => {
     for (const key of keys) apply(machine, put(key, 'v'.repeat(1_000_000)));
     const reads = keys.map((key) => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange(key) }));
     const txn = { kind: 'txn', compares: [], success: [put('a', '1'), ...reads], failure: [] } as const;
-    expect(apply(machine, txn)).toMatchObject({ kind: 'refused', reason: 'rangeTooLarge' });
+    expect(apply(machine, txn)).toMatchObject({ kind: 'rejected', reason: 'rangeTooLarge' });
     expect(machine.get('a')).toBeUndefined();
   });
 
@@ -290,7 +290,7 @@ describe('StateMachine', () => {
     apply(machine, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     for (let i = 0; i < 250; i++) apply(machine, put(String(i).padEnd(65_000), '', 7n));
     const query = { kind: 'leaseTimeToLive', id: 7n } as const;
-    expect(machine.query({ ...query, keys: true }).kind).toBe('refused');
+    expect(machine.query({ ...query, keys: true }).kind).toBe('rejected');
     expect(machine.query({ ...query, keys: false }).kind).toBe('leaseTimeToLive');
   });
 
@@ -301,7 +301,7 @@ describe('StateMachine', () => {
     it('includes the values that it puts and then reads', () => {
       const machine = new StateMachine(new MemoryEngine());
       const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('a') }));
-      expect(apply(machine, createTxn([], [put('a', largeValue), ...reads])).kind).toBe('refused');
+      expect(apply(machine, createTxn([], [put('a', largeValue), ...reads])).kind).toBe('rejected');
       expect(machine.get('a')).toBeUndefined();
       expect(apply(machine, createTxn([], [put('a', largeValue), ...reads.slice(2)])).kind).toBe('txn');
     });
@@ -310,7 +310,7 @@ describe('StateMachine', () => {
       const machine = new StateMachine(new MemoryEngine());
       apply(machine, createTxn([], [put('a', '1'), put('b', largeValue)]));
       const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: ALL_KEYS, limit: 1 }));
-      expect(apply(machine, createTxn([], [createDelete('a'), ...reads])).kind).toBe('refused');
+      expect(apply(machine, createTxn([], [createDelete('a'), ...reads])).kind).toBe('rejected');
       expect(apply(machine, createTxn([], [createDelete('a'), ...reads.slice(2)])).kind).toBe('txn');
     });
 
@@ -318,7 +318,7 @@ describe('StateMachine', () => {
       const machine = new StateMachine(new MemoryEngine());
       for (const key of keys) apply(machine, put(key, largeValue));
       const puts = keys.map((key) => ({ ...put(key, ''), prevKv: true }));
-      expect(apply(machine, createTxn([], puts)).kind).toBe('refused');
+      expect(apply(machine, createTxn([], puts)).kind).toBe('rejected');
       expect(apply(machine, createTxn([], puts.slice(2))).kind).toBe('txn');
     });
   });

@@ -38,7 +38,7 @@ test('the items of clients and nodes round-trip in one message', () => {
   const nodeItems: readonly NodeItem<RemoteReply>[] = [
     { kind: 'reply', id: 0, reply: { kind: 'ok', index: 7 } },
     { kind: 'reply', id: 1, reply: { kind: 'document', document: { leader: null, new: ['later'] } } },
-    { kind: 'event', id: 0, event: { kind: 'begun', revision: 9 } },
+    { kind: 'event', id: 0, event: { kind: 'started', revision: 9 } },
   ];
   expect(decodeAll(encodeNodeItems(nodeItems), decodeNodeItems)).toEqual([nodeItems]);
 });

@@ -270,9 +270,9 @@ const REQUEST_ITEMS: readonly ClientItem[] = [
   { kind: 'cancel', id: 2 },
 ];
 const EVENTS: readonly WatchEvent[] = [
-  { kind: 'begun', revision: 7 },
+  { kind: 'started', revision: 7 },
   { kind: 'changes', revision: 8, changes: [] },
-  { kind: 'refused', reason: 'compacted', revision: 9, compactedRevision: 4 },
+  { kind: 'rejected', reason: 'compacted', revision: 9, compactedRevision: 4 },
   { kind: 'error', code: 'unavailable', message: 'No leader is known' },
 ];
 const REPLY_ITEMS: readonly NodeItem[] = [

@@ -385,6 +385,6 @@ describe('a leader, without any client request,', () => {
       expect(compactedRevision).toBeGreaterThan(70);
       expect(compactedRevision).toBeLessThanOrEqual(82);
     }
-    expect(read(network, leader, 'k', 5)).toMatchObject({ kind: 'refused', reason: 'compacted' });
+    expect(read(network, leader, 'k', 5)).toMatchObject({ kind: 'rejected', reason: 'compacted' });
   });
 });

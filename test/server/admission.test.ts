@@ -107,7 +107,7 @@ test.each([1, 60_000])(
       const kinds = new Set<string>();
       for (let n = 0; n < 3000; n++)
         watches.push(streams.watch(service, request, { forward: true }, ({ kind }) => void kinds.add(kind)));
-      expect([...kinds]).toEqual(['begun', 'error']);
+      expect([...kinds]).toEqual(['started', 'error']);
     }
     expect(budget.usedBytes).toBeLessThan(limits.clientsBytesMax / 4);
     for (const watch of [...watches, ...watches]) watch.cancel();

@@ -77,7 +77,7 @@ export class KvModel {
       this.#keyValues = new Map(at(this.#states, this.revision));
       this.#pendingEvents = [];
       const { revision, compactedRevision } = this;
-      return { kind: 'refused', reason: error.reason, revision, compactedRevision };
+      return { kind: 'rejected', reason: error.reason, revision, compactedRevision };
     }
   }
 

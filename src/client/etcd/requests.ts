@@ -70,7 +70,7 @@ export class EtcdRequests {
       const keysMax = this.#keysPerPage;
       const outcome = toAttemptOutcome(await this.#calls.invoke(buildReadCall(request, keysMax)), 'read');
       const result = outcome.kind === 'responded' && 'result' in outcome.response ? outcome.response.result : undefined;
-      if (result?.kind === 'refused' && result.reason === 'rangeTooLarge' && keysMax > 1) {
+      if (result?.kind === 'rejected' && result.reason === 'rangeTooLarge' && keysMax > 1) {
         this.#keysPerPage = Math.ceil(keysMax / 8);
         continue;
       }
@@ -113,6 +113,6 @@ function toAttemptOutcome(outcome: CallResult<NodeResponse>, responseKind: 'read
   if (outcome.kind !== 'failed') return { kind: outcome.kind, cause: new Error('the etcd has not answered') };
   const failure = translateFailure(outcome, responseKind === 'read');
   if (typeof failure !== 'string') return toResponseOutcome(failure);
-  const result = { kind: 'refused', reason: failure, revision: 0, compactedRevision: 0 } as const;
+  const result = { kind: 'rejected', reason: failure, revision: 0, compactedRevision: 0 } as const;
   return toResponseOutcome({ kind: responseKind, index: 0, result });
 }

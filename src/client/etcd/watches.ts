@@ -187,7 +187,7 @@ export class EtcdWatches {
     if (watch.position === undefined) watch.position = watch.sentPosition = { after: revision, skip: 0 };
     if (watch.hasStarted) return;
     watch.hasStarted = true;
-    watch.onEvent({ kind: 'begun', revision });
+    watch.onEvent({ kind: 'started', revision });
   }
 
   /**
@@ -251,11 +251,11 @@ function toCancelEvent(
   { compact_revision: compactedRevision, cancel_reason: text }: WatchResponse,
   revision: number,
 ): WatchEvent {
-  if (compactedRevision > 0) return { kind: 'refused', reason: 'compacted', revision, compactedRevision };
+  if (compactedRevision > 0) return { kind: 'rejected', reason: 'compacted', revision, compactedRevision };
   const failure = translateFailure(
     { kind: 'failed', code: 0, message: text.replace(/^rpc error: .* desc = /, '') },
     true,
   );
-  if (typeof failure === 'string') return { kind: 'refused', reason: failure, revision, compactedRevision: 0 };
+  if (typeof failure === 'string') return { kind: 'rejected', reason: failure, revision, compactedRevision: 0 };
   return failure;
 }

@@ -204,7 +204,7 @@ export class Context {
     caller: Caller,
     done: (result: OfKind<R, K>) => void,
   ): void {
-    if (result.kind === 'refused') caller.fail(REJECTIONS[result.reason]);
+    if (result.kind === 'rejected') caller.fail(REJECTIONS[result.reason]);
     else if (hasKind(result, kind)) done(result);
     else caller.fail(UNEXPECTED_REPLY);
   }

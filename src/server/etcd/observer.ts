@@ -96,9 +96,9 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   }
 
   #onEvent(name: string, leaderKey: string | undefined, event: WatchEvent): void {
-    if (event.kind === 'begun') return;
+    if (event.kind === 'started') return;
     if (event.kind === 'error') return this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
-    if (event.kind === 'refused') return this.#readLeader(name);
+    if (event.kind === 'rejected') return this.#readLeader(name);
     for (const change of event.changes) {
       const { unsentBytes, admission } = this.#output;
       const canSend = leaderKey !== undefined && change.version !== 0 && unsentBytes < UNREAD_BYTES_MAX;

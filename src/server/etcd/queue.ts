@@ -154,7 +154,7 @@ export class QueueWaiter implements Input<JoinRequest> {
       for (const watch of watches) watch.cancel();
     };
     const onEvent = (event: WatchEvent, watch: Watch | undefined): void => {
-      if (isEnded || event.kind === 'begun') return;
+      if (isEnded || event.kind === 'started') return;
       if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0)) return watch?.requestMore();
       this.#endWait();
       if (event.kind !== 'error') onDeleted();

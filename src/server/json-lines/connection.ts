@@ -284,7 +284,7 @@ export class JsonConnection implements Connection {
       if (event.kind === 'changes') {
         this.#hasUnwrittenChanges = true;
         sentPosition = { after: event.revision, skip: event.skip ?? 0 };
-      } else if (event.kind === 'begun') sentPosition ??= { after: event.revision };
+      } else if (event.kind === 'started') sentPosition ??= { after: event.revision };
       else this.#inputState = 'ended';
       this.#fillSlot(slot ?? this.#claimSlot(), encode(event));
       slot = undefined;

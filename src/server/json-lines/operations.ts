@@ -58,7 +58,7 @@ export function createParsedWrite(
 
 /** Encodes the result of an operation, or of a step in a transaction. */
 function encodeResult(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
-  if (result.kind === 'refused') return encodeError(createRejectionError(result, 'write'));
+  if (result.kind === 'rejected') return encodeError(createRejectionError(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.keyValues[0]?.value, isBase64);
   if (result.kind === 'put' && result.isUnmet === true) return encodeMismatch(result.previous?.value, isBase64);
   const okPrefix = `{"status":"ok","index":${index},"revision":${result.revision}`;
@@ -127,11 +127,11 @@ export function createWatchRequest(
     watch: { range: createPrefixRange(toLatin1(body.prefix)), after, prevKv },
     encode(event) {
       switch (event.kind) {
-        case 'begun':
+        case 'started':
           return `{"status":"ok","revision":${event.revision}}`;
         case 'changes':
           return event.changes.map((change) => encodeChange(change, isBase64, prevKv)).join('\n');
-        case 'refused':
+        case 'rejected':
           return encodeError(createRejectionError(event, 'watch'));
         case 'error':
           return encodeReply(event);

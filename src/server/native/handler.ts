@@ -99,7 +99,7 @@ export class NativeHandler {
     if (event.kind === 'changes') {
       if (!this.#reserveChanges(watch, event.changes)) return this.resume();
       watch.sentPosition = { after: event.revision, skip: event.skip ?? 0 };
-    } else if (event.kind === 'begun') watch.sentPosition ??= { after: event.revision };
+    } else if (event.kind === 'started') watch.sentPosition ??= { after: event.revision };
     else this.#removeWatch(watch);
     this.enqueue({ kind: 'event', id: watch.id, event });
   }

@@ -76,7 +76,7 @@ export class RequestFaults {
       if (fault.effect === 'loseResponse')
         return service.submit(request, options, (reply) => {
           // If the write was not applied, the fault is kept for the next write.
-          const isApplied = reply.kind === 'done' && reply.result.kind !== 'refused';
+          const isApplied = reply.kind === 'done' && reply.result.kind !== 'rejected';
           respond(isApplied && this.#consumeFault(fault) ? RESPONSE_LOST_REPLY : reply);
         });
       this.#consumeFault(fault);

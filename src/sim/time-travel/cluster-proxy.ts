@@ -266,7 +266,7 @@ export class ClusterProxy implements NodeService {
 
   #deliver(watch: OpenWatch, event: WatchEvent): void {
     if (event.kind === 'error' && event.code !== 'overloaded') return detach(watch);
-    if (event.kind === 'begun') {
+    if (event.kind === 'started') {
       if (watch.position !== undefined) return;
       const { after = event.revision, skip = 0 } = watch.request;
       watch.position = { after, skip };

@@ -174,7 +174,7 @@ test('log entries from before the work budget existed are replayed without a lim
   solo.submit(createWriteRequest(puts));
   const compareReplies = solo.submit(createWriteRequest(compares));
   solo.runTurns();
-  expect(compareReplies).toMatchObject([{ result: { kind: 'refused', reason: 'tooManyVisits' } }]);
+  expect(compareReplies).toMatchObject([{ result: { kind: 'rejected', reason: 'tooManyVisits' } }]);
 });
 
 test('a node recovers its vote, log and peers from the fixture of a cluster member, and continues with them', () => {

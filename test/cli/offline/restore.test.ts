@@ -228,9 +228,9 @@ test('two restores of a snapshot share no revision, and each store rejects a wat
   expect(firstRevision).toBe(RESTORED_REVISION + 100);
   expect(secondRevision).toBeGreaterThan(firstRevision);
   putKey(second);
-  expect(getLastWatchEvent(second, firstRevision)).toMatchObject({ kind: 'refused', reason: 'compacted' });
+  expect(getLastWatchEvent(second, firstRevision)).toMatchObject({ kind: 'rejected', reason: 'compacted' });
   expect(getLastWatchEvent(first, secondRevision)).toMatchObject({
-    kind: 'refused',
+    kind: 'rejected',
     reason: 'futureRevision',
   });
 });

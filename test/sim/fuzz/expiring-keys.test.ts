@@ -29,7 +29,7 @@ function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
     const revision = 2;
     if (ignoreValue && (expiryMsByKey.get(key) ?? 0) <= nowMs) {
       const reason = 'keyNotFound';
-      const rejection = { kind: 'refused', reason, revision, compactedRevision: 0 } as const;
+      const rejection = { kind: 'rejected', reason, revision, compactedRevision: 0 } as const;
       return { kind: 'done', index: 1, result: rejection };
     }
     expiryMsByKey.set(key, nowMs + (decodeKeyLeaseTtl(lease) ?? 0) * ttlFraction);
