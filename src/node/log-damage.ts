@@ -40,8 +40,8 @@ const LOSS_FILE_VALIDATOR = expectFields({
 
 /** The lost part of a log. */
 interface LossRecord {
-  readonly lost: LostLog;
-  /** The node's vote in `lost.term`. */
+  readonly lostLog: LostLog;
+  /** The node's vote in `lostLog.term`. */
   readonly vote: NodeId;
 }
 
@@ -112,7 +112,7 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
   const index = Math.max(getLastIndex(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
-  const lossRecord = { lost: { index, term: hardState.term }, vote: hardState.vote };
+  const lossRecord = { lostLog: { index, term: hardState.term }, vote: hardState.vote };
   writeLossFile(fs, directory, { ...lossRecord, truncateAt: truncationPoint });
   truncateLog(fs, directory, lossRecord, truncationPoint);
   return true;
@@ -120,7 +120,7 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
 
 /** Returns the newer of the hard states in the log and in the loss record, since the log may have lost the newest one. */
 export function mergeHardState(loss: LossRecord, hardState: HardState): HardState {
-  const { term } = loss.lost;
+  const { term } = loss.lostLog;
   if (hardState.term > term || (hardState.term === term && hardState.vote !== 0)) return hardState;
   return { term, vote: loss.vote, commit: hardState.commit };
 }
@@ -142,7 +142,7 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
     quarantineDirectory: `${directory}/damaged`,
     truncationPoint: truncationPoint,
   });
-  const lossRecord = { lost: loss.lost, vote: loss.vote, truncateAt: undefined };
+  const lossRecord = { lostLog: loss.lostLog, vote: loss.vote, truncateAt: undefined };
   writeLossFile(fs, directory, lossRecord);
   return lossRecord;
 }
@@ -157,11 +157,11 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
   if (records === undefined || lastRecord === undefined) return undefined;
   let end: LogPosition = { index: Infinity, term: 0 };
   for (const record of records) {
-    if (record.kind === 'restart') end = record.keep ? end : record.base;
+    if (record.kind === 'restart') end = record.keepLog ? end : record.base;
     else if (record.entries !== undefined) end = record.entries.at(-1) ?? { index: record.after, term: 0 };
   }
-  const { term, vote } = lastRecord.hard;
-  return { lost: { index: Math.max(end.index, findUnrestoredIndex(earlierLoss, end)), term }, vote };
+  const { term, vote } = lastRecord.hardState;
+  return { lostLog: { index: Math.max(end.index, findUnrestoredIndex(earlierLoss, end)), term }, vote };
 }
 
 /**
@@ -169,7 +169,9 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
  * loss stays on disk until the next start.
  */
 function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: LogPosition): LogIndex {
-  return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lost, lastPosition) ? earlierLoss.lost.index : 0;
+  return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lostLog, lastPosition)
+    ? earlierLoss.lostLog.index
+    : 0;
 }
 
 /** Returns the newest configuration in the log before the damage. */
@@ -194,9 +196,9 @@ function decodeAll(records: readonly WalRecord[]): readonly LogRecord[] | undefi
   return decoded;
 }
 
-function writeLossFile(fs: FileSystem, directory: string, { lost, vote, truncateAt }: LossFile): void {
-  const index = Number.isFinite(lost.index) ? { index: lost.index } : {};
-  writeSealedJson(fs, directory, LOSS_FILE, { ...index, term: lost.term, vote, ...truncateAt });
+function writeLossFile(fs: FileSystem, directory: string, { lostLog, vote, truncateAt }: LossFile): void {
+  const index = Number.isFinite(lostLog.index) ? { index: lostLog.index } : {};
+  writeSealedJson(fs, directory, LOSS_FILE, { ...index, term: lostLog.term, vote, ...truncateAt });
 }
 
 function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
@@ -204,5 +206,5 @@ function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
   if (!fs.exists(path)) return undefined;
   const { index = Infinity, term, vote, segment, offset } = readSealedJson(fs, path, LOSS_FILE_VALIDATOR);
   const truncationPoint = segment === undefined || offset === undefined ? undefined : { segment, offset };
-  return { lost: { index, term }, vote, truncateAt: truncationPoint };
+  return { lostLog: { index, term }, vote, truncateAt: truncationPoint };
 }

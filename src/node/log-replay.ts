@@ -2,9 +2,10 @@
  * Replays the records of the write-ahead log into a Raft log. Their payloads (integers are u64 little-endian):
  *
  *   type 1  write    term | vote | commit | hasAppend u8 | after | entries, encoded, one after the other
- *   type 2  restart  term | vote | commit | base index | base term | keep u8: the log restarts after base. Also the first record
- *                    of every new segment, with `keep` set, so that older segments can be deleted. Its commit index is that of the
- *                    write in the next record, and is ignored: after a crash that record may be missing with its entries
+ *   type 2  restart  term | vote | commit | base index | base term | keepLog u8: the log restarts after base. Also the first
+ *                    record of every new segment, with `keepLog` set, so that older segments can be deleted. Its commit index
+ *                    is that of the write in the next record, and is ignored: after a crash that record may be missing with
+ *                    its entries
  */
 import { CorruptionError } from '../lib/errors.ts';
 import { type Schema, createCodec, flag, integer, struct } from '../lib/codec/schema.ts';
@@ -19,15 +20,18 @@ export const RESTART_RECORD = 2;
 
 const hardStateSchema: Schema<HardState> = struct({ term: integer, vote: integer, commit: integer });
 /** The header of a write. If the write has entries, `after` is the index before the first one. */
-const WRITE_HEADER_CODEC = createCodec('write', struct({ hard: hardStateSchema, hasAppend: flag, after: integer }));
+const WRITE_HEADER_CODEC = createCodec(
+  'write',
+  struct({ hardState: hardStateSchema, hasAppend: flag, after: integer }),
+);
 const WRITE_HEADER_BYTES = 33;
 const RESTART_CODEC = createCodec(
   'restart',
-  struct({ hard: hardStateSchema, base: struct({ index: integer, term: integer }), keep: flag }),
+  struct({ hardState: hardStateSchema, base: struct({ index: integer, term: integer }), keepLog: flag }),
 );
 
 export function encodeWrite(hardState: HardState, append: Write['append']): readonly Uint8Array[] {
-  const header = { hard: hardState, hasAppend: append !== undefined, after: append?.after ?? 0 };
+  const header = { hardState, hasAppend: append !== undefined, after: append?.after ?? 0 };
   return [WRITE_HEADER_CODEC.encode(header), encodeEntries(append?.entries ?? [])];
 }
 
@@ -39,16 +43,16 @@ export function encodeRestart(record: Omit<Extract<LogRecord, { kind: 'restart' 
 export type LogRecord =
   | {
       readonly kind: 'write';
-      readonly hard: HardState;
+      readonly hardState: HardState;
       readonly after: LogIndex;
       readonly entries: readonly Entry[] | undefined;
     }
-  /** If `keep` is set, the earlier entries stay in the log. */
+  /** If `keepLog` is set, the earlier entries stay in the log. */
   | {
       readonly kind: 'restart';
-      readonly hard: HardState;
+      readonly hardState: HardState;
       readonly base: LogPosition;
-      readonly keep: boolean;
+      readonly keepLog: boolean;
     };
 
 /** The log as replayed so far. {@link replayRecord} modifies it. */
@@ -78,11 +82,11 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
     type === WRITE_RECORD ? WRITE_HEADER_CODEC.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES)) : undefined;
   if (header === undefined) return `record of type ${type} with ${payload.length} bytes is unknown`;
   const { after, hasAppend } = header;
-  if (!hasAppend) return { kind: 'write', hard: header.hard, after, entries: undefined };
+  if (!hasAppend) return { kind: 'write', hardState: header.hardState, after, entries: undefined };
   const entries = decodeEntries(payload.subarray(WRITE_HEADER_BYTES));
   if (entries === undefined || (entries[0]?.index ?? after + 1) !== after + 1)
     return `a record has no valid entries after ${after}`;
-  return { kind: 'write', hard: header.hard, after, entries };
+  return { kind: 'write', hardState: header.hardState, after, entries };
 }
 
 /**
@@ -97,11 +101,11 @@ export function replayRecord(
   computeLogEnd: (writtenIndex: LogIndex, previousLastIndex: LogIndex) => LogIndex = (appended) => appended,
 ): string | undefined {
   if (record.kind === 'restart') {
-    replay.hardState = { ...record.hard, commit: replay.hardState.commit };
-    restartLog(replay, record.base, record.keep);
+    replay.hardState = { ...record.hardState, commit: replay.hardState.commit };
+    restartLog(replay, record.base, record.keepLog);
     return undefined;
   }
-  replay.hardState = record.hard;
+  replay.hardState = record.hardState;
   const { after, entries } = record;
   if (entries === undefined) return undefined;
   // If older segments were removed, the rest of the log begins here, or further back when this record replaces entries that were
@@ -148,9 +152,9 @@ export function replayAll(
   return { replay, lastIndexBySegment };
 }
 
-/** Replays a restart record. If `keep` is set, earlier entries stay. Otherwise the log restarts after `base`. */
-function restartLog(replay: ReplayedLog, base: LogPosition, keep: boolean): void {
-  if (keep) {
+/** Replays a restart record. If `keepLog` is set, earlier entries stay. Otherwise the log restarts after `base`. */
+function restartLog(replay: ReplayedLog, base: LogPosition, keepLog: boolean): void {
+  if (keepLog) {
     const lastIndex = getLastIndex(replay);
     if (lastIndex < base.index || (replay.entries.length === 0 && replay.base.index < base.index)) {
       replay.base = base;

@@ -29,7 +29,7 @@ export interface RecoveredLog {
   /** The torn write at the end of the log, which recovery has removed. */
   readonly tornWrite: WalTruncation | undefined;
   /** The lost part of the log, which this node may have acknowledged. It makes the core abstain from elections. */
-  readonly lost: LostLog | undefined;
+  readonly lostLog: LostLog | undefined;
   /** The reason why recovery truncated a damaged log, or undefined if it did not. */
   readonly damage: string | undefined;
 }
@@ -94,7 +94,7 @@ export class LogStore {
   ): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { fs, directory, checkpoints, safetyHooks } = options;
     const { replay, lastIndexBySegment } = replayAll(records, directory, safetyHooks.getLastIndexAfterReplay);
-    const isIncomplete = loss !== undefined && RULES.mustAbstain(loss.lost, replay.entries.at(-1) ?? replay.base);
+    const isIncomplete = loss !== undefined && RULES.mustAbstain(loss.lostLog, replay.entries.at(-1) ?? replay.base);
     const continuesCheckpoint = trimToCheckpoint(replay, checkpoints.position, { ...options, isIncomplete });
     const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
     const hasNewHardState = hardState !== replay.hardState;
@@ -104,15 +104,15 @@ export class LogStore {
     if (!continuesCheckpoint || hasNewHardState) store.#appendRestart(checkpoints.position, continuesCheckpoint);
     wal.sync();
     const lastPosition = replay.entries.at(-1) ?? replay.base;
-    const lost = loss !== undefined && RULES.mustAbstain(loss.lost, lastPosition) ? loss.lost : undefined;
-    if (loss !== undefined && lost === undefined) removeLossRecord(fs, directory);
+    const lostLog = loss !== undefined && RULES.mustAbstain(loss.lostLog, lastPosition) ? loss.lostLog : undefined;
+    if (loss !== undefined && lostLog === undefined) removeLossRecord(fs, directory);
     return {
       store,
       recovered: {
         hardState: replay.hardState,
         entries: replay.entries,
         tornWrite: truncation,
-        lost,
+        lostLog,
         damage,
       },
     };
@@ -141,7 +141,7 @@ export class LogStore {
   write(write: Write, segmentBytesMax: number = Infinity): void {
     this.#hardState = write.hardState ?? this.#hardState;
     if (write.lostLog !== undefined)
-      recordLoss(this.#fs, this.#directory, { lost: write.lostLog, vote: this.#hardState.vote });
+      recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // The current segment may have no record yet, because it is new, or because a failed write or a crash followed its header.
     const { segment, firstSegment } = this.#wal;
@@ -185,8 +185,8 @@ export class LogStore {
     this.#wal.close();
   }
 
-  #appendRestart(base: LogPosition, keep: boolean): void {
-    this.#append(RESTART_RECORD, [encodeRestart({ hard: this.#hardState, base, keep })]);
+  #appendRestart(base: LogPosition, keepLog: boolean): void {
+    this.#append(RESTART_RECORD, [encodeRestart({ hardState: this.#hardState, base, keepLog })]);
   }
 
   /** @param lastIndex the highest log index in the record */
@@ -199,14 +199,14 @@ export class LogStore {
 
 /** @param base the position of the checkpoint that precedes the recovered log */
 export function describeRecovery(recovered: RecoveredLog, base: LogPosition): string {
-  const { hardState, entries, tornWrite, lost, damage } = recovered;
+  const { hardState, entries, tornWrite, lostLog, damage } = recovered;
   const lastIndex = entries.at(-1)?.index ?? base.index;
   const logRange = lastIndex === base.index ? 'empty' : `${base.index + 1}–${lastIndex}`;
   const notes = [`starts with term ${hardState.term}, log ${logRange}, commit ${hardState.commit}`];
   if (tornWrite !== undefined) notes.push(`an unfinished write of ${tornWrite.bytes} bytes was cut`);
   if (damage !== undefined) notes.push(`the log was cut before damage and the rest moved to "damaged": ${damage}`);
-  if (lost !== undefined) {
-    const end = Number.isFinite(lost.index) ? `entry ${lost.index}` : `an entry behind term ${lost.term}`;
+  if (lostLog !== undefined) {
+    const end = Number.isFinite(lostLog.index) ? `entry ${lostLog.index}` : `an entry behind term ${lostLog.term}`;
     notes.push(`it does not vote until a leader has brought its log up to ${end}`);
   }
   return notes.join('; ');

@@ -70,7 +70,7 @@ function recover(options: RecoveryOptions): OpenedDirectory {
     logStore = log.store;
     const { recovered } = log;
     checkpointStore.removeOrphans();
-    const hasLostData = recovered.damage !== undefined || recovered.lost !== undefined;
+    const hasLostData = recovered.damage !== undefined || recovered.lostLog !== undefined;
     return {
       checkpoints,
       logStore,

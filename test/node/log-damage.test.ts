@@ -76,15 +76,15 @@ describe('LogStore.open() of a damaged log', () => {
   test('keeps the entries before the damage, the newest vote, and the index at which the log ended', () => {
     const fs = createDiskWithFourEntries();
     damageRecord(fs, 1);
-    const { hardState, entries, lost, damage: damageMessage } = reopen(fs);
+    const { hardState, entries, lostLog, damage: damageMessage } = reopen(fs);
     expect(hardState).toEqual({ term: 3, vote: 3, commit: 0 });
     expect(entries.map(({ index }) => index)).toEqual([1]);
-    expect(lost).toEqual({ index: 4, term: 3 });
+    expect(lostLog).toEqual({ index: 4, term: 3 });
     expect(damageMessage).toMatch(/^Cannot open segment "data\/wal\/000001.wal": damaged at offset \d+: /);
     expect(fs.list('data/damaged')).toEqual(['000001.wal']);
     expect(reopen(fs)).toMatchObject({
       hardState: { term: 3, vote: 3 },
-      lost: { index: 4, term: 3 },
+      lostLog: { index: 4, term: 3 },
       damage: undefined,
     });
   });
@@ -92,8 +92,8 @@ describe('LogStore.open() of a damaged log', () => {
   test('does not know where the log ended if no append follows the damage', () => {
     const fs = createDiskWithFourEntries();
     damageRecord(fs, 3);
-    expect(reopen(fs)).toMatchObject({ hardState: { term: 3, vote: 3 }, lost: { index: Infinity, term: 3 } });
-    expect(reopen(fs).lost).toEqual({ index: Infinity, term: 3 });
+    expect(reopen(fs)).toMatchObject({ hardState: { term: 3, vote: 3 }, lostLog: { index: Infinity, term: 3 } });
+    expect(reopen(fs).lostLog).toEqual({ index: Infinity, term: 3 });
   });
 
   test('fails if no peer can restore the log', () => {
@@ -120,7 +120,7 @@ describe('LogStore.open() of a damaged log', () => {
     store.write({ seq: 1, mark: { acceptedTerm: 3, index: 5 }, hardState, append: { after: 1, entries } });
     store.sync();
     store.close();
-    expect(reopen(fs).lost).toBeUndefined();
+    expect(reopen(fs).lostLog).toBeUndefined();
     expect(fs.exists('data/lost.json')).toBe(false);
   });
 
@@ -134,11 +134,11 @@ describe('LogStore.open() of a damaged log', () => {
       checkpoints,
       canRestoreFromPeers: () => true,
     });
-    expect(recovered.lost).toEqual({ index: Infinity, term: 3 });
+    expect(recovered.lostLog).toEqual({ index: Infinity, term: 3 });
     for (let index = 4; index <= 6; index++) append(store, 4, index, index);
     store.close();
     damageRecord(fs, 2);
-    expect(reopen(fs).lost).toEqual({ index: 6, term: 4 });
+    expect(reopen(fs).lostLog).toEqual({ index: 6, term: 4 });
   });
 
   test.each([1, 2, 3])(
@@ -160,7 +160,7 @@ describe('LogStore.open() of a damaged log', () => {
       for (let restart = 0; restart < 2; restart++) {
         const opened = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
         opened.store.close();
-        expect(opened.recovered).toMatchObject({ entries: [], lost: { index: 4, term: 4 } });
+        expect(opened.recovered).toMatchObject({ entries: [], lostLog: { index: 4, term: 4 } });
       }
     },
   );
@@ -188,7 +188,7 @@ describe('LogStore.open() of a damaged log', () => {
     expect(opened.recovered).toMatchObject({
       hardState: { commit },
       entries: [{ index: 3 }, { index: 4 }],
-      lost: { term: 3 },
+      lostLog: { term: 3 },
     });
   });
 
@@ -204,8 +204,8 @@ describe('LogStore.open() of a damaged log', () => {
       } catch (error) {
         expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
       }
-      const { hardState, entries, lost } = reopen(fs.crash(new Random(callNumber)));
-      expect([hardState, entries.length, lost], `call ${callNumber}`).toEqual([
+      const { hardState, entries, lostLog } = reopen(fs.crash(new Random(callNumber)));
+      expect([hardState, entries.length, lostLog], `call ${callNumber}`).toEqual([
         { term: 3, vote: 3, commit: 0 },
         1,
         { index: 4, term: 3 },

@@ -77,7 +77,7 @@ export function appendEntries(wal: Wal, hardState: HardState, after: number, ind
 }
 
 function appendRestart(wal: Wal, hardState: HardState): void {
-  wal.append(RESTART_RECORD, 0, [encodeRestart({ hard: hardState, base: { index: 0, term: 0 }, keep: true })]);
+  wal.append(RESTART_RECORD, 0, [encodeRestart({ hardState, base: { index: 0, term: 0 }, keepLog: true })]);
 }
 
 function writeCheckpoint(store: CheckpointStore): void {

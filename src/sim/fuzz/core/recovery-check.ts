@@ -47,7 +47,7 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
  */
 export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
   const { id, disk } = node;
-  const { hardState, entries, lost: lostLog } = realLog.recoveredState;
+  const { hardState, entries, lostLog } = realLog.recoveredState;
   const pendingWrites = disk.pendingWrites;
   const { index } = realLog.checkpointPosition;
   const snapshots = [disk.snapshot, ...pendingWrites.flatMap(({ snapshot }) => snapshot ?? [])];
