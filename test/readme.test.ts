@@ -194,11 +194,11 @@ describe('the documentation', () => {
   });
 
   test('states the actual limits', () => {
-    const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
+    const { keyBytesMax, requestBytesMax, scanKeysMax } = LIMITS;
     const { connectionsMax, connectionsPerAddressMax, idleMs } = SERVER_LIMITS;
     const limits = [keyBytesMax / 2 ** 10, requestBytesMax / 2 ** 20];
     const formattedLimits = [
-      scanRowsMax.toLocaleString('en'),
+      scanKeysMax.toLocaleString('en'),
       PAGE_BYTES_MAX / 2 ** 20,
       connectionsMax.toLocaleString('en'),
     ];

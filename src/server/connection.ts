@@ -15,7 +15,7 @@ export const SERVER_LIMITS = {
    */
   connectionsPerAddressMax: 256,
   /** The maximum number of rejected connections that stay open for their client to read the reason. Further ones are reset. */
-  refusedMax: 64,
+  rejectedConnectionsMax: 64,
   /** The maximum number of pending requests of one connection. Further requests wait. */
   inFlightMax: 256,
   // oxlint-disable-next-line typescript/no-unnecessary-type-assertion -- an exported constant needs an explicit type

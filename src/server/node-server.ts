@@ -168,7 +168,7 @@ export class NodeServer {
   /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
   #reject(socket: Socket, reason: string): void {
     this.#host.metrics.traffic.rejectedCount += 1;
-    if (this.#rejectedConnections.size >= this.#host.limits.refusedMax) return void socket.destroy();
+    if (this.#rejectedConnections.size >= this.#host.limits.rejectedConnectionsMax) return void socket.destroy();
     const connection = new JsonConnection(socket, this.#host);
     this.#rejectedConnections.add(connection);
     socket.once('close', () => {

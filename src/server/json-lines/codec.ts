@@ -104,12 +104,16 @@ function limitSize<T>(
   validator: Validator<T>,
   getSize: (value: T) => number,
   limit: keyof typeof LIMITS,
+  limitNameInError: string = limit,
 ): Validator<T> {
   return (value, name) => {
     const validated = validator(value, name);
     const size = getSize(validated);
     if (size <= LIMITS[limit]) return validated;
-    throw new OxideError('too_large', `Cannot accept request: ${name} is ${size}, ${limit} is ${LIMITS[limit]}`);
+    throw new OxideError(
+      'too_large',
+      `Cannot accept request: ${name} is ${size}, ${limitNameInError} is ${LIMITS[limit]}`,
+    );
   };
 }
 
@@ -164,7 +168,7 @@ type Operations = Readonly<Record<string, Validator<Request | ParsedRequest | Pa
 function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolean): Operations {
   const key = limitSize(data, ({ length }) => length, 'keyBytesMax');
   const value = limitSize(data, ({ length }) => length, 'requestBytesMax');
-  const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanRowsMax'));
+  const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanKeysMax', 'scanRowsMax'));
   return {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }), (body) =>
       createParsedWrite(toPut(body), body.session, isBase64),

@@ -161,17 +161,17 @@ describe('decodeRequest() rejects', () => {
   });
 
   test('a key, prefix, value or scan limit that is one over its maximum, but not one at the maximum', () => {
-    const { keyBytesMax, requestBytesMax, scanRowsMax } = LIMITS;
+    const { keyBytesMax, requestBytesMax, scanKeysMax } = LIMITS;
     expect(findRejection(buildGet(keyBytesMax))).toBeUndefined();
     expect(findRejection(buildScan(keyBytesMax))).toBeUndefined();
     expect(findRejection(buildSet(requestBytesMax))).toBeUndefined();
-    expect(findRejection(buildLimitedScan(scanRowsMax))).toBeUndefined();
+    expect(findRejection(buildLimitedScan(scanKeysMax))).toBeUndefined();
     expect(findRejection(buildGet(keyBytesMax + 1))).toBe(
       'too_large: Cannot accept request: key is 65537, keyBytesMax is 65536',
     );
     expect(findRejection(buildScan(keyBytesMax + 2))).toContain('too_large: Cannot accept request: prefix is 65538');
     expect(findRejection(buildSet(requestBytesMax + 1))).toContain('value is 1572865, requestBytesMax is 1572864');
-    expect(findRejection(buildLimitedScan(scanRowsMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
+    expect(findRejection(buildLimitedScan(scanKeysMax + 1))).toContain('limit is 10001, scanRowsMax is 10000');
   });
 
   test('invalid UTF-8 at every position of a request', () => {
