@@ -52,15 +52,19 @@ const validateLockHeader = expectFields({
   coordinator: expectText(),
   number: expectNatural(1),
   home: expectNatural(),
-  /** What the transaction does with the key. An `update` is a put that keeps the key's remaining time to live. */
   does: expectEnum('read', 'put', 'update', 'delete'),
   /** The key's revision when the transaction read it. It is absent if the key was not read. */
   revision: allowMissing(expectNatural()),
-  /** Whether the new value has a time to live, whose lease is held by a separate key. */
   isTimed: allowMissing(expectBoolean),
 });
 
-export interface Lock extends ReturnType<typeof validateLockHeader> {
+type LockHeader = ReturnType<typeof validateLockHeader>;
+
+export interface Lock extends Omit<LockHeader, 'does' | 'isTimed'> {
+  /** What the transaction does with the key. An `update` is a put that keeps the key's remaining time to live. */
+  readonly action: LockHeader['does'];
+  /** Whether the new value has a time to live, whose lease is held by a separate key. */
+  readonly hasTtl: boolean;
   readonly shard: number;
   readonly key: string;
   readonly value: string;
@@ -108,14 +112,16 @@ export function buildLockPut(id: TransactionId, key: string, { reads, writes }: 
 
 export function parseLock(shard: number, key: string, value: string, lockRevision: number): Lock {
   const headerEnd = value.indexOf('\n');
-  const header =
+  const { does, isTimed, ...otherFields } =
     tryValidate(validateLockHeader, parseJson(value.slice(0, Math.max(0, headerEnd)))) ?? throwUnreadableKey({ key });
   return {
-    ...header,
+    ...otherFields,
+    action: does,
+    hasTtl: isTimed === true,
     shard,
     key: key.slice(LOCK_PREFIX.length),
     value: value.slice(headerEnd + 1),
-    lockRevision: lockRevision,
+    lockRevision,
   };
 }
 
@@ -131,7 +137,7 @@ export function parseLocks(shard: number, keyValues: readonly KeyValue[]): reado
  * @param leaseHolders the unexpired helper keys from {@link buildLeasePuts} to apply the write, or undefined to roll it back
  */
 export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | undefined): Txn {
-  const leaseHolderDeletes = lock.isTimed === true ? [createDelete(LEASE_PREFIX + lock.key)] : [];
+  const leaseHolderDeletes = lock.hasTtl ? [createDelete(LEASE_PREFIX + lock.key)] : [];
   const writes = leaseHolders === undefined ? [] : buildCommittedWrites(lock, leaseHolders);
   return createTxn(
     [compareModRevision(LOCK_PREFIX + lock.key, lock.lockRevision)],
@@ -140,14 +146,14 @@ export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | 
 }
 
 function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): readonly TxnStep[] {
-  const { does, key, value, revision = 0, isTimed = false } = lock;
-  switch (does) {
+  const { action, key, value, revision = 0, hasTtl } = lock;
+  switch (action) {
     case 'read':
       return [];
     case 'delete':
       return [createDelete(key)];
     case 'put': {
-      if (!isTimed) return [createPut(key, value, 0n)];
+      if (!hasTtl) return [createPut(key, value, 0n)];
       const leaseHolder = leaseHolders.find((keyValue) => keyValue.key === LEASE_PREFIX + key);
       if (leaseHolder === undefined) return [createDelete(key)];
       // The lease may expire before this transaction arrives.
@@ -161,7 +167,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
       // If the key has expired meanwhile, its new value has expired too.
       return [createTxn([compareModRevision(key, revision)], [{ ...createPut(key, value), ignoreLease: true }])];
     default:
-      return unreachable(does);
+      return unreachable(action);
   }
 }
 

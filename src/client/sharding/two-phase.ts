@@ -269,7 +269,7 @@ export class TwoPhaseCommit {
   async #releaseLocks(locks: readonly Lock[], isCommitted: boolean): Promise<void> {
     const releaseOnShard = async (shard: number): Promise<void> => {
       const shardLocks = locks.filter((lock) => lock.shard === shard);
-      const locksWithTtl = shardLocks.filter(({ isTimed }) => isCommitted && isTimed === true);
+      const locksWithTtl = shardLocks.filter(({ hasTtl }) => isCommitted && hasTtl);
       const ranges = locksWithTtl.map(({ key }) => createSingleKeyRange(LEASE_PREFIX + key));
       const leaseHolders = ranges.length === 0 ? [] : (await this.#read(shard, ranges)).keyValues;
       const steps = shardLocks.map((lock) => buildReleaseTxn(lock, isCommitted ? leaseHolders : undefined));
@@ -292,7 +292,7 @@ export class TwoPhaseCommit {
         // A locked key can still expire. A reader that sees the expiry is ordered after the transaction that read the key, so
         // that transaction must end first.
         const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
-        return (lock.does !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
+        return (lock.action !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
       // A transaction that is undecided now was also undecided at the time of the read.
       if (!(await Promise.all(lockReleases)).includes(true)) return { revision, keyValues };

@@ -23,7 +23,7 @@ const mutant = (description: string, line: string, replacement: string, scenario
 export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   mutant(
     'ignores a lock when it reads, instead of checking the coordinator record',
-    "return (lock.does !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);",
+    "return (lock.action !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);",
     'return false;',
     'a reader and a writer',
   ),
