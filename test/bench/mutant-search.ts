@@ -23,15 +23,15 @@ export interface CaughtMutant {
  */
 const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['snapshot-without-sessions', ['full']],
-  ['welcomes-the-wiped', ['full', 'disk']],
-  ['repeats-retries', ['full']],
-  ['looks-at-the-clock-once', ['lease']],
-  ['flees-from-a-full-disk', ['disk']],
-  ['cuts-only-in-memory', ['log']],
+  ['accepts-a-wiped-member', ['full', 'disk']],
+  ['applies-retries-twice', ['full']],
+  ['checks-the-lease-with-stale-time', ['lease']],
+  ['steps-down-when-all-disks-are-full', ['disk']],
+  ['truncates-only-in-memory', ['log']],
   ['commits-by-heartbeat', ['damage']],
   ['trusts-a-damaged-log', ['damage']],
   ['never-syncs', ['log']],
-  ['forgets-the-directory', ['log']],
+  ['directory-without-sync', ['log']],
 ]);
 /**
  * The mutant of a safety hook needs a profile with whole nodes. That of a Raft rule is usually caught by `core`, but some need

@@ -45,11 +45,11 @@ describe('sim', () => {
   }, 120_000);
 
   test('catches a mutant, shrinks the script, and prints the command that reproduces the failure', async () => {
-    const { code, out } = await runSim('--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1');
+    const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1');
     expect(code).toBe(1);
     expect(out).toMatch(/^Seed \d+ violates [a-z]+/m);
     const reproduceArgs = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
-    expect(reproduceArgs).toContain('--broken lets-match-go-back');
+    expect(reproduceArgs).toContain('--broken lowers-the-match-index');
     expect(reproduceArgs).toMatch(/ --omit \d/);
     const replayed = await runSim(...reproduceArgs.split(' '));
     expect(replayed.code).toBe(1);
@@ -66,7 +66,7 @@ describe('sim', () => {
       // Ctrl-C arrives just after the first violation has ended the run.
       watchSignals: () => ({ stopped, isStopped: false, release: () => controller.abort() }),
     };
-    const argv = ['sim', '--broken', 'lets-match-go-back', '--seeds', '1..2000', '--jobs', '1'];
+    const argv = ['sim', '--broken', 'lowers-the-match-index', '--seeds', '1..2000', '--jobs', '1'];
     expect(await run(argv, context)).toBe(130);
     expect(context.outSink.text).toMatch(/^Seed \d+ violates [a-z]+[^]*^Script \(\d+ faults\):$/m);
   }, 120_000);

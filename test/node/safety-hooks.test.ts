@@ -7,21 +7,36 @@ import { type Detection, runMutantScript, listDifferences } from '../support/mut
 /** Maps each mutant to the script that catches it, and to the check that fails. */
 const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readonly detectedBy: Detection }> = new Map([
   ['snapshot-without-sessions', { script: 'node/sessions/retry-after-a-snapshot', detectedBy: 'equal states' }],
-  ['looks-at-the-clock-once', { script: 'node/lease/lease-is-rechecked-after-the-read', detectedBy: 'expectation' }],
-  ['gives-up-without-a-descriptor', { script: 'node/storage/out-of-file-descriptors', detectedBy: 'expectation' }],
-  ['repeats-retries', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
+  [
+    'checks-the-lease-with-stale-time',
+    { script: 'node/lease/lease-is-rechecked-after-the-read', detectedBy: 'expectation' },
+  ],
+  ['stops-when-out-of-descriptors', { script: 'node/storage/out-of-file-descriptors', detectedBy: 'expectation' }],
+  ['applies-retries-twice', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
   ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', detectedBy: 'committed is durable' }],
   ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'expectation' }],
   ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'monotonic state' }],
   ['snapshot-without-sync', { script: 'node/snapshots/file-is-synced-before-rename', detectedBy: 'expectation' }],
   [
-    'forgets-the-directory',
+    'directory-without-sync',
     { script: 'node/durable-state/new-segment-syncs-the-directory', detectedBy: 'monotonic state' },
   ],
-  ['cuts-at-damage', { script: 'node/durable-state/corrupt-log-prevents-voting', detectedBy: 'committed is durable' }],
-  ['cuts-only-in-memory', { script: 'node/durable-state/truncation-survives-a-power-cut', detectedBy: 'log matching' }],
-  ['welcomes-old-copies', { script: 'node/durable-state/stale-data-directory-is-rejected', detectedBy: 'expectation' }],
-  ['welcomes-the-wiped', { script: 'node/durable-state/wiped-data-directory-is-rejected', detectedBy: 'expectation' }],
+  [
+    'truncates-at-damage',
+    { script: 'node/durable-state/corrupt-log-prevents-voting', detectedBy: 'committed is durable' },
+  ],
+  [
+    'truncates-only-in-memory',
+    { script: 'node/durable-state/truncation-survives-a-power-cut', detectedBy: 'log matching' },
+  ],
+  [
+    'accepts-a-stale-data-directory',
+    { script: 'node/durable-state/stale-data-directory-is-rejected', detectedBy: 'expectation' },
+  ],
+  [
+    'accepts-a-wiped-member',
+    { script: 'node/durable-state/wiped-data-directory-is-rejected', detectedBy: 'expectation' },
+  ],
 ]);
 
 describe('mutants of the safety hooks', () => {

@@ -75,7 +75,7 @@ export const command: CliCommand = {
     if (args.text('broken') === 'list') {
       for (const { name, description } of MUTANTS)
         if (args.has('json')) context.out.json({ name, description: description });
-        else context.out.line(`${name.padEnd(32)} ${description}`);
+        else context.out.line(`${name.padEnd(34)} ${description}`);
       return EXIT.ok;
     }
     const fuzzRun = parseFuzzRun(args);

@@ -52,15 +52,15 @@ any-log-wins | election restriction | §5.4.1
   A server denies its vote if its own log is more up-to-date than the candidate’s.
 longest-log-wins | last term before length | §5.4.1
   The log whose last entry has the later term is more up-to-date. Length decides only between equal terms.
-looks-only-at-the-index | consistency check | §5.3
+ignores-the-previous-term | consistency check | §5.3
   A follower rejects AppendEntries unless it has an entry at \`prevLogIndex\` whose term is \`prevLogTerm\`.
-cuts-on-every-append | delete only on conflict | Figure 2
+truncates-on-every-append | delete only on conflict | Figure 2
   A follower deletes entries only if one of them conflicts with a new entry: same index, different term.
-never-cuts cuts-only-in-memory | log repair | §5.3
+never-truncates truncates-only-in-memory | log repair | §5.3
   If an entry conflicts with a new one, the follower permanently deletes it and all that follow it.
-acknowledges-its-own-tail lets-match-go-back trusts-a-damaged-log | matchIndex | Figure 2
+acknowledges-unverified-entries lowers-the-match-index trusts-a-damaged-log | matchIndex | Figure 2
   \`matchIndex\` is the highest index that is known to be replicated on a follower.
-commits-its-own-tail commits-by-heartbeat | follower commit | Figure 2
+commits-unverified-entries commits-by-heartbeat | follower commit | Figure 2
   A follower advances \`commitIndex\` only over entries that are known to match the leader’s log.
 commits-one-short | majority commit | §5.3
   A leader commits an entry only once it has replicated it on a majority of the servers.
@@ -68,21 +68,21 @@ commits-old-terms-by-counting | current-term commit | §5.4.2
   A leader may advance \`commitIndex\` to N only if \`log[N].term == currentTerm\`.
 applies-the-whole-log | apply only when committed | §5.3
   A server applies an entry to its state machine only after it has learned that the entry is committed.
-promises-before-the-disk never-syncs log-without-sync forgets-the-directory ignores-a-failed-sync | stable storage | Figure 2
+replies-before-sync never-syncs log-without-sync directory-without-sync ignores-a-failed-sync | stable storage | Figure 2
   A server writes \`currentTerm\`, \`votedFor\` and its log to stable storage before it responds to an RPC.
-counts-its-own-memory | durable leader copy | thesis §10.2.1
+counts-its-unsynced-entries | durable leader copy | thesis §10.2.1
   A leader counts its own copy of an entry only once that copy is on stable storage.
-welcomes-the-wiped welcomes-old-copies trusts-an-empty-disk | persistent state | Figure 2
+accepts-a-wiped-member accepts-a-stale-data-directory votes-with-an-empty-disk | persistent state | Figure 2
   Votes and log entries must survive a restart. A server that has lost them must not vote as if it had them.
-cuts-at-damage votes-with-half-a-log | intact log | Figure 2
+truncates-at-damage votes-after-losing-entries | intact log | Figure 2
   The log is persistent state. A server whose log is damaged must not vote as if it were complete.
-repeats-retries | serial numbers | §8
+applies-retries-twice | serial numbers | §8
   Clients give each command a serial number, and the state machine does not execute the same number twice.
 reads-before-its-no-op | no-op before reads | §8
   A new leader commits a no-op entry of its own term before it answers reads. Only then does it know what is committed.
 trusts-one-peer | majority for reads | §8
   A leader exchanges heartbeats with a majority of the cluster before it answers a read.
-trusts-an-older-probe trusts-an-older-probe-for-others | fresh heartbeats for reads | thesis §6.4
+reads-by-an-old-heartbeat follower-reads-by-an-old-heartbeat | fresh heartbeats for reads | thesis §6.4
   Only heartbeats that were sent after a read arrived can confirm that the leader may answer it.
 joint-counts-the-union new-voters-decide-alone | joint consensus | §6
   During a membership change, elections and commits need separate majorities of the old and the new configuration.
@@ -90,11 +90,11 @@ counts-learners | non-voting members | §6
   A server that is still catching up receives entries, but does not count towards majorities.
 changes-members-too-soon | one change at a time | thesis §4.1
   A leader begins a membership change only after the previous one is committed. A correction of 2015 also requires a committed entry of its own term.
-forgets-its-leader | leader stickiness | §6
+votes-despite-a-live-leader | leader stickiness | §6
   A server disregards RequestVote within the minimum election timeout of hearing from a current leader.
-takes-old-snapshots | only newer snapshots | §7
+installs-old-snapshots | only newer snapshots | §7
   A snapshot that describes a prefix of what a follower has applied must not reset its state machine.
-keeps-a-conflicting-tail drops-an-agreeing-tail | log after a snapshot | §7
+snapshot-keeps-conflicting-entries snapshot-drops-matching-entries | log after a snapshot | §7
   A follower keeps the entries after a snapshot if its log has the snapshot’s last entry. Otherwise it discards its log.
 snapshot-without-sync | durable snapshots | §7
   A server deletes log entries only after the snapshot that replaces them is completely written.
@@ -104,13 +104,13 @@ never-steps-down | check-quorum | thesis §6.2
   A leader steps down if an election timeout passes without a round of heartbeats to a majority.
 obeys-a-late-transfer leases-through-a-transfer | lease and transfer | thesis §6.4.1
   A leadership transfer must not elect a new leader while the old one still answers reads by its lease.
-counts-the-lease-from-the-answer leases-for-two-timeouts believes-every-clock looks-at-the-clock-once | lease expiry | thesis §6.4.1
+starts-the-lease-at-the-reply leases-for-two-timeouts ignores-clock-drift checks-the-lease-with-stale-time | lease expiry | thesis §6.4.1
   A lease ends one election timeout after its heartbeats were sent, less a margin for clock drift.
-forgets-its-promise forgets-its-promise-in-a-later-term | no vote during a lease | thesis §6.4.1
+ignores-the-lease-after-restart ignores-the-lease-in-a-later-term | no vote during a lease | thesis §6.4.1
   A server that has answered a heartbeat grants no vote until an election timeout has passed, even after a restart or in a later term.
-leads-without-its-disk flees-from-a-full-disk | disk step-down | not in the paper
+leads-with-a-stalled-disk steps-down-when-all-disks-are-full | disk step-down | not in the paper
   A leader that cannot write to its disk steps down, provided that the other servers can write.
-gives-up-without-a-descriptor | waiting for resources | not in the paper
+stops-when-out-of-descriptors | waiting for resources | not in the paper
   A server that has run out of file descriptors waits for one instead of stopping.`;
 
 const RULES_BY_MUTANT: ReadonlyMap<string, Rule> = new Map(

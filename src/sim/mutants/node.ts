@@ -31,7 +31,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   }),
   // This store once had this bug, so a brief excess of connections stopped a node permanently.
   defineMutant(
-    'gives-up-without-a-descriptor',
+    'stops-when-out-of-descriptors',
     'A node that has no free file descriptor takes that for a disk failure, and stops.',
     { shouldWaitAfter: (error) => getExhaustedResource(error) === 'space' },
   ),
@@ -47,45 +47,49 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     wrapFileSystem: (fs) => withoutFileSync(fs, (path) => path.includes('snapshots') || path.includes('/lsm/')),
   }),
   defineMutant(
-    'forgets-the-directory',
+    'directory-without-sync',
     'A new file is synced, but not its directory, so that a power cut removes the file.',
     { wrapFileSystem: (fs) => withoutDirectorySync(fs) },
   ),
   // oxide-kv (Rust), restore_wal_log, and NuRaft #185: recovery stops at the first damaged record, and new records are written
   // from there.
   defineMutant(
-    'cuts-at-damage',
+    'truncates-at-damage',
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
     { wrapFileSystem: (fs) => withTruncationAtDamage(fs) },
   ),
   // oxide-kv (Rust), node.rs:1896: the log is truncated in memory, but the file is only ever appended to.
   defineMutant(
-    'cuts-only-in-memory',
+    'truncates-only-in-memory',
     'Entries that were truncated because they conflict with the leader are back after a restart.',
     { getLastIndexAfterReplay: (writtenEnd, previousEnd) => Math.max(writtenEnd, previousEnd) },
   ),
   // openraft's FAQ and etcd both warn against a node that reuses an id without its data and votes as before.
   defineMutant(
-    'welcomes-the-wiped',
+    'accepts-a-wiped-member',
     'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
     { isSameDirectory: () => true },
   ),
   // This happens when a backup is restored or a virtual machine is reset to a snapshot. etcd's disaster recovery guide forbids
   // both.
   defineMutant(
-    'welcomes-old-copies',
+    'accepts-a-stale-data-directory',
     'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',
     { containsBootId: () => true },
   ),
   defineMutant(
-    'looks-at-the-clock-once',
+    'checks-the-lease-with-stale-time',
     'A leader checks its lease against the time at the start of the turn, however long the turn was paused since.',
     { getLeaseCheckMs: (turnMs) => turnMs },
   ),
   // ra #145, curvine #676: commands have no sequence numbers, or the numbers are not stored.
-  defineMutant('repeats-retries', 'The log lacks the sequence numbers of commands, so that a retry is applied twice.', {
-    prepareRequest: (request) => withoutSession(request),
-  }),
+  defineMutant(
+    'applies-retries-twice',
+    'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
+    {
+      prepareRequest: (request) => withoutSession(request),
+    },
+  ),
 ];
 
 function defineMutant(name: string, description: string, overrides: Partial<SafetyHooks>): SafetyHookMutant {

@@ -24,9 +24,13 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   ),
   defineMutant('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
   // oxide-kv (Rust), handle_pre_vote: does not check for recent messages of a leader. Thesis §4.2.3.
-  defineMutant('forgets-its-leader', 'A voter grants votes although it still receives heartbeats from its leader.', {
-    hasLiveLeader: () => false,
-  }),
+  defineMutant(
+    'votes-despite-a-live-leader',
+    'A voter grants votes although it still receives heartbeats from its leader.',
+    {
+      hasLiveLeader: () => false,
+    },
+  ),
   // liferaft: `granted++` for each reply, duplicates included.
   defineMutant(
     'counts-votes-twice',
@@ -51,19 +55,23 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     isCurrentReply: () => true,
   }),
   // liferaft: the check of the previous entry ignores its term.
-  defineMutant('looks-only-at-the-index', 'A follower checks that the previous entry exists, but not its term.', {
+  defineMutant('ignores-the-previous-term', 'A follower checks that the previous entry exists, but not its term.', {
     matchesPrevious: (ownTerm) => ownTerm !== undefined,
   }),
   // CCF #5991 and #6016, liferaft removeEntriesAfter, openraft 9540c904.
-  defineMutant('cuts-on-every-append', 'A follower truncates its log after every append, even without a conflict.', {
-    mustTruncate: () => true,
-  }),
-  defineMutant('never-cuts', 'A follower keeps entries that conflict with those of the leader.', {
+  defineMutant(
+    'truncates-on-every-append',
+    'A follower truncates its log after every append, even without a conflict.',
+    {
+      mustTruncate: () => true,
+    },
+  ),
+  defineMutant('never-truncates', 'A follower keeps entries that conflict with those of the leader.', {
     mustTruncate: () => false,
   }),
   // CCF #6016, raft-core: the acknowledgement has the last index of the follower's own log.
   defineMutant(
-    'acknowledges-its-own-tail',
+    'acknowledges-unverified-entries',
     'A follower acknowledges its whole log, not only the entries that the append has verified.',
     {
       verifiedIndex: ({ prevIndex, entryCount, ownLastIndex }) => Math.max(prevIndex + entryCount, ownLastIndex),
@@ -71,20 +79,20 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   ),
   // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last index.
   defineMutant(
-    'commits-its-own-tail',
+    'commits-unverified-entries',
     'A follower commits up to the end of its own log, including entries that no append has verified.',
     { followerCommit: (leaderCommit, _verified, ownLast) => Math.min(leaderCommit, ownLast) },
   ),
   // oxide-kv (Rust), storage.rs:89: the response is sent without a sync. Also openraft ee460f37, redpanda #3003.
-  defineMutant('promises-before-the-disk', 'Votes and acknowledgements are sent before they are durable.', {
+  defineMutant('replies-before-sync', 'Votes and acknowledgements are sent before they are durable.', {
     canSendReply: () => true,
   }),
   // etcd #14370 (with one voter) and openraft a9f696a9 (with several voters).
-  defineMutant('counts-its-own-memory', 'A leader counts its own copy of an entry before that is durable.', {
+  defineMutant('counts-its-unsynced-entries', 'A leader counts its own copy of an entry before that is durable.', {
     ownMatch: (_durable, lastIndex) => lastIndex,
   }),
   // etcd #1207 and #1761, CCF #3723, oxide-kv (Rust) node.rs:1148.
-  defineMutant('lets-match-go-back', 'A late acknowledgement lowers the match index of a follower.', {
+  defineMutant('lowers-the-match-index', 'A late acknowledgement lowers the match index of a follower.', {
     matchAfter: (_match, acknowledged) => acknowledged,
   }),
   // openraft #1802: an entry was committed on two of five nodes.
@@ -114,12 +122,12 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
   // oxide-kv (Rust), node.rs:1152; etcd #20418 has the same effect by a replayed request.
   defineMutant(
-    'trusts-an-older-probe',
+    'reads-by-an-old-heartbeat',
     'A read is confirmed by replies to a heartbeat that was sent before the read.',
     { readRound: (lastSent) => lastSent },
   ),
   defineMutant(
-    'trusts-an-older-probe-for-others',
+    'follower-reads-by-an-old-heartbeat',
     'A read at a follower is confirmed by replies to a heartbeat that the leader sent before the request.',
     { readRound: (lastSent, requester) => (requester === 'leader' ? lastSent + 1 : lastSent) },
   ),
@@ -159,13 +167,13 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
   // hashicorp/raft #503, consul #3552: heartbeats went on for a minute while the disk hung.
   defineMutant(
-    'leads-without-its-disk',
+    'leads-with-a-stalled-disk',
     'A leader whose disk hangs does not step down, and its heartbeats prevent an election.',
     { isDiskTooSlow: () => false },
   ),
   // This store once treated a full disk as a slow one, so that nodes on one machine had no leader and served no reads.
   defineMutant(
-    'flees-from-a-full-disk',
+    'steps-down-when-all-disks-are-full',
     'A leader with a full disk steps down although all disks are full, and no other node can win.',
     { canOthersFormWriteQuorum: () => true },
   ),
@@ -180,7 +188,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
   // jraft #34: there were two leaders for two seconds.
   defineMutant(
-    'counts-the-lease-from-the-answer',
+    'starts-the-lease-at-the-reply',
     'A lease starts when the replies arrive, not when the heartbeats were sent.',
     {
       leaseExpiry: ({ confirmedMs, electionMs, drift }) => confirmedMs + electionMs * (1 - drift),
@@ -189,24 +197,24 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   // etcd-io/raft #166: the quorum is checked once per election timeout, so that it may be outdated by up to two.
   defineMutant(
     'leases-for-two-timeouts',
-    'A lease lasts until the next check of the quorum, longer than the promise of any voter.',
+    'A lease lasts until the next check of the quorum, longer than any voter withholds its vote.',
     { leaseExpiry: ({ sentMs, electionMs }) => sentMs + 2 * electionMs },
   ),
   // etcd and raft-rs count the ticks of each node, without a margin for clock drift.
   defineMutant(
-    'believes-every-clock',
+    'ignores-clock-drift',
     'A lease has no margin for clock drift, as if all clocks ran at the same speed.',
     { leaseExpiry: ({ sentMs, electionMs }) => sentMs + electionMs },
   ),
   defineMutant(
-    'forgets-its-promise-in-a-later-term',
-    'A voter that learns of a later term forgets its promise to the leader, on which a lease may depend.',
+    'ignores-the-lease-in-a-later-term',
+    'A voter that learns of a later term votes at once, although the lease of the old leader may still be valid.',
     { promisedMs: ({ roleContactMs }) => roleContactMs },
   ),
   // etcd warns of this for ForgetLeader; a restart has the same effect.
   defineMutant(
-    'forgets-its-promise',
-    'A restarted voter votes at once, although a lease may depend on its earlier promise.',
+    'ignores-the-lease-after-restart',
+    'A restarted voter votes at once, although the lease of the leader may still be valid.',
     { noVoteUntilAfterRestart: () => -Infinity },
   ),
   // oxide-kv (Rust), replay_logs: applies the whole write-ahead log after a restart.
@@ -218,7 +226,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   }),
   // Alagappan et al., FAST 2018, found it in LogCabin and ZooKeeper: a damaged log is truncated, and nothing else is done.
   defineMutant(
-    'votes-with-half-a-log',
+    'votes-after-losing-entries',
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
     { mustAbstain: () => false },
   ),
@@ -230,19 +238,23 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   ),
   // This store had the bug when its README allowed adding a wiped node again under its old id.
   defineMutant(
-    'trusts-an-empty-disk',
+    'votes-with-an-empty-disk',
     'A node that was removed, wiped and added again votes with the old configuration in its log, as if it had never voted.',
     { lostBeforeJoining: () => ({ index: 0, term: 0 }) },
   ),
   // raft-core, and oxide-kv (Rust) node.rs:1972: any snapshot replaces the state machine, however old it is.
-  defineMutant('takes-old-snapshots', 'A late snapshot rewinds the state machine to an earlier index.', {
+  defineMutant('installs-old-snapshots', 'A late snapshot rewinds the state machine to an earlier index.', {
     shouldInstallSnapshot: () => true,
   }),
   // openraft 674e78aa.
-  defineMutant('keeps-a-conflicting-tail', 'Entries after an installed snapshot stay although they conflict with it.', {
-    shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
-  }),
-  defineMutant('drops-an-agreeing-tail', 'An installed snapshot deletes acknowledged entries after it.', {
+  defineMutant(
+    'snapshot-keeps-conflicting-entries',
+    'Entries after an installed snapshot stay although they conflict with it.',
+    {
+      shouldKeepLogAfterSnapshot: (ownTerm) => ownTerm !== undefined,
+    },
+  ),
+  defineMutant('snapshot-drops-matching-entries', 'An installed snapshot deletes acknowledged entries after it.', {
     shouldKeepLogAfterSnapshot: () => false,
   }),
 ];

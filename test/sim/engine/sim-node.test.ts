@@ -217,7 +217,7 @@ describe('SimNode', () => {
   test('runs the given mutant, and reports the votes that it sent before going down', () => {
     const powerCutResult = { kind: 'down', cause: 'powerCut' };
     expect(voteDuringPowerCut(undefined)).toMatchObject({ ...powerCutResult, sentVotes: [] });
-    expect(voteDuringPowerCut('promises-before-the-disk')).toMatchObject({
+    expect(voteDuringPowerCut('replies-before-sync')).toMatchObject({
       ...powerCutResult,
       sentVotes: [{ term: 8, candidate: 2 }],
     });

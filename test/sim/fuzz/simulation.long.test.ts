@@ -38,7 +38,7 @@ describe('a run', () => {
 });
 
 describe('a run detects nodes that', () => {
-  test.each(['cuts-on-every-append', 'commits-one-short'])('follow the broken rule %s', (broken) => {
+  test.each(['truncates-on-every-append', 'commits-one-short'])('follow the broken rule %s', (broken) => {
     const hasFailed = Array.from({ length: 40 }, (_, i) => i + 2).some(
       (seed) => createNodeRunner('full')({ seed, broken }, mutantRegistry).failure !== undefined,
     );

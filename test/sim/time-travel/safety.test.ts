@@ -101,9 +101,15 @@ describe('a rule that is switched off', () => {
       `${WRITE_SCRIPT}; power cut; restart all; run until leader; get x`,
       undefined,
     ],
-    ['looks-only-at-the-index', 'Log Matching', 3, `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`, 'AppendEntries'],
     [
-      'looks-only-at-the-index',
+      'ignores-the-previous-term',
+      'Log Matching',
+      3,
+      `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`,
+      'AppendEntries',
+    ],
+    [
+      'ignores-the-previous-term',
       'State Machine Safety',
       3,
       `${DIVERGENCE_SCRIPT}; timeout n3; run until leader n3; heal`,
@@ -117,7 +123,7 @@ describe('a rule that is switched off', () => {
       undefined,
     ],
     [
-      'repeats-retries',
+      'applies-retries-twice',
       'Linearizability',
       3,
       `${WRITE_SCRIPT}; del y; run 50ms; slow n2>n1 80ms; slow n3>n1 80ms; del x; run 20ms; crash n1`,

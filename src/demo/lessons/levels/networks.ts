@@ -53,7 +53,7 @@ deliver vote n3>n2
 run 100ms`,
   `# A delayed AppendEntries
 # cluster: 3 nodes, n1 n2 first
-# broken: cuts-on-every-append
+# broken: truncates-on-every-append
 # tools: deliver, drop, crash, restart
 # text: n3 is down. n1 has committed \`x=1\` and \`y=2\` with n2. An early AppendEntries with only \`x=1\` was delayed, and is still on its way to n2: click it to act on it. **In this level, a follower deletes everything after the entries that it receives.** Get a leader elected that lacks \`y=2\`.
 # goal: violated Leader Completeness

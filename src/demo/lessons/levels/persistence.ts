@@ -2,7 +2,7 @@
 export const PERSISTENCE_LEVELS: readonly string[] = [
   `# A command applied twice
 # cluster: 3 nodes, n1 n2 first
-# broken: repeats-retries
+# broken: applies-retries-twice
 # tools: del, crash
 # text: The store has \`x=1\`, and replies to n1 are slow. The buttons under this text belong to a client that retries a command, with the same serial number, if the leader crashes before it responds. **In this level, the state machine ignores serial numbers.** Make that client delete x, and be told that x did not exist.
 # goal: violated Linearizability
@@ -53,7 +53,7 @@ get x via n1
 run 1s`,
   `# A wiped disk
 # cluster: 3 nodes, n1 n3 first
-# broken: welcomes-the-wiped
+# broken: accepts-a-wiped-member
 # tools: wipe, crash, restart, timeout
 # text: n3 is down, so only n1 and n2 store the committed \`x=1\`. Raft assumes that a server keeps its log and its vote across restarts. **In this level, a server may come back with an empty disk and vote as before.** Get a leader elected that lacks \`x=1\`.
 # goal: violated Leader Completeness

@@ -59,7 +59,7 @@ restart n1
 run 3s`,
   `# No consistency check
 # cluster: 3 nodes, n1 n2 n3 first
-# broken: looks-only-at-the-index
+# broken: ignores-the-previous-term
 # tools: set, heal, timeout
 # text: n1 is isolated, and still leads term 1. n2 won term 2, sent n3 an entry for index 2, and crashed. A follower accepts AppendEntries only if its entry at \`prevLogIndex\` has the term \`prevLogTerm\`. **In this level, any entry at that index will do.** Make two logs agree at one index and differ before it.
 # goal: violated Log Matching

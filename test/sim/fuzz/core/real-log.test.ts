@@ -106,7 +106,7 @@ describe('the model of the log', () => {
     for (let seed = 1; seed <= scaleIterations(100); seed++) runRandomWrites(`real log ${seed}`);
   });
 
-  it.each(['cuts-only-in-memory', 'never-syncs'])('differs from a log with a broken safety hook: %s', (name) => {
+  it.each(['truncates-only-in-memory', 'never-syncs'])('differs from a log with a broken safety hook: %s', (name) => {
     const { safetyHooks } = mutantRegistry(name);
     expect(() => {
       for (let seed = 1; seed <= 20; seed++) runRandomWrites(`real log ${seed}`, safetyHooks);
@@ -186,9 +186,9 @@ describe('runLog()', () => {
   });
 
   it.each([
-    ['cuts-only-in-memory', 12],
+    ['truncates-only-in-memory', 12],
     ['never-syncs', 1],
-    ['forgets-the-directory', 1],
+    ['directory-without-sync', 1],
   ])('detects a log with a broken safety hook: %s', { timeout: 180_000 }, (broken, firstSeed) => {
     const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
     expect(seeds.some((seed) => runLog({ seed, broken }, mutantRegistry).failure !== undefined)).toBe(true);

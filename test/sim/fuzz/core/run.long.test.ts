@@ -66,11 +66,11 @@ describe('runCore()', () => {
 describe('broken rules are found', () => {
   it.each([
     ['half-is-a-majority', 'election safety'],
-    ['promises-before-the-disk', 'durable before reply'],
+    ['replies-before-sync', 'durable before reply'],
     ['commits-one-short', 'committed is durable'],
-    ['lets-match-go-back', 'monotonic state'],
+    ['lowers-the-match-index', 'monotonic state'],
     ['never-steps-down', 'availability'],
-    ['forgets-its-leader', 'availability'],
+    ['votes-despite-a-live-leader', 'availability'],
     ['reads-before-its-no-op', 'linearizable read'],
     ['joint-counts-the-union', 'committed is durable'],
   ])(
