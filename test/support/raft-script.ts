@@ -12,7 +12,8 @@
  *   tick 50ms                  lets time pass and timers fire; delivers nothing
  *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
  *   run 500ms                  lets time pass and delivers every message immediately
- *   damage 2 after=3 [blind]   a stopped node loses its log after index 3; with `blind`, it does not know how long its log was
+ *   damage 2 after=3           a stopped node loses its log after index 3, and knows how long its log was
+ *   damage 2 after=3 unknown-size   the same, but the node does not know how long its log was
  *   damage 2 after=3 unnoticed the same, but the node does not know that it lost anything
  *   damage 2 after=3 reverted  the same, but the entries after 3 that the node had when the script began reappear
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
@@ -198,7 +199,11 @@ class CoreCommands implements ScriptCluster<Packet> {
   #damage(args: Words): void {
     const node = this.#cores.node(parseId(args[0]));
     assert(node.raft === undefined, 'The node is running');
-    const damageKind = args.includes('blind') ? 'blind' : args.includes('unnoticed') ? 'unnoticed' : 'noticed';
+    const damageKind = args.includes('unknown-size')
+      ? 'unknown-size'
+      : args.includes('unnoticed')
+        ? 'unnoticed'
+        : 'noticed';
     const after = Number(getOption(args, 'after'));
     node.disk.damage(after, damageKind);
     if (!args.includes('reverted')) return;

@@ -163,6 +163,7 @@ export class ScheduledNodes {
   add(id: NodeId): void {
     assert(!this.currentNodes.some((node) => node.id === id), `n${id} has already been added`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
+    // The word "seat" is part of the seed. Changing it would change the run of every known seed.
     const node = this.#nodesById.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
     node.bootId = Math.max(node.bootId, this.#earlierBoots);
     this.#nodesById.set(id, node);

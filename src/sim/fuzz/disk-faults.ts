@@ -17,9 +17,9 @@ import type { InjectFault, FaultTarget } from './target.ts';
 /** An injected fault hits one of the next `CALLS_AHEAD` disk calls. */
 const CALLS_AHEAD = 60;
 
-type DataLossFault = 'wipe' | 'bitRot' | 'logRot' | 'lyingDisk';
+type DataLossFault = 'wipe' | 'bitRot' | 'corruptLog' | 'ignoredSyncs';
 type TransientFault =
-  | ('cutInCall' | 'cutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
+  | ('powerCutInDiskCall' | 'powerCutAfterSend' | 'ioError' | 'shortWrite' | 'dropPages')
   | ('fullDisk' | 'fullDisks' | 'noDescriptors' | 'slowDisk');
 
 /** The random parameters that all transient faults share. */
@@ -88,9 +88,9 @@ export class DiskFaults {
       bitRot: (id) => {
         if (!this.#tryMarkDamaged(id, 'corrupt')) return undefined;
         scheduler.crash(id);
-        return `rot n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flip' })}`;
+        return `corrupt a file of n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flip' })}`;
       },
-      logRot: (id) => {
+      corruptLog: (id) => {
         // A log may be damaged again while it is being repaired.
         if (!scheduler.node(id).isUp || !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt')))
           return undefined;
@@ -98,14 +98,13 @@ export class DiskFaults {
         scheduler.crash(id);
         return `corrupt the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flipRecent' })}`;
       },
-      /** The disk ignores syncs until the power is cut. */
-      lyingDisk: (id, random) => {
+      ignoredSyncs: (id, random) => {
         const durationMs = generateDuration(plan, random);
         if (!this.#tryMarkDamaged(id, 'lost')) return undefined;
         this.#lyingDisks.set(id, random);
         scheduler.setDisk(id, { ...HEALTHY_DISK, ignoresSyncs: true });
         this.#schedule.after(durationMs, () => this.#cutPowerOfLyingDisk(id, random));
-        return `let the disk of n${id} lie about syncs for ${Math.round(durationMs)} ms, and cut its power`;
+        return `let the disk of n${id} ignore syncs for ${Math.round(durationMs)} ms, and cut its power`;
       },
     };
   }
@@ -124,11 +123,11 @@ export class DiskFaults {
         return inject(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
       };
     return {
-      cutInCall: defineDiskFault((id, { atCall }) => {
+      powerCutInDiskCall: defineDiskFault((id, { atCall }) => {
         scheduleFault(id, { atCall, fault: { kind: 'powerCut' } });
         return `cut the power of n${id} in its ${atCall}. call to the disk`;
       }),
-      cutAfterSend: defineDiskFault((id, _, random) => {
+      powerCutAfterSend: defineDiskFault((id, _, random) => {
         // A node sends the messages of a turn before it syncs.
         scheduleFault(id, { atCall: random.int(1, 8), kind: 'sync', fault: { kind: 'powerCut' } });
         return `cut the power of n${id} in a sync, with its messages sent`;

@@ -27,6 +27,7 @@ const READ_REQUEST: Request = { kind: 'query', query: { kind: 'get', key: KEY } 
 /** Exhausts first the disk space and then the file descriptors of a healthy cluster. Throws if an invariant is violated. */
 export function checkResourceExhaustion(run: RunState): void {
   const { plan } = run;
+  // The word "shortage" is part of the seed. Changing it would change the run of every known seed.
   const random = new Random(`${plan.node.seed}/shortage`);
   checkExhaustion(run, random, {
     description: 'fill all disks at once',

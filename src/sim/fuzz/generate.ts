@@ -14,37 +14,28 @@ import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 
-/**
- * The kinds of faults. nemesis.ts and disk-faults.ts implement them. The names appear in reports, and these need an explanation:
- *
- * - `hunt` crashes or partitions several leaders in a row.
- * - `noise` makes links lossy and slow, and `clog` holds back their frames for a while.
- * - `blackout` cuts the power of all nodes.
- * - `cutInCall` cuts the power during a disk call, and `cutAfterSend` between sending messages and syncing.
- * - `trap` crashes the next node that truncates its log, and `rotTrap` corrupts that node's log.
- * - `depose` isolates the leader and sends it writes that cannot commit.
- */
+/** The kinds of faults, which nemesis.ts and disk-faults.ts implement. Their order determines the run of every seed. */
 export const FAULT_KINDS = [
   'partition',
-  'flap',
-  'hunt',
-  'noise',
-  'clog',
+  'flappingPartition',
+  'failLeaders',
+  'lossyLinks',
+  'stalledLinks',
   'reconnect',
   'pause',
   'drift',
   'crash',
   'powerCut',
-  'blackout',
-  'cutInCall',
-  'cutAfterSend',
+  'powerCutAll',
+  'powerCutInDiskCall',
+  'powerCutAfterSend',
   'ioError',
   'shortWrite',
   'dropPages',
   'fullDisk',
   'slowDisk',
-  'lyingDisk',
-  'trap',
+  'ignoredSyncs',
+  'crashAfterTruncation',
   'wipe',
   'replace',
   'bitRot',
@@ -52,9 +43,9 @@ export const FAULT_KINDS = [
   'transfer',
   'fullDisks',
   'noDescriptors',
-  'depose',
-  'logRot',
-  'rotTrap',
+  'isolateLeader',
+  'corruptLog',
+  'corruptAfterTruncation',
 ] as const;
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
@@ -99,34 +90,49 @@ export interface RunPlan {
  */
 const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
-  membership: ['wipe', 'lyingDisk', 'bitRot'],
+  membership: ['wipe', 'ignoredSyncs', 'bitRot'],
   disk: ['members', 'replace'],
-  lease: ['members', 'replace', 'wipe', 'lyingDisk', 'bitRot'],
-  damage: ['members', 'replace', 'wipe', 'lyingDisk'],
+  lease: ['members', 'replace', 'wipe', 'ignoredSyncs', 'bitRot'],
+  damage: ['members', 'replace', 'wipe', 'ignoredSyncs'],
 };
 /** Faults that occur only in the profiles that list them below. */
-const PROFILE_ONLY_FAULTS: readonly FaultKind[] = ['fullDisks', 'noDescriptors', 'depose', 'logRot', 'rotTrap'];
+const PROFILE_ONLY_FAULTS: readonly FaultKind[] = [
+  'fullDisks',
+  'noDescriptors',
+  'isolateLeader',
+  'corruptLog',
+  'corruptAfterTruncation',
+];
 /** The faults that a profile adds to every run. A kind that is listed several times is chosen more often. */
 const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>> = {
   disk: [
     'powerCut',
-    'blackout',
-    'cutInCall',
-    'cutAfterSend',
+    'powerCutAll',
+    'powerCutInDiskCall',
+    'powerCutAfterSend',
     'ioError',
     'shortWrite',
     'dropPages',
     'fullDisk',
     'slowDisk',
-    'lyingDisk',
-    'trap',
+    'ignoredSyncs',
+    'crashAfterTruncation',
     'bitRot',
     'fullDisks',
     'noDescriptors',
   ],
-  membership: ['members', 'members', 'members', 'replace', 'hunt', 'crash', 'partition', 'transfer', 'pause'],
-  lease: ['pause', 'pause', 'drift', 'partition', 'clog', 'hunt', 'slowDisk', 'transfer'],
-  damage: ['depose', 'depose', 'depose', 'depose', 'rotTrap', 'rotTrap', 'logRot', 'logRot'],
+  membership: ['members', 'members', 'members', 'replace', 'failLeaders', 'crash', 'partition', 'transfer', 'pause'],
+  lease: ['pause', 'pause', 'drift', 'partition', 'stalledLinks', 'failLeaders', 'slowDisk', 'transfer'],
+  damage: [
+    'isolateLeader',
+    'isolateLeader',
+    'isolateLeader',
+    'isolateLeader',
+    'corruptAfterTruncation',
+    'corruptAfterTruncation',
+    'corruptLog',
+    'corruptLog',
+  ],
 };
 /**
  * The minimum number of operations that clients would complete in a run without faults. With faults, they complete at least about

@@ -45,11 +45,8 @@ export function checkRecovery(run: RunState): void {
   run.traffic.check(run.scheduler.nowMs);
 }
 
-/**
- * The faults of the nodes outside the majority in the first phase. An `away` node is partitioned, a `deaf` node cannot receive,
- * and a `dumb` node cannot send.
- */
-const MINORITY_FAULTS = ['dead', 'away', 'deaf', 'dumb', 'slow'] as const;
+/** The faults of the nodes outside the majority in the first phase. */
+const MINORITY_FAULTS = ['down', 'isolated', 'cannot receive', 'cannot send', 'slow'] as const;
 
 /** The healthy nodes, and the nodes with slow disks, which may also become leader. */
 interface HealthyNodes {
@@ -110,7 +107,7 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
     else {
       const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive blocks the majority forever (thesis §6.2, §9.6).
-      const fault = picked === 'deaf' && plan.node.raft.preVote === false ? 'away' : picked;
+      const fault = picked === 'cannot receive' && plan.node.raft.preVote === false ? 'isolated' : picked;
       injectFault(run, id, fault, random);
       if (fault === 'slow') slowIds.push(id);
       faults.push(`n${id} ${fault}`);
@@ -119,7 +116,7 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
   run.restrictClientsTo(healthyIds);
   run.driveClients();
   const names = healthyIds.map((id) => `n${id}`).join(' ');
-  scheduler.annotate(`leave ${names} in peace; ${faults.join(', ') || 'nobody else is there'}`);
+  scheduler.annotate(`keep ${names} healthy; ${faults.join(', ') || 'there are no other nodes'}`);
   return { healthyIds, slowIds };
 }
 
@@ -128,17 +125,17 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
   const { network } = scheduler;
   const others = plan.nodes.filter((other) => other !== id);
   const isUp = scheduler.node(id).isUp;
-  if (fault !== 'dead') ensureRunning(run, id, 0);
+  if (fault !== 'down') ensureRunning(run, id, 0);
   switch (fault) {
-    case 'dead':
+    case 'down':
       if (isUp) scheduler.crash(id);
       return;
-    case 'away':
-    case 'deaf':
-    case 'dumb':
+    case 'isolated':
+    case 'cannot receive':
+    case 'cannot send':
       for (const other of others) {
-        if (fault !== 'dumb') network.cut(other, id);
-        if (fault !== 'deaf') network.cut(id, other);
+        if (fault !== 'cannot send') network.cut(other, id);
+        if (fault !== 'cannot receive') network.cut(id, other);
       }
       return;
     case 'slow':

@@ -26,8 +26,8 @@ const REMOVAL_POLL_INTERVAL = 0.5;
 const REMOVAL_POLLS_MAX = 24;
 const ADD_REQUEST_INTERVAL = 2;
 const ADD_REQUESTS_MAX = 4;
-/** The maximum number of writes that a leader receives while it is being deposed. */
-const DEPOSED_WRITES_MAX = 30;
+/** The maximum number of writes that a leader receives while it is isolated. */
+const ISOLATED_WRITES_MAX = 30;
 
 export class Nemesis {
   readonly disks: DiskFaults;
@@ -53,6 +53,7 @@ export class Nemesis {
   start(omit: ReadonlySet<number> | undefined): void {
     const { plan, scheduler } = this.#target;
     this.schedule.scheduleFaults(plan.faults, omit, ({ number, kind }) => {
+      // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
       const random = new Random(`${plan.node.seed}/disturbance/${number}`);
       const text = this.#injectors[kind](this.#pickNode(random), random);
       if (text !== undefined) scheduler.annotate(text);
@@ -76,7 +77,7 @@ export class Nemesis {
   #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
     this.schedule.after(random.ratio() * random.ratio() * plan.electionMs, () => {
-      const text = this.disks.injectors.logRot(id, random);
+      const text = this.disks.injectors.corruptLog(id, random);
       if (text !== undefined) scheduler.annotate(text);
     });
   }
@@ -97,7 +98,10 @@ export class Nemesis {
   }
 
   #createLinkFaults(): Readonly<
-    Record<'partition' | 'flap' | 'noise' | 'clog' | 'reconnect' | 'hunt' | 'depose', InjectFault>
+    Record<
+      'partition' | 'flappingPartition' | 'lossyLinks' | 'stalledLinks' | 'reconnect' | 'failLeaders' | 'isolateLeader',
+      InjectFault
+    >
   > {
     const { plan, scheduler } = this.#target;
     const { network } = scheduler;
@@ -118,11 +122,11 @@ export class Nemesis {
         this.#cutLinks(pairs, durationMs);
         return `partition ${targetText} ${durationText}`;
       }),
-      flap: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
+      flappingPartition: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
         this.#flap(pairs, random.int(2, 6), durationMs / 6);
-        return `flap ${targetText} ${durationText}`;
+        return `partition and heal repeatedly ${targetText} ${durationText}`;
       }),
-      noise: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
+      lossyLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
         const lossChance = random.ratio() * 0.3;
         const jitterMs = random.ratio() * plan.electionMs;
         for (const [from, to] of pairs)
@@ -137,31 +141,31 @@ export class Nemesis {
         });
         return `make links ${targetText} lose ${Math.round(lossChance * 100)} % and take up to ${Math.round(jitterMs)} ms ${durationText}`;
       }),
-      clog: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
+      stalledLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
         for (const [from, to] of pairs) network.clog(from, to, scheduler.nowMs + durationMs);
-        return `clog links ${targetText} ${durationText}`;
+        return `stall links ${targetText} ${durationText}`;
       }),
       reconnect: defineLinkFault(({ id, other }) => {
         if (other === id) return undefined;
         scheduler.reconnect(id, other);
         return `break the connection of n${id} and n${other}`;
       }),
-      hunt: (_, random) => {
+      failLeaders: (_, random) => {
         const leaderCount = random.int(2, 8);
         this.#failSuccessiveLeaders(leaderCount, random);
-        return `hunt ${leaderCount} leaders, one after the other`;
+        return `crash or partition ${leaderCount} leaders, one after the other`;
       },
-      depose: (_, random) => this.#depose(random),
+      isolateLeader: (_, random) => this.#isolateLeaderWithWrites(random),
     };
   }
 
   /** Isolates the leader and gives it writes, which the next leader will replace. */
-  #depose(random: Random): string | undefined {
+  #isolateLeaderWithWrites(random: Random): string | undefined {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
     if (leader === 0) return undefined;
     const durationMs = plan.electionMs * (1.5 + 2 * random.ratio());
-    const writeCount = random.int(1, DEPOSED_WRITES_MAX);
+    const writeCount = random.int(1, ISOLATED_WRITES_MAX);
     this.#cutLinks(generatePartition('isolate', plan.nodes, leader, random), durationMs);
     for (let i = 0; i < writeCount; i++) {
       const request = createWriteRequest(createPut('deposed', `${scheduler.eventCount}/${i}`.padStart(10, '0')));
@@ -208,7 +212,10 @@ export class Nemesis {
   }
 
   #createNodeFaults(): Readonly<
-    Record<'pause' | 'drift' | 'trap' | 'rotTrap' | 'crash' | 'powerCut' | 'blackout', InjectFault>
+    Record<
+      'pause' | 'drift' | 'crashAfterTruncation' | 'corruptAfterTruncation' | 'crash' | 'powerCut' | 'powerCutAll',
+      InjectFault
+    >
   > {
     const { plan, scheduler } = this.#target;
     return {
@@ -224,11 +231,11 @@ export class Nemesis {
         scheduler.node(id).clock.setRate(rate, scheduler.nowMs);
         return `let the clock of n${id} go ${rate.toFixed(3)} times as fast`;
       },
-      trap: (_, random) => {
+      crashAfterTruncation: (_, random) => {
         for (let i = random.int(1, 3); i > 0; i--) this.#truncationCallbacks.push((id) => this.#crashSoon(id, random));
         return 'crash the next node that truncates its log';
       },
-      rotTrap: (_, random) => {
+      corruptAfterTruncation: (_, random) => {
         this.#truncationCallbacks.push((id) => this.#corruptLogSoon(id, random));
         return 'corrupt the log of the next node that truncates it';
       },
@@ -242,7 +249,7 @@ export class Nemesis {
         this.disks.cutPower(id, pickCrashMode(random));
         return `cut the power of n${id}`;
       },
-      blackout: (_, random) => {
+      powerCutAll: (_, random) => {
         const mode = pickCrashMode(random);
         for (const { id } of scheduler.runningNodes) this.disks.cutPower(id, mode);
         return 'cut the power of all nodes';

@@ -228,7 +228,7 @@ class Simulation implements RunState, SchedulerObserver {
 
   onReply(id: number, reply: Reply): void {
     this.#responses.checkResponse(id, reply);
-    this.#paths.add(`answers ${reply.kind === 'error' ? reply.code : reply.kind}`);
+    this.#paths.add(`responds with ${reply.kind === 'error' ? reply.code : reply.kind}`);
   }
 
   onRequestLost(id: number): void {

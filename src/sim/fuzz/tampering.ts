@@ -52,7 +52,9 @@ export function corruptDeposedLeader(run: RunState): void {
   scheduler.network.heal(plan.healthyLinks);
   performWrites(run);
   awaitConvergence(run, `n${id} was deposed`);
-  scheduler.annotate(nemesis.disks.injectors.logRot(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no rot');
+  scheduler.annotate(
+    nemesis.disks.injectors.corruptLog(id, new Random(`${plan.node.seed}/tampering`)) ?? 'no corruption',
+  );
   scheduler.start(id);
   // A node that does not know where its log ended abstains from elections until the next term, but it must still catch up.
   const { commit } = observeLeader(run).raft;

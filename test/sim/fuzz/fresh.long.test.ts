@@ -7,7 +7,7 @@ const FIRST_SEED = Math.floor(Math.random() * 2 ** 32);
 
 /** Whether this seed's run of the Raft core changes its members continuously. */
 function hasMemberTurnover(seed: number): boolean {
-  return generateCorePlan(seed).faults.some(({ kind }) => kind === 'turnover');
+  return generateCorePlan(seed).faults.some(({ kind }) => kind === 'member churn');
 }
 
 test.each([

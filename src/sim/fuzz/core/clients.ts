@@ -19,6 +19,7 @@ export class Clients implements Watcher {
   constructor(cluster: CoreCluster) {
     this.#cluster = cluster;
     const { name, clientCount, newLeaderRequestChance } = cluster.plan;
+    // The word "eager" is part of the seed. Changing it would change the run of every known seed.
     this.#newLeaderRandom = new Random(`${name}/eager`);
     for (let i = 1; i <= clientCount; i++) this.#requestLater(new Random(`${name}/client${i}`));
     if (newLeaderRequestChance > 0) cluster.watchers.add(this);

@@ -455,7 +455,7 @@ export class CoreCluster {
   #handleEvent(node: Replica, event: Event, installedIndex: LogIndex | undefined): boolean {
     const text = describeEvent(event, node.role === 'leader');
     this.traceLine(() => `n${node.id} ${text}`);
-    this.paths.add(node.disk.pendingCount > 0 ? `${text}, its disk behind` : text);
+    this.paths.add(node.disk.pendingCount > 0 ? `${text}, with unsynced writes` : text);
     this.#hooks?.onEvent(node, event, text);
     this.#stability.recordEvent(node, event, node.clock.read(this.time.nowMs));
     if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.reason}`);

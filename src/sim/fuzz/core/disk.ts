@@ -95,12 +95,12 @@ export class ModelDisk {
   }
 
   /**
-   * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows where its log ended. In mode `blind`, it knows
-   * only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
+   * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows where its log ended. In mode `unknown-size`, it
+   * knows only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
    */
-  damage(lastKeptIndex: LogIndex, mode: 'noticed' | 'blind' | 'unnoticed'): void {
+  damage(lastKeptIndex: LogIndex, mode: 'noticed' | 'unknown-size' | 'unnoticed'): void {
     const { index, hash } = this.log.last;
-    const lost = { index: mode === 'blind' ? Infinity : index, term: this.hardState.term };
+    const lost = { index: mode === 'unknown-size' ? Infinity : index, term: this.hardState.term };
     this.#damage = { ...lost, last: index, hash };
     if (mode !== 'unnoticed') this.lostLog = lost;
     this.log.truncateAfter(lastKeptIndex);

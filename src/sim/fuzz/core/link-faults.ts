@@ -5,7 +5,7 @@ import { type InjectFault, type FaultContext } from './fault-context.ts';
 import { PARTITIONS, generatePartition } from '../../engine/network.ts';
 import type { Watcher } from './observers.ts';
 
-/** The sets of message kinds that the `mute` fault may drop. */
+/** The sets of message kinds that the `drop by kind` fault may drop. */
 const MESSAGE_FILTERS: readonly { readonly description: string; readonly kinds: readonly MessageKind[] }[] = [
   {
     description: 'only heartbeats pass',
@@ -30,30 +30,39 @@ const KINDS_BY_ROLE: Readonly<Record<Role, readonly MessageKind[]>> = {
   leader: ['appendReply', 'appendReject', 'heartbeatReply'],
 };
 
-type TransientFault = 'partition' | 'mute' | 'lose' | 'double' | 'delay' | 'hold' | 'replay' | 'echo' | 'hints';
-type LastingFault = 'losing links' | 'doubling links' | 'slow links' | 'lowered hints';
+type TransientFault =
+  | 'partition'
+  | 'drop by kind'
+  | 'lose'
+  | 'duplicate'
+  | 'delay'
+  | 'hold'
+  | 'replay'
+  | 'replay on role change'
+  | 'lower conflict hints';
+type LastingFault = 'lossy links' | 'duplicating links' | 'slow links' | 'low conflict hints';
 
 export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
-  'losing links': ({ cluster, random }) => {
+  'lossy links': ({ cluster, random }) => {
     const chance = random.ratio() * random.pick([0.02, 0.1, 0.3]);
     for (const link of cluster.network.links) link.loss += chance;
     return `every link loses ${(chance * 100).toFixed(1)} %`;
   },
-  'doubling links': ({ cluster, random }) => {
+  'duplicating links': ({ cluster, random }) => {
     const chance = random.ratio() * random.pick([0.05, 0.3, 0.8]);
     for (const link of cluster.network.links) link.duplication += chance;
-    return `every link doubles ${(chance * 100).toFixed(1)} %`;
+    return `every link duplicates ${(chance * 100).toFixed(1)} %`;
   },
   'slow links': (fault) => {
     const spanMs = fault.pickDurationMs(0.7);
     for (const link of fault.cluster.network.links) link.spanMs += spanMs * fault.random.ratio();
     return `links are slower by up to ${Math.round(spanMs)} ms`;
   },
-  'lowered hints': ({ cluster, random }) => {
+  'low conflict hints': ({ cluster, random }) => {
     cluster.network.lowerHintChance = random.ratio();
     return `${Math.round(cluster.network.lowerHintChance * 100)} % of rejects hint further back`;
   },
-  hints: (fault) => {
+  'lower conflict hints': (fault) => {
     const { network } = fault.cluster;
     const previousChance = network.lowerHintChance;
     const durationMs = fault.pickDurationMs(10);
@@ -79,9 +88,9 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     const isFlapping = random.chance(0.2);
     if (isFlapping) flap(fault, links, flapMs, Math.ceil(durationMs / flapMs));
     else fault.changeLinks(links, durationMs, (link, delta) => link.cut(delta));
-    return `${isFlapping ? 'flap' : 'partition'} (${kind}) around n${id} for ${Math.round(durationMs)} ms`;
+    return `${isFlapping ? 'partition and heal repeatedly' : 'partition'} (${kind}) around n${id} for ${Math.round(durationMs)} ms`;
   },
-  mute: (fault) => {
+  'drop by kind': (fault) => {
     const { links, linksText } = fault.pickLinks();
     const { description, kinds } = fault.random.pick(MESSAGE_FILTERS);
     const durationMs = fault.changeLinks(links, fault.pickDurationMs(8), (link, delta) => {
@@ -90,7 +99,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     return `${description} on ${linksText} for ${durationMs} ms`;
   },
   lose: (fault) => degradeLinks(fault, 'loss', () => fault.random.ratio() * fault.random.pick([0.2, 0.5, 0.9])),
-  double: (fault) => degradeLinks(fault, 'duplication', () => fault.random.ratio()),
+  duplicate: (fault) => degradeLinks(fault, 'duplication', () => fault.random.ratio()),
   delay: (fault) => degradeLinks(fault, 'spanMs', () => fault.pickDurationMs(3)),
   hold: (fault) => {
     const { links, linksText } = fault.pickLinks();
@@ -107,7 +116,7 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
     return `replay ${count} old messages (${kind})`;
   },
   /** A node that changes its role receives old messages that the new role handles. */
-  echo: (fault) => {
+  'replay on role change': (fault) => {
     const { random, cluster } = fault;
     const durationMs = fault.pickDurationMs(30);
     const watcher: Watcher = {
@@ -134,7 +143,7 @@ function degradeLinks(fault: FaultContext, field: 'loss' | 'duplication' | 'span
   const durationMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, delta) => {
     link[field] = Math.max(0, link[field] + delta * amount);
   });
-  const verbs = { loss: 'lose', duplication: 'double', spanMs: 'delay' };
+  const verbs = { loss: 'lose', duplication: 'duplicate', spanMs: 'delay' };
   const amountText = field === 'spanMs' ? `by up to ${Math.round(amount)} ms` : `${Math.round(amount * 100)} %`;
   return `${verbs[field]} ${amountText} on ${linksText} for ${durationMs} ms`;
 }

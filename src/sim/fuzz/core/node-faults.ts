@@ -44,12 +44,12 @@ const TRIGGERS: readonly { readonly description: string; readonly matches: Trigg
   },
 ];
 
-type DiskFaultKind = 'slow disks' | 'late reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
+type DiskFaultKind = 'slow disks' | 'late sync reports' | 'slow disk' | 'stuck disk' | 'failing disk' | 'compact';
 type ClockFaultKind = 'uneven clocks' | 'late timers' | 'pause' | 'clock';
-type OperatorFaultKind = 'campaign' | 'unreachable' | 'burst' | 'members' | 'turnover' | 'transfer';
+type OperatorFaultKind = 'campaign' | 'unreachable' | 'burst' | 'members' | 'member churn' | 'transfer';
 
 export const NODE_FAULTS: Readonly<
-  Record<'crash' | 'crash all' | 'trap' | DiskFaultKind | ClockFaultKind | OperatorFaultKind, InjectFault>
+  Record<'crash' | 'crash all' | 'crash on trigger' | DiskFaultKind | ClockFaultKind | OperatorFaultKind, InjectFault>
 > = {
   crash: (fault) => {
     const node = fault.pickVictim();
@@ -60,13 +60,13 @@ export const NODE_FAULTS: Readonly<
     for (const node of nodes) crash(fault, node);
     return `crash ${formatNodes(nodes)}`;
   },
-  trap: crashOnTrigger,
+  'crash on trigger': crashOnTrigger,
   'slow disks': (fault) => {
     const syncSpeed = { minMs: fault.pickDurationMs(0.1), spanMs: fault.pickDurationMs(0.6) };
     for (const node of fault.pickNodes(0.5)) node.syncSpeed = syncSpeed;
     return `some disks take up to ${Math.round(syncSpeed.minMs + syncSpeed.spanMs)} ms`;
   },
-  'late reports': ({ cluster, random }) => {
+  'late sync reports': ({ cluster, random }) => {
     cluster.lateReportChance = random.ratio() * 0.8;
     return `${Math.round(cluster.lateReportChance * 100)} % of reports of a sync are kept for the next`;
   },
@@ -161,7 +161,7 @@ export const NODE_FAULTS: Readonly<
     return `a burst of ${count} requests`;
   },
   members: changeMembers,
-  turnover: churnMembers,
+  'member churn': churnMembers,
   transfer: (fault) => {
     const { cluster, random } = fault;
     const node = pickRequestTarget(fault);

@@ -12,33 +12,25 @@ import type { SyncSpeed } from './replica.ts';
 
 /** Faults that last for the whole run. */
 const LASTING_FAULTS = [
-  'losing links',
-  'doubling links',
+  'lossy links',
+  'duplicating links',
   'slow links',
   'slow disks',
   'uneven clocks',
-  'lowered hints',
+  'low conflict hints',
   'late timers',
-  'late reports',
+  'late sync reports',
 ] as const;
 
-/**
- * Faults that end after a while. The names appear in reports, and these need an explanation:
- *
- * - `trap` crashes a node right after a certain message or event.
- * - `mute` drops some kinds of messages, and `double` duplicates messages.
- * - `hints` lowers the conflict hints of append rejections.
- * - `shape` runs a scenario from scenario-list.ts.
- * - `echo` replays old messages to a node that changes its role.
- */
+/** Faults that end after a while. Their order determines the run of every seed. */
 const TRANSIENT_FAULTS = [
   'crash',
   'crash all',
-  'trap',
+  'crash on trigger',
   'partition',
-  'mute',
+  'drop by kind',
   'lose',
-  'double',
+  'duplicate',
   'delay',
   'hold',
   'replay',
@@ -50,21 +42,21 @@ const TRANSIENT_FAULTS = [
   'compact',
   'campaign',
   'unreachable',
-  'hints',
+  'lower conflict hints',
   'burst',
-  'shape',
-  'echo',
+  'scenario',
+  'replay on role change',
   'members',
   'transfer',
 ] as const;
 
-/** In some runs, the membership changes all the time (the `turnover` fault). Those runs also have a few of these faults. */
-const TURNOVER_FAULTS = [
+/** In some runs, the membership changes all the time (the `member churn` fault). Those runs also have a few of these faults. */
+const CHURN_FAULTS = [
   'crash',
-  'trap',
+  'crash on trigger',
   'partition',
   'hold',
-  'mute',
+  'drop by kind',
   'slow disk',
   'compact',
   'campaign',
@@ -74,7 +66,7 @@ const TURNOVER_FAULTS = [
  * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few long
  * ones.
  */
-const TURNOVER_TIMEOUTS = 40;
+const CHURN_TIMEOUTS = 40;
 
 /** The additional faults of runs with real logs. */
 const REAL_LOG_FAULTS = ['crash', 'crash', 'crash all', 'full disk', 'full disk', 'early snapshot', 'compact'] as const;
@@ -83,7 +75,7 @@ export type CoreFaultKind =
   | (typeof LASTING_FAULTS)[number]
   | (typeof TRANSIENT_FAULTS)[number]
   | (typeof REAL_LOG_FAULTS)[number]
-  | 'turnover';
+  | 'member churn';
 
 /** The settings of the cores. Those that are left out have their defaults. */
 export type CoreSettings = NonNullable<RaftOptions['config']> & {
@@ -161,18 +153,19 @@ export function generateLogPlan(seed: number): CorePlan {
 /** Generates the plan of a run. `name` seeds all of its random streams. */
 export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan {
   const random = new Random(name);
-  const turnoverRandom = new Random(`${name}/turnover`);
-  const hasTurnover = turnoverRandom.chance(0.15);
+  // The words "turnover" and "disturbances" below are part of seeds. Changing them would change the run of every known seed.
+  const churnRandom = new Random(`${name}/turnover`);
+  const hasChurn = churnRandom.chance(0.15);
   const defaultVoterCount = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
   // A single initial member is a majority by itself in the first configuration of every log.
-  const voterCount = hasTurnover && turnoverRandom.chance(0.6) ? 1 : defaultVoterCount;
+  const voterCount = hasChurn && churnRandom.chance(0.6) ? 1 : defaultVoterCount;
   const defaultNodeCount = random.chance(0.6) ? voterCount : Math.min(8, voterCount + random.int(1, 3));
-  const nodeCount = hasTurnover ? Math.min(8, voterCount + 3) : defaultNodeCount;
+  const nodeCount = hasChurn ? Math.min(8, voterCount + 3) : defaultNodeCount;
   const isOrdered = random.chance(0.5);
   const settings = generateCoreSettings(random, nodeCount, isOrdered);
   // New members receive the log entry by entry, so that they can be stopped at any entry.
-  const raft = hasTurnover
-    ? { ...settings, appendBytesMax: 1, inflightMessagesMax: turnoverRandom.pick([1, 1, 8]) }
+  const raft = hasChurn
+    ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
   const isFast = random.chance(0.4);
   const linkMinMs = isFast ? 0.1 + random.ratio() : random.ratio() * 5;
@@ -200,9 +193,9 @@ export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan 
     payloadBytesMax: random.pick([4, 20, 20, 300]),
     newLeaderRequestChance: random.chance(0.5) ? 0 : random.ratio(),
     staleLeaderChance: random.ratio(),
-    faultPhaseMs: hasTurnover ? TURNOVER_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
-    faults: hasTurnover
-      ? generateTurnover(turnoverRandom, raft.electionMs)
+    faultPhaseMs: hasChurn ? CHURN_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
+    faults: hasChurn
+      ? generateChurn(churnRandom, raft.electionMs)
       : generateFaults(random.fork('disturbances'), raft.electionMs, nodeCount > 1),
   };
 }
@@ -248,9 +241,9 @@ function generateFaults(
   }
   if (isScenariosOnly) return [...faults, ...generateScenarios(random, electionMs, faults.length)];
   const weights = TRANSIENT_FAULTS.map((kind) =>
-    random.chance(kind === 'shape' ? 0.25 : 0.5) || (kind === 'members' && !canChangeMembers)
+    random.chance(kind === 'scenario' ? 0.25 : 0.5) || (kind === 'members' && !canChangeMembers)
       ? 0
-      : (kind === 'shape' ? 3 : 1) * (0.1 + random.ratio()),
+      : (kind === 'scenario' ? 3 : 1) * (0.1 + random.ratio()),
   );
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   const gapMs = electionMs * random.pick([0.7, 1.5, 3, 6]);
@@ -278,18 +271,18 @@ function generateScenarios(
   const faults: PlannedFault<CoreFaultKind>[] = [];
   let atMs = electionMs * (1 + 3 * random.ratio());
   while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
-    faults.push({ number: plannedCount + faults.length + 1, atMs, kind: 'shape' });
+    faults.push({ number: plannedCount + faults.length + 1, atMs, kind: 'scenario' });
     atMs += electionMs * SCENARIO_GAP_TIMEOUTS * (1 + random.ratio());
   }
   return faults;
 }
 
-function generateTurnover(random: Random, electionMs: number): readonly PlannedFault<CoreFaultKind>[] {
+function generateChurn(random: Random, electionMs: number): readonly PlannedFault<CoreFaultKind>[] {
   const faults: PlannedFault<CoreFaultKind>[] = [];
   const gapMs = electionMs * random.pick([0.3, 1, 2]);
   let atMs = 2 * electionMs;
-  while (atMs < TURNOVER_TIMEOUTS * electionMs) {
-    const kind = random.chance(0.4) ? random.pick(TURNOVER_FAULTS) : 'turnover';
+  while (atMs < CHURN_TIMEOUTS * electionMs) {
+    const kind = random.chance(0.4) ? random.pick(CHURN_FAULTS) : 'member churn';
     faults.push({ number: faults.length + 1, atMs, kind });
     atMs += gapMs * 3 * random.ratio() ** 2;
   }

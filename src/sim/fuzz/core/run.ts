@@ -18,7 +18,7 @@ const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
   ...LINK_FAULTS,
   ...LOG_FAULTS,
   ...NODE_FAULTS,
-  shape: playScenario,
+  scenario: playScenario,
 };
 
 /** Runs one seed of the profile `core`; see {@link RunSeed}. Half a minute of virtual time takes tens of real milliseconds. */
@@ -44,6 +44,7 @@ export function runPlan(plan: CorePlan, options: RunOptions, mutants: MutantRegi
   const { time, paths, requests } = cluster;
   const faultSchedule = new FaultSchedule(time);
   faultSchedule.scheduleFaults(plan.faults, options.omit, ({ number, kind }) => {
+    // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
     const random = new Random(`${plan.name}/disturbance${number}`);
     const description = INJECTORS[kind](new FaultContext(cluster, random, faultSchedule));
     if (description !== undefined) cluster.traceLine(() => `#${number} ${description}`);
