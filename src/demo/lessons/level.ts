@@ -190,14 +190,18 @@ export function countSolutionActions({ solution }: Pick<Level, 'solution'>): num
 }
 
 /** Parses `5 nodes, seed 27, n3 n1 first`. Only the number of nodes is required. */
-function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed' | 'eager'> {
-  const [, nodeCountText, seedText = '1', eagerNodesText = ''] =
+function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed' | 'timeoutOrder'> {
+  const [, nodeCountText, seedText = '1', orderText = ''] =
     /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
   const [nodes, seed] = [Number(nodeCountText), Number(seedText)];
-  const eager = eagerNodesText.match(/\d/g)?.map(Number) ?? [];
-  if (nodeCountText === undefined || seed > SEED_MAX || eager.some((id, i) => id > nodes || eager.indexOf(id) < i))
+  const timeoutOrder = orderText.match(/\d/g)?.map(Number) ?? [];
+  if (
+    nodeCountText === undefined ||
+    seed > SEED_MAX ||
+    timeoutOrder.some((id, i) => id > nodes || timeoutOrder.indexOf(id) < i)
+  )
     throw createSyntaxError(lineNumber, 'cluster: 5 nodes, seed 27, n3 n1 first');
-  return { nodes, seed, eager };
+  return { nodes, seed, timeoutOrder };
 }
 
 /** Parses the question of a level, if it has one. */

@@ -4,7 +4,7 @@ import { createQuestion, type LessonSetup } from './lesson.ts';
 /** The fields of a page that has no goals, and only shows a state. */
 const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } as const;
 /** The cluster that all pages use. n1 has the shortest election timeout, and n2 the second shortest. */
-const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, eager: [1, 2], extensions: [] } as const;
+const CLUSTER = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [] } as const;
 const N1_LEADS = ['run until leader n1', 'run until equal'];
 const X_IS_APPLIED = [...N1_LEADS, 'set x 1 via n1', 'run until ok', 'run until equal'];
 const X_AND_Y_ARE_APPLIED = [...X_IS_APPLIED, 'set y 2 via n1', 'run until ok', 'run until equal'];
@@ -181,7 +181,7 @@ export const OPENING: LessonSetup = {
   ...CLUSTER,
   name: 'opening',
   title: 'Five servers, one log',
-  eager: [3, 2],
+  timeoutOrder: [3, 2],
   // A change of leader gives the logs entries of two terms.
   prelude: [
     'run until leader n3',

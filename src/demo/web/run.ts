@@ -120,11 +120,11 @@ export class Run {
       this.startMs = this.nowMs;
     } else {
       const atMs = Math.min(recording.position.atMs, playthrough.moves[0]?.atMs ?? playthrough.endMs);
-      const acts = recording.acts.filter((each) => each.position.atMs <= atMs);
+      const actions = recording.actions.filter((each) => each.position.atMs <= atMs);
       const hash = atMs === recording.position.atMs ? recording.position.hash : '';
       await this.#cluster.playSharedRun({
         ...recording,
-        acts,
+        actions,
         position: { ...recording.position, atMs, hash },
       });
     }

@@ -40,7 +40,7 @@ const FREE_PLAY: LessonSetup = {
   title: 'Free play',
   nodes: 5,
   seed: 27,
-  eager: [],
+  timeoutOrder: [],
   extensions: [],
   prelude: ['run until leader', 'run 20ms'],
   isRunning: true,
@@ -61,7 +61,7 @@ export async function parseAddress(fragment: string): Promise<{ scene: Scene; sh
   const scene = await findScene(address);
   if (runText === undefined) return { scene };
   const run = await decodeRun(runText);
-  const moves = run.acts.flatMap(({ action, position }) =>
+  const moves = run.actions.flatMap(({ action, position }) =>
     action.kind === 'command' ? [{ atMs: position.atMs, text: action.text }] : [],
   );
   const endMs = run.position.atMs;

@@ -52,7 +52,7 @@ export class SimulatedStore {
         cluster: 'demo',
         engine: 'memory',
         runNumber: 1,
-        eager: [],
+        timeoutOrder: [],
         broken: undefined,
         quiesceAfterMs: QUIESCE_AFTER_MS,
       },
@@ -141,10 +141,10 @@ export class SimulatedStore {
       version: VERSION,
       seed: this.seed,
       nodes: this.nodes.length,
-      eager: [],
+      timeoutOrder: [],
       engine: 'memory',
       quiesceAfterMs: QUIESCE_AFTER_MS,
-      acts: this.#run.listActionsBefore(position),
+      actions: this.#run.listActionsBefore(position),
       position,
     });
   }

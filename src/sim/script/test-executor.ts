@@ -193,7 +193,7 @@ export class TestExecutor implements TestServerContext {
     this.#rebuildCount += 1;
     this.injectWatchFault('hold');
     // With the same seed, new sessions would get the ids that clients still use.
-    await this.#cluster.time.restart({ nodes, seed: seed + this.#rebuildCount, eager: [] });
+    await this.#cluster.time.restart({ nodes, seed: seed + this.#rebuildCount, timeoutOrder: [] });
     for (;;) {
       const { revision } = await this.#client.query(NEWEST_REVISION_QUERY);
       if (revision > lastRevision) break;

@@ -25,7 +25,7 @@ export type VirtualAction =
   | { readonly kind: 'isolate' | 'rejoin'; readonly node: number }
   | { readonly kind: 'heal' }
   | { readonly kind: 'link'; readonly from: number; readonly to: number; readonly faults: LinkFaults }
-  | { readonly kind: 'message'; readonly act: MessageAction; readonly which: Selector }
+  | { readonly kind: 'message'; readonly action: MessageAction; readonly selector: Selector }
   | { readonly kind: 'disk'; readonly node: number; readonly disk: Hardware['disk'] }
   | { readonly kind: 'clock'; readonly node: number; readonly clock: Hardware['clock'] }
   /** Records the text of the user's next command. It has no effect on the cluster. */
@@ -68,7 +68,7 @@ export interface RunSetup {
   /**
    * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other nodes.
    */
-  readonly eager: readonly number[];
+  readonly timeoutOrder: readonly number[];
   /** The extensions that are switched on; with none, the nodes follow the paper. Default: all, as in the real store. */
   readonly extensions?: readonly Extension[];
   /** The name of the mutant that the nodes run. Default: none. */

@@ -66,9 +66,9 @@ export class PastViews {
 
   /** Shows a position, using the last view at or before it. */
   showPosition(position: Position): void {
-    const { step, atMs, actCount } = position;
+    const { step, atMs, actionCount } = position;
     const index = this.#views.findLastIndex(
-      ({ position: stored }) => stored.step <= step && stored.atMs <= atMs && stored.actCount <= actCount,
+      ({ position: stored }) => stored.step <= step && stored.atMs <= atMs && stored.actionCount <= actionCount,
     );
     this.#cursor = { index: Math.max(0, index), position };
   }

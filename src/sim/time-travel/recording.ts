@@ -38,7 +38,7 @@ export interface Position {
   readonly step: number;
   readonly atMs: number;
   /** The number of actions before this position. */
-  readonly actCount: number;
+  readonly actionCount: number;
   /** The hash of the run up to here, or an empty string if it was not recorded. */
   readonly hash: string;
 }
@@ -58,7 +58,7 @@ const BOOT_MS_MAX = 60_000;
 const STEPS_MAX = 1_000_000_000;
 const HASH_CHARS = 16;
 /** The start of a run. */
-export const START_POSITION: Position = { step: 0, atMs: 0, actCount: 0, hash: '' };
+export const START_POSITION: Position = { step: 0, atMs: 0, actionCount: 0, hash: '' };
 
 const node = natural(1, NODES_MAX);
 const nodes = array(node, NODES_MAX);
@@ -83,8 +83,8 @@ const anyAction: Schema<VirtualAction> = variants({
   message: [
     13,
     {
-      act: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
-      which: converted(line, formatSelector, parseSelector),
+      action: enumeration('hold', 'release', 'drop', 'deliver', 'duplicate'),
+      selector: converted(line, formatSelector, parseSelector),
     },
   ],
   disk: [14, { node, disk: enumeration('healthy', 'slow', 'full', 'failing') }],
@@ -104,12 +104,13 @@ const encodedAction = struct({
   passedMs: optional(natural()),
   atMs: optional(float()),
   hash: text(HASH_CHARS),
-  act: anyAction,
+  action: anyAction,
 });
 type EncodedAction = typeof encodedAction extends Schema<infer T> ? T : never;
 
 /**
- * The schema of a list of actions. `actCount` counts from the first action in the list, which need not be the first of the run.
+ * The schema of a list of actions. `actionCount` counts from the first action in the list, which need not be the first of the
+ * run.
  */
 export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = converted(
   array(encodedAction, ACTIONS_MAX),
@@ -123,21 +124,19 @@ function encodeActions(recordedActions: readonly RecordedAction[]): readonly Enc
     const passedMs = Math.round(position.atMs - previous.atMs);
     const isWholeMs = passedMs >= 0 && previous.atMs + passedMs === position.atMs;
     const time = isWholeMs ? { passedMs } : { atMs: position.atMs };
-    return { steps: position.step - previous.step, ...time, hash: position.hash, act: action };
+    return { steps: position.step - previous.step, ...time, hash: position.hash, action };
   });
 }
 
 function decodeActions(encodedActions: readonly EncodedAction[]): readonly RecordedAction[] {
   let previous = START_POSITION;
-  return encodedActions.map(
-    ({ steps: stepCount, passedMs = 0, atMs = previous.atMs + passedMs, hash, act: action }, i) => {
-      previous = { step: previous.step + stepCount, atMs, actCount: i, hash };
-      return { position: previous, action: action };
-    },
-  );
+  return encodedActions.map(({ steps: stepCount, passedMs = 0, atMs = previous.atMs + passedMs, hash, action }, i) => {
+    previous = { step: previous.step + stepCount, atMs, actionCount: i, hash };
+    return { position: previous, action };
+  });
 }
 
-const ACTIONS_CODEC: Codec<readonly RecordedAction[]> = createCodec('acts', RECORDED_ACTIONS_SCHEMA);
+const ACTIONS_CODEC: Codec<readonly RecordedAction[]> = createCodec('actions', RECORDED_ACTIONS_SCHEMA);
 
 export class Recording {
   /** Older actions are encoded in frames of {@link ACTIONS_PER_FRAME}, because they would take ten times the memory as objects. */
@@ -177,12 +176,12 @@ export class Recording {
    * @throws OxideError if not all of them were recorded
    */
   listActionsBefore(position: Position): readonly RecordedAction[] {
-    if (position.actCount > this.#recordedCount)
+    if (position.actionCount > this.#recordedCount)
       throw new OxideError(
         'too_large',
         `the recording is full: it ends after ${this.#recordedCount} actions, before that moment`,
       );
-    return [...this.#frames.flatMap(decodeFrame), ...this.#unencodedActions].slice(0, position.actCount);
+    return [...this.#frames.flatMap(decodeFrame), ...this.#unencodedActions].slice(0, position.actionCount);
   }
 
   get #recordedCount(): number {
@@ -192,7 +191,7 @@ export class Recording {
 
 function decodeFrame(frame: Uint8Array, frameIndex: number): readonly RecordedAction[] {
   return ACTIONS_CODEC.decode(frame).map(({ position, action }) => ({
-    position: { ...position, actCount: frameIndex * ACTIONS_PER_FRAME + position.actCount },
+    position: { ...position, actionCount: frameIndex * ACTIONS_PER_FRAME + position.actionCount },
     action,
   }));
 }

@@ -11,7 +11,7 @@ import { type RunSetup, EXTENSIONS } from './api.ts';
 
 type SchedulerOptions = Omit<ConstructorParameters<typeof Scheduler>[0], 'host' | 'observer' | 'trace'>;
 
-export interface RunSettings extends Pick<RunSetup, 'seed' | 'eager' | 'isTraced'> {
+export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'isTraced'> {
   /** The name of the mutant that the nodes run. This field and the next three are described in `RunSetup`. */
   readonly broken: string | undefined;
   readonly singleEntries?: true | undefined;
@@ -95,19 +95,20 @@ const TEST_SERVER_HISTORY_LIMITS = {
 /** An upper bound on how often a node starts in one run. */
 const BOOTS_MAX = 1_000_000;
 /**
- * Eager nodes (see `RunSetup`) time out in a fixed order, because each has its own range of election timeouts. The step is the
- * distance between the starts of two ranges, and the spread is the width of a range, both as fractions of the minimum timeout.
- * The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last heartbeat.
+ * The nodes in `RunSetup.timeoutOrder` time out in a fixed order, because each has its own range of election timeouts. The step
+ * is the distance between the starts of two ranges, and the spread is the width of a range, both as fractions of the minimum
+ * timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last
+ * heartbeat.
  */
-const EAGER_TIMEOUT_STEP = 0.3;
-const EAGER_TIMEOUT_SPREAD = 0.05;
+const ORDERED_TIMEOUT_STEP = 0.3;
+const ORDERED_TIMEOUT_SPREAD = 0.05;
 
-/** Returns the range of a node's election timeouts. Each eager node has its own range, and all other nodes share a later one. */
-function computeTimeoutRange(eagerIds: readonly number[], id: number): Partial<RaftConfig> {
-  if (eagerIds.length === 0) return {};
-  const rank = eagerIds.indexOf(id) + 1;
-  if (rank === 0) return { timeoutOffset: (eagerIds.length + 1) * EAGER_TIMEOUT_STEP };
-  return { timeoutOffset: rank * EAGER_TIMEOUT_STEP, timeoutSpread: EAGER_TIMEOUT_SPREAD };
+/** Returns the range of a node's election timeouts. Each listed node has its own range, and all others share a later one. */
+function computeTimeoutRange(timeoutOrder: readonly number[], id: number): Partial<RaftConfig> {
+  if (timeoutOrder.length === 0) return {};
+  const rank = timeoutOrder.indexOf(id) + 1;
+  if (rank === 0) return { timeoutOffset: (timeoutOrder.length + 1) * ORDERED_TIMEOUT_STEP };
+  return { timeoutOffset: rank * ORDERED_TIMEOUT_STEP, timeoutSpread: ORDERED_TIMEOUT_SPREAD };
 }
 
 /** Derives the seed of all randomness in a run, including that of its disks. */
@@ -124,7 +125,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     cluster,
     engine,
     runNumber,
-    eager,
+    timeoutOrder,
     broken,
     singleEntries,
     extensions = EXTENSIONS,
@@ -159,19 +160,22 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       storage: { kind: engine },
       broken,
     },
-    getRaftOverrides: (id) => computeTimeoutRange(eager, id),
+    getRaftOverrides: (id) => computeTimeoutRange(timeoutOrder, id),
     timing: isInstant ? INSTANT_TIMING : DEFAULT_TIMING,
     quality: createLinkQuality({ loss: 0, delayMs: 0 }, isInstant),
     earlierBoots: (runNumber - 1) * BOOTS_MAX,
   };
 }
 
-type SelectableSettings = Pick<RunSettings, 'seed' | 'eager' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'>;
+type SelectableSettings = Pick<
+  RunSettings,
+  'seed' | 'timeoutOrder' | 'broken' | 'singleEntries' | 'omitsNoop' | 'extensions'
+>;
 
 /** Copies only those settings that a lesson or a shared run may choose. */
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {
-  const { seed, eager = [], broken, singleEntries, omitsNoop, extensions } = source;
-  return { seed, eager, broken, singleEntries, omitsNoop, extensions };
+  const { seed, timeoutOrder = [], broken, singleEntries, omitsNoop, extensions } = source;
+  return { seed, timeoutOrder, broken, singleEntries, omitsNoop, extensions };
 }

@@ -30,7 +30,7 @@ export interface SharedRun extends RunSetup {
   /** See `ClusterOptions`. */
   readonly quiesceAfterMs?: number;
   /** The user's actions, each with the position at which it was performed. */
-  readonly acts: readonly RecordedAction[];
+  readonly actions: readonly RecordedAction[];
   /** The end of the run. */
   readonly position: Position;
 }
@@ -56,11 +56,11 @@ const RUN_CODEC: Codec<SharedRun> = createCodec(
     version: line,
     seed: natural(0, SEED_MAX),
     nodes: natural(1, INITIAL_MEMBERS_MAX),
-    eager: array(natural(1, INITIAL_MEMBERS_MAX), INITIAL_MEMBERS_MAX),
+    timeoutOrder: array(natural(1, INITIAL_MEMBERS_MAX), INITIAL_MEMBERS_MAX),
     engine: enumeration('memory', 'lsm'),
     quiesceAfterMs: optional(natural()),
-    acts: RECORDED_ACTIONS_SCHEMA,
-    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actCount: natural(), hash: line }),
+    actions: RECORDED_ACTIONS_SCHEMA,
+    position: struct({ step: natural(0, STEPS_MAX), atMs: float(0), actionCount: natural(), hash: line }),
     broken: optional(line),
     singleEntries: optional(presenceFlag),
     omitsNoop: optional(presenceFlag),
@@ -74,11 +74,11 @@ const RUN_CODEC: Codec<SharedRun> = createCodec(
  * @throws OxideError if the text would be too long
  */
 export async function encodeRun(run: SharedRun): Promise<string> {
-  const actionsWithFewerHashes = run.acts.map(({ position, action }, i) => {
+  const actionsWithFewerHashes = run.actions.map(({ position, action }, i) => {
     const hash = i % ACTIONS_PER_HASH === ACTIONS_PER_HASH - 1 ? position.hash : '';
     return { position: { ...position, hash }, action };
   });
-  const bytes = RUN_CODEC.encode({ ...run, acts: actionsWithFewerHashes });
+  const bytes = RUN_CODEC.encode({ ...run, actions: actionsWithFewerHashes });
   const body = await packBytes(bytes);
   const text = `okv${FORMAT_VERSION}.${body}.${computeChecksum(body)}`;
   if (text.length <= TEXT_CHARS_MAX) return text;
@@ -154,13 +154,13 @@ function computeChecksum(body: string): string {
 }
 
 /** Whether the version is well-formed, and the positions are in order and within the limits. */
-function isValidRun({ version, acts: actions, position }: SharedRun): boolean {
+function isValidRun({ version, actions, position }: SharedRun): boolean {
   const positions = [...actions.map((each) => each.position), position];
   const isInOrder = positions.every(({ step, atMs }, i) => {
     const previous = positions[i - 1];
     return previous === undefined || (step >= previous.step && atMs >= previous.atMs);
   });
   return (
-    VERSION_PATTERN.test(version) && isInOrder && position.actCount === actions.length && position.atMs <= RUN_MS_MAX
+    VERSION_PATTERN.test(version) && isInOrder && position.actionCount === actions.length && position.atMs <= RUN_MS_MAX
   );
 }

@@ -112,21 +112,21 @@ export class TimeTravel implements TimeControl {
       case 'turnBack':
       case 'eventBack':
         this.#checkRunIsRecorded();
-        clock.steer('stop');
+        clock.control('stop');
         pastViews.stepBack(action === 'turnBack' ? 'turn' : 'event');
         return onChange();
       case 'turn':
       case 'event':
-        if (pastViews.shownView === undefined) return clock.steer(action);
+        if (pastViews.shownView === undefined) return clock.control(action);
         pastViews.stepForward(action);
         return onChange();
       case 'run':
       case 'stop':
         pastViews.showPresent();
-        return clock.steer(action);
+        return clock.control(action);
       case 'slower':
       case 'faster':
-        return clock.steer(action);
+        return clock.control(action);
       default:
         return unreachable(action);
     }
@@ -143,8 +143,8 @@ export class TimeTravel implements TimeControl {
   async undo(): Promise<string> {
     const { run, pastViews } = this.#options;
     this.#checkRunIsRecorded();
-    const { actCount } = pastViews.position ?? run.position;
-    const command = run.commands.findLast(({ position }) => position.actCount < actCount);
+    const { actionCount } = pastViews.position ?? run.position;
+    const command = run.commands.findLast(({ position }) => position.actionCount < actionCount);
     if (command === undefined) throw new OxideError('bad_request', 'there is no earlier command');
     await this.#rewindTo(command.position, command.text);
     return command.text;
@@ -175,28 +175,28 @@ export class TimeTravel implements TimeControl {
     this.#checkRunIsRecorded();
     if (!identity.isNew)
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
-    const { seed, eager, ...otherSettings } = pickSelectableSettings(run.settings);
+    const { seed, timeoutOrder, ...otherSettings } = pickSelectableSettings(run.settings);
     const { nodes, quiesceAfterMs } = run.settings;
     const position = pastViews.position ?? run.position;
     return await encodeRun({
       version: VERSION,
       seed,
       nodes: nodes.length,
-      eager,
+      timeoutOrder,
       engine: identity.engine,
       ...omitUndefined({ ...otherSettings, quiesceAfterMs }),
-      acts: run.listActionsBefore(position),
+      actions: run.listActionsBefore(position),
       position,
     });
   }
 
   /** Replays a shared run to its end. The current run must be empty. */
-  async playSharedRun({ acts, position }: SharedRun, host: NodeHost): Promise<void> {
+  async playSharedRun({ actions, position }: SharedRun, host: NodeHost): Promise<void> {
     const { run, clock, identity, onChange } = this.#options;
-    for (const { action } of acts) if (action.kind === 'add') identity.markUsed(action.node);
+    for (const { action } of actions) if (action.kind === 'add') identity.markUsed(action.node);
     this.#isPlayingSharedRun = true;
     try {
-      await this.#trackRewind(run.replay(host, position, acts));
+      await this.#trackRewind(run.replay(host, position, actions));
     } finally {
       this.#isPlayingSharedRun = false;
       clock.attachToNewScheduler();
@@ -235,7 +235,7 @@ export class TimeTravel implements TimeControl {
     // This call throws if the recording is incomplete, before anything has been changed.
     run.listActionsBefore(target);
     this.#isRewinding = true;
-    clock.steer('stop');
+    clock.control('stop');
     pastViews.showPosition(settings === undefined ? target : run.position);
     onChange();
     try {

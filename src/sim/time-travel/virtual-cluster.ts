@@ -70,7 +70,7 @@ export interface VirtualClusterOptions
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */
-  readonly eager?: readonly number[];
+  readonly timeoutOrder?: readonly number[];
   /** See {@link RunSetup}. This option also applies to the replay of a shared run. */
   readonly isTraced?: boolean | undefined;
   /** Looks up mutants by name. It is required if the options name a mutant. */
@@ -316,7 +316,7 @@ export class VirtualCluster implements ShownCluster {
       action === 'release' ? this.#run.scheduler.messages.heldMessages : this.#run.findMessages(selector);
     if (selectedMessages.length === 0 && action !== 'hold' && action !== 'release')
       throw new OxideError('bad_request', 'No such message is in flight');
-    this.#run.perform({ kind: 'message', act: action, which: selector });
+    this.#run.perform({ kind: 'message', action, selector });
     for (const { from, to, envelope } of selectedMessages) {
       const name = describeEnvelope(envelope, { id: from, term: 0 })?.name;
       if (name === undefined) continue;

@@ -135,7 +135,7 @@ export class VirtualRun {
 
   get position(): Position {
     const { stepCount, nowMs, hash } = this.#scheduler;
-    return { step: stepCount, atMs: nowMs, actCount: this.#recording.count, hash: hash.toHex() };
+    return { step: stepCount, atMs: nowMs, actionCount: this.#recording.count, hash: hash.toHex() };
   }
 
   /**
@@ -307,7 +307,7 @@ export class VirtualRun {
         this.#networkFaults.link(action.from, action.to, action.faults);
         return this.#applyFaults();
       case 'message':
-        return this.#performMessageAction(action.act, action.which);
+        return this.#performMessageAction(action.action, action.selector);
       case 'disk':
         if (action.disk === 'healthy') scheduler.healDisk(action.node);
         else scheduler.setDisk(action.node, DISK_STATES[action.disk]);

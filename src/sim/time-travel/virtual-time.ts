@@ -202,7 +202,7 @@ export class VirtualTime implements Clock {
       await yieldToEventLoop();
       isGoalReached = isDone();
     }
-    if (this.#mode === 'untilDone') this.steer(wasRunning ? 'run' : 'stop');
+    if (this.#mode === 'untilDone') this.control(wasRunning ? 'run' : 'stop');
     this.runSoon(() => this.#admitRequests());
     this.advanceWhileAwaited();
     return isGoalReached;
@@ -215,7 +215,7 @@ export class VirtualTime implements Clock {
     while (this.#mode === stepMode) await yieldToEventLoop();
   }
 
-  steer(action: Exclude<TimeAction, 'turnBack' | 'eventBack'>): void {
+  control(action: Exclude<TimeAction, 'turnBack' | 'eventBack'>): void {
     switch (action) {
       case 'run':
       case 'stop':

@@ -53,7 +53,7 @@ test('parses the extensions and the question of a level, and does not require a 
     ]),
     correctKey: '2',
   };
-  expect(parseLevel(LEVEL_SOURCE)).toMatchObject({ seed: 1, eager: [1, 3], extensions: [], question });
+  expect(parseLevel(LEVEL_SOURCE)).toMatchObject({ seed: 1, timeoutOrder: [1, 3], extensions: [], question });
   expect(parseLevel(`${LEVEL_SOURCE}# extensions: pre-vote, stickiness`).extensions).toEqual([
     'pre-vote',
     'stickiness',

@@ -82,7 +82,7 @@ describe('parseLevel()', () => {
       title: 'Two kings, again',
       nodes: 3,
       seed: 1,
-      eager: [1, 2],
+      timeoutOrder: [1, 2],
       singleEntries: true,
       broken: 'any-log-wins',
       text: 'Make two nodes lead.',

@@ -29,7 +29,7 @@ interface GameResult {
 async function playGame(seed: number, executor: Executor): Promise<GameResult> {
   const random = new Random(`game/${seed}`);
   const level = at(LEVELS, LEVELS.length - 1);
-  await startLesson({ ...level, seed, eager: [], prelude: ['run until leader'] }, executor);
+  await startLesson({ ...level, seed, timeoutOrder: [], prelude: ['run until leader'] }, executor);
   const lines = ['load on'];
   for (let i = 0; i < ACTION_COUNT; i++) lines.push(generateCommand(random.pick(level.tools).syntax, random));
   for (const line of lines) {

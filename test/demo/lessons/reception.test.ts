@@ -28,7 +28,7 @@ test.each([
   [{}, `${LAGGING_LOG_SCRIPT}; cut n2>n3`, 'n3 will not receive it', 'The link from n2 to n3 is cut'],
 ])('explains a RequestVote: %j, %s', (rule, script, summary, text) => {
   const context = { ...rule, extensions: [] };
-  return withExecutor({ ...context, eager: [1] }, async (executor) => {
+  return withExecutor({ ...context, timeoutOrder: [1] }, async (executor) => {
     await runCommands(executor, script);
     const frame = defined(executor.time.trace().at(-1), 'frame');
     const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');

@@ -19,7 +19,7 @@ function formatLines(events: readonly ClusterEvent[]): string {
 }
 
 test('describes a partition, an election and the repair of a log', async () => {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1] });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1] });
   onTestFinished(() => cluster.stop());
   const events: ClusterEvent[] = [];
   cluster.onEvent((event) => events.push(event));

@@ -38,7 +38,7 @@ async function readRows(cluster: ShownCluster): Promise<readonly string[]> {
 
 /** Starts three simulated nodes, with n1 as the leader. Virtual time advances only while one of the returned helpers runs. */
 async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, eager: [1], engine });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1], engine });
   onTestFinished(() => cluster.stop());
   const client = cluster.client({ node: 1 });
   const waitForReplication = (): Promise<boolean> => cluster.time.runFor(200, () => false);

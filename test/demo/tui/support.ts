@@ -20,7 +20,7 @@ export function drawScreen(snapshot: Snapshot, terminal: Size): string {
 
 /** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */
 export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory') {
-  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, eager: [1], engine });
+  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, timeoutOrder: [1], engine });
   const session = new Session(cluster, () => undefined);
   session.subscribe(() => undefined);
   onTestFinished(async () => {

@@ -156,8 +156,8 @@ describe('a link', () => {
     const run = await decodeRun(defined(await player.share(), 'link'));
     const endlessRun = await encodeRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
     const action = { kind: 'command', text: 'run 20h' } as const;
-    const acts = [{ position: run.position, action }];
-    const longCommandRun = await encodeRun({ ...run, acts, position: { ...run.position, actCount: 1 } });
+    const actions = [{ position: run.position, action }];
+    const longCommandRun = await encodeRun({ ...run, actions, position: { ...run.position, actionCount: 1 } });
     const unknownRuleRun = await encodeRun({ ...run, broken: 'nothing' });
     const links = [
       '__proto__',

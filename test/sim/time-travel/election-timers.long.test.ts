@@ -1,4 +1,4 @@
-/** Tests over many seeds that the nodes with the shortest election timeouts (`eager`) become leaders in the given order. */
+/** Tests over many seeds that the nodes in `timeoutOrder` become leaders in the given order. */
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
@@ -7,7 +7,7 @@ import { buildSchedulerOptions } from '../../../src/sim/time-travel/run-settings
 
 const ignore = (): void => undefined;
 
-test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 seeds', () => {
+test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, with 200 seeds', () => {
   const nodes = [1, 2, 3, 4, 5];
   const observer = {
     onNodeStarted: ignore,
@@ -19,11 +19,11 @@ test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 
   };
   for (let seed = 1; seed <= 200; seed++) {
     const random = new Random(seed);
-    const eager = random.toShuffled(nodes).slice(0, random.int(3, 5));
+    const timeoutOrder = random.toShuffled(nodes).slice(0, random.int(3, 5));
     const extensions = seed % 2 === 0 ? [] : undefined;
     const settings = {
       seed,
-      eager,
+      timeoutOrder,
       extensions,
       nodes,
       initialMembers: nodes,
@@ -38,7 +38,7 @@ test('the nodes listed in `eager` lead terms 1, 2 and 3 in that order, with 200 
       observer,
     });
     for (const id of nodes) scheduler.start(id);
-    for (const [i, id] of eager.slice(0, 3).entries()) {
+    for (const [i, id] of timeoutOrder.slice(0, 3).entries()) {
       scheduler.run(scheduler.nowMs + 2000, () => scheduler.leader !== 0);
       expect([scheduler.leader, scheduler.node(id).observation?.raft.term], `seed ${seed}`).toEqual([id, i + 1]);
       scheduler.run(scheduler.nowMs + 30 + 50 * random.ratio());

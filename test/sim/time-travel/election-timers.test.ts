@@ -20,7 +20,7 @@ function listRoles(cluster: VirtualCluster): readonly string[] {
 }
 
 test('"timeout" makes a candidate at once, which deposes a live leader', async () => {
-  const cluster = await startCluster({ nodes: 3, seed: 1, eager: [1], extensions: [] });
+  const cluster = await startCluster({ nodes: 3, seed: 1, timeoutOrder: [1], extensions: [] });
   await runCommands(cluster, 'run until leader n1; run 70ms; timeout n3');
   expect(listRoles(cluster)).toEqual(['leader 1', 'follower 1', 'candidate 2']);
   await runCommands(cluster, 'timeout n3; run 20ms');
@@ -33,7 +33,7 @@ test.each([
   ['freeze n2; timeout n2', 'n2 is frozen, so its election timer is not running'],
   ['timeout n7', 'There is no node 7'],
 ])('rejects "%s"', async (source, expectedMessage) => {
-  const cluster = await startCluster({ nodes: 3, seed: 1, eager: [1] });
+  const cluster = await startCluster({ nodes: 3, seed: 1, timeoutOrder: [1] });
   await expect(runCommands(cluster, `run until leader; ${source}`)).rejects.toThrow(expectedMessage);
 });
 
@@ -41,7 +41,7 @@ test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { exte
   'a shared run keeps its timeouts and extensions: %j',
   async (setup) => {
     const first = await startCluster({ nodes: 3, seed: 1 });
-    await first.time.restart({ nodes: 3, seed: 2, eager: [1], ...setup });
+    await first.time.restart({ nodes: 3, seed: 2, timeoutOrder: [1], ...setup });
     await runCommands(
       first,
       'timeout n2; run until leader; run 70ms; timeout n3; timeout n3; run 50ms; isolate leader; run 1s',

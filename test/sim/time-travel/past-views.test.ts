@@ -12,7 +12,7 @@ function createView(cluster: FakeCluster, atMs: number): ShownView {
 }
 
 function createPosition(atMs: number): Position {
-  return { step: atMs, atMs, actCount: Math.floor(atMs / 2), hash: '' };
+  return { step: atMs, atMs, actionCount: Math.floor(atMs / 2), hash: '' };
 }
 
 /** Creates views at 0, 1, … ms, with an event at each of `eventTimesMs`. */
@@ -55,7 +55,7 @@ describe('PastViews', () => {
 
   test('shows the earlier view for a position between two views', () => {
     const past = createPastViews(10, []);
-    const position = { step: 9, atMs: 6.5, actCount: 3, hash: '' };
+    const position = { step: 9, atMs: 6.5, actionCount: 3, hash: '' };
     past.showPosition(position);
     expect([past.position, past.shownView?.atMs]).toEqual([position, 6.5]);
     past.stepBack('turn');

@@ -16,14 +16,14 @@ function createAction(i: number): VirtualAction {
 test('a recording returns the actions before a position, however many there are', () => {
   const recording = new Recording();
   const actions = Array.from({ length: 2500 }, (_, i): RecordedAction => {
-    const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actCount: i, hash: `hash ${i}` };
+    const position = { step: i * 3, atMs: i * 1.1 + (i % 2), actionCount: i, hash: `hash ${i}` };
     return { position, action: createAction(i) };
   });
   for (const recorded of actions) recording.add(recorded);
   expect(recording.count).toBe(2500);
-  for (const actCount of [0, 999, 1000, 1001, 2500]) {
-    const position = { step: 0, atMs: 0, actCount, hash: '' };
-    expect(recording.listActionsBefore(position)).toEqual(actions.slice(0, actCount));
+  for (const actionCount of [0, 999, 1000, 1001, 2500]) {
+    const position = { step: 0, atMs: 0, actionCount, hash: '' };
+    expect(recording.listActionsBefore(position)).toEqual(actions.slice(0, actionCount));
   }
   expect(recording.commands.map(({ text }) => text)).toEqual(
     Array.from({ length: 25 }, (_, i) => `command ${i * 100}`),

@@ -48,10 +48,10 @@ function createRun(...actions: readonly VirtualAction[]): SharedRun {
     version: '0.1.0',
     seed: 1,
     nodes: 3,
-    eager: [],
+    timeoutOrder: [],
     engine: 'memory',
-    acts: actions.map((action, actCount) => ({ position: { ...position, actCount }, action })),
-    position: { ...position, actCount: actions.length },
+    actions: actions.map((action, actionCount) => ({ position: { ...position, actionCount }, action })),
+    position: { ...position, actionCount: actions.length },
   };
 }
 
@@ -117,7 +117,7 @@ describe('a run as text', () => {
     const setup = {
       nodes: 3,
       seed: 1,
-      eager: [1],
+      timeoutOrder: [1],
       broken: 'log-without-sync',
       singleEntries: true,
     } as const;
@@ -136,7 +136,7 @@ describe('a run as text', () => {
     expect(cluster.hash).toBe(first.hash);
     expect(cluster.view().nodes.flatMap(({ status }) => status?.local.recentKeys ?? [])).toEqual([]);
     // The next run has correct nodes again.
-    await cluster.time.restart({ nodes: 3, seed: 1, eager: [1] });
+    await cluster.time.restart({ nodes: 3, seed: 1, timeoutOrder: [1] });
     expect(await decodeRun(await cluster.time.share())).not.toHaveProperty('broken');
   });
 
@@ -160,10 +160,10 @@ describe('a run as text', () => {
     void client.set('w/a', '2');
     await executor.perform({ kind: 'runFor', ms: 100 });
     expect(watchedValues).toEqual(['1', '2']);
-    const actionCount = (await decodeRun(await first.time.share())).acts.length;
+    const actionCount = (await decodeRun(await first.time.share())).actions.length;
     await executor.perform({ kind: 'runFor', ms: 5000 });
     const run = await decodeRun(await first.time.share());
-    expect(run.acts).toHaveLength(actionCount);
+    expect(run.actions).toHaveLength(actionCount);
     expect((await replay(run)).cluster.hash).toBe(first.hash);
     await client.close();
     await reading;
@@ -202,8 +202,8 @@ describe('a run as text', () => {
       { kind: 'link', from: 1, to: 2, faults: { blocked: false, loss: 0.5, delayMs: 3 } },
       {
         kind: 'message',
-        act: 'hold',
-        which: { links: [{ from: 1, to: 0 }], kinds: ['votes'], selection: 'next' },
+        action: 'hold',
+        selector: { links: [{ from: 1, to: 0 }], kinds: ['votes'], selection: 'next' },
       },
       { kind: 'disk', node: 1, disk: 'full' },
       { kind: 'clock', node: 3, clock: 'slow' },

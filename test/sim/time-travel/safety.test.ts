@@ -132,7 +132,7 @@ describe('a rule that is switched off', () => {
   ])(
     '%s violates %s, and the same run with the rule on does not',
     async (broken, property, nodes, script, causeMessageName) => {
-      const setup = { nodes, eager: [1, 2], extensions: [] };
+      const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
       await withExecutor({ ...setup, broken }, async (executor) => {
         await runCommands(executor, `${script}; run until violated ${property}`);
         const violation = defined(executor.time.violation(), 'violation');
@@ -156,7 +156,7 @@ describe('a rule that is switched off', () => {
 });
 
 test('conditions can refer to logs and terms', () =>
-  withExecutor({ eager: [1, 2], extensions: [] }, async (executor) => {
+  withExecutor({ timeoutOrder: [1, 2], extensions: [] }, async (executor) => {
     await runCommands(executor, `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run 20ms`);
     const conditionsBefore = [
       'leader n1 in term 1',

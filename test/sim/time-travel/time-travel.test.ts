@@ -54,7 +54,7 @@ describe('TimeTravel', () => {
     const user = await User.start({ clientPorts: true });
     const pendingWrite = user.run('set color red').catch((error: unknown) => error);
     await user.runAll('run 2ms', 'crash n1');
-    const setup = { nodes: 4, seed: 7, eager: [2] };
+    const setup = { nodes: 4, seed: 7, timeoutOrder: [2] };
     await user.cluster.time.restart(setup);
     expect(user.cluster.view()).toMatchObject({
       atMs: 0,
@@ -80,7 +80,7 @@ describe('TimeTravel', () => {
     // Real commands arrive in separate iterations of the event loop.
     await new Promise((resolve) => setImmediate(resolve));
     const { text } = await user.run('share');
-    expect((await decodeRun(text)).acts.map(({ action }) => action.kind)).toContain('request');
+    expect((await decodeRun(text)).actions.map(({ action }) => action.kind)).toContain('request');
     await user.runAll('crash n1', 'undo');
     expect(await pendingWrite).toMatchObject({ code: 'unknown' });
     await user.run('run until color = red within 3s');

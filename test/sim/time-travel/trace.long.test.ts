@@ -5,7 +5,7 @@ import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps those of a violation', () =>
-  withExecutor({ nodes: 5, eager: [1, 3], extensions: [], broken: 'commits-one-short' }, async (executor) => {
+  withExecutor({ nodes: 5, timeoutOrder: [1, 3], extensions: [], broken: 'commits-one-short' }, async (executor) => {
     const { time } = executor;
     await runCommands(
       executor,

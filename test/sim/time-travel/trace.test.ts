@@ -8,7 +8,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { makeLongWhere } from '../../support/long.ts';
 import { runCommands, runRandomCommands, withExecutor } from './traced-executor.ts';
 
-const PAPER_SETUP = { eager: [1, 2], extensions: [] };
+const PAPER_SETUP = { timeoutOrder: [1, 2], extensions: [] };
 const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
 
 function readLastFrame({ time }: Executor): Frame {
@@ -141,7 +141,7 @@ describe('a trace', () => {
       }
       expect(replayCluster.time.trace()).toEqual(time.trace());
 
-      await time.restart({ nodes: 5, seed: 2, eager: [], isTraced: true });
+      await time.restart({ nodes: 5, seed: 2, timeoutOrder: [], isTraced: true });
       expect(time.trace().map(({ servers }) => servers.length)).toEqual([5]);
     }));
 });

@@ -27,7 +27,7 @@ function startRun(): VirtualRun {
       cluster: 'test',
       engine: 'memory',
       runNumber: 1,
-      eager: [],
+      timeoutOrder: [],
       broken: undefined,
     },
     host: createHost(),
@@ -121,7 +121,7 @@ describe('VirtualRun', () => {
     runScenario(run);
     const position = run.position;
     const host = createHost();
-    await expect(run.replay(host, { ...position, actCount: 1000 })).rejects.toThrow('the recording is full');
+    await expect(run.replay(host, { ...position, actionCount: 1000 })).rejects.toThrow('the recording is full');
     expect(run.position).toEqual(position);
     await expect(run.replay(host, { ...position, hash: '0' })).rejects.toThrow('The run has diverged before 1.200 s');
   });
