@@ -9,7 +9,7 @@
  *   send w put 1 b=2            sends without waiting; the response to w is printed when it arrives;  await w
  *   fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
  *   power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
- *   back-up 2 · put-back 2      copies its disk as it is now · replaces the disk of a stopped node with the copy
+ *   back-up 2 · restore 2       copies its disk as it is now · replaces the disk of a stopped node with the copy
  *   fail 2 sync [EIO|ENOSPC|EMFILE|dropPages|powerCut [best|any]] [path=wal] [nth=3]   makes the nth such disk call fail;
  *                               fail 2 all EIO   makes every disk call fail from now on
  *   stall 2 5s                  the node's next sync takes that long
@@ -21,7 +21,7 @@
  *   data [1…] · files 1 wal|snapshots
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
- *   · `w ok|value|none|unknown|lost|pending|<code>` · `told 2 some words`: that many events contained these words
+ *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: that many events contained these words
  */
 import { createGetRequest } from './requests.ts';
 import { createPut, createDelete } from '../../src/kv/operation.ts';
@@ -100,7 +100,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     'power-cut': ([node, mode = 'worst']) => this.#cluster.cutPower(parseId(node), parseCrashMode(mode)),
     wipe: ([node]) => this.#cluster.wipe(parseId(node)),
     'back-up': ([node]) => this.#cluster.backUp(parseId(node)),
-    'put-back': ([node]) => this.#cluster.restoreBackup(parseId(node)),
+    restore: ([node]) => this.#cluster.restoreBackup(parseId(node)),
     restart: ([node]) => this.#restart(parseId(node)),
     freeze: ([node, time, mode]) =>
       this.#cluster.freeze(parseId(node), this.#cluster.nowMs + parseMilliseconds(time), mode === 'in-turn'),
@@ -136,7 +136,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   network: NodeNetwork | undefined;
   readonly #script: Script<InFlightMessage>;
   readonly #mutant: MutantParts;
-  /** The text of every event so far, including hidden ones, for the condition `told`. */
+  /** The text of every event so far, including hidden ones, for the condition `logged`. */
   #eventLines: string[] = [];
   #requests: Map<string, Submission> = new Map();
   /** The requests whose responses have not been printed yet, each with its label. */
@@ -180,11 +180,11 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
 
   findMismatch([first = '', second, ...rest]: Words): string | undefined {
     switch (first) {
-      case 'equal':
+      case 'converged':
         return hasConverged(this.#cluster.upHosts) ? undefined : this.#cluster.upHosts.map(formatStatus).join('; ');
       case 'data':
         return findDifference(formatData(this.#getHost(second)), rest.join(' '));
-      case 'told':
+      case 'logged':
         return findDifference(
           String(this.#eventLines.filter((line) => line.includes(rest.join(' '))).length),
           second ?? '',

@@ -8,7 +8,7 @@
  *   propose 1 x [y…]           proposes uniquely named commands;  read 1 r [s…]  linearizable reads;  lease 1 r [s…]  lease reads
  *   transfer 1 t 2|best        transfers leadership
  *   change 1 c add=4 learner=5 promote=5 remove=2   requests these membership changes together, under the name c
- *   deliver [SEL]              delivers the messages that are not held;  settle [SEL]  repeats that until none is left
+ *   deliver [SEL]              delivers the messages that are not held;  deliver-all [SEL]  repeats that until none is left
  *   tick 50ms                  lets time pass and timers fire; delivers nothing
  *   wait 300ms                 lets time pass and fires no timer: every thread is stopped
  *   run 500ms                  lets time pass and delivers every message immediately
@@ -19,12 +19,12 @@
  *   wipe 2                     a removed node gets an empty disk, and waits to be added
  *   crash 2 [kept=1] · freeze 2 · thaw 2 · unreachable 1 2
  *   sync 2 held|auto           writes wait for `persist 2 [count]` / persist at once;  fail 2  the disk fails
- *   short 2 on|off             the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
- *   awaited 2 on|off           a client waits at this node for entries to be applied
+ *   exhausted 2 on|off         the node runs out of a resource such as disk space;  compact 1 5  takes a snapshot at index 5
+ *   client-waiting 2 on|off    a client waits at this node for entries to be applied
  *   hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
  *
- * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5` · `x committed|pending|refused|unknown`
- *   · `r readable` · `x`: request x has a response
+ * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5`
+ *   · `x committed|pending|rejected|unknown` · `r readable` · `x`: request x has a response
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import type { Entry, NodeId } from '../../src/raft/entry.ts';
@@ -68,8 +68,8 @@ class CoreCommands implements ScriptCluster<Packet> {
     read: ([node, ...names]) => this.#cores.read('index', parseId(node), ...names),
     lease: ([node, ...names]) => this.#cores.read('lease', parseId(node), ...names),
     transfer: ([node, name = '', to]) => this.#cores.transfer(parseId(node), name, to === 'best' ? 0 : parseId(to)),
-    short: (args) => this.#step(args, { kind: 'exhaustion', isExhausted: args[1] === 'on' }),
-    awaited: (args) => this.#step(args, { kind: 'waitingRequest', hasWaitingRequest: args[1] === 'on' }),
+    exhausted: (args) => this.#step(args, { kind: 'exhaustion', isExhausted: args[1] === 'on' }),
+    'client-waiting': (args) => this.#step(args, { kind: 'waitingRequest', hasWaitingRequest: args[1] === 'on' }),
     unreachable: (args) => this.#step(args, { kind: 'unreachable', peer: parseId(args[1]) }),
     compact: ([node, index]) => this.#cores.compact(parseId(node), Number(index)),
     damage: (args) => this.#damage(args),
@@ -78,7 +78,7 @@ class CoreCommands implements ScriptCluster<Packet> {
     freeze: ([node]) => this.#cores.freeze(parseId(node), true),
     thaw: ([node]) => this.#cores.freeze(parseId(node), false),
     sync: ([node, mode]) => {
-      assert(mode === 'held' || mode === 'auto', 'sync wants held or auto');
+      assert(mode === 'held' || mode === 'auto', 'sync requires held or auto');
       this.#cores.holdWrites(parseId(node), mode === 'held');
     },
     persist: ([node, count]) => this.#cores.persist(parseId(node), count === undefined ? Infinity : Number(count)),
@@ -87,7 +87,7 @@ class CoreCommands implements ScriptCluster<Packet> {
     wait: ([time]) => this.#cores.wait(parseMilliseconds(time)),
     deliver: (args) =>
       this.#cores.messages.deliver(this.#script.selectMessages(args, (packet) => !this.#isHeld(packet))),
-    settle: (args) => this.#cores.deliverAll(this.#script.parseFilter(args)),
+    'deliver-all': (args) => this.#cores.deliverAll(this.#script.parseFilter(args)),
     drop: (args) => {
       const packets = this.#script.selectMessages(args);
       this.#script.lines.push(...packets.map((packet) => formatPacket(packet, '⇥')));
@@ -140,7 +140,8 @@ class CoreCommands implements ScriptCluster<Packet> {
 
   findMismatch([first = '', second, ...rest]: Words): string | undefined {
     const cores = this.#cores;
-    if (first === 'equal') return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
+    if (first === 'converged')
+      return hasConverged(cores.running) ? undefined : cores.nodes.map(formatLog).join(' and ');
     if (first === 'committed') return cores.committedIndex >= Number(second) ? undefined : String(cores.committedIndex);
     if (first === 'applied') {
       const entries = cores.getAppliedEntries(cores.node(parseId(second))).filter((entry) => entry.kind === 'command');
@@ -154,7 +155,7 @@ class CoreCommands implements ScriptCluster<Packet> {
     const outcomeName = outcome.ok
       ? at(actual.split(' '), 0)
       : isDefiniteRejection(outcome.reason)
-        ? 'refused'
+        ? 'rejected'
         : 'unknown';
     return second === undefined || outcomeName === second ? undefined : actual;
   }
@@ -233,7 +234,7 @@ function findCoreMismatch(node: Replica, expected: readonly string[]): string | 
   return findFieldMismatch(
     getConditionFields(status, {
       transfer: status.transferTo,
-      asleep: status.isQuiesced,
+      quiesced: status.isQuiesced,
       log: node.memoryLog.entries.map(position),
     }),
     expected,

@@ -15,7 +15,7 @@
  *   status [1…]
  *
  * SEL is a selector for `parseSelector`, such as `1>2 append`, `>2`, `first votes from 1`.
- * CONDITION: `leader` · `leader 1` · `no leader` · `equal`
+ * CONDITION: `leader` · `leader 1` · `no leader` · `converged`
  */
 import { defined } from '../../src/lib/assert.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
@@ -30,7 +30,7 @@ import {
 } from '../../src/sim/engine/selectors.ts';
 import { parseId, parseMilliseconds, getOption } from './script-parsing.ts';
 
-/** The simulated time after which a `run until` without `withinIndex`, or any wait for a response, gives up. */
+/** The simulated time after which a `run until` without `within`, or any wait for a response, gives up. */
 export const RUN_MS_MAX = 20_000;
 
 /** The arguments of a command, or the words of a condition. */
@@ -104,7 +104,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
       (message) => matches(message) && isEligible(message),
       requireSelector(args).selection,
     );
-    if (messages.length === 0) throw new ExpectationFailure(`Nothing on its way matches "${args.join(' ')}"`);
+    if (messages.length === 0) throw new ExpectationFailure(`No message in flight matches "${args.join(' ')}"`);
     return messages;
   }
 
@@ -175,7 +175,7 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     const condition = withinIndex < 0 ? args : args.slice(0, withinIndex);
     const limitMs = withinIndex < 0 ? RUN_MS_MAX : parseMilliseconds(args[withinIndex + 1]);
     if (!this.#network.runUntil(() => this.#findMismatch(condition) === undefined, limitMs))
-      throw new ExpectationFailure(`Not within the time: ${condition.join(' ')}`);
+      throw new ExpectationFailure(`Timed out waiting for: ${condition.join(' ')}`);
   }
 }
 

@@ -16,29 +16,29 @@ export function formatOutcome(outcome: RequestOutcome): string {
   const { reason } = outcome;
   switch (reason.kind) {
     case 'notLeader':
-      return reason.leader === 0 ? 'refused: no leader known' : `refused: n${reason.leader} leads`;
+      return reason.leader === 0 ? 'rejected: no leader known' : `rejected: n${reason.leader} leads`;
     case 'overloaded':
-      return `refused: ${reason.uncommittedBytes} bytes are uncommitted`;
+      return `rejected: ${reason.uncommittedBytes} bytes are uncommitted`;
     case 'configPending':
-      return `refused: the change at ${reason.index} is under way`;
+      return `rejected: the change at ${reason.index} is under way`;
     case 'noopUncommitted':
-      return 'refused: nothing of this term is committed';
+      return 'rejected: nothing of this term is committed';
     case 'invalidChange':
-      return `refused: ${reason.problem} n${reason.node}`;
+      return `rejected: ${reason.problem} n${reason.node}`;
     case 'storageFailed':
-      return 'refused: the disk failed';
+      return 'rejected: the disk failed';
     case 'exhaustion':
-      return reason.mayCommit ? 'unknown: no majority can write' : 'refused: no majority can write';
+      return reason.mayCommit ? 'unknown: no majority can write' : 'rejected: no majority can write';
     case 'transferring':
-      return `refused: leadership goes to n${reason.to}`;
+      return `rejected: leadership goes to n${reason.to}`;
     case 'invalidTarget':
-      return `refused: ${reason.problem} n${reason.node}`;
+      return `rejected: ${reason.problem} n${reason.node}`;
     case 'transferAborted':
-      return `refused: n${reason.to} did not take over`;
+      return `rejected: n${reason.to} did not take over`;
     case 'tooManyReads':
-      return `refused: ${reason.readsMax} reads wait`;
+      return `rejected: ${reason.readsMax} reads wait`;
     case 'lostLeadership':
-      return reason.mayCommit ? 'unknown: leadership lost, it may commit' : 'refused: leadership lost';
+      return reason.mayCommit ? 'unknown: leadership lost, it may commit' : 'rejected: leadership lost';
     default:
       return unreachable(reason);
   }
@@ -54,7 +54,7 @@ function formatMessage(message: Message): string {
     case 'vote':
       return `${message.isPreVote ? 'preVote' : 'vote'} last=${formatPosition(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
     case 'voteReply':
-      return `${message.isPreVote ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'refused'}`;
+      return `${message.isPreVote ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'rejected'}`;
     case 'append': {
       const entries = message.entries.map((entry) => formatPosition(entry));
       const entriesText = entries.length > 4 ? `${entries[0]} … ${entries.at(-1)}` : entries.join(' ');
