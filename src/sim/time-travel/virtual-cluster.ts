@@ -194,21 +194,7 @@ export class VirtualCluster implements ShownCluster {
           : this.#classifier.recordChange('request', this.time.nowMs())),
     );
     this.#nodes = this.#createNodes();
-    this.#timeTravel = new TimeTravel({
-      run,
-      pastViews: this.#pastViews,
-      clock: this.#clock,
-      clients: this.#clients,
-      nodes: this.#nodes,
-      identity: data.identity,
-      mutantRegistry: options.mutantRegistry,
-      resetNodes: (reason) => this.#resetNodes(reason),
-      onRewound: (kind, text) => {
-        this.#events.discardAfter(this.time.nowMs());
-        this.#logAction(0, { kind }, text);
-      },
-      onChange: () => this.#publishView(),
-    });
+    this.#timeTravel = this.#createTimeTravel();
     this.time = this.#timeTravel;
     this.#refreshTimer = setInterval(() => {
       if (this.#lastViewMs !== this.time.nowMs()) this.#publishView();
@@ -221,6 +207,24 @@ export class VirtualCluster implements ShownCluster {
   #stopTimers(): void {
     clearInterval(this.#refreshTimer);
     this.#clock.close();
+  }
+
+  #createTimeTravel(): TimeTravel {
+    return new TimeTravel({
+      run: this.#run,
+      pastViews: this.#pastViews,
+      clock: this.#clock,
+      clients: this.#clients,
+      nodes: this.#nodes,
+      identity: this.#data.identity,
+      mutantRegistry: this.#options.mutantRegistry,
+      resetNodes: (reason) => this.#resetNodes(reason),
+      onRewound: (kind, text) => {
+        this.#events.discardAfter(this.time.nowMs());
+        this.#logAction(0, { kind }, text);
+      },
+      onChange: () => this.#publishView(),
+    });
   }
 
   #createObserver(): SchedulerObserver {
