@@ -275,8 +275,9 @@ export class Nemesis {
         return `replace the machine of n${id}`;
       },
       transfer: (id, random) => {
-        this.#submitRequest({ kind: 'transferLeader', to: random.chance(0.7) ? id : 0 }, random);
-        return `hand leadership over to n${id}`;
+        const to = random.chance(0.7) ? id : 0;
+        this.#submitRequest({ kind: 'transferLeader', to }, random);
+        return `transfer leadership to ${to === 0 ? 'any voter' : `n${to}`}`;
       },
     };
   }
