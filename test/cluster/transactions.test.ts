@@ -262,14 +262,14 @@ describe('transaction()', () => {
     expect(await Promise.all(accounts.map((account) => client.getText(account)))).toEqual(['100', '100', '100']);
   });
 
-  test.each<[string, () => Promise<unknown>]>([
-    ['a key that was read', () => cluster.client().set('seen/a', '2')],
-    ['a key that was not there', () => cluster.client().set('seen/absent', '2')],
-    ['one more key in a range', () => cluster.client().set('seen/c', '2')],
-    ['one key less in a range', () => cluster.client().delete('seen/b')],
-  ])('runs again when somebody changes what it read: %s', async (_description, interfere) => {
+  test.each<[string, () => Promise<unknown>, number]>([
+    ['a key that was read', () => cluster.client().set('seen/a', '2'), 2],
+    ['a key that was not there', () => cluster.client().set('seen/absent', '2'), 3],
+    ['one more key in a range', () => cluster.client().set('seen/c', '2'), 3],
+    ['one key less in a range', () => cluster.client().delete('seen/b'), 1],
+  ])('runs again when somebody changes what it read: %s', async (_description, interfere, keyCount) => {
     const client = cluster.client();
-    for (const key of ['seen/absent', 'seen/c', 'seen/result']) await client.delete(key);
+    for (const key of ['seen/absent', 'seen/c', 'result']) await client.delete(key);
     for (const key of ['seen/a', 'seen/b']) await client.set(key, '1');
     let runs = 0;
     await client.transaction(async (tx) => {
@@ -281,6 +281,7 @@ describe('transaction()', () => {
       tx.set('result', String(keyValues.length));
     });
     expect(runs).toBe(2);
+    expect(await client.getText('result')).toBe(String(keyCount));
   });
 
   test('reads its own writes, hides them from others, and writes nothing when it fails', async () => {
@@ -425,14 +426,14 @@ describe('watch()', () => {
   test('begins with the existing keys, and misses no later change', async () => {
     const client = cluster.client();
     const received: string[] = [];
-    for (const name of ['b', 'a', 'gone', 'b']) await client.set(`now/${name}`, `${name}${received.length}`);
+    for (const [i, name] of ['b', 'a', 'gone', 'b'].entries()) await client.set(`now/${name}`, `${name}${i}`);
     await client.delete('now/gone');
     for await (const { key, value } of client.watch('now/', { after: 0 })) {
       received.push(`${Buffer.from(key).toString()} ${Buffer.from(value ?? []).toString()}`);
       if (received.length === 2) await client.set('now/c', 'later');
       if (received.length === 3) break;
     }
-    expect(received).toEqual(['now/a a0', 'now/b b0', 'now/c later']);
+    expect(received).toEqual(['now/a a1', 'now/b b3', 'now/c later']);
   });
 
   test.each(['in this process', 'over TCP'])('does not block other requests of a client %s', async (where) => {
