@@ -163,12 +163,13 @@ describe('a cluster with a full disk', () => {
     });
     expect(extractValue(network.submitAndWait(1, GET))).toBe('v'.repeat(300));
     expect(host.running.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
+    // The pending write was proposed before the node knew that its disk is full, so it is still applied later.
+    expect(pendingWrite.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
     host.fs.capacityBytes = Infinity;
     network.run(network.nowMs + 300);
     expect(extractValue(network.submitAndWait(1, createGetRequest('waits')))).toBe('v'.repeat(300));
     expect(extractValue(network.submitAndWait(1, createGetRequest('refused')))).toBe('absent');
     expect(network.submitAndWait(1, putRequest('after')).kind).toBe('done');
-    expect(pendingWrite).toBeDefined();
   });
 
   test('its leader hands over to another node, and then follows without a restart', () => {
