@@ -243,8 +243,9 @@ describe('the server bounds the memory of a client', () => {
     const call = (await startServerAndConnect({ inFlightMax: 1, readBufferBytesMax: 20_000 })).startCall('test');
     service.deliver = () => undefined;
     for (let i = 0; i < 200; i++) call.sendRequest({ kind: 'ready' });
-    expect(await call.waitForEnd()).toMatchObject({ code: 8, message: /too many requests/ });
+    const status = await call.waitForEnd();
     service.deliver = (send) => send();
+    expect(status).toMatchObject({ code: 8, message: expect.stringContaining('at its memory limit') });
   });
 });
 
