@@ -19,6 +19,13 @@ function runSeed(seed: number, omit: readonly number[] = []): RunResult {
   return runCore({ seed, omit: new Set(omit) }, mutantRegistry);
 }
 
+/** Runs a seed, and returns the numbers of the faults that its trace reports as injected. */
+function listInjectedFaults(seed: number, omit: readonly number[]): readonly number[] {
+  const lines: string[] = [];
+  runCore({ seed, omit: new Set(omit), trace: (line) => void lines.push(line) }, mutantRegistry);
+  return lines.flatMap((line) => /^ *[\d.]+ +#(\d+) /.exec(line)?.[1] ?? []).map(Number);
+}
+
 describe('runCore()', () => {
   it(
     `is deterministic, and finds no violation in the correct core: seeds 1 to ${SEED_COUNT}`,
@@ -41,15 +48,17 @@ describe('runCore()', () => {
   );
 
   it('omits exactly the faults that it is told to omit', () => {
-    const runWithAllFaults = runCore({ seed: 1, broken: 'forgets-its-vote' }, mutantRegistry);
     const { faults } = generateCorePlan(1);
     const numbers = faults.map(({ number }) => number);
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
-    const [first, second, third] = numbers;
-    expect(first !== undefined && second !== undefined && third !== undefined).toBe(true);
-    const { failure } = runCore({ seed: 1, broken: 'commits-one-short', omit: new Set([first ?? 0]) }, mutantRegistry);
-    expect(failure?.script.map(({ number }) => number)).not.toContain(first);
-    expect(runWithAllFaults.report.hash).not.toBe(runSeed(1, [third ?? 0]).report.hash);
+    const injectedNumbers = listInjectedFaults(1, []);
+    expect(injectedNumbers.length).toBeGreaterThan(2);
+    // Whether a fault can be injected depends on the faults before it, so the exact comparison omits the last one.
+    expect(listInjectedFaults(1, injectedNumbers.slice(-1))).toEqual(injectedNumbers.slice(0, -1));
+    const numbersWithoutFirst = listInjectedFaults(1, injectedNumbers.slice(0, 1));
+    expect(numbersWithoutFirst).not.toContain(injectedNumbers[0]);
+    expect(numbersWithoutFirst).toContain(injectedNumbers[1]);
+    expect(runSeed(1, injectedNumbers.slice(0, 1)).report.hash).not.toBe(runSeed(1).report.hash);
     const faultlessRun = runSeed(1, numbers);
     expect(faultlessRun.report.faults).toEqual({});
     expect(faultlessRun.failure).toBeUndefined();
