@@ -116,11 +116,12 @@ describe('LsmStore', () => {
   test('reports a missing file of the tree', () => {
     const { fs, store } = createFilledStore();
     store.close();
-    for (const name of fs.list(DIRECTORY).filter((file) => /sst|state/.test(file))) {
+    const names = fs.list(DIRECTORY).filter((file) => /sst|state/.test(file));
+    expect(names).toEqual(expect.arrayContaining([expect.stringContaining('sst'), expect.stringContaining('state')]));
+    for (const name of names) {
       const crashedFs = fs.crash(new Random(0), 'best');
       crashedFs.remove(`${DIRECTORY}/${name}`);
       expect(() => openStore(crashedFs)).toThrow(`Cannot open "${DIRECTORY}/${name}": it is missing`);
-      break;
     }
   });
 
