@@ -8,7 +8,7 @@ import type { Version, VersionEngine } from '../../src/storage/version-engine.ts
 import {
   type EngineFactory,
   type EngineSubject,
-  ModelEngine,
+  FullHistoryEngine,
   NOW,
   VersionWriter,
   collectResults,
@@ -40,8 +40,8 @@ const UNUSUAL_KEYS = [
   '\xff\xff',
 ];
 
-const createModelEngine: EngineFactory = () => ({
-  engine: new ModelEngine(),
+const createFullHistoryEngine: EngineFactory = () => ({
+  engine: new FullHistoryEngine(),
   doBackgroundWork: () => {},
   close: () => {},
 });
@@ -146,7 +146,7 @@ export function describeVersionEngine(
     test('every range includes its start and excludes its end', () => {
       for (const key of UNUSUAL_KEYS) put(key);
       const bounds = ['', '\0', '\0\0\0', 'a', 'a\0', 'b', '\x80', '\xff', '\xff\xff', '\xff\xff\xff'];
-      const model = new ModelEngine();
+      const model = new FullHistoryEngine();
       for (const version of engine.changes(ALL_KEYS, 0, NOW)) model.put(version);
       checkBeforeAndAfterFlush(() => {
         for (const start of bounds) {
@@ -214,7 +214,7 @@ export function describeVersionEngine(
     });
 
     test('an iterator keeps reading its revision while the engine is written, flushed and compacted', () => {
-      const model = new ModelEngine();
+      const model = new FullHistoryEngine();
       writer = new VersionWriter([engine, model]);
       const random = new Random('held');
       const randomKey = (): string => String(random.int(0, 999)).padStart(4, '0');
@@ -255,7 +255,7 @@ export function describeVersionEngine(
     });
 
     test('history() returns the versions that existed when it began, in the order in which they were written', () => {
-      const model = new ModelEngine();
+      const model = new FullHistoryEngine();
       writer = new VersionWriter([engine, model]);
       const random = new Random('history');
       const writeVersions = (count: number): void => {
@@ -333,7 +333,7 @@ export function describeVersionEngine(
     });
 
     test('compact() keeps what reads at or after its revision need, and ignores a lower revision', () => {
-      const model = new ModelEngine();
+      const model = new FullHistoryEngine();
       writer = new VersionWriter([engine, model]);
       const random = new Random('compact');
       for (let i = 0; i < 1000; i++) {
@@ -383,5 +383,9 @@ export function describeVersionEngine(
     });
   });
 
-  describeEngineEquivalence(`${name} and a list of all versions`, { a: createEngine, b: createModelEngine }, size);
+  describeEngineEquivalence(
+    `${name} and a list of all versions`,
+    { a: createEngine, b: createFullHistoryEngine },
+    size,
+  );
 }

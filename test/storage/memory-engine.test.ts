@@ -11,7 +11,7 @@ import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts'
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import {
   type EngineSubject,
-  ModelEngine,
+  FullHistoryEngine,
   NOW,
   VersionWriter,
   collectResults,
@@ -66,9 +66,9 @@ describeEngineEquivalence('MemoryEngine and one that is reloaded', {
 });
 
 /** Creates an engine with random versions, and a model with the same versions. */
-function createFilledEngine(seed: string, count: number): { engine: MemoryEngine; model: ModelEngine } {
+function createFilledEngine(seed: string, count: number): { engine: MemoryEngine; model: FullHistoryEngine } {
   const engine = new MemoryEngine();
-  const model = new ModelEngine();
+  const model = new FullHistoryEngine();
   const writer = new VersionWriter([engine, model]);
   const random = new Random(seed);
   for (let i = 0; i < count; i++) {
@@ -81,14 +81,14 @@ function createFilledEngine(seed: string, count: number): { engine: MemoryEngine
 }
 
 /** Returns the versions that a compaction to `horizon` must keep, sorted by key and then from newest to oldest. */
-function listRetained(model: ModelEngine, horizon: number): readonly string[] {
+function listRetained(model: FullHistoryEngine, horizon: number): readonly string[] {
   return listRetainedWithTombstones(model, horizon)
     .filter(({ revision, version }) => revision > horizon || version > 0)
     .map(describeVersion);
 }
 
 /** Works like `listRetained`, but includes the tombstones that stay until their successor is below the horizon too. */
-function listRetainedWithTombstones(model: ModelEngine, horizon: number): readonly Version[] {
+function listRetainedWithTombstones(model: FullHistoryEngine, horizon: number): readonly Version[] {
   const retained: Version[] = [];
   let successor: Version | undefined;
   for (const version of model.changes(ALL_KEYS, 0, NOW)) {

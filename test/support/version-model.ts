@@ -24,7 +24,7 @@ export interface EngineSubject {
 export type EngineFactory = (random: Random) => EngineSubject;
 
 /** Keeps every version that was ever put, in the order of their revisions. */
-export class ModelEngine implements VersionEngine {
+export class FullHistoryEngine implements VersionEngine {
   readonly pressurePercent: number = 0;
   readonly versions: Version[] = [];
 

@@ -18,7 +18,7 @@ import {
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { scaleIterations, useMoreIterations } from '../../support/iterations.ts';
-import { ModelEngine, VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
+import { FullHistoryEngine, VersionWriter, collectResults, finishWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
   ManualCompactor,
@@ -261,7 +261,7 @@ function runRandomOperations(seed: string): {
   let fs = newDisk();
   let compactor = new ManualCompactor(fs);
   let store = openStore(fs, options, isBackground ? compactor : undefined);
-  let model = new ModelEngine();
+  let model = new FullHistoryEngine();
   let writer = new VersionWriter([store.engine, model]);
   let durable = { versions: 0, index: 0, revision: 0 };
   const counters = { restarts: 0, installs: 0, checks: 0 };
@@ -277,7 +277,7 @@ function runRandomOperations(seed: string): {
     compactor = new ManualCompactor(fs);
     store = openStore(fs, options, isBackground ? compactor : undefined);
     const durableVersions = model.versions.slice(0, durable.versions);
-    model = new ModelEngine();
+    model = new FullHistoryEngine();
     model.versions.push(...durableVersions);
     expect(store.newestCheckpoint?.meta.index ?? 0, seed).toBe(durable.index);
     // The writer tracks which keys exist, so it is recreated for the restored model.

@@ -10,7 +10,7 @@ import { readManifest } from '../../../src/storage/lsm/manifest.ts';
 import { readContents, saveCheckpoint } from '../../support/checkpoints.ts';
 import { getStride } from '../../support/iterations.ts';
 import {
-  ModelEngine,
+  FullHistoryEngine,
   NOW,
   VersionWriter,
   collectResults,
@@ -277,7 +277,7 @@ describe('back-pressure', () => {
   test('a put beyond the memtable limit blocks until the flush is done', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    const model = new ModelEngine();
+    const model = new FullHistoryEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
     const resultsAtBegin = collectResults(store.engine);
@@ -295,7 +295,7 @@ describe('back-pressure', () => {
   test('when a flush that a put forced fails, the put succeeds and the checkpoint writer throws the error', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    const model = new ModelEngine();
+    const model = new FullHistoryEngine();
     const writer = new VersionWriter([store.engine, model]);
     writeRandomVersions(writer, new Random('a'), { count: 100 });
     const checkpoint = store.beginCheckpoint({ index: 1, term: 1 }, []);
@@ -414,7 +414,7 @@ describe('compaction', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
     const store = openStore(fs, TINY_OPTIONS, compactor);
-    const model = new ModelEngine();
+    const model = new FullHistoryEngine();
     const writer = new VersionWriter([store.engine, model]);
     for (let index = 1; index <= 4; index++) {
       writeRandomVersions(writer, new Random(index), { count: 60 });

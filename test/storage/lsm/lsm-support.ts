@@ -23,7 +23,7 @@ import {
   verifyIncoming,
 } from '../../support/checkpoints.ts';
 import { tidyStore } from '../../support/tidy-store.ts';
-import { ModelEngine, VersionWriter, finishWork } from '../../support/version-model.ts';
+import { FullHistoryEngine, VersionWriter, finishWork } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/lsm';
 
@@ -191,7 +191,7 @@ export function createFilledStore(
 ) {
   const { fs = newDisk(), rounds = 10, keys = 100 } = fixtureOptions;
   const store = openStore(fs, options);
-  const model = new ModelEngine();
+  const model = new FullHistoryEngine();
   const writer = new VersionWriter([store.engine, model]);
   const random = new Random('grown');
   for (let index = 1; index <= rounds; index++) {
