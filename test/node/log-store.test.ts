@@ -1,144 +1,33 @@
 /** Checks that a replica recovers everything that it wrote and synced, after a crash, a power cut or a disk fault. */
 import { describe, expect, test } from 'vitest';
-import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
-import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
-import { LogStore, type RecoveredLog } from '../../src/node/log-store.ts';
-import { type Entry, makeEntry } from '../../src/raft/entry.ts';
-import { type Config, bootstrapConfig, toPlainConfig } from '../../src/raft/membership.ts';
-import type { HardState, LogPosition, Write } from '../../src/raft/messages.ts';
-import type { Checkpoint } from '../../src/storage/checkpoint.ts';
-import type { FileSystem } from '../../src/storage/fs.ts';
+import { toPlainConfig } from '../../src/raft/membership.ts';
+import type { LogPosition } from '../../src/raft/messages.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
 import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
 import { failNthCall } from '../support/disk-faults.ts';
-import { finishCheckpoint } from '../support/checkpoints.ts';
+import {
+  CONFIG,
+  HARD_STATE,
+  createDisk,
+  type Replica,
+  openReplica,
+  recover,
+  createEntries,
+  createWrite,
+  append,
+  formatLog,
+} from './log-store-fixture.ts';
 
-const CONFIG = bootstrapConfig([1, 2, 3]);
-const HARD_STATE: HardState = { term: 1, vote: 2, commit: 0 };
 /** The serialized state of a state machine that has applied nothing. */
 const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();
-
-function createDisk(): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.makeDirectory('data/wal');
-  fs.makeDirectory('data/snapshots');
-  for (const directory of ['.', 'data']) fs.syncDirectory(directory);
-  return fs;
-}
-
-interface RecoveredState extends RecoveredLog {
-  readonly base: LogPosition;
-  readonly snapshot: Checkpoint | undefined;
-}
-
-/** The durable parts of a replica, which are its log and its checkpoints. */
-class Replica {
-  readonly checkpoints: Checkpoints;
-  readonly recovered: RecoveredState;
-  readonly #log: LogStore;
-
-  constructor(fs: FileSystem, segmentBytesMax: number | undefined) {
-    const memoryStore = new MemoryStore({ fs, directory: 'data/snapshots' });
-    const snapshot = memoryStore.newestCheckpoint;
-    this.checkpoints = new Checkpoints(memoryStore);
-    const { store, recovered } = LogStore.open({
-      fs,
-      directory: 'data',
-      checkpoints: this.checkpoints,
-      safetyHooks: SAFETY_HOOKS,
-      canRestoreFromPeers: () => false,
-      segmentBytesMax,
-    });
-    this.#log = store;
-    this.recovered = { ...recovered, base: this.checkpoints.position, snapshot };
-  }
-
-  get walBytes(): number {
-    return this.#log.walBytes;
-  }
-
-  get snapshotIndex(): number {
-    return this.checkpoints.position.index;
-  }
-
-  write(write: Write): void {
-    this.#log.write(write);
-  }
-
-  sync(): void {
-    this.#log.sync();
-  }
-
-  saveSnapshot(position: LogPosition, config: Config, state: readonly string[]): void {
-    finishCheckpoint(this.checkpoints.begin(position, config, state));
-  }
-
-  compact(index: number): void {
-    this.compactSlice(index);
-    while (this.#log.hasSegmentsToRemove) this.#log.removeNextSegment();
-  }
-
-  /** Removes at most one segment that ends at or before `index`, and returns whether there is more to remove. */
-  compactSlice(index: number): boolean {
-    this.#log.compact(index);
-    return this.#log.hasSegmentsToRemove;
-  }
-
-  close(): void {
-    this.#log.close();
-  }
-}
-
-function openReplica(
-  fs: FileSystem,
-  segmentBytesMax?: number,
-): { readonly store: Replica; readonly recovered: RecoveredState } {
-  const store = new Replica(fs, segmentBytesMax);
-  return { store, recovered: store.recovered };
-}
-
-/** Recovers the log, and closes it again. */
-function recover(fs: FileSystem): RecoveredState {
-  const { store, recovered } = openReplica(fs);
-  store.close();
-  return recovered;
-}
 
 /** Returns the disk after a power cut that loses everything unsynced. */
 function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
   return fs.crash(new Random(0), 'worst');
-}
-
-/** Creates the entries `from` to `to`, each with a payload that names its term and index. */
-function createEntries(term: number, from: number, to: number): readonly Entry[] {
-  return Array.from({ length: to - from + 1 }, (_, i) =>
-    makeEntry({ term, index: from + i, kind: 'command', payload: encodeUtf8(`${from + i}@${term}`) }),
-  );
-}
-
-let seq = 0;
-function createWrite(fields: Omit<Write, 'seq' | 'mark'>): Write {
-  seq += 1;
-  return { seq, mark: { acceptedTerm: 0, index: 0 }, ...fields };
-}
-
-function append(store: Replica, term: number, from: number, to: number, hardState: HardState = HARD_STATE): void {
-  store.write(createWrite({ hardState, append: { after: from - 1, entries: createEntries(term, from, to) } }));
-  store.sync();
-}
-
-/** Formats the recovered entries. For example, `5@2` is entry 5 of term 2. */
-function formatLog(recovered: RecoveredState): readonly string[] {
-  return recovered.entries.map(({ index, term, payload }) => {
-    expect(Buffer.from(payload).toString()).toBe(`${index}@${term}`);
-    return `${index}@${term}`;
-  });
 }
 
 /** Formats the entries `from` to `to` of a term as `formatLog()` does. */
@@ -478,126 +367,3 @@ function copyWithTornTail(fs: CrashFileSystem, seed: number): CrashFileSystem {
   copy.overwriteFile(path, bytes.subarray(0, bytes.length - random.int(0, 40)));
   return copy;
 }
-
-/** A workload for the log, which tracks what the log has reported as durable. */
-class Workload {
-  readonly fs: CrashFileSystem;
-  durableEntries: readonly string[] = [];
-  durableHardState: HardState = { term: 0, vote: 0, commit: 0 };
-  snapshotIndex = 0;
-
-  constructor(fs: CrashFileSystem) {
-    this.fs = fs;
-  }
-
-  /** Appends, truncates, saves snapshots and compacts. A write counts as durable once its sync has returned. */
-  run(): void {
-    const { store } = openReplica(this.fs, 300);
-    let writtenEntries: readonly string[] = [];
-    const syncAndRecord = (hard: HardState): void => {
-      store.sync();
-      this.durableEntries = writtenEntries;
-      this.durableHardState = hard;
-    };
-    for (let round = 1; round <= 12; round++) {
-      const hardState = { term: round, vote: 1, commit: 0 };
-      const lastIndex = Number(writtenEntries.at(-1)?.split('@')[0] ?? this.snapshotIndex);
-      const after = round % 4 === 0 ? lastIndex - 2 : lastIndex;
-      const newEntries = createEntries(round, after + 1, after + 4);
-      store.write(createWrite({ hardState, append: { after, entries: newEntries } }));
-      writtenEntries = [
-        ...writtenEntries.filter((name) => Number(name.split('@')[0]) <= after),
-        ...newEntries.map(({ index, term }) => `${index}@${term}`),
-      ];
-      syncAndRecord(hardState);
-      if (round % 5 !== 0) continue;
-      const index = after - 1;
-      const term = Number(writtenEntries.find((name) => name.startsWith(`${index}@`))?.split('@')[1]);
-      store.saveSnapshot({ index, term }, CONFIG, ['{"a":1}']);
-      this.snapshotIndex = index;
-      this.durableEntries = writtenEntries.filter((name) => Number(name.split('@')[0]) > index);
-      store.compact(Math.max(0, index - 2));
-      writtenEntries = this.durableEntries;
-    }
-  }
-
-  /** Checks that everything durable was recovered, and that no entry contradicts it. */
-  check(recovered: RecoveredState): void {
-    expect(recovered.base.index).toBeGreaterThanOrEqual(this.snapshotIndex);
-    const recoveredEntries = formatLog(recovered);
-    const { index } = recovered.base;
-    const expectedEntries = this.durableEntries.filter((name) => Number(name.split('@')[0]) > index);
-    // The last write may have reached the disk although its sync did not return, and may then have truncated durable entries.
-    if (recovered.hardState.term > this.durableHardState.term) {
-      expect(recovered.hardState.term).toBe(this.durableHardState.term + 1);
-      return;
-    }
-    expect(recoveredEntries).toEqual(expectedEntries);
-    expect(recovered.hardState).toMatchObject({
-      term: this.durableHardState.term,
-      vote: this.durableHardState.vote,
-    });
-  }
-}
-
-describe('LogStore when a file system call fails', () => {
-  const callCount = ((): number => {
-    const workload = new Workload(createDisk());
-    const callsBefore = workload.fs.callCount;
-    workload.run();
-    return workload.fs.callCount - callsBefore;
-  })();
-
-  const faults: readonly Fault[] = [
-    { kind: 'error', errno: 'ENOSPC' },
-    { kind: 'error', errno: 'EIO' },
-    { kind: 'shortWrite', errno: 'ENOSPC', bytes: 7 },
-    { kind: 'dropPages', errno: 'EIO' },
-  ];
-
-  test.each(faults)('reports the error, and loses nothing that was synced: $kind $errno', (fault) => {
-    let failureCount = 0;
-    for (let call = 1; call <= callCount; call++) {
-      const workload = new Workload(createDisk());
-      const callsBefore = workload.fs.callCount;
-      workload.fs.intercept = (each) => {
-        if (each.number !== callsBefore + call) return undefined;
-        if (fault.kind === 'dropPages' && each.kind !== 'sync') return undefined;
-        return fault.kind === 'shortWrite' && each.kind !== 'write' ? undefined : fault;
-      };
-      try {
-        workload.run();
-      } catch (error) {
-        expect(error, `call ${call}`).toBeInstanceOf(StorageError);
-        failureCount += 1;
-      }
-      workload.fs.intercept = undefined;
-      const disk = call % 2 === 0 ? workload.fs.crash(new Random(call)) : workload.fs;
-      workload.check(recover(disk));
-      workload.check(recover(disk));
-    }
-    expect(failureCount).toBeGreaterThan(10);
-  });
-
-  test('loses nothing that was synced when the power fails', () => {
-    for (let call = 1; call <= callCount; call++) {
-      const workload = new Workload(createDisk());
-      workload.fs.intercept = failNthCall(workload.fs.callCount + call, { kind: 'powerCut' });
-      expect(() => workload.run(), `call ${call}`).toThrow(PowerCut);
-      for (let seed = 1; seed <= 3; seed++) workload.check(recover(workload.fs.crash(new Random(seed))));
-    }
-  });
-
-  test('fails every operation after a failed sync, although the next sync would succeed', () => {
-    const fs = createDisk();
-    const { store } = openReplica(fs);
-    append(store, 1, 1, 3);
-    fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
-    expect(() => append(store, 1, 4, 4)).toThrow(StorageError);
-    fs.intercept = undefined;
-    const callsBefore = fs.callCount;
-    expect(() => store.sync()).toThrow('it failed before and is not trusted');
-    expect(() => append(store, 1, 5, 5)).toThrow('it failed before and is not trusted');
-    expect(fs.callCount).toBe(callsBefore);
-  });
-});
