@@ -41,7 +41,10 @@ class SlowFirstSequencer extends BaseSequencer {
   }
 }
 
-/** Lists the `.test.ts` files that contain some long tests, except those that random.long.test.ts reruns in full. */
+/**
+ * Lists the `.test.ts` files that mix long tests with quick ones. Files that random.long.test.ts already reruns in full are left
+ * out.
+ */
 function listFilesWithLongTests(): string[] {
   const rerunSource = readFileSync(`${ROOT}test/random.long.test.ts`, 'utf8');
   return readdirSync(`${ROOT}test`, { recursive: true, encoding: 'utf8' })
@@ -54,7 +57,7 @@ function listFilesWithLongTests(): string[] {
 export default defineConfig(({ mode }) => ({
   plugins: [compiledSourcesPlugin],
   oxc: { jsx: { runtime: 'automatic', development: false } },
-  // A change in dist/ only follows a change in the sources, so it must not trigger another run.
+  // Files in dist/ change only because a source file changed, which has already triggered a run.
   server: { watch: { ignored: [`${ROOT}dist/**`] } },
   test: {
     include:
