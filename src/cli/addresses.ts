@@ -10,7 +10,7 @@ import type { CliOutput } from './output.ts';
 
 const RESOLVE_INTERVAL_MS = 500;
 
-/** Sets the client ports of a cluster that runs in one process. */
+/** The option that sets the client ports of a cluster that runs in one process. */
 export const CLIENT_PORT_OPTION: Options = {
   '--client-port PORT':
     'Client port of the first node; the others use the next ports (default 9001; 0: any free ports)',
@@ -31,7 +31,7 @@ export function parseConnectionLimit(args: Args): { readonly connectionsPerAddre
   });
 }
 
-/** Opens a port without TLS for health checks and metrics. The option has the same name in etcd. */
+/** The option that opens a port without TLS for health checks and metrics. It has the same name in etcd. */
 export const PROBES_OPTION: Options = {
   '--listen-metrics-urls URL':
     'An extra http://HOST:PORT, without TLS, that serves only /readyz, /livez, /health and /metrics. PORT alone means 127.0.0.1:PORT. Several nodes use consecutive ports (default: only the client port serves these paths)',
@@ -143,14 +143,14 @@ export function assignIds(
   const listedPeers = checkDistinct(peers.map(parsePeer));
   const otherPeers = listedPeers.filter((peer) => formatAddress(peer.address) !== normalizedOwnAddr);
   if (otherPeers.length > 0 && isWildcardHost(ownAddress.host)) {
-    // The set of all addresses identifies the cluster, so the peers would reject a node that uses a different set.
+    // The set of all addresses identifies the cluster, and the peers know this node by another address, so they would reject it.
     throw new UsageError(
       `Address ${normalizedOwnAddr} does not distinguish this node from its peers`,
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
     );
   }
-  const explicitCount = otherPeers.filter((peer) => peer.id !== undefined).length;
-  if (explicitCount > 0) {
+  const explicitIdCount = otherPeers.filter((peer) => peer.id !== undefined).length;
+  if (explicitIdCount > 0) {
     const listedId = listedPeers.find((peer) => formatAddress(peer.address) === normalizedOwnAddr)?.id;
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
       throw new UsageError(`Option --id is ${ownId}, but the peers give ${normalizedOwnAddr} id ${listedId}`);

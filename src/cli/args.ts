@@ -6,9 +6,9 @@ import { omitUndefined } from '../lib/options.ts';
 import { UsageError } from './failure.ts';
 
 /**
- * Maps the syntax of each option, as the help shows it, to its description, which has no final period: `{ '-e, --endpoint
- * HOST:PORT': 'A node to connect to' }`. An option without a value is a switch. If `…` follows the value, the option takes all
- * arguments up to the next option, as in `--peers A B`.
+ * Maps the syntax of each option, as the help shows it, to a description without a final period, for example `{ '--timeout MS':
+ * 'Give up after this many milliseconds' }`. A short form comes first, as in `-e, --endpoint HOST:PORT`. An option without a
+ * value is a switch. If `…` follows the value, the option takes all arguments up to the next option, as in `--peers A B`.
  */
 export type Options = Readonly<Record<string, string>>;
 
@@ -168,8 +168,8 @@ function readOptionValue(spec: OptionSpec, token: OptionToken): string {
     throw new UsageError(`Option ${token.rawName} is empty, expected ${spec.placeholder}`);
   const looksLikeOption = token.inlineValue !== true && /^-./.test(token.value ?? '');
   // Node.js parses -eVALUE, but some people write -e=VALUE.
-  const isShortOption = token.inlineValue === true && !token.rawName.startsWith('--');
-  if (token.value !== undefined && !looksLikeOption) return token.value.replace(isShortOption ? /^=/ : '', '');
+  const isInlineShortOption = token.inlineValue === true && !token.rawName.startsWith('--');
+  if (token.value !== undefined && !looksLikeOption) return token.value.replace(isInlineShortOption ? /^=/ : '', '');
   throw new UsageError(
     `Option ${token.rawName} needs a value: ${token.rawName} ${spec.placeholder}`,
     looksLikeOption ? `For a value that begins with a dash write ${token.rawName}=${token.value}` : '',

@@ -50,9 +50,9 @@ export const DATA_OPTIONS: Options = {
   ...KEY_OPTION,
 };
 
-/** Prints `sentence`, or `json` if `--json` is given, and returns the exit code for success. */
-export function reportSuccess(args: Args, { out }: Context, json: object, sentence: string): number {
+/** Prints `message`, or `json` if `--json` is given, and returns the exit code for success. */
+export function reportSuccess(args: Args, { out }: Context, json: object, message: string): number {
   if (args.has('json')) out.json({ ok: true, ...json });
-  else out.line(sentence);
+  else out.line(message);
   return EXIT.ok;
 }

@@ -45,7 +45,7 @@ function createProcessContext(): Context {
   };
 }
 
-/** Uses Node's own stream for terminals, pipes and sockets, and a {@link FileSink} for all others. */
+/** Uses Node's own stream for terminals, pipes and sockets, and a {@link FileSink} for files and other devices. */
 function createSink(stream: Sink, descriptor: number): Sink {
   const stats = fstatSync(descriptor);
   const isStream = isatty(descriptor) || stats.isFIFO() || stats.isSocket();

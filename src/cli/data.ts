@@ -20,7 +20,7 @@ export function parseTtl(args: Args): SetOptions {
   throw new UsageError(`Option --ttl is "${args.text('ttl')}", expected a time from 1ms to ${daysMax}d`);
 }
 
-/** Reads the value in an argument. `-` stands for all bytes of standard input. */
+/** Reads the value given in a command-line argument. If the argument is `-`, the value is all of standard input. */
 export async function readValue(text: string, label: string, args: Args, context: Context): Promise<Uint8Array> {
   if (text !== '-') return args.has('base64') ? fromBase64(text, label) : encodeUtf8(checkWellFormed(text, label));
   if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);

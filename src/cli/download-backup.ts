@@ -36,8 +36,8 @@ export interface DownloadedPart {
 type DownloadOptions = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
 
 /**
- * Downloads a backup from the first of `endpoints` that sends one. It contains every write that was acknowledged before the call. The parts
- * are a valid file only if the iteration ends without an error.
+ * Downloads a backup from the first of `endpoints` that sends one. The backup contains every write that was acknowledged before the call. The yielded parts
+ * form a valid file only if the iteration ends without an error.
  *
  * @throws OxideError `unavailable` when no endpoint sends a backup, or when the backup is cut off or damaged
  */
@@ -94,7 +94,8 @@ class BackupConnection {
         },
       },
     );
-    // A node may sort its data for minutes before it sends the first part. It is alive as long as it responds to other calls.
+    // A node may sort its data for minutes before it sends the first part. Its responses to these status calls keep the
+    // connection from timing out meanwhile.
     this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS_CALL), timeoutMs);
     this.#signal = signal;
     signal.addEventListener('abort', this.#onAbort);

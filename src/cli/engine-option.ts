@@ -1,4 +1,4 @@
-/** The storage options that all commands which start nodes share. */
+/** The storage options that are shared by all commands that start nodes. */
 import { omitUndefined } from '../lib/options.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';

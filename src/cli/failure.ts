@@ -44,7 +44,7 @@ export class CommandError extends Error {
   }
 }
 
-/** Describes an error to the user. `code` is for `--json`, and `message` is one sentence without a final period. */
+/** The description of an error for the user. `code` is for `--json`, and `message` is one sentence without a final period. */
 export interface ErrorReport {
   readonly exitCode: number;
   readonly code: string;

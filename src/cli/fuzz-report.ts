@@ -15,13 +15,18 @@ export function formatProgress(totals: Totals, seedCount: number, elapsedMs: num
   return `${bar} ${totals.seeds} of ${seedCount} seeds, ${remainingSeconds} s left${failuresText}`;
 }
 
-export function describeTotals(profile: ProfileName, totals: Totals, seconds: number, jobs: number): readonly string[] {
+export function describeTotals(
+  profile: ProfileName,
+  totals: Totals,
+  seconds: number,
+  threadCount: number,
+): readonly string[] {
   const seedsPerMinute = Math.round((totals.seeds / seconds) * 60);
   const hours = totals.simulatedMs / 3_600_000;
-  const speedup = Math.round(totals.simulatedMs / 1000 / seconds / jobs);
+  const speedup = Math.round(totals.simulatedMs / 1000 / seconds / threadCount);
   const vacuousPercent = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
   const lines = [
-    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speedup} × real time on each of ${jobs} threads`,
+    `${profile}: ${totals.seeds} seeds in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} cluster-hours, ${speedup} × real time on each of ${threadCount} threads`,
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
     // The faults are sorted by name, so that two reports can be compared line by line.
@@ -47,7 +52,9 @@ export function describeFailure(
   shrinkResult: ShrinkResult | undefined,
   fuzzRun: {
     readonly profile: ProfileName;
+    /** The name of the mutant that the run uses (`--broken`), if any. */
     readonly broken: string | undefined;
+    /** The numbers of the faults that the run leaves out (`--omit`). */
     readonly omit: ReadonlySet<number>;
   },
 ): readonly string[] {

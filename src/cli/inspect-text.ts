@@ -96,8 +96,8 @@ function formatSnapshot({ name, bytes, format, index, term, versions }: Snapshot
 
 function formatTree(tree: TreeReport | undefined): readonly string[] {
   if (tree === undefined) return [];
-  const horizon = tree.horizon === 0 ? '' : `, history before ${tree.horizon} may be gone`;
-  const lines = [`  ${'tree'.padEnd(12)}lsm/${tree.manifest}${horizon}`];
+  const compactionText = tree.horizon === 0 ? '' : `, history before ${tree.horizon} may be gone`;
+  const lines = [`  ${'tree'.padEnd(12)}lsm/${tree.manifest}${compactionText}`];
   if (tree.checkpoint !== undefined) {
     const { name, index, term, bytes } = tree.checkpoint;
     lines.push(`    checkpoint: index ${index}, term ${term}, ${name}, ${formatBytes(bytes)}`);

@@ -1,5 +1,6 @@
 /**
- * Writes the output file of a command, which has a temporary name until it is complete. Pipes and devices are written directly.
+ * Writes the output file of a command. A regular file has a temporary name until it is complete. Pipes and devices are written
+ * directly.
  */
 import {
   type Stats,
@@ -47,8 +48,8 @@ export function openOutput(path: string, context: Context, signal: StopSignal): 
   if (path === '') throw new UsageError('FILE is empty');
   if (STDOUT_PATHS.has(path)) return openStandardOutput(context);
   const stats = wrapSystemCall('open', path, () => statSync(path, { throwIfNoEntry: false }));
-  // A regular file below /dev or /proc is not replaced, because it is already open. For example, /dev/stderr may lead to a file
-  // that the shell has redirected the stream to.
+  // A path below /dev or /proc may lead to a regular file that is already open, so that file must not be replaced. For example,
+  // the shell may have redirected /dev/stderr to a file.
   const shouldReplace = stats === undefined || (stats.isFile() && !/^\/(?:dev|proc)\//.test(path));
   if (!shouldReplace) return new StreamFile(path, context, signal);
   if (stats !== undefined) wrapSystemCall('write', path, () => accessSync(path, constants.W_OK));
@@ -70,8 +71,8 @@ export function resolveLinks(path: string): string {
 }
 
 /**
- * Removes an incomplete file or directory when the process exits, even after a second Ctrl-C. Returns a function that removes it
- * at once.
+ * Removes an incomplete file or directory when the process exits, even after a second Ctrl-C. Returns a function that does the
+ * removal immediately.
  */
 export function removeOnExit(path: string): () => void {
   const remove = (): void => {
@@ -121,12 +122,12 @@ class StreamFile implements OutputFile {
 
   async write(chunk: string | Uint8Array): Promise<void> {
     const bytes = typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
-    let remainingBytes: Uint8Array = bytes;
+    let unwrittenPart: Uint8Array = bytes;
     let waitMs = 1;
     // The loop runs even without data, because the reader of a named pipe waits until the pipe is opened.
-    while ((remainingBytes.length > 0 || this.#descriptor === undefined) && !this.#signal.isStopped) {
-      const writtenBytes = wrapSystemCall('write to', this.#path, () => this.#writeSome(remainingBytes));
-      remainingBytes = remainingBytes.subarray(writtenBytes);
+    while ((unwrittenPart.length > 0 || this.#descriptor === undefined) && !this.#signal.isStopped) {
+      const writtenBytes = wrapSystemCall('write to', this.#path, () => this.#writeSome(unwrittenPart));
+      unwrittenPart = unwrittenPart.subarray(writtenBytes);
       waitMs = writtenBytes > 0 ? 1 : Math.min(2 * waitMs, RETRY_MS_MAX);
       if (writtenBytes === 0) await new Promise<void>((resolve) => void setTimeout(resolve, waitMs));
     }

@@ -40,7 +40,7 @@ export class FileSink implements Sink {
     this.#onError = listener;
   }
 
-  /** Files need no back-pressure. */
+  /** Does nothing: writes to a file are synchronous, so there is never a `drain` event. */
   once(): void {}
 }
 
@@ -50,7 +50,7 @@ export function writeAll(descriptor: number, chunk: string | Uint8Array): void {
   for (let offset = 0; offset < bytes.length;) offset += writeSync(descriptor, bytes, offset);
 }
 
-/** Matches a command in a message that the user may copy. */
+/** Matches the start of an `oxide-kv` command line that a message suggests to the user. */
 const COMMAND_PATTERN = /(?<![\w/.-]|npx )oxide-kv (?=[a-z])/g;
 
 /** Writes to one stream. After a broken pipe it drops all output, and {@link CliOutput.closed} resolves. */
@@ -103,7 +103,7 @@ export class CliOutput {
     return this.#sink.write(chunk);
   }
 
-  /** Calls back once when the buffer has been written. */
+  /** Calls `listener` once, when the stream's buffer has drained. */
   once(event: 'drain', listener: () => void): void {
     this.#sink.once(event, listener);
   }

@@ -1,6 +1,6 @@
 /**
- * Notices when files are saved. It polls their paths, because `fs.watch` loses a file that an editor saves by renaming another
- * over it, and reports nothing on many network and container file systems.
+ * Detects when files are saved, by polling their paths. `fs.watch` is not used for two reasons: it loses track of a file when an
+ * editor saves by renaming a temporary file over it, and it reports nothing on many network and container file systems.
  */
 import { stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,7 +24,8 @@ export class SaveWatcher {
   }
 
   /**
-   * Resolves after a file has changed, or when `signal` aborts. A save may be several writes, so it waits until the changes stop.
+   * Resolves after a file has changed, or when `signal` aborts. A save may consist of several writes, so this method waits until
+   * the changes stop.
    */
   async waitForSave(signal: AbortSignal): Promise<void> {
     let isSaved = false;

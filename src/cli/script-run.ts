@@ -11,7 +11,10 @@ import { readAll } from './context.ts';
 import { CommandError, UsageError } from './failure.ts';
 
 const SCRIPT_BYTES_MAX = 1024 * 1024;
-/** This level includes elections, commits and log truncations. Rejections and pre-votes appear only in the JSON output. */
+/**
+ * The highest event level that the text output shows. It includes elections, commits and log truncations. Rejections and
+ * pre-votes appear only in the JSON output.
+ */
 const PRINTED_LEVEL_MAX: EventLevel = 2;
 
 /** Reads and parses a script. @throws UsageError if the script cannot be read or has an invalid line */

@@ -6,7 +6,7 @@ import type { Args, Options } from './args.ts';
 import { readAll } from './context.ts';
 import { UsageError } from './failure.ts';
 
-/** A longer file is certainly the wrong one. */
+/** A file longer than this is certainly not a secret, but a wrong path. */
 const SECRET_BYTES_MAX = 65_536;
 
 export const SECRET_OPTION: Options = {

@@ -1,4 +1,4 @@
-/** Serves the page with the tour and the levels, for `learn` and `lesson FILE`. */
+/** Serves the web page with the Raft tour and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
 import { renderUnicodeCompact } from 'uqr';
 import { PageServer } from '../demo/web/server/page-server.ts';
 import { isLoopback, parseHost } from './addresses.ts';

@@ -45,8 +45,8 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
   const progress = new ProgressLine(context, args);
   let bytes = 0;
   try {
-    // The download does not use this client. The client checks that the endpoints belong to one cluster, and reports why a
-    // connection fails or takes long.
+    // The download does not use the client that `withCluster` opens. That client only checks that the endpoints belong to one
+    // cluster, and reports why a connection fails or is slow.
     await withCluster(args, context, async () => {
       for await (const part of downloadBackup(endpoints, options)) {
         await file.write(part.bytes);
@@ -87,7 +87,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   const path = args.positional(1);
   const pipedBytes = await readIfStream(path, 'restore', context);
   if (pipedBytes === undefined) checkClock(path);
-  const source = new BackupRestorer(pipedBytes === undefined ? realpathSync(path) : path, undefined, pipedBytes);
+  const restorer = new BackupRestorer(pipedBytes === undefined ? realpathSync(path) : path, undefined, pipedBytes);
   const signal = context.watchSignals();
   // The directory gets its final name once it is complete. The suffix is random, since process ids repeat in containers.
   const temporaryDirectory = `${directory}.part-${crypto.randomUUID().slice(0, 8)}`;
@@ -96,14 +96,14 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
   let doneBytes = 0;
   const showProgress = ({ bytes: stepBytes, file }: ReadProgress): void => {
     doneBytes += stepBytes;
-    progress.show(formatProgressBar(doneBytes, source.totalBytes * (nodes + 1), file));
+    progress.show(formatProgressBar(doneBytes, restorer.totalBytes * (nodes + 1), file));
   };
   try {
-    const summary = await runInSlices(source.verify(), signal, showProgress);
+    const summary = await runInSlices(restorer.verify(), signal, showProgress);
     const identity = ClusterIdentity.open(new NodeFileSystem(), temporaryDirectory, nodes, engine, name);
     const epochMs = Date.now();
     for (const nodeId of identity.initialMembers) {
-      const work = source.restore({
+      const work = restorer.restore({
         directory: identity.getNodeDirectory(nodeId),
         nodeId,
         initialMembers: identity.initialMembers,
@@ -130,7 +130,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     throw error;
   } finally {
     progress.clear();
-    source.close();
+    restorer.close();
     removeTemporaryDirectory();
     signal.release();
   }
@@ -192,6 +192,6 @@ async function runInSlices<T>(
       sliceStartMs = performance.now();
     }
     // Throwing into the generator lets it close its files.
-    if (signal.isStopped) work.throw(new Error('It was interrupted'));
+    if (signal.isStopped) work.throw(new Error('The restore was interrupted'));
   }
 }

@@ -18,8 +18,8 @@ export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
 const READINESS_TIMEOUT_MS = 900;
 
 /**
- * The exit codes for errors that mean that the store did not serve the request. Scripts must be able to distinguish these errors
- * from "not found".
+ * The exit codes for requests that the store did not serve. They differ from `EXIT.failed`, so that scripts can distinguish these
+ * errors from "not found".
  */
 const NO_RESPONSE_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
@@ -74,7 +74,7 @@ function parseCredentials(args: Args, env: Context['env']): Pick<ConnectOptions,
   throw new UsageError(`${args.has('user') ? 'Option --user' : 'OXIDE_KV_USER'} is not of the form NAME:PASSWORD`);
 }
 
-/** Runs `use` with a client of the command's clusters, and closes it. */
+/** Runs `use` with a client that is connected to the command's endpoints, and closes the client afterwards. */
 export async function withStore<T>(
   args: Args,
   context: Context,
@@ -88,7 +88,7 @@ export async function withStore<T>(
       pendingChange ?? (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
     );
   };
-  const stopWaiting = startWaitReporter(context, findWaitReason);
+  const stopWaitReporter = startWaitReporter(context, findWaitReason);
   try {
     client = await openClient(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
       throw convertConnectError(error) ?? error;
@@ -97,13 +97,14 @@ export async function withStore<T>(
   } catch (error) {
     const exitCode = error instanceof OxideError ? NO_RESPONSE_EXIT_CODES.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
-    // With a cluster that has no majority, the only symptom is a timeout, so the message points to `status`, which shows more.
+    // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which shows the
+    // cause.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const endpointOption = args.has('endpoint') ? ` -e ${endpoints}` : '';
     const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
     throw new CommandError(error.code, message, { cause: error, exitCode });
   } finally {
-    stopWaiting();
+    stopWaitReporter();
     await client?.close();
   }
 }

@@ -1,4 +1,7 @@
-/** Runs the test server until a signal ends it. `serve --test` and `oxide-etcd` differ only in their flags and their output. */
+/**
+ * Runs the test server until a signal ends it. `serve --test` and `oxide-etcd` both use this module, and differ only in their
+ * flags and their output.
+ */
 import { networkInterfaces } from 'node:os';
 import { type Address, isWildcardHost } from '../net/address.ts';
 import type { TestStore, TestStoreOptions } from '../sim/script/test-server.ts';

@@ -85,7 +85,7 @@ function checkOptionConflicts(args: Args): void {
   );
 }
 
-/** Returns the number of nodes in a data directory, or undefined for a new one. */
+/** Returns the number of nodes in a data directory, or undefined if the directory does not hold a cluster yet. */
 async function countExistingNodes(dataDir: string | undefined): Promise<number | undefined> {
   if (dataDir === undefined) return undefined;
   const { ClusterIdentity } = await import('../../cluster/identity.ts');
@@ -134,7 +134,7 @@ async function startPausedSimulation(options: ClusterOptions): Promise<ShownClus
   return await VirtualCluster.start({
     ...options,
     seed: options.seed ?? DEFAULT_SEED,
-    mutantRegistry: mutantRegistry,
+    mutantRegistry,
   });
 }
 

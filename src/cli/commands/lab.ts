@@ -117,7 +117,7 @@ async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSig
   }
 }
 
-/** Returns undefined, and prints nothing, if the check is aborted or interrupted. */
+/** Checks the student's node once, and prints the report. Returns undefined, and prints nothing, if `signal` aborts the check. */
 async function checkAndPrint(
   { path, seed, args, context }: CheckOptions,
   signal: AbortSignal,
@@ -156,8 +156,8 @@ async function checkAndPrint(
 }
 
 /**
- * Writes the failure page, and returns its link. An error, such as a read-only directory, is returned as `problem` instead of
- * thrown, because the report is useful without the page.
+ * Writes the web page that shows a failed run step by step, and returns its link. An error, such as a read-only directory, is
+ * returned as `problem` instead of thrown, because the report is useful without the page.
  */
 async function tryWriteFailurePage({ outcome }: LabResult, path: string): Promise<{ link?: string; problem?: string }> {
   if (outcome.kind !== 'failed' || outcome.failure.steps.length === 0) return {};

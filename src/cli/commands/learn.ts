@@ -1,4 +1,4 @@
-/** `oxide-kv learn`: serves the page with the tour and the levels, to one student or to a class. */
+/** `oxide-kv learn`: serves the web page with the Raft tour and the game levels, to one student or to a class. */
 import type { CliCommand } from '../command.ts';
 import { SERVER_OPTIONS, servePage } from '../serve-page.ts';
 

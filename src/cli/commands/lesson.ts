@@ -1,4 +1,4 @@
-/** `oxide-kv lesson`: serves a level from a file to the browser, or checks it. */
+/** `oxide-kv lesson`: reads a game level from a file, and serves it to the browser, prints a link to it, or checks it. */
 import type { Level } from '../../demo/lessons/level.ts';
 import type { ShownCluster } from '../../sim/time-travel/api.ts';
 import { checkActionArgs } from '../args.ts';
@@ -63,12 +63,12 @@ async function runLevelCheck(level: Level, isJson: boolean, context: Context): P
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   const { Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
-  const counts = { good: 0, bad: 0 };
+  const counts = { passed: 0, failed: 0 };
   const printFindings = async (cluster: ShownCluster): Promise<void> => {
     const executor = new Executor(cluster);
     try {
       for await (const { hasPassed, text } of checkLevel(level, executor)) {
-        counts[hasPassed ? 'good' : 'bad'] += 1;
+        counts[hasPassed ? 'passed' : 'failed'] += 1;
         if (isJson) out.json({ ok: hasPassed, text });
         else out.line(`${hasPassed ? 'ok    ' : 'FAILED'} ${text}`);
       }
@@ -77,11 +77,11 @@ async function runLevelCheck(level: Level, isJson: boolean, context: Context): P
     }
   };
   const start = (): Promise<ShownCluster> =>
-    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, mutantRegistry: mutantRegistry });
+    VirtualCluster.start({ nodes: level.nodes, seed: level.seed, mutantRegistry });
   await runUntilStopped(start, context, async (cluster, stopped) => {
     const isDone = await Promise.race([cluster.then(printFindings).then(() => true), stopped]);
     if (isDone !== true) throw new CommandError('stopped', 'The check was stopped');
   });
-  if (!isJson) err.line(`"${level.title}": ${counts.good} checks passed, ${counts.bad} failed`);
-  return counts.bad === 0 ? EXIT.ok : EXIT.failed;
+  if (!isJson) err.line(`"${level.title}": ${counts.passed} checks passed, ${counts.failed} failed`);
+  return counts.failed === 0 ? EXIT.ok : EXIT.failed;
 }

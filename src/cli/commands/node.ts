@@ -144,8 +144,9 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
 }
 
 interface Addresses {
-  /** `addr` is advertised to the other nodes, and `client` is advertised to clients. */
+  /** The address that is advertised to the other nodes. */
   readonly addr: Address;
+  /** The address that is advertised to clients. */
   readonly client: Address;
   readonly listen: Address;
   readonly clientListen: Address;
@@ -206,7 +207,7 @@ function readClusterName(args: Args): string | undefined {
   return name;
 }
 
-/** Returns the commands that add a node which was started with `--join`. */
+/** Returns the `member` commands that the user must run to add this node to the cluster after starting it with `--join`. */
 function formatAddCommands({ id, addr, wasInitialMember }: StandaloneNodeOptions): string {
   const addCommand = `oxide-kv member add ${id} ${addr}`;
   return wasInitialMember === true
@@ -252,7 +253,8 @@ async function runNode(
       if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);
-    // `printEvents` returns a function that stops the logging, so the events of a requested shutdown are not logged.
+    // Logging starts now. `printEvents` returns the function that stops it, which is called at the stop signal, so that the
+    // events of the shutdown are not logged.
     else void stopped.then(printEvents(node, startedMs, args, context));
     if (!args.has('json')) void stopped.then(() => out.line('Stopping'));
     const reason = await Promise.race([node.exited, stopped.then(() => undefined)]);

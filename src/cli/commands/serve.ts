@@ -192,7 +192,7 @@ async function serveTestCluster(args: Args, host: string, context: Context): Pro
   });
 }
 
-/** Resolves with the reasons once disk failures leave no majority. */
+/** Resolves once so many disks have failed that no majority remains. The result lists the error of each failed node. */
 async function waitForDiskFailures(cluster: ClusterHandle): Promise<string> {
   return await new Promise((resolveReasons) => {
     cluster.onEvent(({ kind }) => {

@@ -40,9 +40,9 @@ interface FuzzRun {
   readonly broken: string | undefined;
   /** The numbers of the faults to skip. */
   readonly omit: ReadonlySet<number>;
-  /** The number of threads. */
-  readonly jobs: number;
-  readonly doubledEvery: number;
+  readonly threadCount: number;
+  /** Every Nth seed is run twice, to check that the simulation is deterministic. 0 disables this check. */
+  readonly rerunEvery: number;
 }
 
 /** Exits with 0 if all invariants held, and with 1 if a violation was found. */
@@ -74,7 +74,7 @@ export const command: CliCommand = {
   async run(args, context) {
     if (args.text('broken') === 'list') {
       for (const { name, description } of MUTANTS)
-        if (args.has('json')) context.out.json({ name, description: description });
+        if (args.has('json')) context.out.json({ name, description });
         else context.out.line(`${name.padEnd(34)} ${description}`);
       return EXIT.ok;
     }
@@ -112,8 +112,8 @@ function parseFuzzRun(args: Args): FuzzRun {
     seeds,
     broken,
     omit,
-    jobs: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
-    doubledEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, RERUN_EVERY),
+    threadCount: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
+    rerunEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, RERUN_EVERY),
   };
 }
 
@@ -154,14 +154,14 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
   const settings = {
     profile: fuzzRun.profile,
     seeds: args.text('seeds') ?? '1..1000',
-    jobs: fuzzRun.jobs,
+    jobs: fuzzRun.threadCount,
     broken: fuzzRun.broken ?? null,
   };
   const file = args.text('results');
   if (file !== undefined) appendResult(file, { kind: 'sim', ...settings, seconds, ...convertTotalsToJson(totals) });
   if (args.has('json')) out.json({ ...settings, seconds, ...convertTotalsToJson(totals) });
   else {
-    for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.jobs)) out.line(line);
+    for (const line of describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.threadCount)) out.line(line);
     const [firstFailure] = totals.failures;
     if (firstFailure !== undefined) reportFailure(fuzzRun, firstFailure, isStopped ? 0 : SHRINK_RUNS_MAX, context);
     if (isStopped) err.line('Stopped before all seeds were run');
@@ -170,16 +170,16 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
   return totals.failures.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** Runs all seeds on all threads. With `--broken`, it ends with the first violation. */
+/** Runs the seeds in batches on a pool of threads. With `--broken`, the run ends at the first violation. */
 async function runBatches(
   fuzzRun: FuzzRun,
   context: Context,
   onProgress: (totals: Totals) => void,
 ): Promise<{ readonly totals: Totals; readonly isStopped: boolean }> {
-  const { profile, broken, doubledEvery: rerunEvery } = fuzzRun;
+  const { profile, broken, rerunEvery: rerunEvery } = fuzzRun;
   const pool = await openPool<Batch, Totals>('seeds', {
-    minThreads: fuzzRun.jobs,
-    maxThreads: fuzzRun.jobs,
+    minThreads: fuzzRun.threadCount,
+    maxThreads: fuzzRun.threadCount,
   });
   const signal = context.watchSignals();
   const batches = splitIntoBatches(fuzzRun.seeds, SEEDS_PER_BATCH[profile]);
@@ -200,7 +200,7 @@ async function runBatches(
     }
   };
   try {
-    await Promise.all(Array.from({ length: fuzzRun.jobs }, runWorker));
+    await Promise.all(Array.from({ length: fuzzRun.threadCount }, runWorker));
   } catch (error) {
     if (!state.isStopped) throw new OxideError('unavailable', getErrorMessage(error), { cause: error });
   } finally {
@@ -210,7 +210,10 @@ async function runBatches(
   return state;
 }
 
-/** Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs. It is 0 after Ctrl-C. */
+/**
+ * Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs; the caller passes 0 after
+ * Ctrl-C.
+ */
 function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: number, context: Context): void {
   const { profile, broken } = fuzzRun;
   const options: RunOptions = { seed: seedFailure.seed, ...(broken === undefined ? {} : { broken }) };

@@ -50,7 +50,7 @@ async function triggerNodeSnapshots(args: Args, context: Context): Promise<numbe
   const isJson = args.has('json');
   const exitCodes = new Set<number>();
   for (const endpoint of parseClusters(args, context.env).flat()) {
-    const stopWaiting = startWaitReporter(context, async () => `${endpoint} has not saved its snapshot yet`);
+    const stopWaitReporter = startWaitReporter(context, async () => `${endpoint} has not saved its snapshot yet`);
     try {
       const index = await withNode(endpoint, readConnectOptions(args, context), (client) => client.compact());
       if (isJson) context.out.json({ endpoint, index });
@@ -64,7 +64,7 @@ async function triggerNodeSnapshots(args: Args, context: Context): Promise<numbe
       else context.err.line(`${endpoint} has saved no snapshot: ${message}`);
       exitCodes.add(connectFailure === undefined ? EXIT.failed : EXIT.unavailable);
     } finally {
-      stopWaiting();
+      stopWaitReporter();
     }
   }
   // If the endpoints had different outcomes, the command as a whole has failed.

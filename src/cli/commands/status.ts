@@ -65,7 +65,7 @@ export const command: CliCommand = {
       Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
     let shards: readonly (readonly EndpointStatus[])[] = [];
     let unreadyReasons: readonly string[] = ['Not all nodes have answered yet'];
-    const stopWaiting = startWaitReporter(context, async () => unreadyReasons[0]);
+    const stopWaitReporter = startWaitReporter(context, async () => unreadyReasons[0]);
     try {
       [shards, unreadyReasons] = await poll();
       while (unreadyReasons.length > 0 && performance.now() < deadlineMs) {
@@ -73,9 +73,10 @@ export const command: CliCommand = {
         [shards, unreadyReasons] = await poll();
       }
     } finally {
-      stopWaiting();
+      stopWaitReporter();
     }
-    // The statuses are fetched again, because they may be from before the election, or before the nodes had caught up.
+    // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes had
+    // caught up.
     if (args.has('wait') && unreadyReasons.length === 0) shards = await queryAll();
     const hasLeader = shards.every((statuses) => findLeaderId(statuses) !== undefined);
     if (args.has('json')) {
@@ -116,11 +117,17 @@ interface EndpointStatus {
   /** The status of the node, or undefined if it did not respond. */
   readonly status?: StatusDocument;
   readonly errorMessage?: string;
-  /** The member's id, if it runs on another machine and accepts only local clients, so that it cannot be queried. */
+  /**
+   * Set only for a member that cannot be queried, because it runs on another machine and accepts only local clients. The value is
+   * that member's id.
+   */
   readonly localOnlyId?: number;
 }
 
-/** Queries all endpoints of a cluster in parallel. Without `--node`, it then queries the other members that they report. */
+/**
+ * Queries all endpoints of a cluster in parallel. Without `--node`, it then also queries the other members that those endpoints
+ * report.
+ */
 async function queryCluster(
   initialEndpoints: readonly string[],
   args: Args,
@@ -134,10 +141,10 @@ async function queryCluster(
     for (const endpoint of endpoints) queriedEndpoints.add(endpoint);
     statuses.push(...(await Promise.all(endpoints.map((endpoint) => queryEndpoint(endpoint, options)))));
     if (args.has('node')) break;
-    const ids = new Set(statuses.map((node) => getNumber(node, 'raft', 'id')));
+    const respondedIds = new Set(statuses.map((node) => getNumber(node, 'raft', 'id')));
     const discoveredEndpoints = statuses.flatMap(({ endpoint, status = {} }) =>
       parseStatusMembers(status)
-        .filter((member) => member.client !== '' && !ids.has(member.id) && !isLocalOnly(member, status))
+        .filter((member) => member.client !== '' && !respondedIds.has(member.id) && !isLocalOnly(member, status))
         .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
     endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
@@ -146,8 +153,8 @@ async function queryCluster(
 }
 
 /**
- * Whether a member accepts only local clients, as it does with `--secret`, and runs on a different machine than the node that
- * reported `status`.
+ * Whether a member is out of reach because it accepts only local clients (the default with `--secret`) and runs on another
+ * machine. "Another machine" is relative to the node that reported `status`.
  */
 function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
@@ -180,8 +187,8 @@ async function queryEndpoint(endpoint: string, options: ConnectOptions): Promise
 }
 
 /**
- * Returns the id of the leader with the highest term. If no leader responded, returns a local-only member that other nodes
- * follow.
+ * Returns the id of the leader with the highest term. The leader may accept only local clients and so not respond; its id is then
+ * taken from the nodes that follow it.
  */
 function findLeaderId(statuses: readonly EndpointStatus[]): number | undefined {
   const leaders = statuses.filter((node) => getText(node, 'raft', 'role') === 'leader');
@@ -199,7 +206,7 @@ function getNodeId(node: EndpointStatus): number {
 const HEADER: readonly string[] =
   'NODE ENDPOINT ROLE TERM LEADER COMMIT APPLIED LAST WAL FREE ENGINE KEYS REVISION VERSION'.split(' ');
 
-/** Lists the cluster names, which a joining node needs. Normally there is only one. */
+/** Returns a line for each cluster name, because the user needs the name to join a new node. Normally there is only one name. */
 function listClusterNames(statuses: readonly EndpointStatus[]): readonly string[] {
   const names = statuses.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
@@ -224,6 +231,10 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
   return Array.from(nodesByProblem, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }
 
+/**
+ * Labels for the `storage` field of a status. `short` means that the node has run out of a resource other than disk space, such
+ * as file descriptors.
+ */
 const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['full', 'disk full'],
   ['short', 'cannot write'],
@@ -238,7 +249,7 @@ function formatState(node: EndpointStatus): string {
 
 function formatStatusTable(statuses: readonly EndpointStatus[]): readonly string[] {
   const sorted = statuses.toSorted((a, b) => getNodeId(a) - getNodeId(b));
-  const cells = sorted.map((node) =>
+  const rows = sorted.map((node) =>
     node.status === undefined
       ? [String(node.localOnlyId ?? '?'), node.endpoint, sanitize(node.errorMessage ?? '')]
       : [
@@ -258,7 +269,7 @@ function formatStatusTable(statuses: readonly EndpointStatus[]): readonly string
           getText(node, 'version') || '?',
         ].map(sanitize),
   );
-  return formatTable([HEADER, ...cells]);
+  return formatTable([HEADER, ...rows]);
 }
 
 /** Formats a number of bytes, or `?` if the node does not report it. */
@@ -275,7 +286,10 @@ function formatRole(node: EndpointStatus): string {
   return self.role === 'learner' || self.role === 'promoting' ? 'learner' : role;
 }
 
-/** Returns a note on a leader: the target of its leadership transfer, or `(lease)` if its lease outlasts the next heartbeat. */
+/**
+ * Returns a suffix for the role of a leader: the target of its leadership transfer, or `(lease)` if its read lease outlasts the
+ * next heartbeat.
+ */
 function formatLeaderNote(node: EndpointStatus): string {
   const targetId = getNumber(node, 'raft', 'transfer_to');
   if (targetId !== 0) return ` (transfers to ${targetId})`;

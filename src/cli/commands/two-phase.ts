@@ -122,7 +122,10 @@ leader after half a second. Replicating the decision keeps two-phase commit from
     return this.#transactAs('reader', (tx) => tx.getText(name));
   }
 
-  /** Prints a text and all keys of both stores. Locks and transaction records are ordinary keys, so they appear too. */
+  /**
+   * Prints the narration of a step, followed by all keys of both shards. Locks and transaction records are ordinary keys, so they
+   * appear too.
+   */
   async #printStep(text: string, isLast?: boolean): Promise<void> {
     const columns = await Promise.all(this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)));
     const [shardALines = [], shardBLines = []] = columns;

@@ -14,7 +14,7 @@ export const HONOURED_FLAGS: Options = {
   '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
   '--name NAME': 'The name in the member list (default "default")',
   '--cert-file FILE': 'The server certificate for https URLs',
-  '--key-file FILE': 'The private key for --cert',
+  '--key-file FILE': 'The private key for --cert-file',
   '--trusted-ca-file FILE': 'Require client certificates signed by this CA',
   '--client-cert-auth': 'Require client certificates; needs --trusted-ca-file',
   '--auto-tls': 'Generate a self-signed server certificate',
@@ -32,7 +32,7 @@ const IGNORED_SWITCHES = `
   peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-port stop-grpc-service-on-defrag
   strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
 
-/** The ignored flags that take a value. limits.ts rejects some of them, where ignoring the value could mislead a test. */
+/** The ignored flags that take a value. limits.ts rejects those for which ignoring the value could make a test misleading. */
 const IGNORED_OPTIONS = `
   auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
   backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cipher-suites client-cert-allowed-hostname

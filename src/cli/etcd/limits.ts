@@ -1,7 +1,7 @@
 /**
  * Checks the flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a faulty test pass, or
- * would split a cluster into separate stores. If ignoring it would make a test that depends on it fail visibly, a warning is
- * enough.
+ * would split a cluster into separate stores. Other flags only cause a warning, because a test that depends on them fails visibly
+ * anyway.
  */
 import { TXN_OPERATIONS_MAX } from '../../kv/operation.ts';
 import { LIMITS } from '../../net/protocol.ts';
@@ -24,7 +24,7 @@ export function checkLimits(args: Args): readonly string[] {
   const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
   const operationsReason = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;
   const bytesReason = `a request has at most ${LIMITS.requestBytesMax} bytes`;
-  const rejections: readonly Rule[] = [
+  const rejectionRules: readonly Rule[] = [
     ['config-file', true, 'pass its settings as flags or as ETCD_* variables'],
     ['initial-cluster', members.size > 1, ONE_PROCESS_REASON],
     ['initial-cluster-state', args.text('initial-cluster-state') !== 'new', ONE_PROCESS_REASON],
@@ -42,7 +42,7 @@ export function checkLimits(args: Args): readonly string[] {
       'there is no quota. Send "disk n1 full" to /do',
     ],
   ];
-  const warnings: readonly Rule[] = [
+  const warningRules: readonly Rule[] = [
     ['max-txn-ops', readNumber('max-txn-ops') > TXN_OPERATIONS_MAX, operationsReason],
     ['max-request-bytes', readNumber('max-request-bytes') > LIMITS.requestBytesMax, bytesReason],
     [
@@ -56,9 +56,9 @@ export function checkLimits(args: Args): readonly string[] {
     rules
       .filter(([name, applies]) => applies && args.has(name))
       .map(([name, , reason]) => `Cannot honour --${name}=${args.text(name)}: ${reason}`);
-  const [rejection] = describeMatchingRules(rejections);
+  const [rejection] = describeMatchingRules(rejectionRules);
   if (rejection !== undefined) throw new UsageError(rejection);
-  return describeMatchingRules(warnings);
+  return describeMatchingRules(warningRules);
 }
 
 type Rule = readonly [flag: string, applies: boolean, reason: string];

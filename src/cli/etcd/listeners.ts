@@ -55,6 +55,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
     const [, scheme = '', rest = ''] = /^(https?|unix):(?:\/\/)?(.+)$/.exec(url) ?? [];
     if (scheme === 'unix') return { scheme, host: resolve(rest), port: 0 };
     const [, host, port] = /^(.*):(\d{1,5})\/?$/.exec(rest) ?? [];
+    // `tryParseAddress` rejects port 0, which is allowed here, so port 1 is validated in its place.
     const address = tryParseAddress(`${host || '0.0.0.0'}:${Number(port) === 0 ? 1 : port}`);
     if (address !== undefined) return { scheme, host: address.host, port: Number(port) };
     throw new UsageError(`Option --${flag} has "${url}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`);
@@ -63,7 +64,7 @@ function readUrls(args: Args, flag: string): readonly Url[] {
 
 /**
  * Expands the URLs and removes duplicates, so that there is one URL for each socket. For example, `localhost` and `127.0.0.1` may
- * both be given.
+ * both be given, and name the same socket.
  */
 function listSockets(urls: readonly Url[]): readonly Url[] {
   const sockets = new Map<string, Url>();

@@ -33,7 +33,7 @@ const HELP: Omit<CliCommand, 'run'> = {
   },
 };
 
-/** Runs one command line, and reports every error. @returns the exit code */
+/** Runs one command line, reports every error, and returns the exit code. */
 export async function run(argv: readonly string[], context: Context): Promise<number> {
   try {
     const flags = parseFlags(argv, context.env);
@@ -50,7 +50,7 @@ export async function run(argv: readonly string[], context: Context): Promise<nu
   }
 }
 
-/** Test fixtures parse the first line, and some expect all four lines. */
+/** Formats the output of `--version` as etcd does. Test fixtures parse the first line, and some expect all four lines. */
 function formatVersion(): string {
   const platform = `${process.platform}/${process.arch === 'x64' ? 'amd64' : process.arch}`;
   return `etcd Version: ${ETCD_VERSION}\nGit SHA: oxide-kv-${VERSION}\nGo Version: none\nGo OS/Arch: ${platform}\n`;
@@ -65,7 +65,7 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
     listen,
     name: args.text('name') ?? 'default',
     advertisedUrls: readAdvertisedUrls(args),
-    progressMs: readProgressMs(args),
+    progressMs: readProgressIntervalMs(args),
     isStopped: isTimeStopped(args, context.env),
   };
   const log = createLogger(args, context);
@@ -86,7 +86,7 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
 }
 
 /** As in etcd, zero means the default, and the shortest interval is 100 ms. */
-function readProgressMs(args: Args): number | undefined {
+function readProgressIntervalMs(args: Args): number | undefined {
   const flag = 'watch-progress-notify-interval';
   const ms = args.text(flag) === '0' ? 0 : (args.durationMs(flag) ?? 0);
   return ms === 0 ? undefined : Math.max(ms, 100);

@@ -8,7 +8,7 @@ import type { Certificates } from '../../net/tls.ts';
 const TAG = { integer: 0x02, bits: 0x03, oid: 0x06, text: 0x0c, time: 0x17, sequence: 0x30, set: 0x31 };
 const OID = { commonName: '550403', ecdsaWithSha256: '2a8648ce3d040302' };
 
-/** Returns a new key and its certificate. No authority has signed it, so clients must skip verification, as with etcd. */
+/** Returns a new key and its certificate. No authority has signed the certificate, so clients must skip verification, as with etcd. */
 export function generateCertificate(): Certificates {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = encodeDer(TAG.sequence, encodeDer(TAG.oid, Buffer.from(OID.ecdsaWithSha256, 'hex')));

@@ -24,7 +24,7 @@ const CHUNK_BYTES = 1_048_576;
 const SHA256_BYTES = 32;
 const RECORDS_PER_STEP = 2000;
 /**
- * The page size of a database is a multiple of this. A remainder in the file size therefore shows that a SHA-256 is appended.
+ * The page size of a database is a multiple of this size. If the file size is not a multiple of it, a SHA-256 has been appended.
  * etcd uses the same test.
  */
 const SECTOR_BYTES = 512;
@@ -106,12 +106,13 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
     if (version > 0) keys.set(key, { revision, offset: record.offset, bytes: record.value.length, lease });
     if (recordCount % RECORDS_PER_STEP === 0) yield { file: path, bytes: 0 };
   }
-  // A key whose lease is missing would expire right after the restore. In a file without a checksum, the more likely cause is
-  // damage, so the file is rejected.
+  // A key whose lease is missing is tolerated if the checksum is valid: the key then expires right after the restore. In a file
+  // without a checksum, a missing lease more likely means damage, so the file is rejected.
   for (const { lease, offset } of lacksChecksum ? keys.values() : [])
     if (lease !== 0n && !leases.has(lease))
       throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
-  // A compaction may have removed the newest changes, if they were deletions.
+  // If the newest changes were deletions, a compaction may have removed their records. The store's revision is then the compacted
+  // revision.
   for (const record of reader.readBucket('meta')) {
     if (toLatin1(record.key) === 'finishedCompactRev')
       revision = Math.max(revision, parseRecord(parseCompactedRevision, record, path));

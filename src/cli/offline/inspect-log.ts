@@ -11,7 +11,7 @@ import { type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } fr
 import type { Findings } from './findings.ts';
 import type { EntryRange, LogReport, ReadProgress, SegmentReport } from './report.ts';
 
-/** The report on the log, and the state after its replay. */
+/** The report on the log, and the state that results from replaying the log. */
 export interface LogContents {
   readonly report: LogReport;
   readonly replay: ReplayedLog;

@@ -18,10 +18,11 @@ const NEWLINE = 0x0a;
 /** This is about as much as {@link SnapshotFile.verify} reads in one step. */
 const STEP_BYTES = 1_048_576;
 
-/** The snapshots, and the configuration in the newest one. */
+/** The reports on the snapshots, and the cluster configuration in the newest snapshot. */
 export interface SnapshotContents {
   readonly reports: readonly SnapshotReport[];
   readonly config: Config | undefined;
+  /** The temporary and partly received files. */
   readonly leftovers: readonly string[];
 }
 
@@ -107,7 +108,7 @@ function* verifySnapshot(
   }
 }
 
-/** Throws a CorruptionError if a line that should hold a version cannot be parsed. */
+/** Throws a CorruptionError if a line that should hold a version of a key cannot be parsed. */
 function checkVersions(snapshot: SnapshotFile): void {
   for (const _ of readVersions(snapshot.lines(), snapshot.stateLines, []));
 }

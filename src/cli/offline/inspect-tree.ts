@@ -16,10 +16,11 @@ import type { Findings } from './findings.ts';
 import { inspectSnapshot } from './inspect-snapshots.ts';
 import type { LevelReport, ReadProgress, SnapshotReport, TreeReport } from './report.ts';
 
-/** The tree, and the configuration in its checkpoint. */
+/** The report on the LSM tree, and the cluster configuration in the tree's checkpoint. */
 export interface TreeContents {
   readonly report: TreeReport;
   readonly config: Config | undefined;
+  /** The files that the manifest does not refer to. */
   readonly leftovers: readonly string[];
 }
 
@@ -36,7 +37,7 @@ export function* inspectTree(
 ): Generator<ReadProgress, TreeContents | undefined> {
   const { findings } = options;
   const root = `${directory}/lsm`;
-  // An overlay protects the directory, because `readManifest` removes the remains of an interrupted first start.
+  // `readManifest` deletes the files that an interrupted first start left behind. The overlay keeps those deletions off the disk.
   const overlay = new OverlayFileSystem(fs);
   const foundManifest = findings.tryRead('lsm', () => readManifest({ fs: overlay, directory: root }));
   if (foundManifest === undefined) return undefined;
@@ -130,8 +131,8 @@ function describeLevel(level: number, tables: readonly LevelTable[]): LevelRepor
 }
 
 /**
- * Lists the files that are unreferenced or belong to a partly received checkpoint. The next start removes the former, and may
- * resume the transfer of the latter.
+ * Lists the files that the manifest does not refer to. The next start removes them, unless they belong to a partly received
+ * checkpoint whose transfer can be resumed.
  */
 function listLeftovers(
   fs: FileSystem,

@@ -29,7 +29,10 @@ export interface InspectOptions {
   readonly verify: boolean;
 }
 
-/** Lists the data directories at `path`. That is `path` itself if it belongs to a node, or one for each node of a cluster. */
+/**
+ * Lists the data directories at `path`: either `path` itself if it is a node's directory, or the directory of each node if it is
+ * a cluster's.
+ */
 export function listNodeDirectories(path: string, fs: FileSystem = new NodeFileSystem()): readonly string[] {
   if (fs.exists(`${path}/node.json`)) return [path];
   if (!fs.exists(`${path}/cluster.json`)) return [];
@@ -47,7 +50,7 @@ export function estimateBytesToRead(options: InspectOptions): number {
   return folders.reduce((sum, folder) => sum + measureDirectory(fs, `${path}/${folder}`).bytes, 0);
 }
 
-/** Inspects a directory with a `node.json`. Problems are in the report, and never thrown. */
+/** Inspects the data directory of one node. Problems are listed in the report instead of being thrown. */
 export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeReport> {
   const { fs = new NodeFileSystem(), path, verify } = options;
   const findings = new Findings();
@@ -66,7 +69,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
-  checkNoGap(log, getNewestIndex(tree, snapshots), findings);
+  checkNoGap(log, getCheckpointIndex(tree, snapshots), findings);
   const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => measureDirectory(fs, `${path}/${name}`));
   return {
     path,
@@ -74,7 +77,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
     identity,
     engine: identity?.engine,
     initialMembers: peers?.founders,
-    members: findMembers(log, getNewestConfig(tree, snapshots)),
+    members: findMembers(log, getCheckpointConfig(tree, snapshots)),
     log: log.report,
     snapshots: snapshots.reports,
     tree: tree?.report,
@@ -86,16 +89,16 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   };
 }
 
-function getNewestIndex(tree: TreeContents | undefined, snapshots: SnapshotContents): number {
+function getCheckpointIndex(tree: TreeContents | undefined, snapshots: SnapshotContents): number {
   return tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
 }
 
-function getNewestConfig(
+function getCheckpointConfig(
   tree: TreeContents | undefined,
   snapshots: SnapshotContents,
 ): { readonly index: number; readonly config: Config } | undefined {
   const config = tree?.config ?? snapshots.config;
-  return config === undefined ? undefined : { index: getNewestIndex(tree, snapshots), config };
+  return config === undefined ? undefined : { index: getCheckpointIndex(tree, snapshots), config };
 }
 
 /** Checks that there is no gap between the checkpoint and the log, which would keep the node from starting. */

@@ -55,7 +55,7 @@ export function openKeyValues(options: {
     const { applied: index } = machine;
     const { revision } = machine.store;
     const range = { start: prefix, end: getPrefixEnd(prefix) };
-    const commitIndex = Math.min(index, Math.max(log.commit, newestCheckpoint?.meta.index ?? 0));
+    const commitIndex = Math.min(index, Math.max(log.commitIndex, newestCheckpoint?.meta.index ?? 0));
     const keyValues = store.engine.scan(range, revision);
     const getTtlMs = ({ lease: id }: Version): number | undefined => {
       const lease = machine.leases.get(id);
@@ -71,14 +71,14 @@ export function openKeyValues(options: {
 
 interface LogEntries extends Pick<StoredKeyValues, 'damage'> {
   readonly entries: readonly Entry[];
-  readonly commit: number;
+  readonly commitIndex: number;
 }
 
 function readEntries(fs: FileSystem, path: string): LogEntries {
   const findings = new Findings();
-  const work = inspectLog(fs, path, findings);
+  const inspection = inspectLog(fs, path, findings);
   for (;;) {
-    const step = work.next();
+    const step = inspection.next();
     if (step.done !== true) continue;
     const unreadableFinding = findings.list.find(({ kind }) => kind === 'unreadable');
     if (unreadableFinding !== undefined)
@@ -87,7 +87,7 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
     const { entries, hardState } = step.value.replay;
     return {
       entries,
-      commit: hardState.commit,
+      commitIndex: hardState.commit,
       damage: firstFinding && `${firstFinding.file}: ${firstFinding.message}`,
     };
   }

@@ -44,7 +44,7 @@ export interface SnapshotReport {
   readonly term: number;
   /** The number of key versions, or undefined if the file has a newer format. */
   readonly versions: number | undefined;
-  /** Whether the checksum of the whole file was compared. */
+  /** Whether the whole file was read and checked against its checksum. */
   readonly verified: boolean;
 }
 
@@ -62,14 +62,14 @@ export interface LevelReport {
 
 export interface TreeReport {
   readonly manifest: string;
-  /** The history before this revision may have been compacted away. */
+  /** The compact revision (as in etcd): the history before this revision may have been discarded. */
   readonly horizon: number;
   readonly checkpoint: SnapshotReport | undefined;
   /** The levels that have tables. */
   readonly levels: readonly LevelReport[];
 }
 
-/** The newest configuration in this directory. */
+/** The newest cluster configuration in the data directory. */
 export interface MembersReport {
   /** The index of the configuration in the log, or the index of the checkpoint that contains it. */
   readonly index: number;

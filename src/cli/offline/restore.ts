@@ -23,16 +23,16 @@ import type { ReadProgress } from './report.ts';
 const CHECKPOINT_TERM = 1;
 const KEYS_PER_STEP = 500;
 
-/** The time from which the revisions of restored stores count: 2025-01-01T00:00:00Z. */
+/** The time at which the revision of a restored store would be 0: 2025-01-01T00:00:00Z. See {@link computeRestoreRevision}. */
 const REVISION_EPOCH_MS = 1_735_689_600_000;
 /**
- * Restored revisions grow at this rate, which is 100,000 a second. No store sustains that many writes. At this rate, the
- * revisions reach 10^14 in the year 2056.
+ * The first revision of a restored store is computed from the time of the restore, at a rate of 100,000 revisions a second. No
+ * store sustains that many writes. At this rate, the revisions reach 10^14 in the year 2056.
  */
 const REVISIONS_PER_MS = 100;
 /**
- * The number of revisions to skip if the snapshot's revision is ahead of the clock. It normally exceeds the number of writes that
- * the old store has made since the snapshot.
+ * The number of revisions to skip if the snapshot's revision is higher than the one computed from the time. It normally exceeds
+ * the number of writes that the old store has made since the snapshot.
  */
 const REVISIONS_SKIPPED = 1_000_000_000;
 
@@ -48,8 +48,8 @@ const REVISIONS_SKIPPED = 1_000_000_000;
 export function computeRestoreRevision(savedRevision: number, epochMs: number): number {
   const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
   const clockRevision = elapsedMs * REVISIONS_PER_MS;
-  // A snapshot is ahead of the clock if the clock is wrong, or if an etcd's revision was raised. The time is still added, so that
-  // a later restore of the same file begins at a higher revision.
+  // The snapshot's revision is higher than `clockRevision` if the clock is wrong, or if the snapshot comes from an etcd whose
+  // revision was bumped. `elapsedMs` is added even then, so that a later restore of the same file begins at a higher revision.
   return clockRevision > savedRevision ? clockRevision : savedRevision + REVISIONS_SKIPPED + elapsedMs;
 }
 
@@ -60,7 +60,7 @@ export interface RestoreTarget {
   readonly nodeId: number;
   /** The ids of all nodes of the new cluster. */
   readonly initialMembers: readonly number[];
-  /** A name that no cluster has had, so that members of the old cluster are rejected. */
+  /** A new, unique cluster name, so that members of the old cluster are rejected. */
   readonly cluster: string;
   readonly engine: EngineKind;
   /** The time of the restore, the same for all nodes. */
@@ -202,13 +202,13 @@ class StateCounters {
   }
 
   /**
-   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time. A lease that is missing from the
-   * snapshot was revoked during the save, so it expires at once.
+   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time to live. A lease that is missing from the
+   * snapshot was revoked while the snapshot was being saved, so it expires at once.
    */
   buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#snapshot;
     const counters = { count: this.#keyCount, bytes: this.#bytes, historyBytes: 0, hash: this.hash.toHex() };
-    // No older revision can be read.
+    // The store counts as compacted up to its first revision, because a backup contains no history.
     const lines = [formatCountersLine({ revision, compactedRevision: revision, ...counters })];
     const ids = [...this.#keysByLease.keys()].toSorted((a, b) => (a < b ? -1 : 1));
     for (const id of ids) {
