@@ -2,7 +2,10 @@
 import { ignoreExpectedError } from '../lib/errors.ts';
 import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 
-/** The pending calls of one signal. They share a listener, because Node.js reports more than ten listeners as a leak. */
+/**
+ * The abort callbacks of all pending calls that use one signal. They share one event listener, because Node.js reports more than
+ * ten listeners as a leak.
+ */
 class AbortListeners {
   readonly #signal: AbortSignal;
   readonly #abortCallbacks: Set<() => void> = new Set();
@@ -51,7 +54,7 @@ export function iterateAbortable<T>(options: object, items: AsyncIterableIterato
     try {
       return await runAbortable(signal, () => items.next());
     } catch (error) {
-      // Ending the iterator is not awaited, because it may wait for a store that is unreachable.
+      // `return()` is not awaited, because it could block while the store is unreachable.
       items.return?.().catch(ignoreExpectedError);
       throw error;
     }

@@ -1,4 +1,4 @@
-/** The interface of a client of the store, in this process or elsewhere. */
+/** The interface of a client of the store. It is the same whether the store runs in this process or elsewhere. */
 import type { KeyMetadata } from '../kv/operation.ts';
 
 export interface ClientOptions {
@@ -15,7 +15,7 @@ export interface ClientOptions {
 
 /**
  * A key or a value, given as text (stored as UTF-8) or as bytes. A key may have up to 64 KiB, and a whole request up to 1.5 MiB.
- * Reads return `Buffer`s that share no memory, except for the `…Text` methods, which return strings.
+ * Reads return each value in a `Buffer` with its own memory. The `…Text` methods return strings instead.
  */
 export type Data = string | Uint8Array;
 
@@ -182,7 +182,7 @@ export interface ClusterClient {
    * when nodes and connections fail. The watch sees every write that this client makes after the call, and ends when the client
    * is closed.
    *
-   * @throws OxideError `unavailable` when the next changes were compacted, or `after` is a revision of another store. If `after`
+   * @throws OxideError `unavailable` when changes not yet reported were compacted, or `after` is a revision of another store. If `after`
    * is 0 or absent, the same error is thrown when the store is unreachable at the start
    * @example
    * for await (const { key, value } of client.watch('config/', { after: 0 })) {
@@ -191,7 +191,7 @@ export interface ClusterClient {
    */
   watch(prefix: Data, options?: WatchOptions): AsyncIterable<KeyChange>;
   /**
-   * Calls `run`, which reads one revision of the store, and commits its writes atomically. If a key that it read has changed
+   * Calls `run`, which reads one revision of the store, and commits its writes atomically. If a key that `run` read has changed
    * meanwhile, `run` is called again, so it should have no side effects. After a conflict, this client retries its transactions
    * on the same keys one at a time.
    *
@@ -221,7 +221,7 @@ export interface ClusterClient {
   /**
    * Calls `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while the store is
    * unreachable. The lock is released when `run` ends. If the process dies, the lock expires `ttlMs` after its last renewal.
-   * `run` must await all its work: if code that it started uses a client after the release, the process gets a warning.
+   * `run` must await all its work: if that work uses a client after the lock is released, a process warning is emitted.
    *
    * @returns the result of `run`
    * @throws OxideError `bad_request` when `run` requests the same lock again (locks are not reentrant), or when `name` is an

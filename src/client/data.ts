@@ -8,7 +8,7 @@ import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeKeyLeaseTtl, createPu
 
 const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
-/** Returns the lease id for a key that is written with these options, or 0 if the key does not expire. */
+/** Returns the value for the `lease` field of a put: the encoded time to live, or 0 if the key does not expire. */
 function parseLeaseOption(options: SetOptions, methodName: string): bigint {
   const { ttlMs } = checkOptions(methodName, options, SET_VALIDATORS);
   return ttlMs === undefined ? 0n : encodeKeyLeaseTtl(ttlMs);

@@ -1,4 +1,4 @@
-/** One connection to a node of this store. A single gRPC stream carries all requests and watches (see net/client-stream.ts). */
+/** One connection to an Oxide-KV node. A single gRPC stream carries all requests and watches (see net/client-stream.ts). */
 import { decodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, getErrorCode, isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from '../net/http2/frames.ts';
@@ -35,7 +35,7 @@ export class GrpcConnection implements NodeConnection {
   /** Set if the node has rejected the whole stream. Every request gets this error as its response. */
   #rejection: ErrorReply | undefined;
   #failure: Error | undefined;
-  /** The error that ends the watches, if the caller of `onClose` gave one. */
+  /** The error that ends the watches, if the caller of {@link close} gave one. */
   #watchError: ErrorReply | undefined;
 
   constructor(options: ConnectionOptions) {

@@ -11,12 +11,15 @@ import { Http2Connection } from '../net/http2/connection.ts';
 import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, WrongProtocolError, ResponseTimeoutError } from './node-connection.ts';
 
-/** This is the symptom of connecting to a node's peer port, which closes a client's connection without sending anything. */
+/**
+ * A client gets this error if it connects to a node's peer port, because that port closes a client's connection without sending
+ * anything.
+ */
 const NO_RESPONSE_MESSAGE =
   'it closed the connection without a response: is it the port for clients, and does it want TLS (ca)?';
 /**
- * A node that rejects the client's certificate also closes without a response. By then, the client already regards the TLS
- * handshake as complete.
+ * A node that rejects the client's certificate also closes the connection without a response. The client sees no TLS error,
+ * because its side of the handshake is already complete by then.
  */
 const CERTIFICATE_REJECTED_MESSAGE =
   'it closed the connection without a response: does it accept the certificate of this client?';

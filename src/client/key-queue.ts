@@ -5,8 +5,8 @@
 import type { Clock } from './clock.ts';
 
 /**
- * The queue stops waiting for a transaction after this time, because that transaction may be waiting for one that is queued
- * behind it.
+ * The queue stops waiting for a transaction after this time. This prevents a deadlock if the transaction awaits another
+ * transaction that is queued behind it.
  */
 const HOLD_MS_MAX = 1000;
 

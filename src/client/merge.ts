@@ -1,4 +1,4 @@
-/** Helpers that merge asynchronous iterators, and cancel an iterator that is waiting. */
+/** Helpers to merge asynchronous iterators, and to cancel an iterator while it waits for its next item. */
 import { at } from '../lib/assert.ts';
 import { rethrow } from './rethrow.ts';
 
@@ -21,12 +21,15 @@ export async function* mergeSorted<T>(
   }
 }
 
-/** Merges sources in order of arrival. Ends when all sources have ended; ending it early ends them too. */
+/**
+ * Merges sources in the order in which their items arrive. The result ends when all sources have ended. If the consumer stops
+ * early, the sources are ended too.
+ */
 export function mergeByArrival<T>(
   sourcesPromise: Promise<readonly AsyncIterator<T>[]>,
   isWanted: (item: T) => boolean,
 ): AsyncIterableIterator<T> {
-  // A failure is not lost here, because the iteration throws it.
+  // This only prevents an unhandled rejection. The iteration still throws the error.
   sourcesPromise.catch(() => undefined);
   return addCleanup(interleave(sourcesPromise, isWanted), async () => {
     await Promise.all((await sourcesPromise).map(async (source) => source.return?.()));
@@ -34,8 +37,8 @@ export function mergeByArrival<T>(
 }
 
 /**
- * Wraps a generator so that `cleanup` is called as soon as the consumer stops. The generator itself cannot react to that while it
- * waits for its next item.
+ * Wraps a generator so that `cleanup` is called as soon as the consumer calls `return()`. A `finally` block in the generator is
+ * not enough, because `return()` is queued while the generator waits for its next item.
  */
 export function addCleanup<T>(
   items: AsyncGenerator<T, void>,

@@ -1,6 +1,6 @@
 /**
- * The transport to nodes in this process. It has a MessagePort to each node, and batches requests into frames. The cluster tells
- * it which node is the leader.
+ * The transport to nodes in this process. It has a MessagePort to each node, and batches requests into frames. The cluster
+ * reports the current leader through `setLeader()`.
  */
 import { OxideError } from '../lib/errors.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../net/codec.ts';
@@ -47,7 +47,7 @@ export class PortTransport implements ClientTransport {
         this.#closedError === undefined
           ? new Error(this.#unavailableMessage)
           : new OxideError('closed', this.#closedError.message);
-      for (const { id } of attempts) this.#listener?.onEnded(id, { kind: 'unsent', cause });
+      for (const { id } of attempts) this.#listener?.onAttemptEnded(id, { kind: 'unsent', cause });
       return;
     }
     nodePort.multiplexer.send(attempts);
@@ -71,7 +71,7 @@ export class PortTransport implements ClientTransport {
     this.#dropPort(node);
     const multiplexer = new StreamMultiplexer(
       (items) => postFrame(port, CLIENT_FRAME_CODEC.encode(items)),
-      (id, outcome) => this.#listener?.onEnded(id, outcome),
+      (id, outcome) => this.#listener?.onAttemptEnded(id, outcome),
     );
     multiplexer.open();
     const nodePort: NodePort = { port, multiplexer };
@@ -95,8 +95,8 @@ export class PortTransport implements ClientTransport {
   }
 
   /**
-   * Records the new leader, or 0 if there is none. Requests at other nodes may be stuck there, so those that are safe to retry
-   * are ended as lost.
+   * Records the new leader, or 0 if there is none. Requests that were sent to other nodes may be stuck there. Those that are safe
+   * to retry end with the outcome `lost`, so that the dispatcher sends them again.
    */
   setLeader(leader: NodeId): void {
     if (leader === this.#leader) return;
@@ -135,10 +135,10 @@ export class PortTransport implements ClientTransport {
     nodePort.port.close();
   }
 
-  /** @param onlyRepeatable whether to end only the requests that are safe to retry */
-  #endInFlight(node: NodeId, { multiplexer }: NodePort, onlyRepeatable: boolean): void {
-    const cause = new Error(onlyRepeatable ? `Node ${node} is no longer the leader` : `Node ${node} is gone`);
-    multiplexer.endInFlight({ kind: 'lost', cause }, onlyRepeatable ? isRetryable : undefined);
+  /** @param onlyRetryable whether to end only the requests that are safe to retry */
+  #endInFlight(node: NodeId, { multiplexer }: NodePort, onlyRetryable: boolean): void {
+    const cause = new Error(onlyRetryable ? `Node ${node} is no longer the leader` : `Node ${node} is gone`);
+    multiplexer.endInFlight({ kind: 'lost', cause }, onlyRetryable ? isRetryable : undefined);
     multiplexer.endWatches(createErrorReply('unavailable', cause.message));
   }
 

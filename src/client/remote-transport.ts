@@ -27,7 +27,10 @@ import {
 import { type StatusDocument, getClusterName, describeClusterMismatch, parseStatusMembers } from './status-document.ts';
 import { GrpcConnection } from './grpc-connection.ts';
 
-/** The number of leader hints that are followed without backoff. Nodes may point at each other until there is a leader. */
+/**
+ * The number of leader hints that are followed without backoff. There is a limit because nodes may redirect to each other until a
+ * leader is elected.
+ */
 const REDIRECTS_MAX = 3;
 /**
  * How long to wait for a node's response before another node is tried, unless the request timeout is shorter. The timeout doubles
@@ -99,10 +102,9 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * Connects to the first endpoint whose node knows the leader, because a node that has just started learns the members only from
-   * the leader. After `waitMs`, any node is accepted; with 0, each endpoint is tried once. A second call has no effect.
-   *
-   * @throws OxideError `unavailable` when no node responds, `other_cluster` when two nodes belong to different clusters
+   * Connects to the first endpoint whose node knows the leader. Such a node is preferred because a node that has just started
+   * does not know the members until it hears from the leader. After `waitMs`, any node is accepted. If `waitMs` is 0, each
+   * endpoint is tried once. A second call has no effect.
    */
   async open(waitMs: number): Promise<void> {
     if (this.#refreshTimer !== undefined) return;
@@ -115,7 +117,7 @@ export class RemoteTransport implements ClientTransport {
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
       const areAllFailuresPermanent = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
       const isLastAttempt = areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
-      const chosenProbe = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNode) : undefined);
+      const chosenProbe = probes.find(knowsLeader) ?? (isLastAttempt ? probes.find(isNodeReachable) : undefined);
       if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe.endpoint, knowsLeader(chosenProbe));
       const cause = failures.at(-1);
       if (isLastAttempt)
@@ -131,7 +133,8 @@ export class RemoteTransport implements ClientTransport {
   #selectEndpoint(endpoint: string, hasLeader: boolean): void {
     this.#target = endpoint;
     this.hasLeader = hasLeader;
-    // The other connections were opened before the cluster was known. New ones send the cluster's name in their handshake.
+    // The other connections were opened before the cluster's name was known, so they accept a node of any cluster. The
+    // connections that replace them send the name in their handshake.
     for (const [other, connection] of this.#connections)
       if (other !== endpoint) connection.close(new Error('another node was chosen'));
     this.#scheduleRefresh(REFRESH_MS_MIN);
@@ -259,7 +262,7 @@ export class RemoteTransport implements ClientTransport {
       this.hasLeader = true;
     }
     const shouldRetryNow = !isSuccess && this.#switchTarget(endpoint, outcome);
-    this.#listener?.onEnded(id, outcome);
+    this.#listener?.onAttemptEnded(id, outcome);
     if (shouldRetryNow) this.#listener?.retryNow();
   }
 
@@ -313,7 +316,7 @@ export class RemoteTransport implements ClientTransport {
   }
 }
 
-function isNode(probe: ProbeResult): boolean {
+function isNodeReachable(probe: ProbeResult): boolean {
   return 'status' in probe;
 }
 

@@ -1,7 +1,10 @@
 /** Gives errors a stack trace that includes the line of the user's code that awaits the result. */
 import { OxideError } from '../lib/errors.ts';
 
-/** The client's frames come first in a stack trace, and in a sharded transaction they exceed V8's default limit of ten frames. */
+/**
+ * The number of extra stack frames to capture. The client's own frames come first in a stack trace, and in a sharded transaction
+ * they exceed V8's default limit of ten.
+ */
 const CLIENT_FRAMES_MAX = 20;
 
 /**
@@ -16,7 +19,8 @@ export function rethrow(error: unknown): Promise<never> {
 
 /** Works like {@link rethrow} for an error that has only one caller, and so does not copy it. */
 export async function throwToCaller(failure: unknown): Promise<never> {
-  // V8 finds the caller only after the caller's promise is chained to this one, which takes two microtasks.
+  // V8's async stack trace includes the caller only after the caller's promise is chained to this function's promise, which takes
+  // two microtasks.
   await Promise.resolve();
   await Promise.resolve();
   const { stackTraceLimit } = Error;

@@ -17,8 +17,7 @@ const KEEP_ALIVE_MS = 2 ** 30;
 export interface SubscriptionOptions {
   readonly transport: Pick<ClientTransport, 'watch'>;
   readonly clock: Clock;
-  /** Whether the subscription keeps the process alive. */
-  readonly holdsProcess: boolean;
+  readonly keepsProcessAlive: boolean;
 }
 
 export class Subscription {
@@ -35,15 +34,15 @@ export class Subscription {
   constructor(request: WatchRequest, options: SubscriptionOptions) {
     this.#request = request;
     this.#options = options;
-    this.#stopKeepAlive = options.clock.runEvery(KEEP_ALIVE_MS, () => undefined, options.holdsProcess);
+    this.#stopKeepAlive = options.clock.runEvery(KEEP_ALIVE_MS, () => undefined, options.keepsProcessAlive);
   }
 
   /**
    * Returns the next batch of changes, which may be empty. The call acknowledges the previous batch.
    *
    * @returns undefined after {@link end}
-   * @throws OxideError `unavailable` when the next changes were compacted, or the store was replaced; `closed` when the client is
-   * closed, or its only node was removed
+   * @throws OxideError `unavailable` when unread changes were compacted, or the store was replaced; `closed` when the client is
+   * closed, or the node that it is pinned to was removed
    */
   async next(): Promise<Changes | undefined> {
     this.#watch?.requestMore();

@@ -1,7 +1,10 @@
 /**
- * Transactions with optimistic concurrency control (Kung and Robinson, 1981): writes are buffered until the end, and committed
- * together if nothing that was read has changed; otherwise the function runs again, queued behind this client's other retries.
- * This file has the code shared by transactions on one cluster, which read one revision, and on several (two-phase.ts).
+ * Transactions with optimistic concurrency control (Kung and Robinson, 1981). Writes are buffered until the transaction's
+ * function returns, and are committed together if nothing that was read has changed. Otherwise the function runs again, queued
+ * behind this client's other retries on the same keys.
+ *
+ * This file has the code that all transactions share, and the view for a transaction on one cluster. Transactions on several
+ * clusters are in sharding/two-phase.ts.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Data, KeyValue, SetOptions, Transaction } from './api.ts';
@@ -51,7 +54,7 @@ export interface ReadWriteSet {
 
 /** The store as one attempt sees it. */
 export interface StoreView {
-  /** Whether the revision is fixed, so that further reads do not see later writes. */
+  /** Whether the first read has pinned the revision, so that further reads do not see later writes. */
   readonly isRevisionFixed: boolean;
   /** Throws for keys and prefixes that this view does not accept. */
   readonly checkRange?: (range: KeyRange) => void;
@@ -145,7 +148,7 @@ export class TransactionAttempt implements Transaction {
   readonly #reads: Map<string, number> = new Map();
   readonly #prefixes: Map<string, number> = new Map();
   readonly #writes: Map<string, Put | undefined> = new Map();
-  /** The ranges that the client has written outside this transaction since its view was fixed. */
+  /** The ranges that the client has written outside this transaction since the first read pinned the view's revision. */
   readonly #outsideWrites: KeyRange[] = [];
   #isEnded = false;
 
@@ -165,7 +168,8 @@ export class TransactionAttempt implements Transaction {
   }
 
   /**
-   * Ends the attempt, so that later calls throw instead of being lost. Returns the key of a read that was not awaited, if any.
+   * Ends the attempt, so that later calls on it throw instead of being silently ignored. Returns the key of a read that was not
+   * awaited, if any, formatted for an error message.
    */
   end(): string | undefined {
     this.#isEnded = true;
@@ -340,8 +344,8 @@ export class TransactionAttempt implements Transaction {
 }
 
 /**
- * The transaction attempts within whose functions the current code is running. Only retries are tracked, so that first attempts
- * stay cheap.
+ * The transaction attempts in whose async context the current code runs. Only retries are tracked, so that first attempts stay
+ * cheap.
  */
 const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly TransactionAttempt[]>();
 
@@ -419,7 +423,8 @@ export async function runTransaction<T>(
         if (!(error instanceof ConflictError)) throw error;
       }
       if (releaseQueues === undefined) releaseQueues = await queues.acquire(transaction.keys, clock);
-      // The conflict is with another client. A random delay keeps the two from colliding again.
+      // The transaction has waited in this client's queues already, so the conflict is with another client. A random delay keeps
+      // the two clients from colliding again.
       else await sleepFor(clock, Math.ceil(Math.random() * Math.min(BACKOFF_MS_MAX, 2 ** attempt)));
     }
   } finally {
@@ -437,7 +442,8 @@ async function runAttempt<T>(transaction: TransactionAttempt, run: () => T | Pro
       'bad_request',
       `The transaction ended without awaiting its read of ${unawaitedKey}: its function must await all its calls`,
     );
-  // An error is passed on only if the reads that led to it form a consistent snapshot. Otherwise the transaction is retried.
+  // If the function threw, its error is rethrown only if the reads that led to the error form a consistent snapshot. Otherwise
+  // `commit` throws a ConflictError, and the transaction is retried.
   const revision = await transaction.commit(hasFailed);
   if (hasFailed) throw outcome.reason;
   return { value: outcome.value, revision };

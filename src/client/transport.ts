@@ -27,7 +27,7 @@ export interface ClientTransportListener {
   /**
    * Called once for each attempt that was not abandoned with `forget()`, possibly before {@link ClientTransport.send} returns.
    */
-  onEnded(id: number, outcome: AttemptOutcome): void;
+  onAttemptEnded(id: number, outcome: AttemptOutcome): void;
   /** Called when there is a new leader or a node is back, so that requests are retried without waiting for their backoff. */
   retryNow(): void;
 }
@@ -36,7 +36,7 @@ export interface ClientTransportListener {
 export interface ClientTransport {
   /** Whether there is a leader, as far as this transport knows. */
   readonly hasLeader: boolean;
-  /** The limit on requests in flight. Further requests would queue in the transport while their timeouts run. */
+  /** The limit on requests in flight. Without it, further requests would queue in the transport while their timeouts run. */
   readonly inFlightMax: number;
   /** Called once, before anything is sent. */
   start(listener: ClientTransportListener): void;
@@ -49,7 +49,7 @@ export interface ClientTransport {
    * `closed` if {@link close} is called.
    */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
-  /** Closes the transport without calling `onEnded`, since the client has already abandoned all attempts. It is idempotent. */
+  /** Closes the transport without calling `onAttemptEnded`, since the client has already abandoned all attempts. It is idempotent. */
   close(): void;
 }
 

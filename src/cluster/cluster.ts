@@ -276,7 +276,7 @@ export class Cluster implements ClusterHandle {
     const client: StoreClient = new StoreClient(transport, {
       ...options,
       // Without client ports only this process can write, and open client ports keep the process alive anyway.
-      watchesHoldProcess: false,
+      watchesKeepProcessAlive: false,
       onClose: () => this.#clients.delete(client),
     });
     this.#clients.set(client, transport);

@@ -56,7 +56,7 @@ export async function resetCluster(
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
   // `clear()` is not enough here, because it keeps the keys that mark a cluster as a shard.
-  await Promise.all([client.deleteRange(ALL_KEYS, { keepsMark: false }), client.revokeAllLeases()]);
+  await Promise.all([client.deleteRange(ALL_KEYS, { keepsShardMark: false }), client.revokeAllLeases()]);
 }
 
 /**

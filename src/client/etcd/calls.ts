@@ -13,7 +13,7 @@ import { needsToken } from './failures.ts';
 const PROBE_INTERVAL_MS = 500;
 /** The limit on concurrent calls. Over TLS, etcd accepts 250 per connection. */
 const CONCURRENT_CALLS_MAX = 200;
-/** This limit exceeds both the size of a page and what the reads of a transaction may return. */
+/** The limit is higher than the size of the largest page, and of the largest result of a transaction. */
 const RESPONSE_BYTES_MAX = 2 * LIMITS.resultBytesMax;
 /** With this header, a member without a leader rejects calls and ends watches at once, instead of letting them wait. */
 const REQUIRE_LEADER_HEADER: HeaderField = { name: 'hasleader', value: 'true' };
@@ -50,7 +50,7 @@ export class EtcdCalls {
   #token = '';
   #pendingRenewal: Promise<CallResult<string>> | undefined;
   #inFlightCount = 0;
-  /** Functions that resume the calls that are waiting because `CONCURRENT_CALLS_MAX` is reached. */
+  /** When `CONCURRENT_CALLS_MAX` is reached, further calls wait. Each of these functions resumes one waiting call. */
   readonly #queue: (() => void)[] = [];
   #isClosed = false;
   #probeTimer: NodeJS.Timeout | undefined;

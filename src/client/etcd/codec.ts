@@ -1,5 +1,5 @@
 /**
- * Translates requests into etcd calls, and etcd's responses into this store's responses. It is the inverse of
+ * Translates requests into etcd calls, and etcd's responses into Oxide-KV's responses. It is the inverse of
  * server/etcd/operations.ts. All reads and writes of keys are sent as transactions, so that one encoding covers them.
  */
 import { decodeCommand } from '../../kv/command-codec.ts';
@@ -110,8 +110,9 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
 }
 
 /**
- * Builds the call for a query. A query for the current revision reads no key, since the user may lack permission for it. The
- * response may then come from a member that lags a little, so that a watch reports some changes from just before it began.
+ * Builds the call for a query. A query for the current revision is sent as an empty transaction, because the user may lack the
+ * permission to read any given key. A member may respond to an empty transaction while it lags a little, so a watch that starts
+ * at that revision may report some changes from just before it began.
  *
  * @param keysMax limits the keys in a page, since etcd cannot limit a page by bytes
  * @throws OxideError `bad_request` if the query cannot be sent to etcd

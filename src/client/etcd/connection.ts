@@ -44,7 +44,7 @@ export class EtcdConnection implements NodeConnection {
         void this.#performHandshake(this.#calls);
       },
       onOtherProtocol: () => undefined,
-      onClosed: (reason) => this.#handleClose(this.#addLeaderHint(reason)),
+      onClosed: (reason) => this.#handleClose(this.#addQuorumHint(reason)),
     });
   }
 
@@ -79,8 +79,11 @@ export class EtcdConnection implements NodeConnection {
     this.#socket.close(reason);
   }
 
-  /** Adds a hint to a timeout during the handshake, because etcd responds to nothing before it has elected its first leader. */
-  #addLeaderHint(reason: Error): Error {
+  /**
+   * Adds a hint to the error for a timeout during the handshake. The likely cause is that etcd has not elected its first leader,
+   * because it does not respond at all until then.
+   */
+  #addQuorumHint(reason: Error): Error {
     if (!(reason instanceof ResponseTimeoutError) || this.#requests !== undefined) return reason;
     return new ResponseTimeoutError(`${reason.message}: does a majority of the etcd's members run?`);
   }

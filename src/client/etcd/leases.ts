@@ -1,7 +1,7 @@
 /**
  * Implements keys with a time to live on etcd, where a lease must be granted before a key can be attached to it. Each key gets
- * its own lease. When the key gets a new lease, the old one is revoked. Otherwise it would stay until it expires, and a key that
- * is set often would leave thousands of leases behind.
+ * its own lease. When a key gets a new lease, its old lease is revoked. Otherwise the old lease would remain until it expires,
+ * and a key that is set often would leave thousands of leases behind.
  */
 import {
   type LeaseGrant,
@@ -13,7 +13,8 @@ import {
 } from '../../kv/operation.ts';
 
 /**
- * The upper 32 bits of the lease ids that this client chooses. Other leases are never revoked, since their owners may need them.
+ * The upper 32 bits of the lease ids that this client chooses. The client never revokes a lease without this prefix, because the
+ * program that granted that lease may still need it.
  */
 const OWN_LEASE_PREFIX = 0x4f78_4b56n;
 
@@ -45,7 +46,7 @@ export function assignLeases<O extends Operation | TxnStep>(operation: O): Lease
   if (ttlMs === undefined) return { grants: [], operation };
   const id = generateLeaseId();
   const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;
-  // The previous key-value shows which lease the key had, so that this lease can be revoked.
+  // `prevKv` makes etcd return the key's old lease, so that the old lease can be revoked.
   return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
 }
 

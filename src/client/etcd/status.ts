@@ -1,4 +1,4 @@
-/** Converts the status of an etcd member to the status format of this store. */
+/** Converts the status of an etcd member to Oxide-KV's status format. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts';
 import type { StatusDocument } from '../status-document.ts';

@@ -35,7 +35,10 @@ class WatchState {
   readonly onEvent: (event: WatchEvent) => void;
   /** The watch id on the stream, or 0 while the watch is not open at the member. */
   id = 0;
-  /** The position after the last change received. It is undefined until the member has reported the start revision. */
+  /**
+   * The position in the history after the last change received: all revisions up to `after`, plus the first `skip` changes of the
+   * next revision. It is undefined until the member has reported the start revision.
+   */
   position: WatchPosition | undefined;
   /**
    * The position up to which the member has sent changes since the watch was last opened. A watch can only be opened at the start
@@ -191,8 +194,8 @@ export class EtcdWatches {
   }
 
   /**
-   * Handles a "permission denied" error. The member checks a new watch against the stream's token, which may merely have expired.
-   * Any unary call detects that, and renews the token.
+   * Handles a "permission denied" error. The member checks a new watch against the token with which the stream was opened, so the
+   * real cause may be that this token has expired. A unary call is made to find out, because such a call renews an expired token.
    */
   async #handlePermissionDenied(watch: WatchState, cancelEvent: WatchEvent): Promise<void> {
     const calls = this.#getCalls();

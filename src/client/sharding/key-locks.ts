@@ -1,8 +1,8 @@
 /**
- * The locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. Its value
+ * The locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. The value of the lock
  * is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
  *
- * A time to live starts when the key is locked, not when a client applies the write. The helper key `\0time\0bob` holds a lease,
+ * The time to live of a new value starts when the key is locked, not when a client applies the write. The helper key `\0time\0bob` holds a lease,
  * which `bob` takes over when the write is applied. If the lease has expired by then, `bob` is deleted.
  */
 import { unreachable } from '../../lib/assert.ts';
@@ -40,13 +40,13 @@ export interface TransactionId {
   readonly coordinator: string;
   /** The sequence number among the coordinator's transactions. Numbers start at 1, and are never reused. */
   readonly number: number;
-  /** The home shard, which stores the coordinator's record. */
+  /** The coordinator's home shard, which stores the record that says whether the transaction has committed (see two-phase.ts). */
   readonly home: number;
 }
 
 /**
- * Validates the JSON header in the first line of a lock. The new value follows that line. The field names are stored on the
- * shards.
+ * Validates the JSON header in the first line of a lock. The field names are stored on the shards, so they must not change. In
+ * {@link Lock}, `does` is called `action`, and `isTimed` is called `hasTtl`.
  */
 const validateLockHeader = expectFields({
   coordinator: expectText(),
@@ -134,7 +134,8 @@ export function parseLocks(shard: number, keyValues: readonly KeyValue[]): reado
 /**
  * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param leaseHolders the unexpired helper keys from {@link buildLeasePuts} to apply the write, or undefined to roll it back
+ * @param leaseHolders if undefined, the lock's write is rolled back. Otherwise the write is applied, and this lists the helper
+ * keys from {@link buildLeasePuts} that have not expired
  */
 export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | undefined): Txn {
   const leaseHolderDeletes = lock.hasTtl ? [createDelete(LEASE_PREFIX + lock.key)] : [];
@@ -164,7 +165,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
       return [{ ...putIfUnexpired, failure: [createDelete(key)] }];
     }
     case 'update':
-      // If the key has expired meanwhile, its new value has expired too.
+      // The new value keeps the key's time to live. So if the key has expired meanwhile, nothing is written.
       return [createTxn([compareModRevision(key, revision)], [{ ...createPut(key, value), ignoreLease: true }])];
     default:
       return unreachable(action);

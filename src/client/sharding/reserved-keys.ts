@@ -1,6 +1,6 @@
 /**
- * The reserved keys with which clients combine several clusters into one sharded store. They begin with a zero byte, which user
- * keys in a sharded store must not. In a cluster that is not a shard, users may write such keys.
+ * The reserved keys with which clients combine several clusters into one sharded store. Reserved keys begin with a zero byte. In
+ * a sharded store, user keys must therefore not begin with one; in a cluster that is not a shard, they may.
  */
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LIMITS } from '../../net/protocol.ts';

@@ -1,10 +1,10 @@
 /**
  * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients may list
- * the clusters in any order, and a wrong cluster is rejected:
+ * the clusters in any order, and a wrong cluster is rejected. The key and its value are called the shard mark. For shard 417:
  *
  *   \0shard\0417   417 2903 8871
  *
- * The first transaction across the clusters writes this list (two-phase.ts), on all of them or on none. The list never changes
+ * The first transaction across the clusters (two-phase.ts) writes the list of numbers atomically. The list never changes
  * afterwards, so while some clusters are down, the others know which shards are missing.
  */
 import { at } from '../../lib/assert.ts';
@@ -39,11 +39,11 @@ interface ShardMark {
 const MARK_QUERY = createRangeQuery(createPrefixRange(SHARD_MARK_PREFIX));
 
 /**
- * Maps shard numbers, in ascending order, to these clusters. An unreachable cluster is represented by its error. New clusters are
- * marked as shards.
+ * Returns a map from shard number to cluster, in ascending order of the numbers. An unreachable cluster is represented by its
+ * error. New clusters are marked as shards.
  *
- * @throws OxideError `bad_request` unless the clusters belong together. If a cluster is unreachable, and the marks of the other
- * clusters do not match the given list, that cluster's error is thrown
+ * @throws OxideError `bad_request` if the clusters are not the shards of one store. If a cluster is unreachable and the marks of
+ * the other clusters do not match `clusters`, the unreachable cluster's error is thrown instead
  */
 export async function discoverShards<T extends ShardHost>(
   clusters: readonly T[],
@@ -64,8 +64,8 @@ export async function discoverShards<T extends ShardHost>(
     await twoPhaseCommit.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));
     return shards;
   } catch (error) {
-    // A client that crashed with the same wrong list of clusters may have left locks, which no client with the right list could
-    // resolve.
+    // Another client may have used the same wrong list of clusters, crashed, and left locks behind. They are cleaned up now,
+    // because a client with the right list could not resolve them.
     await twoPhaseCommit.sweep().catch(ignoreExpectedError);
     throw error;
   } finally {

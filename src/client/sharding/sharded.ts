@@ -33,16 +33,16 @@ import { type TransactionAttempt, type CommitResult, type TransactionHost, prepa
 import { TwoPhaseCommit } from './two-phase.ts';
 import { checkWatchOptions } from '../watch.ts';
 
-/** How often each client sweeps the locks and records of dead clients. */
+/** How often each client cleans up the key locks and coordinator records that dead clients have left behind. */
 const SWEEP_INTERVAL_MS = 300_000;
-/** How often a client with a watch looks for committed transactions that their clients have not finished. */
+/** How often a client with a watch looks for transactions that were committed, but whose writes have not been applied yet. */
 const APPLY_INTERVAL_MS = 1000;
 const CLOSE_TIMEOUT_MS = 1000;
 /** The text in the first pair of braces in a key determines its shard, like a hash tag in Redis Cluster. */
 const HASH_TAG_PATTERN = /^[^{]*\{([^}]+)\}/;
 
 /**
- * Combines the clients of several clusters into one sharded client. Closing it closes them too. While some clusters are down, the
+ * Combines the clients of several clusters into one sharded client. Closing the sharded client closes the others too. While some clusters are down, the
  * keys on the others stay available. Keys that contain the same `{tag}` are on the same shard.
  *
  * @param clients one for each cluster, in any order, from `cluster.client()` or `connect()`
@@ -97,7 +97,10 @@ class Shards {
     this.twoPhaseCommit = new TwoPhaseCommit(this.#hosts, { findShard, clock: this.clock });
   }
 
-  /** Checks before the first request that the clusters belong together. The shards that hold `range` must be reachable. */
+  /**
+   * Checks, before the first request, that the clusters are the shards of one store. Throws if a shard that holds keys of `range`
+   * is unreachable.
+   */
   async open(range?: KeyRange): Promise<this> {
     if (this.#hosts.size === 0) await this.#discover();
     for (const shard of range === undefined ? [] : this.listShards(range))
@@ -119,8 +122,8 @@ class Shards {
   }
 
   /**
-   * Creates the placeholder for an unreachable shard. Another cluster may come up at its address, so each use checks all clusters
-   * again.
+   * Creates the placeholder for an unreachable shard. A different cluster may later come up at that shard's address, so each
+   * request to the placeholder runs the discovery again.
    */
   #createPlaceholder(shard: number): TransactionHost {
     return {
@@ -136,8 +139,9 @@ class Shards {
   }
 
   /**
-   * Applies committed transactions at intervals until `nextChange` settles. If a client crashes after its commit decision, its
-   * writes stay in their locks until another client applies them, and a watch would not see them. All watches share one timer.
+   * Until `nextChange` settles, periodically applies the writes of committed transactions. A client that crashes after its commit
+   * decision leaves its new values stored in the key locks, where a watch does not see them until another client applies them.
+   * All watches share one timer.
    */
   applyCommittedUntil<T>(nextChange: Promise<T>): Promise<T> {
     this.#waitingWatchCount += 1;
@@ -194,7 +198,11 @@ interface Fence {
   readonly markLockLost: () => OxideError;
 }
 
-/** Reads and writes keys. With a fence, writes take effect only while the lock is held. */
+/**
+ * The methods of a sharded client that read and write keys. With a fence, writes take effect only while the lock is held.
+ *
+ * Arguments are validated and copied at the time of the call, so that a retry does not see later changes to the caller's buffers.
+ */
 class ShardedKeyClient implements FencedClient {
   readonly #shards: Shards;
   readonly #fence: Fence | undefined;
@@ -203,8 +211,6 @@ class ShardedKeyClient implements FencedClient {
     this.#shards = shards;
     this.#fence = fence;
   }
-
-  /* Arguments are validated and copied at the call, so that a retry does not see later changes to the caller's buffers. */
 
   async set(key: Data, value: Data, options?: SetOptions): Promise<number> {
     const put = buildSetOperation(parseShardedKey(key), value, options);
@@ -304,8 +310,8 @@ class ShardedKeyClient implements FencedClient {
   }
 
   /**
-   * Starts one scan per shard (see {@link StoreClient.startScans}), after applying the committed transactions that still lock
-   * these keys.
+   * Starts one scan per shard (see {@link StoreClient.startScans}). First it applies the writes of committed transactions that
+   * still hold locks in the range.
    */
   async startScans(requestedRange: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
     const range = excludeReservedKeys(requestedRange);
@@ -327,6 +333,7 @@ class ShardedKeyClient implements FencedClient {
         throwBadRequest('watch() over shards can resume after a revision only if the prefix contains a complete {tag}');
       return shardNumbers.map((shard) => this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator]());
     };
+    // Changes to reserved keys, which begin with a zero byte, are filtered out.
     const changes = mergeByArrival(startShardWatches(), ({ key }) => key[0] !== 0);
     const applyingIterator: AsyncIterableIterator<KeyChange> = {
       ...changes,
@@ -348,7 +355,7 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
     const { twoPhaseCommit, clock } = shards;
     this.#shards = shards;
     this.#locks = new Locks({
-      operate: async (txn) => {
+      executeTxn: async (txn) => {
         const { range } = at(txn.compares, 0);
         const shard = at((await shards.open(range)).listShards(range), 0);
         return twoPhaseCommit.write(shard, range, txn);
@@ -361,7 +368,11 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
     this.#stopSweepTimer = clock.runEvery(SWEEP_INTERVAL_MS, () => void this.sweep().catch(ignoreExpectedError), false);
   }
 
-  /** Checks now that the clusters belong together. @throws OxideError `bad_request` if they do not */
+  /**
+   * Checks immediately, instead of at the first request, that the clusters are the shards of one store.
+   *
+   * @throws OxideError `bad_request` if they are not
+   */
   async open(): Promise<void> {
     await this.#shards.open();
   }
@@ -378,7 +389,7 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
   async close(): Promise<void> {
     this.#stopSweepTimer();
     await this.#locks.close();
-    // If this times out, other clients resolve the remaining locks.
+    // If this times out, other clients release the key locks that remain.
     await waitAtMost(CLOSE_TIMEOUT_MS, this.#shards.twoPhaseCommit.close());
     await Promise.all(this.#shards.clients.map((client) => client.close()));
   }

@@ -1,13 +1,13 @@
 /**
- * Two-phase commit: transactions over several clusters, called shards. The shards are unaware of it and only
- * need local transactions. A coordinator stores its record on its home shard, so other clients can finish if it crashes.
+ * Two-phase commit over several clusters, called shards, which only need local transactions. The coordinator runs in a client. It
+ * stores its decision in a key (the "record") on one shard (the "home shard"), so other clients can finish after a crash.
  *
  *   \0coordinator\0carl   7 committed                                     the last decision of the coordinator "carl"
  *   \0lock\0bob           {"coordinator":"carl","number":8,"home":0,…}    the lock on the key bob, with its new value
  *
- *   prepare   on every other shard, in parallel: if nothing that was read has changed, lock the keys
+ *   prepare   on all shards but the home shard: if nothing that was read has changed, lock the keys
  *   decide    on the home shard: if nothing has changed there, and the record still says 7, write the keys and "8 committed"
- *   finish    on every other shard, after the caller has its response: apply the new values and release the locks
+ *   finish    on the locked shards, after the caller has its response: apply the new values and release the locks
  *
  * The record says what the locks of transaction 8 mean. "7 …": it is undecided, and the old values are valid. "8 committed": the new
  * values are valid, and must be applied. Anything else, or no record: the locks must be rolled back. A client that
@@ -15,8 +15,8 @@
  * only the first takes effect: that is the decision.
  *
  * Why this is strictly serializable: at the moment of the decision every key that was read is unchanged, and every key that is
- * written is protected, on the home shard by the deciding log entry, elsewhere by its lock. A read before that moment sees the
- * old value, a read after it the new one, because a reader that finds a lock checks the record. None of this depends on clocks.
+ * written is either written by the deciding log entry (on the home shard) or locked. A read before that moment sees the
+ * old value, and a later read sees the new one, because a reader that finds a lock checks the record. No clocks are involved.
  */
 import { at } from '../../lib/assert.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
@@ -66,7 +66,7 @@ import {
 } from '../transaction.ts';
 import { KeyQueues } from '../key-queue.ts';
 
-/** How long an undecided transaction may block another, which then aborts it. */
+/** A transaction that has been blocked by an undecided transaction for this long aborts the undecided one. */
 const ABORT_AFTER_MS = 3000;
 const BACKOFF_MS_MAX = 64;
 /** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
@@ -81,7 +81,7 @@ export interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
 
 /** A coordinator, with the id of its last transaction and the revision at which its record was last written. */
 interface Coordinator extends TransactionId {
-  readonly revision: number;
+  readonly recordRevision: number;
 }
 
 /** The part of a transaction on one shard. */
@@ -94,8 +94,8 @@ interface ShardPart {
 }
 
 /**
- * `forgotten` means that the record was deleted or describes a later transaction. That happens only after all committed locks
- * were applied, so any remaining lock must be rolled back.
+ * `forgotten` means that the coordinator's record was deleted or describes a later transaction. That happens only after all
+ * writes of a committed transaction were applied, so a lock that still exists was not committed and must be rolled back.
  */
 type CommitState = 'undecided' | 'committed' | 'aborted' | 'forgotten';
 
@@ -130,7 +130,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Runs {@link runTransaction} across the shards. The returned revision belongs to the shard of the first key that is written.
+   * Runs {@link runTransaction} across the shards. Each shard has its own revisions; the returned revision is from the shard of
+   * the first key that the transaction writes.
    */
   transact<T>(run: (transaction: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
     return runTransaction((attempt) => this.#createView(attempt), run, {
@@ -184,14 +185,15 @@ export class TwoPhaseCommit {
     const id = { ...coordinator, number: coordinator.number + 1 };
     const locks = await this.#prepare(parts.slice(0, -1), id, readWriteSet, attempt);
     const revision = await this.#decide(homePart, id, locks);
-    // If the first key is not on the home shard, the revision of its lock is returned, which comes before its write.
+    // If the first key is not on the home shard, its write is applied later, at a revision that is not known yet. The revision of
+    // its lock is returned instead, which is lower.
     const [firstKey] = readWriteSet.writes.keys();
     return locks.find(({ key }) => key === firstKey)?.lockRevision ?? revision;
   }
 
   /**
-   * The first phase locks the keys of these parts. If a shard rejects its locks, the locks on the other shards are rolled back
-   * and that shard's error is thrown.
+   * The first phase locks the keys of these parts. If one shard fails to lock its keys, the locks on the other shards are rolled
+   * back and that shard's error is thrown.
    */
   async #prepare(
     parts: readonly ShardPart[],
@@ -206,13 +208,14 @@ export class TwoPhaseCommit {
       const { revision } = await this.#write({ ...part, writes: [...writes, ...leaseHolders] });
       locks.push(...writes.map(({ key, value }) => parseLock(part.shard, key, value, revision)));
     };
-    // The first attempt locks all shards in parallel. Retries lock them in order, so that one of two conflicting transactions
-    // wins.
+    // The first attempt locks all shards in parallel. Retries lock the shards one by one in a fixed order, so that two
+    // conflicting transactions cannot keep blocking each other.
     for (const group of attempt === 1 ? [parts] : parts.map((part) => [part])) {
       const votes = await Promise.allSettled(group.map(lockPart));
       const rejectedVote = votes.find((vote) => vote.status === 'rejected');
       if (rejectedVote === undefined) continue;
-      // The transaction number is used up, so that a lock that arrives late is not mistaken for one of the next transaction.
+      // The coordinator's next transaction gets a new number, so that a delayed lock of this transaction is not mistaken for a
+      // lock of the next.
       this.#idleCoordinators.push(id);
       await this.#rollBack(locks);
       rethrowAsUncommitted(rejectedVote.reason);
@@ -223,30 +226,33 @@ export class TwoPhaseCommit {
   /** The second phase writes the decision together with all writes on the home shard, and returns their revision. */
   async #decide(homePart: ShardPart, id: Coordinator, locks: readonly Lock[]): Promise<number> {
     const recordKey = RECORD_PREFIX + id.coordinator;
-    const compares = [compareModRevision(recordKey, id.revision), ...homePart.compares];
+    const compares = [compareModRevision(recordKey, id.recordRevision), ...homePart.compares];
     const writes = [...homePart.writes, createPut(recordKey, `${id.number} committed`)];
     try {
-      const { revision } = await this.#write({ ...homePart, compares, writes }, [createSingleKeyRange(recordKey)]);
-      this.#finish(locks, { ...id, revision });
-      return revision;
+      const { revision: recordRevision } = await this.#write({ ...homePart, compares, writes }, [
+        createSingleKeyRange(recordKey),
+      ]);
+      this.#finish(locks, { ...id, recordRevision });
+      return recordRevision;
     } catch (error) {
       const isResponseLost = error instanceof OxideError && error.code === 'unknown';
       if (isResponseLost && (await this.#isCommitted(id))) {
         this.#finish(locks);
-        return id.revision;
+        return id.recordRevision;
       }
       await this.#rollBack(locks);
-      // Another client may have written "aborted" to the record, or swept it.
+      // Another client may have written "aborted" to the record, or deleted the record in a sweep. The coordinator is reused only
+      // if its record still exists.
       const record =
         error instanceof ShardConflictError ? error.keyValues.find(({ key }) => key === recordKey) : undefined;
-      if (record !== undefined) this.#idleCoordinators.push({ ...id, revision: record.modRevision });
+      if (record !== undefined) this.#idleCoordinators.push({ ...id, recordRevision: record.modRevision });
       throw isResponseLost ? new ConflictError() : error;
     }
   }
 
   /**
-   * The third phase applies the locked writes and releases the locks, in the background. If it fails, the clients that find the
-   * locks do so, and a sweep deletes the record.
+   * The third phase applies the locked writes and releases the locks, in the background. If this phase fails, any client that
+   * finds one of the locks applies and releases it, and a sweep deletes the coordinator's record.
    */
   #finish(locks: readonly Lock[], coordinator?: Coordinator): void {
     const finish = async (): Promise<void> => {
@@ -289,12 +295,13 @@ export class TwoPhaseCommit {
       ]);
       const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
       const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
-        // A locked key can still expire. A reader that sees the expiry is ordered after the transaction that read the key, so
-        // that transaction must end first.
+        // A key can expire while it is locked. A reader that sees the expiry must be ordered after the locking transaction, which
+        // read the key before it expired. So that transaction must end first, and is aborted if it is undecided.
         const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
         return (lock.action !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
-      // A transaction that is undecided now was also undecided at the time of the read.
+      // If no lock was released, the values are valid, because a transaction that is undecided now was also undecided at the time
+      // of the read. Otherwise the keys are read again.
       if (!(await Promise.all(lockReleases)).includes(true)) return { revision, keyValues };
     }
   }
@@ -302,7 +309,7 @@ export class TwoPhaseCommit {
   /**
    * Checks that the reads form a consistent snapshot. Returns false if that can only be ensured by locking the keys.
    *
-   * @throws Conflict if a key has changed since it was read
+   * @throws ConflictError if a key has changed since it was read
    */
   async #validateReads(parts: readonly ShardPart[], { reads }: ReadWriteSet, attempt: number): Promise<boolean> {
     if (reads.size === 1) return true;
@@ -312,8 +319,9 @@ export class TwoPhaseCommit {
       const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(keyValues, key));
       if (!isUnchanged) throw new ConflictError();
     };
-    // A key that still has the same revision did not change between the two reads. An absent key may have been created and
-    // deleted again, so all absent keys must be read in one request, which requires them to be on one shard.
+    // All keys are read a second time. A key that still has the same revision did not change between the two reads. But a key
+    // that is absent both times may have been created and deleted in between. So all absent keys must be read in one request,
+    // which requires them to be on one shard.
     const [partWithAbsentKeys, otherPartWithAbsentKeys] = parts.filter(({ ranges }) =>
       ranges.some(({ start }) => reads.get(start) === 0),
     );
@@ -323,12 +331,15 @@ export class TwoPhaseCommit {
     return true;
   }
 
-  /** Waits until the locks that caused a rejection are gone. */
+  /** Waits until the locks that blocked a write are gone. */
   async #waitForLocks({ shard, keyValues }: Pick<ShardConflictError, 'shard' | 'keyValues'>): Promise<void> {
     await Promise.all(parseLocks(shard, keyValues).map((lock) => this.#resolveLock(lock)));
   }
 
-  /** Resolves a lock once its transaction is decided, and aborts a transaction that stays undecided for too long. */
+  /**
+   * Waits until the lock's transaction is decided, and then releases the lock. Aborts a transaction that stays undecided for too
+   * long.
+   */
   async #resolveLock(lock: Lock): Promise<void> {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + ABORT_AFTER_MS;
@@ -340,7 +351,7 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Resolves a lock if its transaction is decided, and returns whether the lock is gone.
+   * If the lock's transaction is decided, applies or discards its write and releases the lock. Returns whether it did so.
    *
    * @param shouldAbort whether to abort an undecided transaction
    */
@@ -382,19 +393,22 @@ export class TwoPhaseCommit {
     throw new OxideError('unknown', message);
   }
 
-  /** Takes an idle coordinator or creates a new one. Its record exists before the first lock that refers to it. */
+  /**
+   * Takes an idle coordinator or creates a new one. A new coordinator's record is written now, because the record must exist
+   * before any lock refers to it.
+   */
   async #acquireCoordinator(home: number): Promise<Coordinator> {
     const idleIndex = this.#idleCoordinators.findIndex((each) => each.home === home);
     if (idleIndex >= 0) return at(this.#idleCoordinators.splice(idleIndex, 1), 0);
     const coordinator = this.#options.generateName?.() ?? crypto.randomUUID().slice(0, 13);
     const createRecord = createTxn([], [createPut(RECORD_PREFIX + coordinator, '0')]);
-    const { revision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);
-    return { coordinator, number: 0, home, revision };
+    const { revision: recordRevision } = await this.#executeTxn(home, createRecord).catch(rethrowAsUncommitted);
+    return { coordinator, number: 0, home, recordRevision };
   }
 
   /**
-   * Splits a transaction by shard. All clients lock the shards in the same order and decide on the last, so that one of two
-   * conflicting transactions wins.
+   * Splits a transaction by shard. The last part is that of the home shard. All clients sort the shards in the same order, so
+   * that two conflicting transactions cannot keep blocking each other.
    */
   #splitByShard({ reads, prefixes, writes }: ReadWriteSet): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
@@ -424,7 +438,10 @@ export class TwoPhaseCommit {
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
 
-  /** Applies decided transactions in a range of one shard, for readers that ignore locks. */
+  /**
+   * Applies the writes of committed transactions in a range of one shard. Scans and watches need this, because they do not look
+   * at locks.
+   */
   async applyCommitted(shard: number, range: KeyRange): Promise<void> {
     const { keyValues } = await this.#read(shard, [getLockRange(range)], true);
     await Promise.all(
@@ -433,8 +450,9 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Resolves the locks of dead clients, and deletes the records that were not used since the last sweep. Any client may do this
-   * every few minutes. A coordinator that is paused for two sweeps loses its record, and so it cannot commit.
+   * Releases the locks of dead clients, and deletes the coordinator records that were not used since the last sweep. Any client
+   * may do this every few minutes. If a client is paused for two sweeps, its coordinator's record is deleted, so its transaction
+   * can no longer commit.
    */
   async sweep(): Promise<void> {
     const readFromAllShards = async (prefix: string) => {
@@ -464,7 +482,7 @@ export class TwoPhaseCommit {
     await Promise.all(this.#pendingFinishes);
     const coordinators = this.#idleCoordinators.splice(0);
     await Promise.all(
-      coordinators.map((each) => this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.revision)),
+      coordinators.map((each) => this.#deleteRecord(each.home, RECORD_PREFIX + each.coordinator, each.recordRevision)),
     );
   }
 
