@@ -12,7 +12,7 @@ export async function removeAbandonedDirectories(): Promise<void> {
     // Failures are ignored, because the directories of other users cannot be removed.
     await Promise.allSettled(names.map((name) => removeIfAbandoned(join(tmpdir(), name))));
   } catch {
-    // The temporary directory is missing or unreadable, so there is nothing to remove.
+    // The system's temporary directory is missing or unreadable, so there is nothing to remove.
   }
 }
 

@@ -2,7 +2,7 @@
 import { majority } from '../raft/quorum.ts';
 import type { ClusterView, NodeView } from './view.ts';
 
-/** The roles that vote in the new configuration. */
+/** The roles that vote. During a joint configuration, these are the voters of the new configuration. */
 const VOTING_ROLES: ReadonlySet<NodeView['memberRole']> = new Set(['voter', 'joining']);
 
 /** Builds the view of a cluster. Each node gets the member role that it has in the newest configuration. */
@@ -27,7 +27,7 @@ export function buildClusterView(
   };
 }
 
-/** Returns the status with the newest configuration, preferring the leader's if there are several. */
+/** Returns the node status that has the newest configuration. If several statuses have it, the leader's status is preferred. */
 export function findNewestConfigStatus(nodes: readonly Pick<NodeView, 'status'>[]): NodeView['status'] {
   let newestStatus: NodeView['status'];
   for (const { status } of nodes) {

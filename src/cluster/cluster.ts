@@ -91,7 +91,7 @@ export class Cluster implements ClusterHandle {
   readonly #members: Members;
   /** The nodes, in ascending order of id. */
   #nodes: SupervisedNode[] = [];
-  /** The lock of `dataDir` itself; each node has a lock of its own. */
+  /** The lock of `dataDir` itself. Each node's directory has a separate lock. */
   #lock: DirectoryLock | undefined;
   #identity: ClusterIdentity | undefined;
   #clientPorts: ClientPorts | undefined;
@@ -232,7 +232,10 @@ export class Cluster implements ClusterHandle {
     return this.#injectWatchFault('hold');
   }
 
-  /** Lets held watches catch up. Those whose next revision was compacted end with the compaction error. */
+  /**
+   * Ends {@link holdWatches}, so that the watches catch up. A watch whose next revision was compacted ends with the compaction
+   * error.
+   */
   releaseWatches(): Promise<void> {
     return this.#injectWatchFault('release');
   }
@@ -275,7 +278,8 @@ export class Cluster implements ClusterHandle {
     const transport = new PortTransport(options.node);
     const client: StoreClient = new StoreClient(transport, {
       ...options,
-      // Without client ports only this process can write, and open client ports keep the process alive anyway.
+      // A watch need not keep the process alive. Without client ports, only this process can write, so no more events could
+      // arrive. With client ports, the open ports keep the process alive anyway.
       watchesKeepProcessAlive: false,
       onClose: () => this.#clients.delete(client),
     });
@@ -338,7 +342,8 @@ export class Cluster implements ClusterHandle {
     this.#lock = await DirectoryLock.take(this.dataDir);
     const warning = checkDirectorySync(this.dataDir);
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
-    // The ports are reserved first, so that a failed start leaves no `cluster.json` that fixes the number of nodes.
+    // The ports are reserved before `cluster.json` is written. Otherwise, a start that fails on a taken port would leave that
+    // file behind, and the number of nodes could no longer be changed.
     if (clientPorts !== undefined && clientPorts !== false) {
       const highestId = ClusterIdentity.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
@@ -348,7 +353,7 @@ export class Cluster implements ClusterHandle {
     if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
     const { initialMembers, ids } = this.#identity;
     this.#nodes = ids.map((id) => this.#createNode(this.#createPlan(id, initialMembers)));
-    // All locks are taken before the first thread starts, so that a start fails as a whole.
+    // All locks are taken before the first thread starts, so that no node starts if any directory is in use.
     await awaitAll(this.#nodes.map((node) => node.lockDirectory()));
     await awaitAll(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
@@ -427,7 +432,7 @@ export class Cluster implements ClusterHandle {
   async #discardNode(id: number, keepData: boolean): Promise<void> {
     const node = this.#nodes.find((each) => each.id === id);
     if (node === undefined) return;
-    // The node is marked first, so that it is not started again even if the process crashes now.
+    // The node is marked as removed first, so that it is not started again even if the process crashes now.
     this.#identity?.markRemoved(id);
     await node.stop(STOP_TIMEOUT_MS);
     if (!keepData) rmSync(node.directory, { recursive: true, force: true });
@@ -518,7 +523,8 @@ export class Cluster implements ClusterHandle {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
     const leaderId = this.#findLeader();
     const others = this.#nodes.filter(({ id }) => id !== leaderId);
-    // The leader stops first, so that the other nodes still receive the entry in which it saves the lease clock on shutdown.
+    // On shutdown, the leader appends an entry that saves the lease clock. The leader stops first, so that the other nodes still
+    // receive that entry.
     await this.#nodes.find(({ id }) => id === leaderId)?.stop(STOP_TIMEOUT_MS);
     await Promise.all(others.map((node) => node.stop(STOP_TIMEOUT_MS)));
     this.#clientPorts?.close();

@@ -1,7 +1,7 @@
 /** Reports when a peer becomes unreachable or reachable again, and explains why a node cannot reach a majority. */
 import type { PeerReachability } from '../net/socket.ts';
 
-/** A shorter disconnection is not reported. */
+/** A peer is reported only after it has been unreachable for this long. */
 const REPORT_AFTER_MS = 1000;
 /** If a majority is reachable, an election ends within this time. */
 const ELECTION_DURATION_MS_MAX = 3000;
@@ -55,7 +55,9 @@ export class ReachabilityMonitor {
     ];
   }
 
-  /** Updates the set of unreachable peers, and returns the reported peers that are reachable again. */
+  /**
+   * Updates the set of unreachable peers. Returns an event for each peer that was reported as unreachable and is reachable again.
+   */
   #trackUnreachable(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
     const ids = new Set(unreachable.map(({ id }) => id));
     for (const id of ids) if (!this.#unreachableSinceMs.has(id)) this.#unreachableSinceMs.set(id, nowMs);

@@ -1,4 +1,7 @@
-/** The control plane between the supervisor and a node's thread. Its few calls use comlink; all data uses other ports. */
+/**
+ * The control plane between the supervisor and a node's thread. Control calls use comlink, whereas Raft messages, client requests
+ * and reports use separate ports.
+ */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
 import type { SocketPeer } from '../net/socket.ts';
@@ -45,7 +48,7 @@ export interface WorkerConfig {
         /** The other initial members or, for a node that joins, some nodes of the cluster. */
         readonly peers: readonly { readonly id: number; readonly address: Address }[];
       };
-  /** Holds one Int32. The thread is frozen while it is not 0. */
+  /** Holds one Int32. The thread is frozen while that value is not 0. */
   readonly freezeFlag: SharedArrayBuffer;
   /** The memory of the node's `SharedHardware`. */
   readonly hardware: SharedArrayBuffer;
@@ -61,7 +64,10 @@ export interface NodeAddresses {
   readonly peer: Address | undefined;
 }
 
-/** The first messages on the reports port announce that the client port will open, and then the result of the start. */
+/**
+ * The first messages that a thread sends on `reportPort`. `opening` announces that the client port is about to open. `started` or
+ * `failed` then gives the result of the start.
+ */
 export type StartMessage =
   | { readonly kind: 'opening' }
   | ({ readonly kind: 'started' } & NodeAddresses)
@@ -70,7 +76,9 @@ export type StartMessage =
 export interface WorkerControl {
   /** Connects this node to a peer. The port is transferred. */
   connect(peer: number, port: MessagePort): void;
-  /** Tells a node in a `loopback` network where its running peers listen. It stops dialling all others. */
+  /**
+   * Tells a node in a `loopback` network where its running peers listen. The node stops dialling peers that are not in the list.
+   */
   setPeers(peers: readonly SocketPeer[]): void;
   /** Serves a client of this process on a port, which is transferred. */
   attachClient(port: MessagePort): void;

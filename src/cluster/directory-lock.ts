@@ -2,15 +2,16 @@
  * The lock of a data directory. One process holds it at a time, even across the containers of a machine. The lock is a Unix
  * socket named `LOCK.<pid>.<mount>.<token>.<host>`, on which the holder listens.
  *
- * A contender connects to that socket. The kernel accepts the connection as long as the holder lives, even if the holder is
- * stopped or blocked in a sync, and refuses it once the holder is dead. The process id is only informative, since it means
- * nothing in another container. A holder on another machine never responds, so no holder is considered dead on a disk that other
- * machines may use (`disk-kind.ts`).
+ * A contender (a process that wants the lock) connects to that socket. The kernel accepts the connection as long as the holder
+ * lives, even if the holder is stopped or blocked in a sync, and refuses it once the holder is dead. The process id is only
+ * informative, since it means nothing in another container. A holder on another machine never responds, so no holder is
+ * considered dead on a disk that other machines may use (`disk-kind.ts`).
  *
- * For mutual exclusion, a contender first listens on a socket, then gives it a unique name in the directory, and then probes all
- * other names. It wins if none responds. A name is deleted only by its owner or after its owner has died, so the later of two
- * contenders always sees the earlier. For progress, the contender with the lowest name stays while there is no holder, and the
- * others withdraw and retry.
+ * For mutual exclusion, a contender first listens on a socket, then renames the socket to a unique lock name in the directory,
+ * and then probes all other lock files. The contender wins if none of them responds. A lock file is deleted only by its owner or
+ * after its owner has died, so the later of two contenders always sees the earlier one. For progress, if several processes
+ * contend and none holds the lock yet, the one with the lowest name keeps its lock file, and the others withdraw theirs and
+ * retry.
  */
 import { existsSync, readdirSync, realpathSync, rmSync, statSync } from 'node:fs';
 import type { Server } from 'node:net';
@@ -27,14 +28,18 @@ import { NodeFileSystem } from '../storage/fs.ts';
 import { readMountId } from './disk-kind.ts';
 import { type ProbeResult, listenAt, probe, withShortPath } from './lock-socket.ts';
 
-/** How long to retry while a process listens without confirming the lock. It may be exiting, or about to withdraw. */
+/**
+ * How long to retry while another process listens on a lock socket but does not confirm that it holds the lock. That process may
+ * be exiting, or about to withdraw its claim.
+ */
 const RETRY_TIMEOUT_MS = 3000;
 /** The interval at which the holder checks that its lock file still exists. */
 const CHECK_INTERVAL_MS = 100;
 const RETRY_DELAY_MS_MIN = 10;
 const RETRY_DELAY_MS_MAX = 40;
 /**
- * The mount id of a holder whose disk does not support sockets. It matches no other, so that the holder is never considered dead.
+ * The mount id in the name of a lock file on a disk that does not support sockets. It never equals a real mount id, so the holder
+ * of such a lock is never considered dead.
  */
 const NO_SOCKET_MOUNT_ID = 'file';
 const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set(['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'EINVAL', 'ENOSYS']);
@@ -63,7 +68,7 @@ interface Claim {
   readonly name: string | undefined;
   /** The server that listens on the lock's socket. It is undefined if the disk does not support sockets. */
   readonly server: Server | undefined;
-  /** Whether this process holds the lock, which its socket then confirms to contenders. */
+  /** Whether this process holds the lock. If it does, the socket confirms this to every contender that connects. */
   readonly state: { isHeld: boolean };
 }
 
@@ -71,7 +76,7 @@ const fs = new NodeFileSystem();
 
 /**
  * Keeps a directory locked until {@link DirectoryLock.release} or the end of the process. If the lock file is deleted meanwhile,
- * for example by a cleaner of temporary files, it is restored long before another process can have started.
+ * for example by a cleaner of temporary files, the file is restored in less time than another process needs to start.
  */
 export class DirectoryLock {
   readonly #directory: string;
@@ -188,8 +193,11 @@ async function contendInDirectory(directory: string, deadlineMs: number): Promis
   }
 }
 
-/** Creates the lock file of this process. Returns undefined if the winning contender has deleted it meanwhile. */
-async function makeClaim(directory: string, mount: string): Promise<Claim | undefined> {
+/**
+ * Creates the lock file of this process. Returns undefined if the contender that won the lock has deleted this process's
+ * temporary socket meanwhile.
+ */
+async function makeClaim(directory: string, socketMountId: string): Promise<Claim | undefined> {
   const token = crypto.randomUUID().slice(0, 8);
   const formatLockName = (mountId: string): string =>
     `${LOCK_PREFIX}${process.pid}.${mountId}.${token}.${getOwnHost()}`;
@@ -211,7 +219,7 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
     return { name, server: undefined, state };
   }
   try {
-    const name = formatLockName(mount);
+    const name = formatLockName(socketMountId);
     fs.rename(`${directory}/${temporaryName}`, `${directory}/${name}`);
     return { name, server, state };
   } catch (error) {
@@ -222,7 +230,7 @@ async function makeClaim(directory: string, mount: string): Promise<Claim | unde
 }
 
 function withdrawClaim(directory: string, { name, server }: Claim): void {
-  // The name is removed first, so that a contender never finds a name without a listener.
+  // The lock file is removed before the server closes, so that a contender never finds a lock file without a listener.
   if (name !== undefined) removeQuietly(fs, `${directory}/${name}`);
   server?.close();
 }
@@ -257,8 +265,8 @@ function listLockFiles(directory: string): readonly LockFile[] {
 }
 
 /**
- * Removes the sockets of contenders that died before giving them their final names. A live contender that loses its socket
- * retries, and finds this holder.
+ * Removes the temporary sockets of contenders that died before they could rename them. If this removes the socket of a live
+ * contender, that contender retries, and then finds that this process holds the lock.
  */
 function removeTemporarySockets(directory: string): void {
   for (const name of fs.list(directory)) {
@@ -266,7 +274,10 @@ function removeTemporarySockets(directory: string): void {
   }
 }
 
-/** On Windows the lock is a named pipe, which has one owner and ends with it. Other machines do not see the pipe. */
+/**
+ * On Windows the lock is a named pipe. Only one process can own a pipe, and the pipe disappears when that process exits. Other
+ * machines do not see the pipe.
+ */
 async function contendForPipe(directory: string, deadlineMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);
   if (path.startsWith('\\\\'))

@@ -4,7 +4,7 @@ import { readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { syncDirectory } from '../storage/fs.ts';
 
-/** The mount id for a disk that only one kernel can mount at a time. It survives a reboot. */
+/** The mount id for a disk that only one kernel can mount at a time. Unlike other mount ids, it stays the same after a reboot. */
 const LOCAL_MOUNT_ID = 'local';
 
 /** The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, may be shared. */
@@ -28,9 +28,11 @@ const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * Returns an id of the kernel and the mount through which this process uses the existing `path`, or `local` if the disk cannot be
- * shared. A lock holder that does not respond on its socket is dead only if it has the same mount id, because holders on other
- * machines never respond.
+ * Returns the mount id of `path`, which must exist. The id identifies the running kernel and the mounted device, or is `local` if
+ * the disk cannot be shared between machines.
+ *
+ * A lock holder on another machine never responds on its socket. A holder that does not respond is therefore considered dead only
+ * if it has the same mount id as this process.
  */
 export function readMountId(path: string): string {
   const { dev } = statSync(path);
@@ -38,7 +40,7 @@ export function readMountId(path: string): string {
   return `${readKernelId().replaceAll('-', '').toLowerCase()}-${dev.toString(36)}`;
 }
 
-/** Returns a warning if the disk of the existing `path` cannot sync directories. */
+/** Returns a warning if the disk of `path` cannot sync directories. The path must exist. */
 export function checkDirectorySync(path: string): string | undefined {
   if (syncDirectory(path)) return undefined;
   return `The disk of "${path}" cannot sync directories, as network drives and shared folders often cannot: a power cut may lose new files, and acknowledged writes with them`;

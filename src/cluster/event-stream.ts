@@ -4,8 +4,9 @@ import { Listeners } from './listeners.ts';
 import type { ClusterEvent, EventDetail } from './view.ts';
 
 /**
- * After this many checks without a report, a thread counts as stalled and no longer delays the events of others. The limit is a
- * number of checks rather than a duration, because the reports may simply be unread if this thread was busy.
+ * After this many checks without a report, a thread counts as stalled and no longer delays the events of other threads. The limit
+ * is a number of checks rather than a duration: if the supervisor's own thread was busy, the reports may have been sent on time
+ * but not read yet.
  */
 const STALL_CHECKS_MAX = 10;
 /** The number of events that are kept for listeners that subscribe later. */
@@ -18,7 +19,7 @@ const COUNTED_TEXTS_MAX = 1000;
 /** An event as it is added to the stream. `epochMs` is the time at which it happened. */
 export interface PendingEvent extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
   readonly epochMs: number;
-  /** By default the event is a notice. */
+  /** The default is `NOTICE`, which carries no structured data. */
   readonly detail?: EventDetail;
 }
 
@@ -32,7 +33,7 @@ export class EventStream {
   /** The epoch time at which the clock of the stream reads 0. */
   readonly #startedMs: number;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
-  /** The number of repetitions by node and text, and the nodes that have reported them. */
+  /** For each combination of node and event text: how often the event has occurred, and which nodes have reported it. */
   readonly #repetitions: Map<string, { count: number; readonly nodes: Set<number> }> = new Map();
   /** The number of checks since the last report of each reporter. */
   readonly #stallChecks: WeakMap<EventReporter, { readonly untilMs: number; readonly checkCount: number }> =
@@ -99,7 +100,7 @@ export class EventStream {
     if (this.#history.length > HISTORY_MAX) this.#history = this.#history.slice(-HISTORY_MAX);
   }
 
-  /** Adds the repetition count to an event that repeats an earlier one, unless the role of its node has changed since. */
+  /** Sets `times` on an event that repeats an earlier one. The counts of a node restart when its role changes. */
   #countRepetition(event: ClusterEvent): ClusterEvent {
     const { node, kind, text } = event;
     if (kind === 'role') {

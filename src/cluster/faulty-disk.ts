@@ -3,7 +3,7 @@ import { StorageError } from '../lib/errors.ts';
 import { type File, NodeFileSystem } from '../storage/fs.ts';
 import type { SharedHardware } from './hardware.ts';
 
-/** The overhead while the disk is healthy is one or two accesses to shared memory per call. */
+/** While the disk is healthy, the only overhead is one or two accesses to shared memory per call. */
 export class FaultyFileSystem extends NodeFileSystem {
   readonly #hardware: SharedHardware;
 
@@ -31,7 +31,10 @@ class FaultyFile implements File {
   readonly #file: File;
   readonly #path: string;
   readonly #hardware: SharedHardware;
-  /** Space is allocated up to this offset, so overwriting works on a full disk. `truncate` allocates no space. */
+  /**
+   * Disk space is allocated up to this offset, so writes below it succeed even on a full disk. Growing the file with `truncate`
+   * allocates no space.
+   */
   #allocatedBytes: number;
 
   constructor(file: File, path: string, hardware: SharedHardware) {

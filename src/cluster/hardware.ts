@@ -4,7 +4,7 @@ import { checkArgument } from '../lib/options.ts';
 import { expectEnum } from '../lib/validate.ts';
 import type { Hardware } from './view.ts';
 
-/** A slow disk delays each sync for more than two heartbeats. */
+/** A slow disk delays each sync by this time, which is more than two heartbeat intervals. */
 export const SLOW_SYNC_MS = 120;
 
 /** The rates of clocks, relative to true time. Leases and locks tolerate `gaining` and `losing`, but not `fast` and `slow`. */
@@ -29,13 +29,15 @@ export function checkClockState(value: unknown): Hardware['clock'] {
   return checkArgument('setClock()', 'state', value, expectEnum(...CLOCK_STATES));
 }
 
-/** The positions of the two states in shared memory. */
+/** The indexes of the disk state and the clock state in the shared array. */
 const DISK_CELL = 0;
 const CLOCK_CELL = 1;
 const HEALTHY = DISK_STATES.indexOf('healthy');
 const SLOW = DISK_STATES.indexOf('slow');
 const FAILING = DISK_STATES.indexOf('failing');
-/** An internal state in which a failing disk has failed its one sync, but the supervisor has not yet seen the effect. */
+/**
+ * An internal state: a `failing` disk has failed its one sync, but the supervisor has not yet seen the node report the failure.
+ */
 const FAILED = DISK_STATES.length;
 
 /**
@@ -70,7 +72,9 @@ export class SharedHardware implements Hardware {
     Atomics.store(this.#cells, CLOCK_CELL, CLOCK_STATES.indexOf(state));
   }
 
-  /** Blocks for the duration of a slow sync, or until the disk changes. Returns at once unless the disk is slow. */
+  /**
+   * If the disk is slow, blocks for the duration of a slow sync or until the disk state changes. Otherwise it returns at once.
+   */
   waitIfSlow(): void {
     if (this.disk === 'slow') Atomics.wait(this.#cells, DISK_CELL, SLOW, SLOW_SYNC_MS);
   }

@@ -43,7 +43,7 @@ type ClusterRecord = ReturnType<typeof validateRecord>;
 export class ClusterIdentity {
   readonly #fs: FileSystem;
   readonly #dataDir: string;
-  /** Whether the directory was empty before. */
+  /** Whether `open()` has just created the file, because the directory held no cluster. */
   readonly isNew: boolean;
   #record: ClusterRecord;
 
@@ -175,7 +175,10 @@ export class ClusterIdentity {
     this.#write({ ...this.#record, nextId: Math.max(this.#record.nextId, id + 1) });
   }
 
-  /** Makes the highest ids unused again, as long as their nodes were removed and have left no directory. */
+  /**
+   * Lowers `nextId` while the highest used id belongs to a removed node whose directory is gone, so that these ids are allocated
+   * again.
+   */
   releaseRemovedIds(): void {
     const { removed } = this.#record;
     let { nextId } = this.#record;

@@ -2,7 +2,10 @@
 import { setImmediate } from 'node:timers';
 import { checkFunction } from '../lib/options.ts';
 
-/** An error that a listener throws becomes an uncaught exception, and does not interrupt the code that notifies it. */
+/**
+ * A set of listeners. An error that a listener throws becomes an uncaught exception, and does not interrupt the caller of
+ * `notify()`.
+ */
 export class Listeners<T> {
   readonly #listeners: Set<(event: T) => void> = new Set();
 

@@ -8,8 +8,8 @@ import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-di
 /** The longest portable socket path (macOS allows 104 bytes with the final zero, Linux 108). Node.js truncates the rest. */
 const PATH_BYTES_MAX = 103;
 /**
- * How long a live process may take to respond. Retrying instead would fill the backlog of a stopped process, and macOS then
- * refuses connections.
+ * How long a probe waits for a live process to respond. Many short attempts would fill the listen backlog of a stopped process.
+ * macOS would then refuse connections, and the process would appear to be dead.
  */
 const PROBE_TIMEOUT_MS = 3000;
 

@@ -1,4 +1,7 @@
-/** Changes the membership of a cluster, one change at a time. If a response is lost, it checks whether the change took effect. */
+/**
+ * Changes the membership of a cluster, one change at a time. If the response to a change is lost, the leader's status is checked
+ * to see whether the change took effect.
+ */
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
@@ -11,9 +14,9 @@ const TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
 /** Errors after which the change may have been made, by this attempt or an earlier one. */
 const AMBIGUOUS_ERROR_CODES: readonly ErrorCode[] = ['unknown', 'change_pending', 'already_member', 'not_member'];
-/** How long to wait for the view to show a change. */
+/** How long to wait until the cluster's view (`ClusterHandle.view()`) shows a change. */
 const VIEW_WAIT_MS = 500;
-/** The timeout for removing a node that could not catch up. */
+/** The timeout for removing a new node again after its addition has failed. */
 const UNDO_TIMEOUT_MS = 2000;
 /** On slow links, `UNDO_TIMEOUT_MS` is extended by the delay of this many messages. */
 const UNDO_MESSAGE_COUNT = 12;
@@ -24,7 +27,7 @@ export interface MembersHost {
   discardNode(id: number, keepData: boolean): Promise<void>;
   /** Creates a client of the cluster, which the caller must close. */
   createClient(timeoutMs: number): StoreClient;
-  /** Returns the index of the newest configuration that the view shows. */
+  /** Returns the log index of the newest configuration that the cluster's view shows. */
   getViewConfigIndex(): number;
   /** Returns the delay of a healthy link, which is 0 by default. */
   getBaseDelayMs?(): number;
@@ -109,8 +112,8 @@ export class Members {
   }
 
   /**
-   * Removes a node whose addition has failed. If the cluster cannot do that now, the node keeps running, since it may be a voter
-   * already.
+   * Removes a node whose addition has failed. If the removal cannot be committed now, the node keeps running, since it may be a
+   * voter already.
    */
   async #undoAdd(id: number): Promise<void> {
     const timeoutMs = UNDO_TIMEOUT_MS + UNDO_MESSAGE_COUNT * (this.#host.getBaseDelayMs?.() ?? 0);
@@ -184,7 +187,7 @@ class MembershipChange {
       } catch (error) {
         if (!(error instanceof OxideError) || !AMBIGUOUS_ERROR_CODES.includes(error.code)) throw error;
         if (await this.#isCommitted(isDone)) return;
-        // A removal is retried, because the addition that it undoes may only now take effect.
+        // A removal is retried even after `not_member`, because it may be undoing an addition that has yet to take effect.
         const isFinal = error.code === 'already_member' || (error.code === 'not_member' && !isRemoval);
         if (isFinal || this.#clock.nowMs() > this.#deadlineMs) throw error;
       }

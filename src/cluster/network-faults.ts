@@ -26,12 +26,12 @@ export class NetworkFaults {
     this.#table = table;
   }
 
-  /** All links with a fault. The list object changes only when a fault does. */
+  /** All links with a fault. The same array is returned until the faults change. */
   get faultyLinks(): readonly LinkView[] {
     return this.#faultyLinks;
   }
 
-  /** The delay of a healthy link. It is not a fault, so the delay of a fault is added to it, and healing leaves it in place. */
+  /** The delay of a healthy link. A link fault adds its delay to this one, and `heal()` does not reset it. */
   get baseDelayMs(): number {
     return this.#baseDelayMs;
   }
@@ -41,7 +41,7 @@ export class NetworkFaults {
     this.#applyFaults();
   }
 
-  /** Adds a node. In a partition it joins the nodes without a group. */
+  /** Adds a node. During a partition, it joins the group of the nodes that `partition()` did not list. */
   add(id: number): void {
     this.#nodeIds.add(id);
     this.#applyFaults();

@@ -36,7 +36,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 const validateNonEmptyText = expectText(/[^]/);
 const validateTimeout = expectNumber(1, TIMER_MS_MAX);
 
-const validatePorts = (value: unknown, name: string): boolean | ClientPortOptions =>
+const validateClientPorts = (value: unknown, name: string): boolean | ClientPortOptions =>
   typeof value === 'boolean' || (typeof value === 'object' && value !== null)
     ? value
     : throwValidationError(value, name, 'true, false or { basePort }');
@@ -47,7 +47,7 @@ const CLUSTER_VALIDATORS: OptionValidators<ClusterOptions> = {
   seed: expectNatural(0),
   engine: expectEnum('memory', 'lsm'),
   transport: expectEnum('channel', 'tcp'),
-  clientPorts: validatePorts,
+  clientPorts: validateClientPorts,
   electionMs: expectNumber(1, TIMER_MS_MAX),
   heartbeatMs: expectNumber(1, TIMER_MS_MAX),
   leaseReads: expectBoolean,

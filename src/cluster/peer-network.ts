@@ -44,7 +44,7 @@ export class PeerNetwork {
   /**
    * Begins to deliver messages to the node.
    *
-   * @returns the node's address in a `loopback` network, and otherwise undefined. The system chooses a free port as it binds.
+   * @returns the node's address in a `loopback` network, and otherwise undefined. The operating system chooses the port.
    */
   async open(node: Node): Promise<Address | undefined> {
     const { id, network } = this.#config;
@@ -114,9 +114,9 @@ function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): F
 }
 
 /**
- * Lists the addresses to dial. The address on the command line is preferred for initial members, and the one in the log for later
- * members. The other address is tried too, since members may have moved. A node that waits to be added dials the nodes on its
- * command line.
+ * Lists the peers to dial. A member can have two addresses: one from the command line and one from the log. The first is
+ * preferred for initial members, and the second for members that were added later. The other address is the fallback, since a
+ * member may have moved. A node that waits to be added dials the nodes on its command line.
  */
 function listPeers({ network }: WorkerConfig, contacts: readonly Contact[] | undefined): readonly SocketPeer[] {
   if (network.kind !== 'sockets') return [];

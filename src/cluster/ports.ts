@@ -10,7 +10,10 @@ const DEFAULT_HOST = '127.0.0.1';
 const PORT_MAX = 65_535;
 const BLOCKS_TRIED_MAX = 100;
 
-/** How long a node's thread waits for its port, because the supervisor may release the reservation late. */
+/**
+ * How long a node's thread keeps trying to bind its port, because the supervisor may be late in releasing its reservation of that
+ * port.
+ */
 const PORT_HANDOVER_TIMEOUT_MS = 10_000;
 
 /** The options with the defaults of this file applied. The server supplies the remaining defaults. */
@@ -30,7 +33,10 @@ export class ClientPorts {
     this.notice = notice;
   }
 
-  /** Reserves a port for each id up to `nodeCount`. Throws `unavailable` if it cannot or, with `strict`, if one is taken. */
+  /**
+   * Reserves a port for each id up to `nodeCount`. Throws `unavailable` if no block of free ports is found. With `strict`, it
+   * throws as soon as one port is taken.
+   */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
     const { basePort = 0, host = DEFAULT_HOST, strict = false, forward = true } = options;
@@ -41,7 +47,8 @@ export class ClientPorts {
       const notice = block === 0 ? '' : `port ${basePort} or one after it is taken: using ${firstPort}–${lastPort}`;
       const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
       let failure: ListenError | undefined;
-      // The ports are reserved in order, so that of two competing clusters the one that gets the first port gets the others too.
+      // The ports are reserved in ascending order, so that if two clusters compete for a block, the one that gets the first port
+      // gets the others too.
       for (let id = 1; id <= nodeCount && failure === undefined; id++)
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
       if (failure === undefined) return ports;

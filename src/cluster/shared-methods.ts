@@ -11,7 +11,7 @@ import { TIMEOUT_VALIDATORS } from './options.ts';
 const LEADER_TIMEOUT_MS = 10_000;
 const LEADER_POLL_MS = 5;
 
-/** Implements `ClusterHandle.leaderId`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */
+/** Implements `ClusterHandle.leader`. `findLeaderId` returns the id of the current leader, or 0 if there is none. */
 export async function awaitLeader(
   cluster: Pick<ClusterHandle, 'node'>,
   options: MemberChangeOptions,
@@ -39,11 +39,11 @@ export async function resetCluster(
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
-    // Nodes with a failing or full disk are restarted too, because their status may be too old to show that their storage has
-    // failed.
+    // The last status may be too old to show that a node's storage has failed, so every node with a failing or full disk is
+    // restarted too.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed') diskFaultIds.add(id);
   }
-  // If all nodes were wiped, they form a new cluster.
+  // Wiped nodes are replaced. If all nodes were wiped, they are restarted instead, and form a new cluster.
   const wipedNodes = cluster.nodes.filter(({ isWiped }) => isWiped);
   const nodesToReplace = wipedNodes.length < cluster.nodes.length ? wipedNodes : [];
   const nodesToRestart = cluster.nodes.filter(

@@ -23,8 +23,9 @@ export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions
   readonly addr: string;
   /** The `host:port` that is advertised to clients. */
   readonly clientAddr: string;
-  /** The address to listen on, if others reach this node by an address that it does not have itself, as in a container. */
+  /** The address to listen on for peers, if it differs from `addr`, as it may in a container. */
   readonly listen?: string;
+  /** The address to listen on for clients, if it differs from `clientAddr`. */
   readonly clientListen?: string;
   /** At least `SECRET_BYTES_MIN` random bytes, the same on all nodes. Without a secret, any process can impersonate a node. */
   readonly secret?: Uint8Array;
@@ -32,8 +33,8 @@ export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions
   readonly peers: readonly { readonly id: number; readonly addr: string }[];
   readonly dataDir: string;
   /**
-   * The name of the cluster. By default it is derived from the ids and addresses of the initial members, which must then be the
-   * same on all nodes.
+   * The name of the cluster. By default it is derived from the ids and addresses of the initial members, so all nodes must then
+   * be given the same ids and addresses.
    */
   readonly clusterName?: string | undefined;
   /** Whether a node with a new data directory waits to be added to a cluster, instead of being an initial member. */
@@ -45,7 +46,10 @@ export interface StandaloneNodeOptions extends NodeSettings, Pick<ClusterOptions
   /** As in {@link ClientPortOptions}. */
   readonly connectionsPerAddress?: number;
   readonly tls?: Certificates;
-  /** A `host:port` that serves health, readiness and metrics over plain HTTP. By default only the client port does. */
+  /**
+   * A `host:port` that serves the health, readiness and metrics endpoints over plain HTTP. By default they are served only on the
+   * client port.
+   */
   readonly probes?: string;
 }
 
@@ -81,7 +85,8 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
       const { failure } = report.status.local;
       if (failure !== undefined && !report.mustRestart) exit.resolve?.(failure);
     },
-    // Membership changes get a higher level here, since this process does not see the leader's events.
+    // Membership changes get event level 1, the level of important events. The leader reports them too, but this process does not
+    // see the leader's events.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
     onDown: (willRestart) => (willRestart ? undefined : exit.resolve?.(node.getView(performance.now()).reason)),
     compact: () => Promise.reject(new OxideError('unavailable', 'Send this to the client port of the node')),
@@ -119,7 +124,8 @@ function createPlan(options: StandaloneNodeOptions): WorkerPlan {
   return {
     id,
     voters: options.join === true ? [] : initialMembers.map((member) => member.id),
-    // Nodes compare this name and store it. A name that a user has chosen contains no "=", so it cannot equal a derived name.
+    // Nodes store this name and compare it with the names of their peers. A name that a user has chosen contains no "=", so it
+    // cannot equal a derived name.
     cluster: options.clusterName ?? initialMembers.map((member) => `${member.id}=${member.addr}`).join(','),
     engine: options.engine,
     directory: options.dataDir,

@@ -13,7 +13,10 @@ export class StartError extends Error {
   }
 }
 
-/** Converts a storage error into a {@link StartError}, so that a failed start looks the same from every thread. */
+/**
+ * Converts a storage error into a {@link StartError}, so that callers get the same error whether the start failed in the
+ * supervisor or in the node's thread.
+ */
 export function toStartError(error: unknown): unknown {
   if (!(error instanceof StorageError || error instanceof CorruptionError)) return error;
   return new StartError(error.name, error.message);

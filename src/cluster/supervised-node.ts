@@ -19,13 +19,16 @@ import { WorkerHandle, type WorkerPlan } from './worker-handle.ts';
 
 const RESTART_DELAY_MS_MIN = 200;
 const RESTART_DELAY_MS_MAX = 10_000;
-/** A node that repeatedly crashes within this time after its start stays down, since it would only crash again. */
+/**
+ * A crash within this time after a start counts as early. After more than `EARLY_CRASHES_MAX` early crashes in a row, the node
+ * stays down, since it would only crash again.
+ */
 const EARLY_CRASH_MS = 10_000;
 const EARLY_CRASHES_MAX = 3;
 
 /** The user interface waits no longer than this for a thread that has stalled, or was frozen during the call. */
 const READ_TIMEOUT_MS = 500;
-/** How long a thread may take to stop before it is terminated. */
+/** How long a thread may take to stop for a repair before it is terminated. */
 const REPAIR_STOP_TIMEOUT_MS = 2000;
 /**
  * A repair is a restart that the node itself requests. A node that needs more repairs than this within `REPAIR_WINDOW_MS` stays
@@ -47,7 +50,10 @@ export interface SupervisedNodeOptions {
   readonly onPortOpening?: () => void;
   /** Called when the thread is running and can be connected. */
   readonly onUp?: () => void;
-  /** Called when the thread has ended. `willRestart` tells whether it restarts at once, without its damaged data. */
+  /**
+   * Called when the thread has ended. `willRestart` is true for a repair, in which the node restarts at once without its damaged
+   * data.
+   */
   readonly onDown: (willRestart: boolean) => void;
   /** See `ClusterNode.compact`. */
   readonly compact: () => Promise<number>;
@@ -61,6 +67,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   #worker: WorkerHandle | undefined;
   #state: NodeState = 'stopped';
   #stateSinceMs: number = performance.now();
+  /** Why the node is not running. It is empty while the node runs. */
   #reason = '';
   #addresses: NodeAddresses = { client: '', peer: undefined };
   #reportedUntilMs = Infinity;
@@ -128,8 +135,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /**
-   * Starts the thread, unless another call has done so, because two threads would write to one log. Rejects with a StartError
-   * when the node cannot start.
+   * Starts the thread. If a thread exists already, this only waits for that thread to start, because two threads would write to
+   * the same log. Rejects with a StartError when the node cannot start.
    */
   async start(): Promise<void> {
     if (this.#worker !== undefined) return void (await this.#worker.started);
@@ -169,10 +176,11 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#requireLock();
     if (this.isUp) {
       await this.#worker?.stop(2000);
-      // Another call has waited for the same thread to end, and has started the next one.
+      // A concurrent call was waiting for the same thread to end, and has already started the next thread.
       if (this.#worker !== undefined) return void (await this.#worker.started);
     }
-    // The event needs the id of the new thread, and must precede everything that this thread will report.
+    // The `restart` event needs the id of the new thread, so it is emitted after `start()`. Its time is taken before, so that it
+    // sorts before all events of the new thread.
     const epochMs = performance.timeOrigin + performance.now();
     const started = this.start();
     const worker = this.#worker;
@@ -182,7 +190,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     try {
       await started;
     } catch (error) {
-      // Otherwise an immediate second attempt would find the failed thread, and repeat its error.
+      // Waits for the failed thread to exit. Otherwise an immediate second `restart()` would find that thread, and repeat its
+      // error.
       if (this.#worker === worker) await worker?.exited;
       throw error;
     }
@@ -209,7 +218,7 @@ export class SupervisedNode implements ClusterNode, EventReporter {
     this.#shouldRun = false;
     clearTimeout(this.#restartTimer);
     await this.#pendingRepair;
-    // Another call may start a new thread just as this one ends.
+    // A concurrent call may start a new thread just as the current thread ends, hence the loop.
     while (this.#worker !== undefined) await this.#worker.terminate('wiped on purpose');
     this.#requireLock();
     // The lock file stays in place.
@@ -278,8 +287,8 @@ export class SupervisedNode implements ClusterNode, EventReporter {
   }
 
   /**
-   * The promise never rejects, since a stopping node has no watches. A frozen node gets the fault when it thaws, and this method
-   * does not wait for that.
+   * Injects a fault into the node's watches. A failed call is ignored, because it means that the node is stopping and has no
+   * watches. A frozen node gets the fault when it thaws, and this method does not wait for that.
    */
   async injectWatchFault(fault: WatchFault, compactedRevision: number): Promise<void> {
     const pendingCall = this.#worker?.call((control) => control.injectWatchFault(fault, compactedRevision));

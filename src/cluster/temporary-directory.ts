@@ -46,7 +46,7 @@ function handleSignal(signal: NodeJS.Signals): void {
   removeAll();
   process.off(signal, handleSignal);
   process.kill(process.pid, signal);
-  // The first process of a container survives the signal. Its data has been deleted, so it must exit anyway.
+  // PID 1 of a container survives the signal. Its data has been deleted, so it must exit anyway.
   process.exit(128 + constants.signals[signal]);
 }
 

@@ -57,8 +57,8 @@ function readCheckpointHeader(fs: FileSystem, path: string): string {
 }
 
 /**
- * Finds the last configuration entry in the undamaged part of the log. If the log mentions no witness, decoding is skipped and
- * the result is undefined, unless `mustDecode` is set.
+ * Finds the last configuration entry in the undamaged part of the log. Decoding is slow, so a log that mentions no witness is
+ * skipped and the result is undefined. With `mustDecode`, the log is always decoded.
  */
 function findNewestConfig(fs: FileSystem, walDirectory: string, mustDecode: boolean): Entry | undefined {
   const segmentNumbers = fs.exists(walDirectory) ? listSegmentNumbers(fs, walDirectory) : [];

@@ -22,7 +22,7 @@ interface WorkerListener {
   readonly onReport: (report: WorkerReport) => void;
 }
 
-/** A running thread. It is never started twice. */
+/** A handle starts one thread. Restarting a node creates a new handle. */
 export class WorkerHandle {
   readonly #worker: Worker;
   readonly #freezeFlag: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
@@ -36,7 +36,7 @@ export class WorkerHandle {
   #exitReason = '';
   #hasExited = false;
   #isTerminated = false;
-  /** Handles the messages on the reports port. */
+  /** Handles the messages on the report port. */
   #onMessage: (message: StartMessage | WorkerReport) => void = () => undefined;
   /** The id of the thread, which is unique in this process. */
   readonly threadId: number;
@@ -63,7 +63,8 @@ export class WorkerHandle {
       // A thread runs compiled code and needs none of the process's flags. Some, such as `--input-type`, would keep it from
       // starting.
       execArgv: isDebug ? ['--enable-source-maps'] : [],
-      // A thread's output must not reach the terminal. It is read only at the end, since reading keeps the process alive.
+      // A thread's output must not reach the terminal. The output is read only after the thread has exited, since reading it
+      // would keep the process alive.
       stdout: true,
       stderr: true,
     });
@@ -91,7 +92,7 @@ export class WorkerHandle {
     this.#ports = [controlChannel.port1, reportChannel.port1];
     this.#control = comlink.wrap<WorkerControl>(controlChannel.port1);
     this.started = this.#listenForStart(reportChannel.port1, listener);
-    // The caller may await `started` later.
+    // The caller may await `started` only later, so this prevents an unhandled rejection.
     this.started.catch(() => undefined);
   }
 
