@@ -1,6 +1,6 @@
 /** Tests the output and exit codes of `oxide-kv lesson`. Its checks are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
-import { parseLevelAddress } from '../../src/demo/lessons/level-link.ts';
+import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { runInProcess } from './fake-context.ts';
 
 const LEVEL = `# Away with n1
@@ -50,7 +50,7 @@ test('link prints a link that contains the level, and rejects a file that is not
   const { code, out } = await runInProcess(['lesson', 'link', '-'], { stdin: LEVEL });
   expect(code).toBe(0);
   const [, address = ''] = out.trimEnd().split('#');
-  expect((await parseLevelAddress(address)).title).toBe('Away with n1');
+  expect((await parseLevelFragment(address)).title).toBe('Away with n1');
   const invalidResult = await runInProcess(['lesson', 'link', '-'], {
     stdin: LEVEL.replace('# goal', '# gaol'),
   });

@@ -8,7 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
-import { parseLevelAddress } from '../../src/demo/lessons/level-link.ts';
+import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { LONG } from '../support/long.ts';
 import { findFreePorts } from '../support/ports.ts';
@@ -375,6 +375,6 @@ test('lesson FILE serves the page, and prints the link to the level', async () =
   lesson.child.stdin.end(`${headers}run until leader\n# you\ncrash n1\n`);
   const [, page = '', fragment = ''] = await lesson.waitForOutput(/(http:\S+)#(\S+)/);
   expect(await (await fetch(page)).text()).toContain('data-classroom');
-  expect((await parseLevelAddress(fragment)).title).toBe('Away');
+  expect((await parseLevelFragment(fragment)).title).toBe('Away');
   expect(await lesson.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
 });

@@ -43,8 +43,8 @@ export const command: CliCommand = {
       context,
     );
     if (action === CHECK_ACTION) return await runLevelCheck(level, args.has('json'), context);
-    const { createLevelAddress } = await import('../../demo/lessons/level-link.ts');
-    const fragment = await createLevelAddress(source);
+    const { createLevelFragment } = await import('../../demo/lessons/level-link.ts');
+    const fragment = await createLevelFragment(source);
     if (action === undefined) return await servePage(args, context, fragment);
     const link = `oxide-kv.html#${fragment}`;
     if (args.has('json')) context.out.json({ link });

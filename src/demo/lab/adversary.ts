@@ -11,8 +11,8 @@ import { countCommonEntries, isSameEntry } from './safety.ts';
 import type { FaultFreePlan, Message, Move, Step, LabSimulation, LabNode } from './simulation.ts';
 
 /**
- * Each run picks its probabilities from these values, so that some moves are frequent in that run and others absent (swarm
- * testing).
+ * Each run picks its probabilities from these values, so that some kinds of step are frequent in that run and others absent
+ * (swarm testing).
  */
 const PROBABILITIES = [0, 0.1, 0.3, 0.6];
 const EXCHANGE_MESSAGES_MAX = 40;
@@ -34,11 +34,13 @@ function compareLogs({ state: a }: LabNode, { state: b }: LabNode): number {
 export class Adversary {
   readonly #simulation: LabSimulation;
   readonly #random: Random;
-  /** The probabilities of a restart, of the delivery of old messages, and of a loss during replication. */
+  /**
+   * The probabilities of a restart, of redelivering old messages, and of losing the remaining messages of a replication round.
+   */
   readonly #probabilities: { readonly restart: number; readonly redelivery: number; readonly loss: number };
   /**
-   * The probability of a crash after each kind of step that sends a message without persisting the state first. Each kind has its
-   * own probability, so that crashes after a harmless kind cannot hide a harmful one.
+   * For each kind of step that sends a message before persisting the state, the probability that the node is crashed after such a
+   * step. Each kind has a separate probability, so that crashes after a harmless kind of step cannot hide a harmful kind.
    */
   readonly #crashProbabilities = new Map<string, number>();
   #persistence: PersistenceChecker | undefined;
@@ -96,9 +98,9 @@ export class Adversary {
   }
 
   /**
-   * Plans a fault-free phase in which only two nodes run, one with the later last term and the other with the longer log. Such a
-   * pair elects a leader only if it compares logs as in §5.4.1, and a random plan rarely selects it. Returns undefined if there
-   * is no such pair.
+   * Plans a fault-free phase in which only two nodes run: one has the higher last log term, and the other has the longer log.
+   * Such a pair elects a leader only if the nodes compare logs as in §5.4.1. A random plan rarely selects such a pair. Returns
+   * undefined if there is none.
    */
   planPhaseWithDivergedLogs(): FaultFreePlan | undefined {
     const { nodes, majority, stage } = this.#simulation;
@@ -139,8 +141,9 @@ export class Adversary {
   }
 
   /**
-   * Usually chooses just enough voters that may vote for the candidate. Sometimes it chooses voters that must reject the
-   * candidate, or one voter too few.
+   * Chooses the nodes that receive the candidate's vote requests. Usually these are just enough nodes for a majority, all with
+   * logs that allow them to vote for the candidate. If `mustWin` is false, they sometimes include nodes that must reject the
+   * candidate, or are one too few.
    */
   #chooseVoters(candidate: LabNode, mustWin: boolean): Nodes {
     const { majority } = this.#simulation;
@@ -154,10 +157,10 @@ export class Adversary {
   #elect(candidate: LabNode, voters: Nodes): void {
     const hasWon = (): boolean =>
       isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm);
-    for (let round = 0; round < 4 && !hasWon(); round++) {
-      // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader does so until it loses
-      // its quorum.
-      for (const voter of round === 2 ? voters : []) {
+    for (let attempt = 0; attempt < 4 && !hasWon(); attempt++) {
+      // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader rejects them until it
+      // notices that it has lost its quorum. After two failed attempts, the voters' timers are therefore fired.
+      for (const voter of attempt === 2 ? voters : []) {
         for (let count = 0; count < 12 && (count === 0 || isLeader(voter)); count++)
           this.#takeStep(voter, { kind: 'timer' });
       }
@@ -183,7 +186,8 @@ export class Adversary {
 
   /**
    * Elects a former leader whose entries were overwritten. The acknowledgements from its earlier term refer to entries that it no
-   * longer has. They are delivered again, while its new entries are replicated to one follower fewer than a majority needs.
+   * longer has, and they are now delivered again. Its new entries are then replicated to one node fewer than a majority, so that
+   * a leader that counts a stale acknowledgement commits too early.
    */
   #reinstateOverwrittenLeader(): void {
     const { nodes, steps, majority } = this.#simulation;
@@ -327,7 +331,7 @@ export class Adversary {
     const crashProbability = this.#crashProbabilities.get(stepKind) ?? this.#random.pick([0, 0, 0.3, 1]);
     this.#crashProbabilities.set(stepKind, crashProbability);
     if (!this.#random.chance(crashProbability)) return;
-    // Further crashes would disturb the search for the consequences of this one.
+    // Further crashes are suspended, because they would interfere with exposing the consequences of this crash.
     this.#persistence = undefined;
     this.#takeStep(node, { kind: 'restart', sendCount: loss.message.position + 1 });
     this.#exploitStateLoss(node, step);
@@ -335,8 +339,8 @@ export class Adversary {
   }
 
   /**
-   * Delivers what a crashed node sent in its last step, so that the other nodes rely on it. Then it tries to make the crashed
-   * node contradict those messages.
+   * Delivers the messages that a crashed node sent in its last step, so that the other nodes rely on them. Then tries to make the
+   * crashed node contradict those messages.
    */
   #exploitStateLoss(victim: LabNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#simulation;

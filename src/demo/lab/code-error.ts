@@ -16,8 +16,8 @@ export const INSPECT_OPTIONS = {
 } as const;
 
 /**
- * An exception that carries a {@link CodeError} out of the student's code. If that error has no location, the exception's stack
- * provides one.
+ * An exception that carries a {@link CodeError} out of the student's code. If the `CodeError` has no location, the location is
+ * taken from the exception's stack.
  */
 export class CodeErrorException extends Error {
   readonly details: CodeError;

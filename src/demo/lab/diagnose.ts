@@ -1,6 +1,6 @@
 /**
- * Finds the cause of a violation, and the rules of Figure 2 to read again. A diagnosis is only a hint, and never changes whether
- * a run passes.
+ * Finds the cause of a violation, and the rules of Figure 2 that the student should read again. A diagnosis is only a hint, and
+ * never changes whether a run passes.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';

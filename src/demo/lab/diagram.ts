@@ -7,10 +7,13 @@ import type { Failure, NodeState, SentMessage, FailureStep } from './protocol.ts
 /** A run of at most this many steps is shown in full. */
 const FULL_RUN_STEPS_MAX = 12;
 /**
- * An excerpt contains up to this many steps that are not idle, and ends after this many steps that change the state of a node.
+ * An excerpt of a long run shows its first `EXCERPT_STEPS` steps that are not idle. After those it shows only steps that change
+ * the state of a node, until it has shown `EXCERPT_STEPS` state changes.
  */
 const EXCERPT_STEPS = 5;
-/** A gap of at most this many steps in an excerpt is shown, because leaving it out would save no lines. */
+/**
+ * If an excerpt would skip at most this many consecutive steps, it shows them instead, because skipping them would save no lines.
+ */
 const SHOWN_GAP_STEPS_MAX = 2;
 const PRINTED_LINES_MAX = 8;
 const LANE_COLUMNS = 4;
@@ -64,8 +67,8 @@ class Diagram {
   }
 
   /**
-   * Returns the position of the last step of the election that begins at `first`. The result is undefined unless only the outcome
-   * of that election matters, so that its steps can be collapsed into one row.
+   * Returns the position of the last step of the election that begins at `first`, so that the election can be collapsed into one
+   * row. Returns undefined if no election begins there, or if its individual steps matter.
    */
   #findElectionEnd(first: number): number | undefined {
     const { steps, cause } = this.#failure;
@@ -133,7 +136,10 @@ class Diagram {
     if (!isComplete) this.#addRemark(this.#summarize(steps.slice(first)));
   }
 
-  /** Selects the steps of an excerpt from `first` on. Timers that only count ticks are skipped. */
+  /**
+   * Returns the positions of the steps in an excerpt that begins at `first`. A step is idle if it is a timer event that sends
+   * nothing, and idle steps are skipped unless they change the state.
+   */
   #selectExcerpt(first: number): readonly number[] {
     const selected: number[] = [];
     const states = new Map(this.#failure.end.map(({ node }) => [node, this.#findStateBefore(node, first)]));
@@ -180,7 +186,8 @@ class Diagram {
     if (changes.length === 0 && sent.length === 0 && (isCause || input.kind === 'timer'))
       changes.push('no change, and nothing is sent');
     if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
-    // A message that never arrives has no row of its own, but it may be the mistake.
+    // A message that never arrives has no row of its own. If this step is the cause of the failure, that message may be the
+    // mistake, so it is shown here.
     const receivers = from === undefined ? this.#failure.nodes : [from];
     const message = isCause ? sent.find(({ to }) => receivers.includes(to)) : undefined;
     const receiver = from === undefined ? `n${message?.to} ` : '';
@@ -215,7 +222,7 @@ class Diagram {
     return (previousStep ?? start.find((each) => each.node === node))?.state;
   }
 
-  /** Draws an arrow between two nodes, a dot on one node, or only the lanes. */
+  /** Draws the node columns (lanes) of one row: an arrow between two nodes, a dot on one node, or only the vertical lines. */
   #drawLanes(to = 0, from = to): string {
     const [headColumn, tailColumn] = [(to - 1) * LANE_COLUMNS, (from - 1) * LANE_COLUMNS];
     const length = (this.#failure.end.length - 1) * LANE_COLUMNS + 1;

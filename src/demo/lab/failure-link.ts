@@ -1,6 +1,6 @@
 /**
- * Encodes a failure of the lab in a URL fragment of the page, which consists of `lab=` and compressed JSON. The fragment is
- * untrusted input.
+ * Encodes a failure of the lab as a URL fragment for the web page that displays it. The fragment consists of `lab=` and
+ * compressed JSON, and is untrusted input.
  */
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
@@ -21,7 +21,7 @@ const NODES_MAX = 9;
 const ITEMS_MAX = 1000;
 const TEXT_CHARS_MAX = 2000;
 
-/** Works like `expectFields`, but drops unknown properties, so that only those that the page shows are kept. */
+/** Works like `expectFields`, but drops unknown properties, so that only the properties that the page shows are kept. */
 const pickFields: typeof is.expectFields = (fields) => {
   const validate = is.expectFields(fields);
   return (value, name) => {

@@ -7,10 +7,10 @@ import { createFailureFragment } from './failure-link.ts';
 import type { Failure } from './protocol.ts';
 
 /**
- * Writes a copy of the page, with the failure embedded, next to the student's file, and returns its `file:` URL. The next failure
+ * Writes a copy of the web page, with the failure embedded, next to the student's file, and returns its `file:` URL. The next failure
  * replaces the copy, so the link is always the same, and reloading it shows the latest run.
  *
- * A link with the run in its fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The
+ * Putting the failure in a URL fragment would fill the terminal, and the programs that open `file:` URLs often drop fragments. The
  * copy also works without the package, so that a student can send it to a teacher.
  *
  * @throws if the file cannot be written, or the state of the nodes is too large for the page

@@ -13,7 +13,10 @@ export const STEP_MS = 20;
 /** The page cannot draw more pending messages than this. */
 const PENDING_MESSAGES_MAX = 40;
 
-/** Returns the position of the last frame, in steps. The final state gets a position of its own if the last step does not show it. */
+/**
+ * Returns the position of the last frame, counted in steps. The final state gets an extra frame if it differs from the state
+ * after the last step, because later steps were cut off or because nodes go down after that step.
+ */
 export function findLastPosition({ steps, stepCount, end }: LinkedFailure): number {
   const goesDownLater = steps.at(-1)?.atMs === undefined && end.some(({ isDown }) => isDown);
   return steps.length + Number(stepCount > steps.length || goesDownLater);
@@ -54,7 +57,8 @@ export function createTrace(failure: LinkedFailure): Trace {
   );
   for (const [i, { node, input, state, sent, atMs: virtualTimeMs }] of steps.entries()) {
     const atMs = (i + 1) * STEP_MS;
-    // The nodes that are down stay down from the start of the fault-free phase, which is the first step that has a time.
+    // The fault-free phase begins with the first step that has an `atMs`. Nodes that are down at the end are shown as down from
+    // that step on.
     if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined)
       for (const each of end) if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
     if (input.kind === 'restart') {

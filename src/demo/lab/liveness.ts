@@ -73,7 +73,7 @@ class FaultFreePhase {
     return step;
   }
 
-  /** Runs until `isDone` holds or `limitMs` have passed, and returns whether it holds. */
+  /** Runs until `isDone` returns true or `limitMs` has passed. Returns false if the time ran out. */
   runUntil(isDone: () => boolean, limitMs: number): boolean {
     const endMs = this.nowMs + limitMs;
     while (!isDone()) {
@@ -106,7 +106,7 @@ class FaultFreePhase {
 
 const formatSeconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
 
-/** Waits for a leader whose term all running nodes share, and which stays leader for several election timeouts. */
+/** Waits for a leader that has the same term as all running nodes, and that stays leader for several election timeouts. */
 function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
   const { runningNodes } = phase;
   const findLeader = (): LabNode | undefined =>

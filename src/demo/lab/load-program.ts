@@ -21,7 +21,7 @@ const FIELDS_MAX = 30;
 export interface LoadObserver {
   /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile(path: string): void;
-  /** This callback runs at every iteration of a loop, except for the first few iterations of an event. */
+  /** Called at every iteration of a loop, except for the first few iterations while an event is handled. */
   onIteration(loop: Location): void;
 }
 
@@ -91,7 +91,7 @@ class LoadedProgram implements Program {
     // JavaScript initializes fields before parameter properties. Putting `io` on the prototype lets an initializer such as `size
     // = this.io.peers.length + 1` work anyway.
     const prototype: object = NodeClass.prototype;
-    // If the student's class defines `io` as a getter, that property is not enumerable and is left unchanged.
+    // If the student's class defines `io` as a getter, it must be left unchanged. A getter is recognized by not being enumerable.
     const canInjectIo = !('io' in prototype) || Object.keys(prototype).includes('io');
     if (canInjectIo) Reflect.set(prototype, 'io', io);
     const studentNode: StudentNode = Reflect.construct(NodeClass, [

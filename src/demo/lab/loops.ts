@@ -7,7 +7,10 @@ import { type Location, CodeErrorException } from './code-error.ts';
 
 /** The limit on the iterations of all loops together during one event. */
 const ITERATIONS_MAX = 100_000;
-/** A loop that was found to be endless before gets this lower limit, because shrinking repeats a failure hundreds of times. */
+/**
+ * A loop that has already been found to be endless gets this lower limit, because shrinking a failing run repeats the failure
+ * hundreds of times.
+ */
 const REPEATED_ITERATIONS_MAX = 1000;
 /** The first iterations of an event, up to this number, are not reported to `onIteration`. Most events need fewer. */
 const UNOBSERVED_ITERATIONS = 12;
@@ -37,7 +40,10 @@ export class LoopCounter {
     this.#onIteration = onIteration;
   }
 
-  /** Returns the text of a file with a call of `__countTurn` in every loop. That call returns nothing, and adds no line. */
+  /**
+   * Returns the text of a file with a call of `__countTurn`, which counts one iteration, inserted into every loop. That call
+   * returns nothing, and line numbers stay the same.
+   */
   instrument(text: string, tokens: readonly Token[], locate: (offset: number) => Location): string {
     let result = '';
     let copiedUpTo = 0;
@@ -76,11 +82,12 @@ export class LoopCounter {
     if (this.#iterationCount < ITERATIONS_MAX / 2) return undefined;
     this.#lateIterations.set(loop, (this.#lateIterations.get(loop) ?? 0) + 1);
     if (this.#iterationCount < ITERATIONS_MAX) return undefined;
-    // Find the endless loop. The loops around it no longer iterate, and the loops inside it iterate more often than it does.
-    const [suspect] = [...this.#lateIterations]
+    // Find the endless loop among the loops that are still iterating. The loops around it no longer iterate, and the loops inside
+    // it iterate more often than it does, so it is the one with the fewest iterations.
+    const [endlessLoopEntry] = [...this.#lateIterations]
       .filter(([, iterations]) => iterations > 1)
       .toSorted(([a, aCount], [b, bCount]) => Number(a.isCallback) - Number(b.isCallback) || aCount - bCount);
-    this.#endlessLoop = suspect?.[0] ?? loop;
+    this.#endlessLoop = endlessLoopEntry?.[0] ?? loop;
     return createEndlessLoopError(this.#endlessLoop);
   }
 }

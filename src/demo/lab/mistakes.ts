@@ -28,7 +28,10 @@ const PERSISTENT_FIELD_FORMATTERS: readonly ((state: NodeState) => string)[] = [
   (state) => `log ${formatLog(state)}`,
 ];
 
-/** A restart loses state on which the node has acted. The mistake is at the step that changed this state. */
+/**
+ * A restart loses state that the node had when it sent messages. The mistake is attributed to the step that last changed this
+ * state.
+ */
 export const detectLostState: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
   if (input.kind !== 'restart' || step.position === undefined) return undefined;
@@ -230,7 +233,8 @@ export const detectWrongMerge: Detector = (step) => {
   }
   const prevLogIndex = readField(receivedMessage, 'prevLogIndex');
   const isAccepted = keptCount < state.log.length || readField(step.sent[0], 'success') === true;
-  // If the student counts from 0, this overlooks a mismatch at the last entry, but it never reports a false one.
+  // If the student counts log indexes from 0, this check overlooks a mismatch at the `prevLogIndex` entry itself, but it never
+  // reports a false mismatch.
   if (
     isAccepted &&
     typeof prevLogIndex === 'number' &&
@@ -296,7 +300,7 @@ export const detectWrongCommand: Detector = (step) => {
   );
 };
 
-/** A leader believes that a peer has entries which the peer has not confirmed. */
+/** A leader believes that a peer has entries that the peer has not acknowledged. */
 export const detectWrongMatchIndex: Detector = (step, trace) => {
   const { node, previousState, state, receivedMessage } = step;
   if (state.role !== 'leader') return undefined;

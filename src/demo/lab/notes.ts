@@ -1,7 +1,7 @@
 /**
- * Finds deviations from Figure 2 that need not violate any property. Each deviation has a small experiment, which passes real
- * messages between isolated nodes (see probe.ts). If an experiment does not go as Figure 2 describes, as with pre-vote, it
- * produces no note.
+ * Finds deviations from Figure 2 that do not necessarily violate a property, and reports each as a note to the student. Each
+ * deviation is detected by a small experiment, which passes real messages between isolated nodes (see probe.ts). If the nodes do
+ * not follow the message flow that an experiment expects, for example because they use pre-vote, the experiment produces no note.
  */
 import { RULES } from './figure2.ts';
 import { Probe } from './probe.ts';
@@ -14,9 +14,7 @@ function createVoteRequest(program: Program, id: number, term: number): string |
   return node.state?.currentTerm === term ? node.takeMessage(1) : undefined;
 }
 
-/**
- * Returns the response that a new node gives to a request from n1, after that node has started elections until it reached `term`.
- */
+/** Creates a node, lets it start elections until it reaches `term`, and returns its response to a request from n1. */
 function createResponse(program: Program, id: number, term: number, request?: string): string | undefined {
   const node = new Probe(program, id);
   for (let count = 0; count < term; count++) node.waitForSend();
@@ -33,8 +31,9 @@ function createCandidate(program: Program): { node: Probe; requestToN2?: string;
 }
 
 /**
- * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without the
- * event, so the result is the same for a timer that is set again, for a counter of ticks, and for a flag.
+ * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without
+ * the event, and the election times are compared. This works however the student implements the timeout: by resetting a timer, by
+ * counting ticks, or with a flag.
  * @param prepare creates the node
  * @param deliverEvent delivers the event, and returns whether the node handled it as the experiment expects
  */
@@ -88,8 +87,9 @@ function resetsTimerOnHigherTerm(program: Program): boolean {
 }
 
 /**
- * Returns whether a leader ignores a later term. n1 wins term 1 with the vote of n2, and then gets a response from term 2 to one
- * of its requests. `answered vote` is the vote request to which n2 has already responded.
+ * Returns whether a leader ignores a later term. n1 wins term 1 with the vote of n2, and then gets a response from term 2.
+ * `request` selects what that response is for: the vote request to n3 (`vote`), a heartbeat to n2 (`heartbeat`), or the vote
+ * request to which n2 has already responded (`answered vote`).
  */
 function ignoresHigherTerm(program: Program, request: 'vote' | 'heartbeat' | 'answered vote'): boolean {
   const { node, requestToN2, requestToN3 } = createCandidate(program);

@@ -31,9 +31,15 @@ function findLostFields(state: NodeState, copy: NodeState | undefined): readonly
 }
 
 export class PersistenceChecker {
-  /** Describes the first step that ended with unpersisted state. It is shown if no run turns such a step into a violation. */
+  /**
+   * Describes the first step that ended with unpersisted state. The note is shown to the student if no crash after such a step
+   * leads to a violation.
+   */
   note: Note | undefined;
-  /** The state of each copy, or undefined if its constructor failed. Many runs persist the same states. */
+  /**
+   * Caches the state of each rebuilt copy, because many runs persist the same states. The value is undefined if the constructor
+   * failed.
+   */
   readonly #copies = new Map<string, NodeState | undefined>();
 
   /** Finds the last message of a step after which a crash would lose state, and returns it with the lost fields. */

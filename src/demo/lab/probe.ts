@@ -28,7 +28,7 @@ export class Probe {
     this.#handle({ kind: 'start', peers: [1, 2, 3].filter((peer) => peer !== id), savedState: undefined });
   }
 
-  /** Removes the last message that the node sent to `peer` from the network, and returns it. */
+  /** Removes the last message that the node sent to `peer` from the outbox, and returns it. */
   takeMessage(peer: number): string | undefined {
     const json = this.#outbox.get(peer);
     this.#outbox.delete(peer);

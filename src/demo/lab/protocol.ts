@@ -15,7 +15,7 @@ export interface NodeState {
   readonly role: 'follower' | 'candidate' | 'leader';
   readonly currentTerm: number;
   readonly votedFor: number | null;
-  /** The entries without any placeholder, so the entry with index 1 comes first. */
+  /** The entries, starting with index 1. If the student's log has a placeholder at index 0, it is left out. */
   readonly log: readonly Entry[];
   /** The number of committed entries, regardless of whether the student's code counts indexes from 0 or from 1. */
   readonly commitIndex: number;
@@ -64,7 +64,10 @@ export interface Program {
    * @param slot selects the instance that handles the event. It is the node's id, except for a copy that is rebuilt from saved state.
    */
   handle(node: number, event: NodeEvent, randomValue: number, slot?: number): Reaction;
-  /** Lets the program leave out `print` effects while nobody reads them. Formatting them can take most of its time. */
+  /**
+   * Lets the program leave out `print` effects while nobody reads them, because formatting them can take most of the running
+   * time.
+   */
   setMuted?(isMuted: boolean): void;
 }
 
@@ -120,8 +123,8 @@ export interface Failure {
     readonly timers: readonly { readonly name: string; readonly remainingMs: number }[];
   }[];
   /**
-   * The step (a position in `steps`) and node at which the mistake was made, and what was observed there. The text never reveals
-   * the fix.
+   * Where the mistake was made: the node, the step (an index into `steps`), and a text that says what was observed there. The
+   * text never reveals the fix.
    */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
   /** The rules of Figure 2 that the student should read again. */
@@ -138,7 +141,7 @@ export interface Note {
 
 export interface LabResult {
   readonly seed: number;
-  /** The stages that passed, each with the number of its runs and the faults that they contained. */
+  /** The stages that passed, each with its number of runs and the faults that were injected in those runs. */
   readonly passed: readonly {
     readonly stage: Stage;
     readonly runs: number;

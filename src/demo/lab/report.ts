@@ -61,7 +61,7 @@ export function formatReport({ seed, passed, notes, outcome }: LabResult, option
       break;
     case 'error': {
       const title: Line = { text: `✗ ${ERROR_TITLES[outcome.error.kind]}.`, style: 'failed' };
-      // If a convention is broken at a known line, the node's fields add nothing to the explanation.
+      // If the error points at the line that breaks a convention, the node's fields add nothing to the explanation.
       const { error } = outcome;
       const shouldHideFields = error.kind === 'convention' && error.location !== undefined;
       lines.push(title, BLANK_LINE, ...wrap(describeError(shouldHideFields ? { ...error, fields: {} } : error)));

@@ -15,8 +15,8 @@ import type { Progress, WorkerReport } from './worker.ts';
 
 const HEAP_MIB_MAX = 256;
 /**
- * The limit on all memory of the worker, including buffers. A growing array reaches this limit before it reaches V8's maximum
- * length.
+ * The limit on all memory of the worker, including buffers. An array that grows without end hits this limit before it reaches
+ * V8's maximum array length.
  */
 const MEMORY_BYTES_MAX = 512 << 20;
 const EVENT_SECONDS_MAX = 5;
@@ -50,10 +50,10 @@ export interface LabOptions {
 }
 
 /**
- * Checks a solution. Whatever its code does, the promise resolves with a result, and `files` has the absolute paths of the files
- * on which that result depends. The worker has ended by then.
+ * Checks the student's solution at `path`. Whatever the solution does, the promise resolves with a result, after the worker has
+ * ended. `files` lists the absolute paths of the files on which the result depends.
  *
- * @throws the reason of `signal` if it is aborted, and an `AbortError` if the worker is interrupted, as by Ctrl-C
+ * @throws the reason of `signal` if it is aborted, and an `AbortError` if the worker is interrupted, for example by Ctrl-C
  */
 export async function runLab(
   path: string,
@@ -96,7 +96,7 @@ export async function runLab(
         if (slowLoopLocation === undefined) eventSeconds = 0;
         if (report.memoryBytes > MEMORY_BYTES_MAX) stopWorker(OUT_OF_MEMORY_ERROR);
         return;
-      case 'slowError':
+      case 'errorInSlowEvent':
         return stopWorker(report.error);
       case 'result':
         result = report.result;
@@ -112,7 +112,7 @@ export async function runLab(
     signal?.removeEventListener('abort', onAbort);
   }
   signal?.throwIfAborted();
-  // A terminal sends its signals to the worker too, which may end before the caller has noticed them.
+  // A terminal sends its signals to the worker too, and the worker may exit before the caller has aborted `signal`.
   if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? ''))
     throw new DOMException('The check was interrupted', 'AbortError');
   const error = {

@@ -68,8 +68,8 @@ export class SafetyChecker {
   readonly committed: { readonly entry: Entry; readonly committedBy: number; readonly term: number }[] = [];
   readonly #leaderByTerm = new Map<number, number>();
   /**
-   * Maps an index and term to the first log that had such an entry, and to all nodes that ever had it, in the order in which they
-   * got it.
+   * For each pair of index and term, this map stores the first log that contained such an entry. `holders` lists all nodes that
+   * ever had the entry, in the order in which they received it.
    */
   readonly #entryHistory = new Map<string, { readonly log: readonly Entry[]; readonly holders: number[] }>();
   readonly #nodes: readonly CheckedNode[];
@@ -100,7 +100,9 @@ export class SafetyChecker {
     }
   }
 
-  /** Checks a command that a node applies. `appliedCount` is the number of commands that it has applied since it started. */
+  /**
+   * Checks a command that a node applies. `appliedCount` is the number of commands that the node has applied since it started.
+   */
   checkApply(id: number, command: string, appliedCount: number): void {
     if (this.#stage < 3) return;
     const expectedCommand = this.committed.filter(({ entry }) => entry.command !== null)[appliedCount]?.entry.command;
@@ -134,17 +136,17 @@ export class SafetyChecker {
   #checkLogMatching({ id, state: { log } }: CheckedNode, unchangedEntryCount: number): void {
     for (let index = unchangedEntryCount + 1; index <= log.length; index++) {
       const { term } = at(log, index - 1);
-      const knownEntry = this.#entryHistory.get(`${index} ${term}`) ?? { log, holders: [id] };
-      if (countCommonEntries(knownEntry.log, log) < index) {
-        const firstHolder = at(knownEntry.holders, 0);
-        const [firstHolderLog, ownLog] = [knownEntry.log, log].map((each) =>
+      const history = this.#entryHistory.get(`${index} ${term}`) ?? { log, holders: [id] };
+      if (countCommonEntries(history.log, log) < index) {
+        const firstHolder = at(history.holders, 0);
+        const [firstHolderLog, ownLog] = [history.log, log].map((each) =>
           each.slice(0, index).map(formatEntry).join(' '),
         );
         const text = `Entry ${index} is of term ${term} in both logs, but n${firstHolder} had [${firstHolderLog}] and n${id} has [${ownLog}].`;
         throw new Violation('Log Matching', text, [firstHolder, id], { index });
       }
-      if (!knownEntry.holders.includes(id)) knownEntry.holders.push(id);
-      this.#entryHistory.set(`${index} ${term}`, knownEntry);
+      if (!history.holders.includes(id)) history.holders.push(id);
+      this.#entryHistory.set(`${index} ${term}`, history);
     }
   }
 

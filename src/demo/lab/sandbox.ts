@@ -19,7 +19,7 @@ const CALLS_PER_EVENT_MAX = 500;
 const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
-/** During one event, this many random numbers fall into the same tenth of [0, 1) as the first one. */
+/** How many of an event's first random numbers fall into the same tenth of [0, 1). See `#generateRandom`. */
 const SIMILAR_NUMBERS_COUNT = 8;
 
 const TIMER_REMEDY = 'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
@@ -27,7 +27,7 @@ const CLOCK_REMEDY =
   'Start a timer with io.setTimer(name, ms) instead of comparing times, or count the ticks of a timer.';
 const NETWORK_REMEDY = 'Call io.send(to, message).';
 
-/** The globals that cannot be used, each with its remedy. */
+/** Maps each global that the student's code must not use to advice on what to do instead. */
 const FORBIDDEN_GLOBALS = {
   setTimeout: TIMER_REMEDY,
   setInterval: TIMER_REMEDY,
@@ -46,7 +46,7 @@ const FORBIDDEN_GLOBALS = {
 /** Records what a node does while it handles one event. */
 export class Sandbox {
   effects: Effect[] = [];
-  /** The first mistake of the current event. It is kept here because the student's code may catch what is thrown. */
+  /** The first mistake of the current event. It is also stored here because the student's code may catch the exception. */
   mistake: CodeErrorException | undefined;
   isMuted = false;
   #randomValue = 0;

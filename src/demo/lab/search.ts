@@ -1,4 +1,4 @@
-/** Checks a program in four stages, and reports the shortest failing run that it finds in the first stage that fails. */
+/** Checks a program in four stages. For the first stage that fails, it reports the shortest failing run that was found. */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
@@ -37,7 +37,7 @@ export interface CheckOptions {
   readonly onProgress?: (progress: { readonly stage: Stage; readonly passed: LabResult['passed'] }) => void;
 }
 
-/** Plays the run with this number. The first run has no faults, so that the simplest mistakes get the simplest report. */
+/** Plays one randomly generated run. Run 0 has no faults, so that the simplest mistakes get the simplest report. */
 function playNumberedRun(
   setup: Setup,
   runNumber: number,
@@ -146,7 +146,8 @@ export function checkProgram(program: Program, { seed, onProgress }: CheckOption
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
-      // A deviation is known to be harmless only if stage 1 has passed, and if the failure does not concern the same rule.
+      // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed, and if
+      // the failure does not concern the same rule.
       const notes = (passed.length > 0 ? findNotes(program) : []).filter(
         ({ reread }) => !failure.reread.includes(reread),
       );

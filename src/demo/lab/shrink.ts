@@ -53,8 +53,8 @@ export function playRun(
 }
 
 /**
- * Finds the counterpart of a message from an earlier run. If the step that sent it was removed, the newest message of the same
- * type on the same link is used.
+ * Finds the message of this replay that corresponds to `original`, a message of an earlier run. If the action that sent
+ * `original` has been removed, the result is the newest message with the same type, sender and receiver.
  */
 function findMessage({ sentMessages }: LabSimulation, original: Message): Message | undefined {
   const similarMessages = sentMessages.filter(

@@ -8,9 +8,9 @@ import type { Random } from '../../lib/random.ts';
 import type { Effect, NodeEvent, NodeState, Program, SentMessage, Stage, FailureStep } from './protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
 
-/** At most this many timers fire in one step while a node only counts ticks. */
+/** A node may count timer ticks without any visible effect. One step then keeps firing its timers, at most this many times. */
 const TICKS_MAX = 1000;
-/** A step keeps only this many of its last lines of output, because a node may print at every tick. */
+/** A step keeps only its last lines of output, at most this many, because a node may print at every tick. */
 const PRINTED_LINES_MAX = 25;
 
 const INITIAL_STATE: NodeState = {
@@ -23,11 +23,9 @@ const INITIAL_STATE: NodeState = {
 
 /** A message that has been sent. Its id is its position in `LabSimulation.sentMessages`. */
 export interface Message extends SentMessage {
-  /**
-   * The id of the action that sent the message, and its position among the messages of that step. A replay identifies the message
-   * by both.
-   */
+  /** The id of the action that sent the message. A replay identifies the message by this id together with `position`. */
   readonly actionId: number;
+  /** The position of the message among the messages that its action sent. */
   readonly position: number;
   /** The state that the sender had last persisted when it sent the message. */
   readonly savedState: string | undefined;
@@ -40,9 +38,10 @@ export type Move =
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'command' }
   /**
-   * Crashes and restarts the node. If the node's last step sent messages, the crash comes right after the last of them. If the
-   * restart directly follows that step and has a `sendCount`, the crash comes after that many messages, and the others are never
-   * sent.
+   * Crashes and restarts the node. If the node's last step sent messages, the crash happens right after the last send.
+   *
+   * `sendCount` makes the crash happen earlier: only that many of the step's messages are sent. It has an effect only if the
+   * restart directly follows the step.
    */
   | { readonly kind: 'restart'; readonly sendCount?: number };
 
@@ -54,8 +53,8 @@ export interface Action {
   readonly move: Move;
   readonly randomValue: number;
   /**
-   * The virtual time of the action. It is set only while all nodes share a clock, and a `timer` move then fires exactly one
-   * timer.
+   * The virtual time of the action. It is set only in the fault-free phase, in which all nodes share a clock. A `timer` move with
+   * this field fires exactly one timer.
    */
   readonly atMs?: number;
 }
@@ -224,8 +223,8 @@ export class LabSimulation {
   }
 
   /**
-   * Fires the timers of one node until it sends a message or changes its role. A node that counts ticks therefore behaves like
-   * one that sets a single long timer.
+   * Fires the timers of one node until the node sends a message or changes its role. A node that counts ticks therefore behaves
+   * like a node that sets a single long timer.
    */
   #fireTimers(node: LabNode, action: Action): Step | undefined {
     let step: Step | undefined;
@@ -259,7 +258,8 @@ export class LabSimulation {
       if (effect.kind !== 'apply' || effect.command === null) continue;
       this.safety.checkApply(node.id, effect.command, node.appliedCount++);
     }
-    // The safety checker has recorded the new commit, so a crash must not be placed before the end of the step that made it.
+    // A later restart normally simulates a crash right after this step's last send. If the step has committed an entry, the
+    // safety checker has already recorded the commit, so the crash must happen after the whole step instead.
     const lastMessage = this.safety.committed.length > committedCount ? undefined : step.sent.at(-1);
     node.savedStateAtCrash = lastMessage === undefined ? node.savedState : lastMessage.savedState;
     return step;

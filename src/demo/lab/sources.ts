@@ -12,8 +12,8 @@ import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { type Location, CodeErrorException, truncateAndSanitize, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
-// Only a parser can tell a loop from the same words in a string. Sucrase's parser is not part of its public API, so its version
-// is pinned.
+// Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its public
+// API, so the version of Sucrase is pinned.
 const requirePackage = createRequire(import.meta.url);
 const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
 const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
@@ -57,9 +57,11 @@ export class Sources {
   }
 
   /**
-   * Evaluates all modules again, and returns the exports of the entry module. As if it ran in its own process, a node therefore
-   * shares no module variable or static field with another node, and loses them all in a crash. Modules without such state are
-   * evaluated only once, which nearly halves the time of a check, because V8 then sees one class instead of thousands.
+   * Evaluates all modules again, and returns the exports of the entry module. Each node thus gets its own module variables and
+   * static fields, and loses them in a crash, as if it ran in its own process.
+   *
+   * If no module has such state, the modules are evaluated only once. That nearly halves the time of a check, because V8 then
+   * sees one class instead of thousands.
    */
   evaluate(): unknown {
     if (this.#exports !== undefined && !this.#hasModuleState) return this.#exports;
@@ -195,7 +197,10 @@ function tokenize(text: string): readonly Token[] {
     .map(({ type, start, end }) => ({ type: formatTokenType(type), text: text.slice(start, end), end }));
 }
 
-/** Returns false only for a module that declares nothing but classes, functions, enums and literal constants. */
+/**
+ * Whether a module may have mutable top-level state. The result is false only if the module declares nothing but classes,
+ * functions, enums and literal constants.
+ */
 function mayHaveModuleState(tokens: readonly Token[]): boolean {
   let depth = 0;
   return tokens.some(({ type, text }, i) => {

@@ -30,14 +30,14 @@ const countMsBetween = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
 /**
- * Whether a timeout made a node try to get elected by sending messages to its peers. With pre-vote, the node is not yet a
- * candidate at that point.
+ * Whether a timeout made a node start an election or a pre-vote. The test is whether the node sent messages to several peers,
+ * because a node in a pre-vote is not yet a candidate.
  */
 function isElectionAttempt({ input, state, sent }: TracedStep): boolean {
   return input.kind === 'timer' && state.role !== 'leader' && sent.length > 1;
 }
 
-/** A node gets a request for its vote that it should grant, and does not. */
+/** A node rejects or ignores a vote request that it should grant. */
 const detectRejectedVote: Detector = (step, trace) => {
   const { node, previousState, state, receivedMessage } = step;
   if (receivedMessage?.purpose !== 'vote request') return undefined;
@@ -84,7 +84,7 @@ const detectEmptyCampaign: Detector = (step) => {
   return createFinding(step, `n${node} starts an election, and stays in term 0.`, RULES.campaign);
 };
 
-/** A candidate has received the votes of a majority, and never leads that term. */
+/** A candidate has received the votes of a majority, but does not become the leader of that term. */
 function findUncountedVotes(trace: Trace): Finding | undefined {
   const faultFreeSteps = listFaultFreeSteps(trace);
   const wonTerms = new Set(faultFreeSteps.filter(isElectionWin).map(({ state }) => state.currentTerm));
@@ -103,7 +103,7 @@ function findUncountedVotes(trace: Trace): Finding | undefined {
   return undefined;
 }
 
-/** A node has no timer, so it cannot start an election. The mistake is at the step that left it without one. */
+/** A node has no timer, so it cannot start an election. The finding points at the step after which the node had no timer. */
 function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | undefined {
   const node = nodes.find(({ timers, state }) => timers.size === 0 && state.role !== 'leader');
   if (node === undefined) return undefined;
@@ -195,7 +195,7 @@ function findFailedElection(trace: Trace): Finding | undefined {
     lastResponse === undefined
       ? 'None of them responds'
       : `After ${receivedResponses.length} responses it is a ${lastResponse.state.role} in term ${lastResponse.state.currentTerm}`;
-  const text = `n${attempt.node} times out and turns to its peers. ${outcome}, and later attempts fail too.`;
+  const text = `n${attempt.node} times out and sends requests to its peers. ${outcome}, and later attempts fail too.`;
   return createFinding(
     attempt,
     text,
@@ -348,7 +348,7 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
   const lastWithNextEntry = requestsWithNextEntry.at(-1);
   if (lastWithNextEntry !== undefined && requestsWithNextEntry.length > 2) {
     const isRejected = readField(lastWithNextEntry.sent[0], 'success') === false;
-    const text = `${logsText} n${node.id} gets the entry that follows again and again, and does not store it.`;
+    const text = `${logsText} n${node.id} receives the next entry again and again, but does not store it.`;
     return createFinding(
       lastWithNextEntry,
       text,
@@ -360,11 +360,14 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
   const isPrevIndexTooHigh = typeof prevLogIndex === 'number' && prevLogIndex > matchingEntryCount;
   const detail = isPrevIndexTooHigh
     ? `still sends it prevLogIndex ${prevLogIndex}, and never goes back far enough`
-    : 'does not send it the entry that follows';
+    : 'does not send it the next entry';
   return createFinding(lastRequest?.sendingStep, `${logsText} n${leader.id} ${detail}.`, RULES.replicate);
 }
 
-/** Explains a message storm, depending on whether timers or responses trigger most of the sending steps. */
+/**
+ * Explains a message storm, in which nodes send far too many messages. The explanation depends on whether timers or responses
+ * trigger most of the sends.
+ */
 export function explainStorm(trace: Trace): Finding | undefined {
   const sendingSteps = listFaultFreeSteps(trace).filter(({ sent }) => sent.length > 0);
   const timerSteps = sendingSteps.filter(({ receivedMessage }) => receivedMessage === undefined);

@@ -29,8 +29,8 @@ export class StateReader {
   readonly #placeholderCount: number;
   readonly #placeholderTerm: unknown;
   /**
-   * Adding this offset to an index gives a number of entries. It is 1 if the log is indexed from 0, which the lab recognizes by
-   * an initial commitIndex of -1.
+   * Adding this offset to one of the student's log indexes gives the 1-based index of the paper. The offset is 1 if the student's
+   * log is indexed from 0, which the lab recognizes by an initial commitIndex of -1.
    */
   readonly #indexOffset: number;
 
@@ -91,8 +91,8 @@ export class StateReader {
   }
 
   /**
-   * Rejects a role that is spelled in two ways. That makes a comparison fail silently, which would look like a bug in the Raft
-   * logic.
+   * Rejects source code that spells a role in two ways. With two spellings, a comparison fails silently, which would look like a
+   * bug in the Raft logic.
    */
   #checkRoleSpellings(): void {
     const roleUsagePattern = /(?<!#)\brole\s*[!=]{1,3}\s*['"](\w+)['"]/g;
@@ -141,7 +141,10 @@ export class StateReader {
     return entries ?? (length === previousLog.length ? previousLog : previousLog.slice(0, length));
   }
 
-  /** Returns undefined unless the field is clearly indexed by the ids of the peers, because a wrong guess would be a false alarm. */
+  /**
+   * Reads `matchIndex` if it is clearly indexed by the ids of the peers. Otherwise returns undefined, because a wrong guess about
+   * its layout would cause a false violation.
+   */
   #readMatchIndex(matchIndex: unknown, peers: readonly number[]): Record<number, number> | undefined {
     if (typeof matchIndex !== 'object' || matchIndex === null) return undefined;
     const getMatchIndex = (id: number): unknown =>
@@ -157,8 +160,9 @@ export class StateReader {
   }
 
   /**
-   * Creates the error for an invalid field. The lab sees a wrong value only after the step, so the error names a source line only
-   * if no other line can be the cause.
+   * Creates the error for an invalid field. The lab sees a wrong value only after the step, so it does not know which line
+   * assigned the value. The error names a source line if exactly one line matches `pattern`. For `role`, it names the first
+   * matching line.
    */
   #createFieldError(
     field: string,

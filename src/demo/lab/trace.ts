@@ -31,7 +31,10 @@ export interface Trace {
   readonly messages: readonly TracedMessage[];
 }
 
-/** What was observed at the step where a node went wrong, and the rules that apply there. It never says what to write instead. */
+/**
+ * A hint for the student. It describes what happened at the step where a node went wrong, and lists the rules that apply there.
+ * It never gives the solution.
+ */
 export interface Finding {
   readonly text: string;
   readonly step: TracedStep | undefined;

@@ -1,4 +1,4 @@
-/** The worker of `runLab`. The search never yields to the event loop, so the worker reports with synchronous writes. */
+/** The worker process of `runLab`. The check never yields to the event loop, so the worker reports with synchronous writes. */
 import { writeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { getErrorCode } from '../../lib/errors.ts';
@@ -9,13 +9,13 @@ import { type CheckOptions, checkProgram } from './search.ts';
 
 const HEARTBEAT_INTERVAL_MS = 100;
 /**
- * An event counts as slow after this long. If the worker has to be stopped, the loop that runs in a slow event is the probable
- * cause.
+ * An event counts as slow after this long. If the worker has to be stopped during a slow event, the loop that is running is
+ * reported as the probable cause.
  */
 const SLOW_EVENT_MS = 20;
 /**
- * Shrinking reproduces an error hundreds of times. Once slow events that end in an error have taken this long in total, the error
- * is reported at once, without the run that led to it.
+ * Shrinking reproduces an error hundreds of times, which takes too long if the failing event is slow. This constant limits the
+ * total time spent in slow, failing events. Beyond it, the error is reported at once, without the run that led to it.
  */
 const SLOW_ERRORS_MS_MAX = 4000;
 
@@ -30,7 +30,8 @@ export type WorkerReport =
    * running. A heartbeat without a `loop` means that the last event has ended.
    */
   | { readonly kind: 'heartbeat'; readonly memoryBytes: number; readonly loop: Location | undefined }
-  | { readonly kind: 'slowError'; readonly error: CodeError }
+  // An error from a slow event, after {@link SLOW_ERRORS_MS_MAX} has been exceeded. The parent stops the worker.
+  | { readonly kind: 'errorInSlowEvent'; readonly error: CodeError }
   | { readonly kind: 'result'; readonly result: LabResult };
 
 /** Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the worker too. */
@@ -60,7 +61,7 @@ export function runWorker(path: string, seed: number): void {
       const reaction = loadedProgram.handle(node, event, randomValue, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;
-        if (slowErrorsMs > SLOW_ERRORS_MS_MAX) sendReport({ kind: 'slowError', error: reaction.error });
+        if (slowErrorsMs > SLOW_ERRORS_MS_MAX) sendReport({ kind: 'errorInSlowEvent', error: reaction.error });
       }
       return reaction;
     },

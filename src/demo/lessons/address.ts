@@ -3,7 +3,7 @@ import type { LessonSetup } from './lesson.ts';
 import { LEVELS } from './levels.ts';
 import { OPENING, TOUR } from './tour.ts';
 
-/** The name of free play in the URL fragment. */
+/** The URL fragment of free play, in which no lesson is open. */
 export const FREE_PLAY_NAME = 'free';
 /** All levels loaded from links get this name, so that none can pose as a built-in level. */
 export const LINKED_LEVEL_NAME = 'level';

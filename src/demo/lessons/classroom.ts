@@ -89,8 +89,8 @@ export class Classroom {
   }
 
   /**
-   * Removes the newest student of the IP address that has the most students, so that a machine that registers fake students
-   * evicts only its own.
+   * Removes the newest student of the IP address that has the most students. A machine that registers fake students therefore
+   * evicts only those fake students.
    */
   #evictStudent(): void {
     const counts: Counts = {};

@@ -88,4 +88,4 @@ export const GLOSSARY: readonly {
     pipelining:
       'Once a follower has accepted an AppendEntries, the leader raises `nextIndex` when it sends entries, without waiting for the reply (thesis §10.2.2).',
   },
-}).map(([title, words]) => ({ title, definitions: new Map(Object.entries(words)) }));
+}).map(([title, definitionsByTerm]) => ({ title, definitions: new Map(Object.entries(definitionsByTerm)) }));

@@ -43,7 +43,7 @@ export interface LessonSetup extends RunSetup {
 /** Matches the suffix that marks the correct answer to a question. */
 export const CORRECT_ANSWER_SUFFIX: RegExp = / \(right\)$/;
 
-/** Creates a question whose choices have the keys 1, 2, and so on. One of them ends with `(right)`. */
+/** Creates a question whose choices have the keys 1, 2, and so on. The correct choice must end with `(right)`. */
 export function createQuestion(text: string, ...choices: readonly string[]): Question {
   return {
     text,

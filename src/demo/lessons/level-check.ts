@@ -1,7 +1,7 @@
 /**
  * Tests a level by playing it. The solution must solve the level, must need each of its actions, and must fail if all of Raft's
- * rules are enabled. The typical wrong attempts (`# try`) must not solve the level. A finding names the line or the goal that has
- * failed.
+ * rules are enabled. The typical wrong attempts (`# try`) must not solve the level. Each failed check names the line or the goal
+ * that caused the failure.
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -21,7 +21,7 @@ export interface LevelFinding {
 const TEXT_CHARACTERS_MAX = 320;
 const HINT_CHARACTERS_MAX = 160;
 
-/** A client retries a rejected request or membership change for less than this time. */
+/** An upper bound on how long a client keeps retrying a rejected request or membership change. */
 const RETRY_MS_MAX = 40_000;
 
 /** Checks a level. Each finding is yielded as soon as it is known, because playing the level takes a noticeable time. */
@@ -33,7 +33,7 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
     const result = await playLevel(level, solution, executor);
     const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
     await waitForOutcomes(result.outcomes, executor);
-    const [setupFailure] = describeFailures(result.outcomes, prelude, lineNumbers.before);
+    const [setupFailure] = describeFailures(result.outcomes, prelude, lineNumbers.prelude);
     if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
     const problems = [
       ...describeFailures(result.outcomes.slice(prelude.length), solution, lineNumbers.solution),
@@ -46,13 +46,14 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
       yield* checkVariants(level, executor);
     }
     for (const [i, { actions }] of wrongAttempts.entries())
-      yield* checkWrongAttempt(level, actions, at(lineNumbers.tries, i), executor);
+      yield* checkWrongAttempt(level, actions, at(lineNumbers.wrongAttempts, i), executor);
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
     yield { hasPassed: false, text: `The level cannot be played: ${error.message}` };
   }
 }
 
+/** Checks that the solution stops working if the disabled rule is enabled, or if any one of its actions is left out. */
 async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelFinding> {
   const { broken, ...levelWithAllRules } = level;
   const { solution, lineNumbers } = level;
@@ -78,8 +79,8 @@ async function* checkWrongAttempt(
   yield* checkTools(level, actions, lineNumbers);
   const result = await playLevel(level, actions, executor);
   const outcomes = result.outcomes.slice(level.prelude.length);
-  // A wrong attempt may send a request that never gets a response, so the outcomes are awaited only if it contains a `change`
-  // action.
+  // A wrong attempt may send a request that never gets a response. The outcomes are therefore awaited only if the attempt
+  // contains a membership change.
   if (actions.some((text) => parseAction(text).kind === 'change')) await waitForOutcomes(outcomes, executor);
   for (const text of describeFailures(outcomes, actions, lineNumbers)) yield { hasPassed: false, text };
   yield checkUnsolved(`The try "${actions.join('; ')}" (line ${lineNumber})`, result);
@@ -133,6 +134,7 @@ function checkLengths({ text, explanation, hints }: Level): readonly LevelFindin
   }));
 }
 
+// Reports each action in `commands` that the level does not offer to the student.
 function* checkTools(
   { tools }: Level,
   commands: readonly string[],

@@ -11,21 +11,21 @@ const BYTES_MAX = 3 * CHARACTERS_MAX;
 const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
-export async function createLevelAddress(source: string): Promise<string> {
+export async function createLevelFragment(source: string): Promise<string> {
   return PREFIX + (await packBytes(encodeUtf8(source)));
 }
 
 /** Whether a URL fragment contains a level, rather than the name of a built-in lesson. */
-export function isLevelAddress(address: string): boolean {
-  return address.startsWith(PREFIX);
+export function isLevelFragment(fragment: string): boolean {
+  return fragment.startsWith(PREFIX);
 }
 
 /**
  * Parses the level in an untrusted URL fragment.
  * @throws OxideError that names the first invalid line
  */
-export async function parseLevelAddress(address: string): Promise<Level> {
-  const text = address.slice(PREFIX.length);
+export async function parseLevelFragment(fragment: string): Promise<Level> {
+  const text = fragment.slice(PREFIX.length);
   const isWellFormed = text.length <= LINK_CHARS_MAX && /^[\w-]+$/.test(text);
   const source = isWellFormed ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');

@@ -12,13 +12,13 @@ import type { Level } from './level.ts';
 const FINAL_RUN_MS = 3000;
 
 export interface PlayResult {
-  /** The evidence that each goal was met, or undefined if the level was not solved. */
+  /** For each goal, a description of the state or event that met it. Undefined if the level was not solved. */
   readonly evidence: readonly string[] | undefined;
   /** The virtual time that has passed since the end of the prelude. */
   readonly elapsedMs: number;
   /**
-   * The outcome of each line of the prelude, followed by that of each played line. A response that arrives later still updates
-   * its outcome.
+   * The outcomes of the prelude's lines, followed by the outcomes of the played lines. If a response arrives after `playLevel`
+   * has returned, the outcome of its line is still updated.
    */
   readonly outcomes: readonly Outcome[];
 }
@@ -34,7 +34,7 @@ interface Outcome {
  * student.
  */
 export async function playLevel(level: Level, lines: readonly string[], executor: Executor): Promise<PlayResult> {
-  // If a script waits for a rejection, or a level has one as its goal, a rejected request is intended and is not a failure.
+  // A rejected request is not a failure if the script waits for a rejection, or if a rejection is a goal of the level.
   const isRejectionExpected = [...level.goals, ...level.prelude, ...lines].some((text) =>
     /^(?:run until )?refused\b/.test(text),
   );
@@ -67,7 +67,7 @@ export async function playLevel(level: Level, lines: readonly string[], executor
   return { evidence: executor.findEvidence(goals), elapsedMs: executor.clock.nowMs() - startMs, outcomes };
 }
 
-/** Describes the state of the cluster in which a condition does not hold. Returns undefined if it holds. */
+/** Describes what the cluster does instead of meeting `condition`. Returns undefined if the condition holds. */
 export function explainMismatch(condition: Condition, executor: Executor): string | undefined {
   const mismatch = executor.findMismatch(condition);
   if (mismatch === undefined) return undefined;
@@ -75,7 +75,10 @@ export function explainMismatch(condition: Condition, executor: Executor): strin
   return mismatch === `leader n${leader}` ? `n${leader} leads term ${term}` : `found ${mismatch}`;
 }
 
-/** Lets time run, and stops it as soon as the goals are met. @throws ExpectationFailure if the awaited condition never held */
+/**
+ * Lets time run until the action's `until` condition holds or the goals are met, for at most `ms`.
+ * @throws ExpectationFailure if the action has an `until` condition and the time runs out
+ */
 async function runUntilConditionOrGoals(
   { ms, until }: Action<'runFor'>,
   goals: readonly Condition[],

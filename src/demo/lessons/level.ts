@@ -18,13 +18,13 @@ export interface Level extends LessonSetup {
   readonly chapter: string;
   /** The section of the Raft paper that the level is about. */
   readonly paperSection: string;
-  /** The commands that the level offers to the student, in the order in which it lists them. */
+  /** The commands that the student may use, in the order in which the page lists them. */
   readonly tools: readonly CommandDefinition[];
   /** Typical wrong attempts, none of which solves the level. */
   readonly wrongAttempts: readonly WrongAttempt[];
   readonly nearMisses: readonly NearMiss[];
   /** The line number of each command, goal and wrong attempt in the text of the level. */
-  readonly lineNumbers: Readonly<Record<'before' | 'solution' | 'goals' | 'tries', readonly number[]>>;
+  readonly lineNumbers: Readonly<Record<'prelude' | 'solution' | 'goals' | 'wrongAttempts', readonly number[]>>;
 }
 
 /** A state that is close to the goals. */
@@ -62,8 +62,8 @@ const OPTIONAL_HEADERS = [
 ] as const;
 const HEADERS = [...REQUIRED_HEADERS, ...OPTIONAL_HEADERS];
 type HeaderName = (typeof HEADERS)[number];
-/** The part of a level that a line belongs to: a header, the prelude (`before`) or the solution. */
-type Part = HeaderName | 'before' | 'solution';
+/** The part of a level that a line belongs to: a header, the prelude or the solution. */
+type Part = HeaderName | 'prelude' | 'solution';
 
 /** The size limit of a level, which may come from a link. */
 export const CHARACTERS_MAX = 20_000;
@@ -125,13 +125,13 @@ export function parseLevel(source: string): Level {
     goals: getLines('goal').map(validateGoal),
     wrongAttempts: getLines('try').map(parseWrongAttempt),
     nearMisses: getLines('close').map(parseNearMiss),
-    prelude: getLines('before').map(validateCommand),
+    prelude: getLines('prelude').map(validateCommand),
     solution: getLines('solution').map(validateCommand),
     lineNumbers: {
-      before: getLineNumbers('before'),
+      prelude: getLineNumbers('prelude'),
       solution: getLineNumbers('solution'),
       goals: getLineNumbers('goal'),
-      tries: getLineNumbers('try'),
+      wrongAttempts: getLineNumbers('try'),
     },
   };
   checkPrelude(level, lines.length);
@@ -142,11 +142,11 @@ export function parseLevel(source: string): Level {
 function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]> {
   const parts = new Map<Part, readonly Line[]>();
   for (const [i, text] of lines.entries()) {
-    // Indented lines are output of an earlier run as a script.
+    // Indented lines are skipped. They are the output that was recorded when the level last ran as a script.
     if (i === 0 || !/^\S/.test(text)) continue;
     const lineNumber = i + 1;
     const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
-    const commandPart = parts.has('you') ? 'solution' : 'before';
+    const commandPart = parts.has('you') ? 'solution' : 'prelude';
     const part = text.startsWith('#') ? parseWord({ value: header ?? '', lineNumber }, 'header', HEADERS) : commandPart;
     const value = header === undefined ? text : rest.trim();
     if (value === '' && part !== 'you') throw createSyntaxError(lineNumber, `${part}: …`);
@@ -219,8 +219,8 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
 }
 
 /**
- * Parses a tool, which is named by a prefix of a command's syntax. For example, `heal` heals all links, and `heal n1>n2` a single
- * one.
+ * Parses a tool, that is, a command that the student may use. The tool is named by a prefix of the command's syntax. For example,
+ * `heal` names the command that heals all links, and `heal n1>n2` names the command that heals one link.
  */
 function parseTool(tool: Line): CommandDefinition {
   const names = new Set(COMMANDS.flatMap(({ syntax }) => [syntax, syntax.split(' ')[0] ?? syntax]));

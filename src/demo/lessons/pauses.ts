@@ -1,6 +1,6 @@
 /**
- * Stops time in a level when the student may want to act, so that no level needs quick reactions. It also chooses the feedback on
- * the student's moves.
+ * Stops time in a level when the student may want to act, so that no level needs quick reactions. This module also chooses the
+ * feedback on the student's moves, which are the commands that the student has executed.
  */
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
@@ -34,7 +34,8 @@ export const QUIET_REASON = 'Nothing more happens by itself.';
 const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /**
- * The reason for a pause after a request has ended, by the result of the latest request. The page shows the response beside it.
+ * The reason that is shown for a pause after a request has ended. The key is the status of the latest request. The page shows the
+ * response beside the reason.
  */
 const RESPONSE_REASONS: Readonly<Record<RequestStatus, string>> = {
   ok: 'The client has received a response.',
@@ -148,8 +149,8 @@ function findNextSolutionStep({ solution }: Level, moves: Moves, executor: Execu
 }
 
 /**
- * Whether a move matches a script line. If the line is a request without `via`, the move may send it to any node that no earlier
- * move has named. The word `next` is ignored in both the move and the line.
+ * Whether the move at `index` matches a script line. A request line without `via` also matches a move with `via`, provided that
+ * no earlier move has named that node. The word `next` is ignored in both the move and the line.
  */
 function matchesLine(moves: Moves, index: number, line: string): boolean {
   const { text = '' } = moves[index] ?? {};

@@ -8,9 +8,9 @@ import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/tim
 
 /** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
 export interface ReceptionContext {
-  /** The name of the rule that is switched off. */
+  /** The name of the mutant that switches off a rule of Raft, if the run has one. */
   readonly broken?: string | undefined;
-  /** The extensions that are enabled. If it is undefined, all of them are. */
+  /** The extensions that are enabled. If this field is undefined, all extensions are enabled. */
   readonly extensions?: readonly string[] | undefined;
 }
 
@@ -25,10 +25,10 @@ interface DeliveryContext {
   readonly rules: Rules;
   readonly hasLeaderStickiness: boolean;
   /**
-   * Records one check for display, and returns whether the receiver continues. `holds` says whether the condition of Figure 2 is
-   * met. `isAccepted` says whether the receiver treats it as met, which differs only if the rule is switched off.
+   * Records one check for display, and returns whether the receiver continues. `isMet` says whether the condition of Figure 2 is
+   * met. `isAccepted` says whether the receiver treats the condition as met. The two differ only if the rule is switched off.
    */
-  readonly check: (holds: boolean, passText: string, failText: string, isAccepted?: boolean) => boolean;
+  readonly check: (isMet: boolean, passText: string, failText: string, isAccepted?: boolean) => boolean;
 }
 
 /** Predicts the effect of a message if it were delivered in the state of `frame`. */
@@ -36,13 +36,13 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const { id, from, to } = message;
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
-  if (status === 'lost') return createUndeliveredReception(`n${to} will never receive it`, 'The message was lost');
+  if (status === 'lost') return createUndeliveredPreview(`n${to} will never receive it`, 'The message was lost');
   if (server === undefined || server.status === 'crashed')
-    return createUndeliveredReception(`n${to} will not receive it`, `n${to} is down`);
+    return createUndeliveredPreview(`n${to} will not receive it`, `n${to} is down`);
   if (server.faults.includes('failed disk'))
-    return createUndeliveredReception(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
+    return createUndeliveredPreview(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
   if (lacksHandshake === true)
-    return createUndeliveredReception(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
+    return createUndeliveredPreview(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
   const checks: DeliveryPreview['checks'][number][] = [];
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
@@ -56,14 +56,14 @@ export function explainReception(message: Message, frame: Frame, context: Recept
   const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined)
-    return createUndeliveredReception(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
+    return createUndeliveredPreview(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
   return {
     summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
     checks,
   };
 }
 
-function createUndeliveredReception(summary: string, text: string): DeliveryPreview {
+function createUndeliveredPreview(summary: string, text: string): DeliveryPreview {
   return { summary, checks: [{ isMet: false, text }] };
 }
 
@@ -179,18 +179,18 @@ function predictLeaderRequest(
 /** Predicts how a follower changes its log (Figure 2, AppendEntries RPC, steps 2 to 4). */
 function predictAppend({ message, server, rules, check }: DeliveryContext): string {
   const [prevIndex, prevTerm] = [readField(message, 'prevLogIndex'), readField(message, 'prevLogTerm')];
-  const baseIndex = server.snapshot?.lastIncludedIndex ?? 0;
-  const entries = message.entries.filter(({ index }) => index > baseIndex);
+  const snapshotIndex = server.snapshot?.lastIncludedIndex ?? 0;
+  const entries = message.entries.filter(({ index }) => index > snapshotIndex);
   const conflict = entries.find(({ index, term }) => (findTerm(server, index) ?? term) !== term);
   if (conflict !== undefined && conflict.index <= server.commitIndex) {
     check(false, '', `It has committed another entry at index ${conflict.index}`);
     return 'stop rather than overwrite a committed entry';
   }
-  const ownTerm = prevIndex < baseIndex ? prevTerm : findTerm(server, prevIndex);
+  const ownTerm = prevIndex < snapshotIndex ? prevTerm : findTerm(server, prevIndex);
   const passText =
     prevIndex === 0
       ? 'The entries begin at the start of the log'
-      : prevIndex < baseIndex
+      : prevIndex < snapshotIndex
         ? `Its snapshot includes index ${prevIndex}`
         : `It has an entry of term ${prevTerm} at index ${prevIndex}`;
   const failText =
@@ -265,6 +265,7 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
   if (message.kind === 'rejected') return 'get no vote from this reply';
   const { from } = message;
   const isNewVoter = !server.votes.includes(from);
+  // To find out whether the active rules count a voter twice, give them two votes from the same voter.
   const isCountingDuplicates =
     rules.electionResult([[1, 2, 3]], [createGrantedVote(1), createGrantedVote(1)]) === 'won';
   if (
@@ -292,6 +293,8 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
 function predictFollowerReply({ message, server, frame, rules, check }: DeliveryContext): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
+  // A rejection with only two fields (`term` and `success`) responds to an earlier term's request, and says nothing about the
+  // follower's log.
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2)) return 'ignore the reply';
   if (rpc === 'heartbeat') return `note that n${from} still follows it`;
   if (kind === 'rejected') return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
@@ -338,6 +341,7 @@ function checkTerm(
   );
 }
 
+/** Returns a phrase that says that the server adopts the message's later term, or '' if the term is not later. */
 function describeNewTerm({ term }: Message, { currentTerm, role }: ServerState): string {
   return term <= currentTerm ? '' : `${role === 'follower' ? 'move to' : 'become a follower in'} term ${term} and `;
 }

@@ -21,8 +21,8 @@ export interface RuleEffect {
 /** Once a rule has had an effect, the same messages may take this much longer in one run than in the other. */
 const TIME_TOLERANCE_MS = 15;
 /**
- * This delay is shorter than the time between any two events. Adding it makes a replayed move come just after the event that
- * preceded the original move.
+ * This delay is shorter than the time between any two events. A move is replayed this much later than its original time, so that
+ * it still comes after any event that happened at that exact time.
  */
 const EPSILON_MS = 1e-6;
 
@@ -37,7 +37,8 @@ interface ServerStep {
 }
 
 /**
- * Repeats the student's moves with the rule on. The executor must hold the run that solved the level, and that run is replaced.
+ * Repeats the student's moves with the rule on. The executor must contain the run that solved the level. The replay replaces that
+ * run.
  *
  * @returns undefined when the rule makes no difference to these moves
  */
@@ -80,8 +81,8 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
     )
       continue;
     const pastFrames = trace.filter(({ atMs }) => atMs <= stepMs + TIME_TOLERANCE_MS);
-    // Several frames may have the time of the step, because the student's next move, such as a crash, can follow at the same
-    // instant.
+    // Several frames may have the same timestamp as the step, because the student's next move, such as a crash, can follow at the
+    // same instant.
     const framesAtStep = pastFrames.filter(
       ({ atMs }, i) =>
         atMs <= stepMs + 2 * EPSILON_MS && (atMs >= stepMs || (pastFrames[i + 1]?.atMs ?? Infinity) > stepMs),
@@ -187,7 +188,7 @@ function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame)
   return `${prefix}, although ${copyCount} of ${servers.length} servers store it: the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}. An uncommitted entry may still be overwritten.`;
 }
 
-/** @param serverWithoutEntry the same server in the other run, just after it has lost the entry */
+/** @param serverWithoutEntry the same server in the run with the rule off, just after it has lost the entry */
 function explainKeptEntry(server: ServerState, entry: LogEntry, serverWithoutEntry: ServerState): string | undefined {
   if (findTerm(server, entry.index) !== entry.term) return undefined;
   const prefix = `n${server.id} keeps ${describeEntry(entry)}`;
@@ -196,7 +197,7 @@ function explainKeptEntry(server: ServerState, entry: LogEntry, serverWithoutEnt
     : `${prefix}: the AppendEntries is shorter than its log, but does not conflict with it.`;
 }
 
-/** @param previousEntry the entry after which the follower appended in the other run */
+/** @param previousEntry the entry after which the follower appended new entries in the run with the rule off */
 function explainRejection(id: number, previousEntry: LogEntry, { servers }: Frame): string | undefined {
   const leader = servers
     .filter(({ role, status }) => role === 'leader' && status !== 'crashed')
@@ -207,10 +208,10 @@ function explainRejection(id: number, previousEntry: LogEntry, { servers }: Fram
 }
 
 function explainResponse(request: string, server: ServerState, trace: Trace): string | undefined {
-  const occurrences = trace.flatMap((frame) => frame.events);
-  const requestEvent = occurrences.findLast((each) => each.kind === 'request' && each.text === request);
+  const traceEvents = trace.flatMap((frame) => frame.events);
+  const requestEvent = traceEvents.findLast((each) => each.kind === 'request' && each.text === request);
   if (requestEvent?.kind !== 'request') return undefined;
-  const response = occurrences.find((each) => each.kind === 'response' && each.id === requestEvent.id);
+  const response = traceEvents.find((each) => each.kind === 'response' && each.id === requestEvent.id);
   const { id, currentTerm, commitIndex } = server;
   if (request.endsWith('(retry)') && response !== undefined)
     return `n${id} recognizes the serial number of the retry. It does not execute the command again, and repeats the first response: \`${response.text}\`.`;

@@ -39,7 +39,7 @@ export function readHistory(trace: Trace): History {
   for (const [frameIndex, { servers, sent, received }] of trace.entries()) {
     for (const { id } of sent) sentFrameById.set(id, frameIndex);
     for (const message of received) {
-      // A duplicate that the network created was never sent, so it gets the send time of its original.
+      // A duplicate that the network created is in no frame's `sent` list, so it gets the send frame of the original message.
       const sentFrame = sentFrameById.get(message.id) ?? findSendFrame(trace, message, frameIndex);
       if (sentFrame >= 0) deliveries.push({ message, sentFrame, receivedFrame: frameIndex });
     }
@@ -122,7 +122,7 @@ export function findElection({ events }: History, { id, currentTerm }: ServerSta
   );
 }
 
-/** Returns the successful replies of the server's current term that it had received up to the given frame. */
+/** Returns the successful replies that the server had received in its current term, up to the given frame. */
 export function listReplies(
   { deliveries }: History,
   rpc: Message['rpc'],

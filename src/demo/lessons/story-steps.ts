@@ -1,7 +1,8 @@
 /**
- * Builds the steps of a story (see story.ts). Each function that returns steps describes what one server did, and returns no step
- * if the trace does not show it. The text of a step has no subject, as in "crashes.", because `addSubjects` adds the subject once the
- * order of the steps is known.
+ * Builds the steps of a story (see story.ts). Each `describe…` function that returns steps covers one action of one server. It
+ * returns an empty list if the trace does not show that action.
+ *
+ * The text of a step has no subject, as in "crashes.". `addSubjects` adds the subject once the order of the steps is known.
  */
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
@@ -49,9 +50,10 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
 }
 
 /**
- * Adds the subject to the text of each step. The steps must be in time order. A step also mentions its server's election if that
- * happened after the previous step, and its server's crash if that happened before the next step. The story therefore never goes
- * back in time.
+ * Adds the subject to the text of each step. The steps must be in time order.
+ *
+ * The text also mentions the election of the step's server, but only if the election came after the previous step. Likewise, it
+ * mentions a crash of that server only if the crash came before the next step. These limits keep the story in time order.
  */
 export function addSubjects(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
@@ -87,8 +89,8 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
 }
 
 /**
- * Returns a phrase such as `only 2 of 5 servers` if `count` is not a majority. Returns undefined if it is one, or if the
- * membership changes during the run.
+ * Returns a phrase such as `only 2 of 5 servers` if `count` is not a majority. Returns undefined if `count` is a majority, or if
+ * the membership changes during the run.
  */
 function describeMinority({ trace }: History, count: number): string | undefined {
   const size = trace[0]?.servers.length ?? 0;
@@ -111,7 +113,7 @@ function findLastPosition(server: ServerState | undefined): Omit<LogEntry, 'comm
   return server?.log.at(-1) ?? { index, term };
 }
 
-/** Describes how a leader was elected in its current term, and what was wrong with its votes. */
+/** Describes how a leader was elected in its current term, and whether its votes broke a rule of Raft. */
 export function describeElection(history: History, leader: ServerState): readonly Step[] {
   const election = findElection(history, leader);
   if (election === undefined) return [];
@@ -163,7 +165,7 @@ export function describeOpenElection({ trace, events, deliveries }: History): re
   return [{ ...firstCandidacy, label: `election of term ${term}`, text, deliveries: votes }];
 }
 
-/** Describes which server first appended an entry, and to which servers its leader replicated it. */
+/** Describes which server first appended an entry, and to which servers it replicated the entry. */
 export function describeOrigin(history: History, entry: LogEntry): readonly Step[] {
   const [origin, ...laterAppends] = listEvents(history, 'appended', entry);
   if (origin === undefined) return [];
@@ -213,7 +215,7 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   return [{ ...step, text, deliveries, isFaulty: minorityText !== undefined || isOldTerm }];
 }
 
-/** Describes how servers lost an entry although no other entry replaced it. */
+/** Describes how servers lost an entry without receiving another entry in its place. */
 export function describeLoss(history: History, entry: LogEntry): readonly Step[] {
   const [loss, ...otherLosses] = listEvents(history, 'removed', entry).filter(
     ({ server }) => findEntry(server, entry.index) === undefined,
@@ -242,7 +244,7 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
   return [{ ...step, text, isFaulty }];
 }
 
-/** Creates a step at a frame in which the server need not have changed. */
+/** Creates a step for a server at any frame, even one in which the server's state did not change. */
 function createStepAt(
   { trace }: History,
   frameIndex: number,
@@ -253,7 +255,10 @@ function createStepAt(
   return server === undefined ? [] : [{ ...step, frameIndex, server }];
 }
 
-/** Describes a server whose vote counted twice in one term, either once for each leader or twice for the same one. */
+/**
+ * Describes a vote that counted twice in one term. Either one server voted for both leaders, or one leader counted the same vote
+ * twice.
+ */
 export function describeDoubleVote(history: History, elections: readonly ServerAtFrame[]): readonly Step[] {
   const replies = elections
     .flatMap((election) => listReplies(history, 'RequestVote', election))

@@ -58,9 +58,11 @@ export interface Story {
 /** The part of a story that depends on which property was violated. */
 interface Analysis {
   readonly title: string;
-  /** The entries that show the violation. The story also gets a step for the origin of each. */
+  /** The entries that show the violation. For each of them, `buildStory` adds a step that shows where the entry was created. */
   readonly entries: readonly LogEntry[];
-  /** The other steps, the least important first. */
+  /**
+   * The steps apart from those for `entries`, the least important first. The first steps are dropped if the story is too long.
+   */
   readonly steps: readonly Step[];
   /** The sentence that is appended to the text of the violating step. */
   readonly conclusion: string;
@@ -115,7 +117,7 @@ export function buildStory(trace: Trace, violation: Violation | undefined, mutan
 function createStory(title: string, history: History, steps: readonly Step[], entries: readonly LogEntry[]): Story {
   const stepDeliveries = steps.flatMap((step) => step.deliveries ?? []);
   const startFrame = Math.min(steps[0]?.frameIndex ?? 0, ...stepDeliveries.map(({ sentFrame }) => sentFrame));
-  // Every copy of the entries is drawn, so the message that brought it is drawn too.
+  // The diagram shows every replica of these entries, so it also shows the message that delivered each replica.
   const copyDeliveries = entries
     .flatMap((entry) => listEvents(history, 'appended', entry))
     .flatMap((copy) => listTriggeringRequests(history, copy))
@@ -166,7 +168,7 @@ const analyzeTwoLeaders: Analyzer = (history, [secondLeader]) => {
   };
 };
 
-const analyzeChangedLog: Analyzer = (history, [server], { entry, frameIndex }) => {
+const analyzeChangedLeaderLog: Analyzer = (history, [server], { entry, frameIndex }) => {
   if (server === undefined || entry === undefined) return undefined;
   const text = `**${findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites'}** ${formatInlineCode(entry.command)} at index ${entry.index}`;
   const deliveries = listTriggeringRequests(history, { frameIndex, server });
@@ -285,8 +287,8 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
 };
 
 /**
- * Returns the log entries that were applied for an operation. Returns none if another request with the same command could have
- * created them.
+ * Returns the log entries that were applied for an operation. Returns an empty list if the trace has another request with the
+ * same command, because the entries might then belong to that request.
  */
 function listExecutions(history: History, { command, sentFrame, server, entry }: Operation): readonly LogEntry[] {
   const isAmbiguous = history.trace.some(
@@ -334,7 +336,7 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
 
 const ANALYZERS: Readonly<Record<SafetyProperty, Analyzer>> = {
   'Election Safety': analyzeTwoLeaders,
-  'Leader Append-Only': analyzeChangedLog,
+  'Leader Append-Only': analyzeChangedLeaderLog,
   'Log Matching': analyzeDivergedLogs,
   'Leader Completeness': analyzeIncompleteLeader,
   'State Machine Safety': analyzeDivergedStates,

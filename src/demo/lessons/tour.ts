@@ -1,4 +1,6 @@
-/** The opening and the guided tour. A test plays each page, and compares what its texts say with the servers' state. */
+/**
+ * Defines the opening page and the guided tour. A test plays each page, and checks the page's texts against the servers' state.
+ */
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
 /** The fields of a page that has no goals, and only shows a state. */

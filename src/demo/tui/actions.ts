@@ -11,7 +11,9 @@ export interface KeyAction {
   readonly toCommands: (context: ActionContext) => readonly string[];
 }
 
-/** The write load starts with the first of these rates, in writes per second. Its hotkey cycles through them. */
+/**
+ * The rates of the write load, in writes per second. The load starts at the first rate, and the `w` key cycles through the rates.
+ */
 export const LOAD_RATES = [2, 20, 0] as const;
 
 /** The actions whose keys are always listed on the screen. */
@@ -67,7 +69,7 @@ function defineAction(key: string, label: string, help: string, commands: string
   return { key, label, help, toCommands: ({ node }) => [commands.replace('$node', `n${node.id}`)] };
 }
 
-/** Creates the commands that apply a fault to all links from the selected node. */
+/** Returns a `toCommands` function that applies a fault to all links from the selected node. */
 function createLinkFault(fault: string, amount: string): KeyAction['toCommands'] {
   return ({ node, nodes }) =>
     nodes.filter(({ id }) => id !== node.id).map(({ id }) => `${fault} n${node.id}>n${id} ${amount}`);

@@ -12,7 +12,7 @@ import { Tour } from './tour.ts';
  */
 const PENDING_COMMANDS_MAX = 20;
 
-/** The outcome of a command is either its action and response, which may be empty, or the reason why the command failed. */
+/** A successful command yields its action and the response text, which may be empty. A failed command yields the reason. */
 export type CommandOutcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
 
 export class CommandRunner {
@@ -25,7 +25,10 @@ export class CommandRunner {
     this.tour = new Tour(this.executor);
   }
 
-  /** Executes a command, and never rejects. `onWait` is called first if the response has to wait for a commit. */
+  /**
+   * Executes a command. The promise never rejects. For a client request or a membership change, whose response may take a while,
+   * `onWait` is called first.
+   */
   async run(command: string, onWait: (action: Action) => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.message };

@@ -69,7 +69,8 @@ function useTerminalSize(): Size {
     stdout.on('resize', onResize);
     return () => void stdout.off('resize', onResize);
   }, [stdout]);
-  // A terminal rewraps its lines when it is resized. Writing through Ink makes it draw every line again.
+  // A terminal rewraps its lines when it is resized, so the screen is erased. Using Ink's `write` for this makes Ink redraw every
+  // line.
   useEffect(() => write(ERASE_SCREEN + CURSOR_HOME), [size, write]);
   return size;
 }

@@ -4,7 +4,7 @@ import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { VoteRejection } from '../../raft/messages.ts';
 
-/** The kind of a text, which the theme turns into a colour. The tone `action` marks what the user did. */
+/** The category of a text, which the theme maps to a colour. The tone `action` marks what the user did. */
 export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';
 
 export interface EventText {
@@ -23,7 +23,7 @@ const REJECTION_TEXTS: Readonly<Record<VoteRejection, string>> = {
 };
 
 /**
- * Describes an event in one line. Its subject is `event.node`, unless that is 0.
+ * Describes an event in one line. The text omits its subject, which is the node `event.node` (0 means no node).
  * Texts may quote paths, commands and error messages, so the caller must sanitize them.
  *
  * @returns undefined for an event that is not worth a line, such as a commit, a granted vote or a repetition
@@ -44,7 +44,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'truncate':
       return createWarningText(`overwrites its log from index ${detail.after + 1}`);
     case 'config':
-      // Every node logs each configuration, and only the leader's event has level 1.
+      // Every node reports each configuration. To show it only once, use the leader's event, which alone has verbosity level 1.
       return level === 1 && detail.phase === 'committed' ? describeConfig(detail) : undefined;
     case 'transfer':
       return detail.phase === 'started'

@@ -47,7 +47,7 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
 }
 
-/** Returns the effect of one key of {@link splitKeys}. */
+/** Returns the effect of a key press. `key` is one of the strings that {@link splitKeys} returns. */
 export function handleKey(key: string, snapshot: Snapshot): KeyResult {
   const { controls, nodes, selectedNodeId } = snapshot;
   const context = { ...snapshot, node: nodes.find(({ id }) => id === selectedNodeId) ?? at(nodes, 0) };
@@ -102,7 +102,7 @@ function startAction({ toCommands }: KeyAction, context: ActionContext): KeyResu
   const commands = toCommands(context);
   if (commands.length === 0)
     return createWarningResult('A single node has no links. Press m, then a, to add a member.');
-  // The selection stays on a node that the action names, so that the next key can undo the action.
+  // If the commands name the selected node, that node stays selected, so that the next key can undo the action.
   const isAboutNode = commands.some((command) => command.split(/[ >]/).includes(`n${context.node.id}`));
   return { commands, ...(isAboutNode ? { chosenNodeId: context.node.id } : {}) };
 }

@@ -16,8 +16,8 @@ import { makePrintable } from './text.ts';
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 32;
 /**
- * A listing of several pages is reused for this multiple of the time that it took to read. Listing therefore uses at most 5 % of
- * a CPU core.
+ * A listing that needed several pages is cached for this many times as long as it took to read. Listing keys therefore uses at
+ * most 5 % of a CPU core.
  */
 const LISTING_REUSE_FACTOR = 20;
 const KEY_BYTES_SHOWN_MAX = 256;
@@ -37,14 +37,14 @@ export interface KeyRow {
   readonly key: string;
   /** The newest value; undefined if the key is deleted. */
   readonly value: string | undefined;
-  /** The replicas that differ, by id, with their own values. Normal replication lag does not count as a difference. */
+  /** The replicas whose value differs from `value`, ordered by id. Normal replication lag does not count as a difference. */
   readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
   readonly isPinned: boolean;
 }
 
 export interface KeyspaceView {
   readonly rows: readonly KeyRow[];
-  /** The row of the pinned key, unless it is among the rows. */
+  /** The row of the pinned key. It is undefined if `rows` already contains that key. */
   readonly pinnedRow?: KeyRow | undefined;
   /** The nodes whose state cannot be read. */
   readonly unreadableNodeIds: readonly number[];
@@ -132,8 +132,8 @@ export class KeyspaceWindowReader {
   }
 
   /**
-   * Lists the keys of the newest replica and of the stale replicas, because those may still have keys that have since been
-   * deleted.
+   * Lists the keys of the newest replica. The stale replicas are listed too, because they may still have keys that the newest
+   * replica has deleted.
    */
   async #updateListing(replicas: readonly Replica[], filter: string): Promise<void> {
     const startedMs = performance.now();
@@ -206,8 +206,8 @@ function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolea
 }
 
 /**
- * Whether two previews show the same value. If a preview is shortened or lossy, the values count as the same only if the same
- * revision wrote them.
+ * Whether two previews show the same value. If a preview is truncated or is not valid UTF-8, the values count as the same only if
+ * they were written at the same revision.
  */
 function isSameValue(a: ValuePreview | undefined, b: ValuePreview | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;

@@ -4,7 +4,7 @@ import { shouldPrintEvent } from '../../cluster/event-stream.ts';
 import { formatEvent, type ClusterEvent, type EventLevel } from '../../cluster/view.ts';
 import { sanitize } from '../../lib/text.ts';
 
-/** At most this many lines are queued for a slow reader; more are dropped and counted. */
+/** At most this many lines are queued for a slow reader. Further lines are dropped and counted. */
 const QUEUED_LINES_MAX = 1000;
 /** These events follow from an action of the user, but are not actions themselves. */
 const INDIRECT_EVENT_KINDS: ReadonlySet<string> = new Set(['ports', 'fork', 'begin']);

@@ -9,8 +9,8 @@ export function findNode(view: ClusterView, id: number): NodeView | undefined {
 }
 
 /**
- * Returns the term of the entry at `index`. `terms` has the position of the first entry of each term. Returns undefined if the
- * index precedes all of them.
+ * Returns the term of the entry at `index`. `terms` has the position of the first entry of each term. Returns undefined if
+ * `index` precedes all of those positions.
  */
 export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
   return terms.findLast((start) => start.index <= index)?.term;

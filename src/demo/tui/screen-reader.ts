@@ -28,7 +28,7 @@ export interface ScreenReaderOptions {
   readonly stopped: Promise<void>;
 }
 
-/** Reports events and runs commands until the user types `inputEnded`, the input ends, or `stopped` resolves. */
+/** Reports events and runs commands until the user types `quit`, the input ends, or `stopped` resolves. */
 export async function runScreenReader({ cluster, input, printLine, stopped }: ScreenReaderOptions): Promise<void> {
   const commandRunner = new CommandRunner(cluster);
   const { executor, tour } = commandRunner;
@@ -82,11 +82,11 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   await executor.close();
 }
 
-/** Calls back for each line, and resolves at `inputEnded` or at the end of the input. */
+/** Calls `onLine` for each line, and resolves when the user types `quit` or the input ends. */
 function readLines(input: Readable, printLine: (text: string) => void, onLine: (line: string) => void): Promise<void> {
   const lines = new LineSplitter(LINE_BYTES_MAX);
   return new Promise((resolve) => {
-    // With `oxide-kv replay -`, the input has already been read to its end, because it contained the run.
+    // With `oxide-kv replay -`, stdin contained the run to replay, so it has already been read to its end.
     if (input.readableEnded) resolve();
     input.on('end', resolve).on('error', () => resolve());
     input.on('data', (bytes: Uint8Array) => {
@@ -113,9 +113,9 @@ function describeStatus({ cluster, summary }: Executor): readonly string[] {
   const view = cluster.view();
   const { leader, time } = view;
   const nodes = summarizeNodes(view).map(({ id, role, term, lastIndex, commitIndex, faults }) => {
-    const facts = [`${role} in term ${term}`, `last index ${lastIndex}`, `commit index ${commitIndex}`, ...faults];
+    const details = [`${role} in term ${term}`, `last index ${lastIndex}`, `commit index ${commitIndex}`, ...faults];
     const client = findNode(view, id)?.client ?? '';
-    return `n${id} is ${facts.join(', ')}${client && `, client port ${client}`}`;
+    return `n${id} is ${details.join(', ')}${client && `, client port ${client}`}`;
   });
   return [
     ...(time === undefined ? [] : [`Simulated time is ${time.isRunning ? 'running' : 'paused'}`]),

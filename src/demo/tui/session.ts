@@ -19,7 +19,7 @@ const BRANCHING_EVENTS: ReadonlySet<string> = new Set(['fork', 'undo', 'begin'])
 
 /** One run of the dashboard. It does not stop the cluster. */
 export class Session {
-  /** The command that replays the run, once the user has shared it. */
+  /** The message to print on exit. Once the user has shared the run, it contains the command that replays the run. */
   exitMessage = '';
   readonly #cluster: ShownCluster;
   readonly #commandRunner: CommandRunner;
@@ -38,7 +38,7 @@ export class Session {
     this.#commandRunner = new CommandRunner(cluster);
     this.#keyspaceReader = new KeyspaceWindowReader(cluster);
     this.#onQuit = onQuit;
-    // A replay has played its commands already, and may have left a load running.
+    // If this is a replay, its commands have already been executed, and they may have left a write load running.
     if (cluster.time !== undefined) this.#commandRunner.executor.syncWithClock();
     const timer = setInterval(() => void this.#tick(timer), PUBLISH_INTERVAL_MS);
     this.#cleanups = [
@@ -57,7 +57,7 @@ export class Session {
 
   readonly getSnapshot = (): Snapshot => this.#snapshot;
 
-  /** Handles keys in order. Each key sees what the keys before it have done. */
+  /** Handles keys in order. Each key is handled in the state that the previous keys have produced. */
   handleKeys(keys: readonly string[]): void {
     for (const key of keys) {
       // Typing changes nothing but the controls, so a long paste needs no snapshot for each character.
@@ -85,7 +85,8 @@ export class Session {
       this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
       this.#showNotice('The command that replays the run up to now is printed when you quit.', 'good');
     } else if ((outcome.response !== '' && outcome.action.kind !== 'undo') || outcome.action.kind === 'workload') {
-      // The cluster reports faults and changes as events of its own. Only responses and changes of the write load are added here.
+      // The cluster emits its own events for faults and membership changes. Only responses and changes of the write load are
+      // added here.
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#timeline.addEvent({ atMs: this.#cluster.view().atMs, node: 0, text, tone: 'action' });
       if (outcome.action.kind === 'request' || outcome.action.kind === 'change') this.#showNotice(text, 'good');
@@ -135,7 +136,7 @@ export class Session {
     await this.#keyspaceReader.update({ filter, offset: scrollOffset, count, pinnedKey });
   }
 
-  /** Shows the user's action immediately, and its effect on the keyspace as soon as that has been read. */
+  /** Shows the user's action immediately, and its effect on the keyspace as soon as the keyspace has been read. */
   async #publishNow(): Promise<void> {
     if (this.#listener === undefined) return;
     this.#publish();

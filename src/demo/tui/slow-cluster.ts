@@ -8,8 +8,8 @@ import { Cluster } from '../../cluster/cluster.ts';
  */
 const DELAY_MS = 500;
 /**
- * The election timeout. A leadership transfer must end within one election timeout, and takes up to four link delays. A range of
- * timeouts that is wide compared with the delay also keeps split votes rare (Raft §5.6).
+ * The election timeout. A leadership transfer takes up to four link delays, and must end within one election timeout. A long
+ * timeout also makes the range of randomized timeouts much wider than the link delay, which keeps split votes rare (Raft §5.6).
  */
 const ELECTION_MS = 6 * DELAY_MS;
 

@@ -37,7 +37,7 @@ export interface Controls {
   /** The keyspace shows the keys that contain `filter`, starting at the position `scrollOffset`. */
   readonly filter: string;
   readonly scrollOffset: number;
-  /** A message that stays until the next key. */
+  /** A message that is shown until the next key press. */
   readonly notice?: EventText | undefined;
 }
 
@@ -45,7 +45,7 @@ export interface Controls {
 export interface Summary extends HistorySummary, Pick<ClusterView, 'leader' | 'term' | 'runningCount' | 'quorum'> {
   /** The `host:port` of a running node; empty without client ports. */
   readonly clientAddress: string;
-  /** The writes per second that the load sends. */
+  /** The rate of the generated write load, in writes per second. */
   readonly loadRate: number;
   /** The delay of every link under `--slow`. */
   readonly baseDelayMs?: number | undefined;
@@ -55,7 +55,7 @@ export interface Summary extends HistorySummary, Pick<ClusterView, 'leader' | 't
   readonly time: (Pick<TimeView, 'isRunning' | 'isPast' | 'speed'> & { readonly atMs: number }) | undefined;
 }
 
-/** A node, with the names of Figure 2 of the Raft paper. */
+/** The state of a node. The fields are named as in Figure 2 of the Raft paper. */
 export interface NodeSummary {
   readonly id: number;
   readonly role: Role | 'learner' | 'down';

@@ -15,8 +15,8 @@ const EXIT_INTERNAL = 70;
 const HANG_UP_CHECK_MS = 500;
 
 /**
- * Ink reads these variables when it is loaded. With the first two it draws only its last frame, even in a terminal, and with the third
- * it looks for React's developer tools.
+ * Ink reads these environment variables when it is loaded. If `CI` or `CONTINUOUS_INTEGRATION` is set, Ink draws only its last
+ * frame, even in a terminal. If `DEV` is set, Ink looks for React's developer tools.
  */
 const INK_ENVIRONMENT_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
 
@@ -71,7 +71,8 @@ class AlternateScreen {
     // Windows has no job control.
     if (process.platform !== 'win32') {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
-      // SIGSTOP cannot be handled, so the process was stopped on the alternate screen and the shell may have written there.
+      // SIGSTOP cannot be handled. After a SIGSTOP, the alternate screen has stayed active and the shell may have written to it,
+      // so the screen is reset.
       this.#listen(process, 'SIGCONT', () => this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE));
       // A paused stream emits only what Ink reads, so this listener takes no key away from Ink.
       stdin.pause();
@@ -96,10 +97,11 @@ class AlternateScreen {
 
   /** Takes the terminal back from the shell, which has changed its mode and its screen. */
   #reenter(isRaw: boolean, sequence: string): void {
-    // The mode is set first, because setting it stops a job that was continued in the background before that job can draw.
+    // The mode is set before anything is drawn. If the job was continued in the background, setting the mode stops it again
+    // (SIGTTOU), so it does not draw over the shell.
     process.stdin.setRawMode(!isRaw).setRawMode(isRaw);
     process.stdout.write(sequence);
-    // The application draws a whole frame after a resize, and the size may indeed have changed.
+    // A resize event makes Ink redraw the whole frame. The size may also really have changed.
     process.stdout.emit('resize');
   }
 

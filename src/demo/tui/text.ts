@@ -1,5 +1,5 @@
 /**
- * Measures and aligns text. `makePrintable` leaves only characters that are equally wide on all terminals, so that counting cells
+ * Measures and aligns text. `makePrintable` leaves only characters whose width is the same on all terminals, so that counting cells
  * is exact and no border moves. All untrusted text passes through `makePrintable` before it reaches a component.
  */
 import { sanitize } from '../../lib/text.ts';
@@ -37,7 +37,8 @@ export function makePrintable(text: string): string {
   const truncatedText = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
   if (ASCII.test(truncatedText)) return truncatedText;
   const safeText = sanitize(truncatedText.normalize('NFC')).replace(AMBIGUOUS_WIDTH_PATTERN, formatCodePoint);
-  // Ink gives each grapheme one cell, but a terminal gives one to each of its letters.
+  // Ink gives a grapheme one cell, but a terminal gives a cell to each letter in the grapheme. All letters after the first are
+  // therefore shown as code points.
   return Array.from(graphemeSegmenter.segment(safeText), ({ segment }) =>
     segment.replace(/(?!^)\P{Mn}/gu, formatCodePoint),
   ).join('');

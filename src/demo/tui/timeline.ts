@@ -11,7 +11,10 @@ const EVENTS_SHOWN_MAX = 100;
 /** A simulated cluster can be rewound, so each query takes the time that is currently shown. */
 export class Timeline {
   #events: readonly EventLine[] = [];
-  /** The revision of the store at the end of each second. Revisions also count the writes of clients other than the dashboard. */
+  /**
+   * The revision of the store at the end of each second. Throughput is computed from revisions so that it includes the writes of
+   * clients other than the dashboard.
+   */
   readonly #revisionBySecond = new Map<number, number>();
 
   addEvent(event: EventLine): void {

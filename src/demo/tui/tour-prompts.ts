@@ -27,13 +27,16 @@ export function listRunningVoters(view: ShownView): readonly NodeView[] {
   return listVoters(view).filter(({ state }) => state === 'running');
 }
 
-/** Returns the status of the leader, once it has committed an entry of its own term (§5.4.2) and no voter knows a later term. */
+/**
+ * Returns the status of the leader. Returns undefined until the leader has committed an entry of its own term (§5.4.2), and also
+ * if a voter has a later term.
+ */
 export function findLeader(view: ShownView): NodeView['status'] {
   const status = findNode(view, view.leader)?.status;
   if (status === undefined || listVoters(view).some((node) => (node.status?.raft.term ?? 0) > status.raft.term))
     return undefined;
   const { term, commit, last } = status.raft;
-  // The last entry may be in a snapshot only.
+  // The last entry may already have been compacted into a snapshot, in which case `terms` does not cover it.
   return (commit === last.index ? last.term : findTerm(status.local.terms, commit)) === term ? status : undefined;
 }
 
@@ -83,8 +86,8 @@ export function findFaultPrompt(
 }
 
 /**
- * Returns a prompt unless the cluster is healthy. A healthy cluster has no fault (see {@link findFaultPrompt}) and at least three
- * voters, and all running voters follow the same leader.
+ * Returns a prompt for what keeps the cluster from being healthy, or undefined if it is healthy. A healthy cluster has no fault
+ * (see {@link findFaultPrompt}) and at least three voters, and all running voters follow the same leader.
  */
 export function findHealthPrompt(input: TourInput, nodesAllowedDown: readonly NodeView[] = []): Prompt | undefined {
   const { view } = input;

@@ -1,6 +1,6 @@
 /**
- * The steps of the tour. An explanation states only what the difference between two views proves, in the past tense, and the rules of
- * the Raft paper (§) or of Ongaro's thesis that account for it.
+ * The steps of the tour. An explanation states, in the past tense, only what can be proved by comparing two views of the cluster.
+ * It also cites the rules that account for it, from the Raft paper (§) or from Ongaro's thesis.
  */
 import type { NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
@@ -32,7 +32,8 @@ interface ExperimentStep {
   /** Returns what the step shows once the cluster is ready, which is usually a prompt for the user's action. */
   readonly introduce: (input: TourInput) => StepProgress;
   /**
-   * Compares the cluster with the last view before the action. Returns undefined while the comparison does not show the action.
+   * Compares the cluster with the last view before the user's action. Returns undefined until the effect of the action is
+   * visible.
    */
   readonly watchEffect: (previousView: ShownView, input: TourInput) => StepProgress | undefined;
 }
@@ -50,7 +51,7 @@ interface RecoveryStep {
  * A view contains the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is applied.
  */
 const WRITES_PER_SECOND_MAX = 5;
-/** The clock is read separately for a view and for each of its nodes, so their times may differ by this much. */
+/** A view and each of its nodes read the clock separately, so their timestamps may differ by this much. */
 const CLOCK_SLACK_MS = 50;
 
 export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
@@ -199,7 +200,8 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
 function watchPartition(previousView: ShownView, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findNode(view, previousView.leader);
   if (oldLeader?.status === undefined || !isInMinority(view, oldLeader)) return undefined;
-  // A leader also loses its role by a restart, or by hearing of a later term. Neither is check-quorum.
+  // A leader also loses its role when it restarts or sees a later term. This step explains check-quorum, so it ignores those
+  // cases.
   const { role, term, commit, last } = oldLeader.status.raft;
   const hasKeptRunning =
     oldLeader.state === 'running' && oldLeader.stateMs + CLOCK_SLACK_MS >= view.atMs - previousView.atMs;

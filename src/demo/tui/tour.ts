@@ -11,7 +11,7 @@ import { type StepProgress, STEPS } from './tour-steps.ts';
 export interface TourPage extends Prompt {
   /** For example `Tour 3/8: Crash the leader`. */
   readonly title: string;
-  /** What {@link Tour.turnPage} will do on this page. It skips a step that has not yet reached its explanation. */
+  /** What {@link Tour.turnPage} will do on this page. The value is `skip` if the step has not yet reached its explanation. */
   readonly nextAction: 'skip' | 'next' | 'finish';
 }
 
@@ -29,7 +29,7 @@ export class Tour {
     this.#executor = executor;
   }
 
-  /** Starts the tour on a cluster in any state, unless it is running. */
+  /** Starts the tour, whatever the state of the cluster. Does nothing if the tour is already running. */
   open(): void {
     this.#stepIndex ??= 0;
   }
@@ -39,8 +39,8 @@ export class Tour {
   }
 
   /**
-   * Turns the page of an explanation. If no explanation is shown yet, it skips the step, and also the next step if that one would
-   * undo the fault.
+   * Shows the next page of the explanation. If no explanation is shown yet, the current step is skipped, together with its
+   * recovery step if it has one.
    */
   turnPage(): void {
     if (this.#stepIndex === undefined) return;

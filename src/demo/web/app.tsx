@@ -86,10 +86,14 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   );
 }
 
-/** Returns the story of the diagram while that is shown, and a function that shows or hides it. */
+/**
+ * Returns the content of the space-time diagram (undefined while the diagram is hidden), and a function that shows or hides the
+ * diagram.
+ */
 function useDiagram(player: Player, view: PlayerView): [Story | undefined, (isShown: boolean) => void] {
   const { scene, trace, violation, isPlaying } = view;
-  // A violation opens the diagram. The student's own choice lasts until the scene or the violation changes.
+  // A violation opens the diagram automatically. If the student opens or closes the diagram, that choice applies until the scene
+  // or the violation changes.
   const situationKey = `${scene?.address} ${violation?.text}`;
   const [choice, setChoice] = useState({ situation: situationKey, isShown: false });
   const shouldShow = choice.situation === situationKey ? choice.isShown : violation !== undefined;
@@ -157,7 +161,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode
           <Inspector
             frame={frame}
             selection={selection}
-            reception={message && explainReception(message, frame, scene.lesson)}
+            deliveryPreview={message && explainReception(message, frame, scene.lesson)}
             actions={actions}
             onCommand={(command) => void player.move(command)}
           />
@@ -167,7 +171,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; toggle: ReactNode
   );
 }
 
-/** Handles keys by the character that they type, so that every keyboard layout works. */
+/** Registers keyboard shortcuts. Keys are identified by the character that they type, so that every keyboard layout works. */
 export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
   const onKey = useEffectEvent((event: KeyboardEvent) => {
     const { key, target, ctrlKey, altKey, metaKey } = event;

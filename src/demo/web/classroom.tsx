@@ -31,7 +31,7 @@ function getStudentId(): string | undefined {
   return syncStoredValue('learner') ?? syncStoredValue('learner', digits.join(''));
 }
 
-/** Reports the student's progress whenever it changes, which needs neither a timer nor an open connection. */
+/** Reports the student's progress whenever it changes, so neither a timer nor an open connection is needed. */
 export function useClassroom(report: ProgressReport): void {
   const query = report.currentLesson === '' ? undefined : encodeReport(report);
   useEffect(() => {
@@ -116,7 +116,10 @@ function QrCode({ text }: { text: string }): ReactNode {
   );
 }
 
-/** Shows a bar for each lesson, with the share of the class that is at that step of the tour, or that has solved that level. */
+/**
+ * Shows a bar for each lesson. For a step of the tour, the bar is the share of the class that is currently at that step. For a
+ * level, it is the share that has solved the level.
+ */
 function Progress({ kind, summary }: { kind: 'Tour' | 'Level'; summary: ClassSummary }): ReactNode {
   const { places, solved, learnerCount } = summary;
   const isTour = kind === 'Tour';

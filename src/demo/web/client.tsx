@@ -1,4 +1,4 @@
-/** The client in the corner of the cluster picture: its latest request, and what became of it. */
+/** The client in the corner of the cluster picture: its latest request, and the outcome of that request. */
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../sim/script/executor.ts';
 import type { Frame, Trace } from '../../sim/time-travel/trace.ts';

@@ -49,7 +49,7 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   // On a phone, a crowded ring leaves room for the client above it.
   const top = isPhone && isCrowded ? 20 : 0;
   const step = (2 * Math.PI) / ids.length;
-  // A ring with an odd number of servers has none at the bottom, so it moves down to look centred.
+  // A ring with an odd number of servers has no server at the bottom, so the ring is moved down to look centred.
   const shift = (1 + Math.cos(Math.floor(ids.length / 2) * step)) / 2;
   const centerEntries = ids.map((id, i): [number, Point] => [
     id,
@@ -112,8 +112,8 @@ export function placeMessages(
       const [along, right] = [preferredDistance + forwardOffset - slot * MESSAGE_SPACING, 8 + sidewaysOffset];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
-    // The slots are the positions that must be free. The first is for the arrowhead, and the others are for the message, its
-    // entries and its "+N" label.
+    // A slot is a distance behind the message, in units of `MESSAGE_SPACING`. All slots must be free. The first slot is for the
+    // arrowhead, and the others are for the message, its entries and its "+N" label.
     const slots = [
       -0.45,
       ...Array.from({ length: drawnEntryCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, slot) => slot),
@@ -147,9 +147,10 @@ function measureProgress({ message, status }: PendingMessage, nowMs: number | un
 }
 
 /**
- * Keeps a few messages of each link, and drops heartbeats first. The last message that is kept represents the hidden ones, and is
- * replaced by the selected message if that is hidden. Held messages come first in the result, so that moving messages do not push
- * them around.
+ * Limits the number of messages that are drawn on each link, and hides heartbeats before other messages. The last visible message
+ * on a link represents the hidden ones. If the selected message would be hidden, it becomes that representative.
+ *
+ * Held messages come first in the result, so they are placed first and moving messages do not displace them.
  */
 function limitMessagesPerLink(
   pending: readonly PendingMessage[],

@@ -77,8 +77,8 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
 type SelectionProps = Pick<ClusterProps, 'selection' | 'onSelect'>;
 
 /**
- * Makes a part of the picture a button. The button acts when the pointer is pressed, because a moving message is no longer under
- * the pointer when it is released.
+ * Returns the props that turn a part of the picture into a button. The button acts on pointer down, because a moving message is
+ * no longer under the pointer by the time of pointer up.
  */
 function createButtonProps(
   part: NonNullable<Selection>,
@@ -90,7 +90,7 @@ function createButtonProps(
     tabIndex: 0,
     'aria-pressed': isSelected,
     onPointerDown: () => onSelect(part),
-    // Screen readers send a click without a press.
+    // Screen readers send a click without a pointer down event. Such a click has a `detail` of 0.
     onClick: ({ detail }) => detail === 0 && onSelect(part),
     onKeyDown: (event) => {
       // Once a part is selected, the page's own shortcuts handle Enter and Space.
@@ -103,7 +103,7 @@ function createButtonProps(
 
 /**
  * Draws the link between two servers. A cut is marked near the server that has more faulty links. If one direction still works,
- * an arrowhead shows which.
+ * an arrowhead points in that direction.
  */
 function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring: Ring }): ReactNode {
   const listFaults = (id: number): Frame['links'] => frame.links.filter(({ from, to }) => from === id || to === id);

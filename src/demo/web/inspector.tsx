@@ -11,7 +11,7 @@ export interface InspectorProps {
   readonly frame: Frame;
   readonly selection: Selection;
   /** What the receiver will do with the selected message. */
-  readonly reception?: DeliveryPreview | undefined;
+  readonly deliveryPreview?: DeliveryPreview | undefined;
   readonly actions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
   /**
@@ -23,13 +23,13 @@ export interface InspectorProps {
 
 /** Shows the selection, and the actions that are possible on it. */
 export function Inspector(props: InspectorProps): ReactNode {
-  const { frame, selection, reception, actions = [], onCommand, isStudentCode = false } = props;
+  const { frame, selection, deliveryPreview, actions = [], onCommand, isStudentCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(({ message }) => selection?.kind === 'message' && message.id === selection.id);
   return (
     <>
       {server !== undefined && <ServerDetails {...{ server, frame, isStudentCode }} />}
-      {pending !== undefined && <MessageDetails pending={pending} reception={reception} />}
+      {pending !== undefined && <MessageDetails pending={pending} deliveryPreview={deliveryPreview} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
           {selection?.kind === 'message' && 'That message is no longer on its way. '}
@@ -113,7 +113,7 @@ function describeSituation(server: ServerState, frame: Frame): string {
   return `As far as n${id} knows, index ${index} (term ${term}) is on ${replicaCount} of ${frame.servers.length} servers. It cannot mark it as committed yet.`;
 }
 
-function MessageDetails(props: { pending: PendingMessage; reception: DeliveryPreview | undefined }): ReactNode {
+function MessageDetails(props: { pending: PendingMessage; deliveryPreview: DeliveryPreview | undefined }): ReactNode {
   const { message, status } = props.pending;
   const { term, from, to, entries, note } = message;
   const [firstEntry] = entries;
@@ -133,12 +133,12 @@ function MessageDetails(props: { pending: PendingMessage; reception: DeliveryPre
         {message.name} <small>{`${status === 'inFlight' ? '' : `${status} · `}n${from} → n${to}`}</small>
       </h2>
       <Fields fields={fields} />
-      {status !== 'lost' && props.reception !== undefined && (
+      {status !== 'lost' && props.deliveryPreview !== undefined && (
         <div className="checks">
           <small>
-            <Prose text={props.reception.summary} />
+            <Prose text={props.deliveryPreview.summary} />
           </small>
-          {props.reception.checks.map(({ isMet, text }) => (
+          {props.deliveryPreview.checks.map(({ isMet, text }) => (
             <p key={text} className={isMet ? undefined : 'no'}>
               <span role="img" aria-label={isMet ? 'Yes:' : 'No:'}>
                 <Icon name={isMet ? 'check' : 'crash'} />

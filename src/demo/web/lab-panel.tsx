@@ -90,8 +90,8 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
   const message = earlierSteps.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
   const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
   const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
-  const printingSteps = position === 0 ? start : step === undefined ? [] : [step];
-  const printedLines = printingSteps.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
+  const shownSteps = position === 0 ? start : step === undefined ? [] : [step];
+  const printedLines = shownSteps.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
   const timerLines = end.map(({ node, isDown, timers: runningTimers }) => {
     const texts = runningTimers.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
     return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;

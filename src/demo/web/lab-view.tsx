@@ -21,14 +21,14 @@ import { Timeline } from './timeline.tsx';
 
 /** While the run plays, each step is shown for this much real time. */
 const PLAY_STEP_MS = 1200;
-/** The diagram shows at most this many of the latest messages, changes of state and entries. */
+/** The diagram shows only the latest messages, state changes and log entries, up to these limits. */
 const DIAGRAM_MESSAGES_MAX = 32;
 const DIAGRAM_EVENTS_MAX = 60;
 const DIAGRAM_ENTRIES_MAX = 12;
 
 /**
- * Opens at the end of the run and shows the space-time diagram. A position counts steps: 0 is the start, and 1 is after the first
- * step.
+ * Shows a failing run, initially as a space-time diagram and at the end of the run. A position is the number of steps executed so
+ * far: 0 is the start, and 1 is after the first step.
  */
 export function LabView({ failure }: { readonly failure: LinkedFailure }): ReactNode {
   const trace = useMemo(() => createTrace(failure), [failure]);

@@ -95,8 +95,8 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
 }
 
 /**
- * Offers all choices until the student picks one. It then shows only that choice, and also the correct one once the scene is
- * solved.
+ * Shows all choices until the student picks one, and then only the picked choice. Once the scene is solved, it also shows the
+ * correct choice.
  */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isSolved } = view;
@@ -184,7 +184,7 @@ function listButtons({ player, view, scene, onDialog }: PanelProps): readonly Le
   return [['Replay with the rule on', () => player.replayWithRuleOn()], nextButton, reset, share];
 }
 
-/** The buttons are keyed by position, so that the focus stays on the main one when its meaning changes. */
+/** The buttons are keyed by position, so that the main button keeps the focus when its label and action change. */
 function renderButton([label, target]: LessonButton, i: number): ReactNode {
   return (
     <button

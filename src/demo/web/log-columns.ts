@@ -24,12 +24,15 @@ export function findLogEnd({ log, snapshot }: ServerState): Pick<LogEntry, 'inde
   return log.at(-1) ?? { index: snapshot?.lastIncludedIndex ?? 0, term: snapshot?.lastIncludedTerm ?? 0 };
 }
 
-/** Returns the last index that the server has only in its snapshot, or 0. */
+/** Returns the highest index that the server has compacted out of its log, or 0 if it has compacted nothing. */
 export function findCompactedEnd({ log, snapshot }: ServerState): number {
   return log[0] === undefined ? (snapshot?.lastIncludedIndex ?? 0) : log[0].index - 1;
 }
 
-/** Finds the entries that were removed shortly before a frame: the latest one for each server and index. */
+/**
+ * Finds the entries that were removed shortly before a frame. For each server and index, only the most recently removed entry is
+ * returned.
+ */
 export function findRemovedEntries(trace: Trace, frameIndex: number): readonly RemovedEntry[] {
   const { servers = [], atMs = 0 } = trace[frameIndex] ?? {};
   return servers.flatMap((server) => {

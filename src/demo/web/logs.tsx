@@ -22,7 +22,7 @@ export function Logs(props: LogsProps): ReactNode {
   const [isUnfolded, setUnfolded] = useState(isInitiallyUnfolded);
   const capacity = useIsPhone() ? 6 : 7;
   const frame = trace[frameIndex];
-  // The frames before a frame never change, so `frame` is enough as the dependency.
+  // Both results depend only on the frames up to `frame`. Those frames never change, so `frame` is the only dependency needed.
   const removedEntries = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;

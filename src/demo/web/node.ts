@@ -29,8 +29,8 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
 }
 
 /**
- * Replaces the class of `node:async_hooks`. Processes in virtual time run one after the other, each until its promises have
- * settled, so a stored value only has to last for one turn of the event loop.
+ * Replaces `AsyncLocalStorage` of `node:async_hooks`. Simulated processes run one after the other, and each runs until its
+ * promises have settled. A stored value therefore only has to last for one turn of the event loop.
  */
 export class AsyncLocalStorage<T> {
   #store: T | undefined;

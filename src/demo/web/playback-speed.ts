@@ -2,8 +2,8 @@
 import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
 
 /**
- * Speeds are multiples of real time. The speed that the student chooses applies while only heartbeats are in flight, and the
- * other speeds are relative to it.
+ * A speed is the ratio of virtual time to real time. The speed that the student chooses applies while only heartbeats are in
+ * flight. The factors below multiply it while no message is in flight, and while the cluster is quiet as well.
  */
 export const DEFAULT_SPEED = 0.02;
 const EMPTY_NETWORK_FACTOR = 6;

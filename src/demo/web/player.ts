@@ -27,8 +27,8 @@ import { isAllowed } from './tools.ts';
 /** The state that the page draws. */
 export interface PlayerView {
   /**
-   * The scene is undefined until the first one is open. It is also undefined if a link cannot be opened, and `notice` then says
-   * why.
+   * The scene is undefined until the first scene has been opened. It is also undefined if a link cannot be opened, in which case
+   * `notice` gives the reason.
    */
   readonly scene: Scene | undefined;
   readonly trace: Trace;
@@ -45,7 +45,7 @@ export interface PlayerView {
   readonly moveCount: number;
   /** The number of hints shown. Once the level's hints are used up, each revealed move of the solution counts as one more. */
   readonly hintCount: number;
-  /** The key of the student's prediction. */
+  /** The key of the choice that the student picked in the lesson's prediction question. */
   readonly answer: string | undefined;
   /** Says why time has stopped or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
@@ -64,7 +64,7 @@ export const PAUSED_NOTICE = 'Time is paused. Let it run to see what follows.';
 const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as at most this much real time. */
 const TICK_MS_MAX = 100;
-/** The speed is chosen again after this much virtual time, which is less than the delay of any message. */
+/** Playback recomputes its speed after this much virtual time, which is less than the delay of any message. */
 const SLICE_MS = 1.5;
 const SPEED_MIN = DEFAULT_SPEED / 8;
 /** A single step simulates at most this much virtual time while it looks for a notable frame. */
@@ -96,7 +96,10 @@ export class Player {
   #queue: Promise<unknown> = Promise.resolve();
   #loadController = new AbortController();
   #findPauseReason: ReturnType<typeof watchForPause> | undefined;
-  /** The actions of a tour page that are still to be played, and the time at which the first of them began. */
+  /**
+   * The actions of a tour page that are still to be played, and the virtual time at which the current action (`actions[0]`)
+   * began.
+   */
   #script: { readonly actions: readonly Action[]; readonly startMs: number } | undefined;
   #idleMs = 0;
 
@@ -127,7 +130,10 @@ export class Player {
     });
   }
 
-  /** Restarts the scene, with the level's rule switched off again. The hints and the prediction are kept. */
+  /**
+   * Restarts the scene. If `replayWithRuleOn` has restored the Raft rule that the level disables, the rule is disabled again. The
+   * hints are kept, and so is the prediction, except on a tour page.
+   */
   reset(): Promise<void> {
     return this.#withRun(async (_, { address }) => {
       const { scene, sharedPlaythrough } = await parseAddress(address);
@@ -202,7 +208,10 @@ export class Player {
     });
   }
 
-  /** Repeats the moves with the level's rule on, and shows the first moment at which that makes a difference. */
+  /**
+   * Replays the moves with the Raft rule that the level disables switched back on, and shows the first moment at which the rule
+   * changes the run.
+   */
   replayWithRuleOn(): Promise<void> {
     return this.#withRun(async ({ moves, nowMs, executor }, scene) => {
       if (!isLevel(scene.lesson)) return;
@@ -210,14 +219,14 @@ export class Player {
       const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + EVENT_MARGIN_MS;
       const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(switchRuleOn(scene), { moves, endMs }, { notice, isOwnRun: false });
-      // A move made at a pause comes `EVENT_MARGIN_MS` after its event. The view stops before that move, which would hide what the
-      // notice describes.
+      // If the student made a move while playback was paused at this event, the move comes `EVENT_MARGIN_MS` after the event. The
+      // view stops halfway between the two, because the move would hide what the notice describes.
       if (ruleEffect !== undefined)
         this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + EVENT_MARGIN_MS / 2) });
     });
   }
 
-  /** Returns the fragment of a link that opens this scene with this run, or undefined if there is none. */
+  /** Returns the fragment of a link that opens this scene with this run, or undefined if the run cannot be shared. */
   async share(): Promise<string | undefined> {
     let fragment: string | undefined;
     await this.#withRun(async ({ executor }, { address, recording }) => {
@@ -364,11 +373,11 @@ export class Player {
     const isTourDone = this.#script?.actions.length === 0 || (solution.length === 0 && question === undefined);
     const isSolved = view.isSolved || (scene.kind === 'tour' ? isTourDone : this.#meetsGoals(run, scene));
     const violation = run.executor.time.violation();
-    const hasEnded = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
-    const isPlaying = view.isPlaying && !hasEnded;
+    const shouldPause = isSolved !== view.isSolved || (violation !== undefined && view.violation === undefined);
+    const isPlaying = view.isPlaying && !shouldPause;
     if (!isPlaying) this.#findPauseReason = undefined;
     const timeline = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
-    const notice = hasEnded && changes.scene === undefined ? '' : view.notice;
+    const notice = shouldPause && changes.scene === undefined ? '' : view.notice;
     this.#update({
       ...view,
       ...timeline,
@@ -380,14 +389,14 @@ export class Player {
     });
   }
 
-  /** Replaces the run. The old run stays if the new one cannot be played. */
+  /** Replaces the current run with a new one. The current run is kept if the new one cannot be played. */
   async #load(scene: Scene, playthrough: Playthrough, changes: Partial<PlayerView> = {}): Promise<Run> {
     const loadController = new AbortController();
     this.#loadController = loadController;
     const timeoutError = new OxideError('too_large', 'This run takes too long to play in a browser');
     const watchdog = setTimeout(() => loadController.abort(timeoutError), LOAD_MS_MAX);
-    // The first prelude is slow, since its code is not JIT-compiled yet. In the meantime, a visitor sees the servers as they
-    // start.
+    // The first prelude (the lesson's setup script) is slow, since the simulator is not JIT-compiled yet. While it runs, the
+    // start page already shows the servers starting.
     const showPreview = (trace: Trace): void => {
       if (scene.kind === 'opening' && this.view.scene === undefined)
         this.#update({ ...INITIAL_RUN_STATE, scene, trace });
@@ -398,7 +407,8 @@ export class Player {
     await this.#closeRun();
     this.#run = run;
     this.resetIdleTimer();
-    // In the tour, only the script of the page makes moves, so a run that has advanced has already finished that script.
+    // On a tour page, only the page's script makes moves. A playthrough that goes beyond the prelude has therefore already played
+    // that script.
     this.#script = scene.kind === 'tour' && playthrough.endMs > run.startMs ? { actions: [], startMs: 0 } : undefined;
     this.#showLatestState(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
     return run;

@@ -3,7 +3,10 @@ import { encodeReport, parseReport, type ProgressReport } from '../lessons/class
 
 const fallbackStorage = new Map<string, string>();
 
-/** Stores `value` if there is one, and returns what is stored. If the browser denies storage, values last until the page is closed. */
+/**
+ * Stores `value` if it is given, and returns the stored value. If the browser denies access to `localStorage`, values are kept in
+ * memory until the page is closed.
+ */
 export function syncStoredValue(name: 'progress' | 'learner' | 'teacher', value?: string): string | undefined {
   try {
     if (value !== undefined) localStorage.setItem(`oxide-kv.${name}`, value);

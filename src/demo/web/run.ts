@@ -1,6 +1,8 @@
 /**
- * One simulated cluster that plays a scene. Undoing a move, making a move in the past and opening a shared link all start a new
- * run and replay the moves, which also restores the clients that were waiting for a response.
+ * One simulated cluster that plays a scene. A move is a command by which the student changes the run, such as `crash n1`.
+ *
+ * Undoing a move, making a move in the past and opening a shared link all start a new run and replay the moves. Replaying also
+ * restores the clients that were waiting for a response.
  */
 import { OxideError } from '../../lib/errors.ts';
 import { mutantRegistry } from '../../sim/mutants/index.ts';
@@ -14,7 +16,10 @@ import { VirtualCluster } from '../../sim/time-travel/virtual-cluster.ts';
 import { startLesson } from '../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
-/** A run stops this long after an event, so that rounding cannot put a repeated move before that event. */
+/**
+ * A run that pauses at an event advances this much further. Otherwise, rounding could place a move before that event when the
+ * move is replayed.
+ */
 export const EVENT_MARGIN_MS = 0.001;
 /** A replay checks whether it was aborted each time this much virtual time has passed. */
 const REPLAY_SLICE_MS = 250;
@@ -93,7 +98,7 @@ export class Run {
     return { result: pendingResult };
   }
 
-  /** Lets time pass for `ms`, or until `isDone` returns true. Returns whether `isDone` stopped it. */
+  /** Advances virtual time by `ms`, or until `isDone` returns true. Returns true if it stopped early because of `isDone`. */
   async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
     const hasStopped = await this.executor.time.runFor(ms, isDone);
     if (hasStopped) await this.executor.time.runFor(EVENT_MARGIN_MS, () => false);

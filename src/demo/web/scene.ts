@@ -4,7 +4,7 @@ import type { TimedCommand } from '../../sim/time-travel/api.ts';
 import { decodeRun, type SharedRun } from '../../sim/time-travel/run-text.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME, LINKED_LEVEL_NAME } from '../lessons/address.ts';
 import type { LessonSetup } from '../lessons/lesson.ts';
-import { isLevelAddress, parseLevelAddress } from '../lessons/level-link.ts';
+import { isLevelFragment, parseLevelFragment } from '../lessons/level-link.ts';
 import { isLevel } from '../lessons/level.ts';
 import { OPENING } from '../lessons/tour.ts';
 
@@ -15,10 +15,10 @@ export interface Scene {
   readonly name: string;
   /** The URL fragment that opens this scene. */
   readonly address: string;
-  /** Whether this is the replay of a solved level, with its rule on again. */
+  /** Whether this scene replays a solved level with the Raft rule that the level disables switched back on. */
   readonly isRuleRestored?: true;
   readonly lesson: LessonSetup;
-  /** A run that belongs to no lesson, such as one from the dashboard. It is played instead of the prelude. */
+  /** A run that belongs to no lesson, such as one from the dashboard. It is played instead of the lesson's prelude (its setup script). */
   readonly recording?: SharedRun;
 }
 
@@ -89,8 +89,8 @@ export function switchRuleOn(scene: Scene): Scene {
 
 async function findScene(address: string): Promise<Scene> {
   if (address === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, address, lesson: FREE_PLAY };
-  if (isLevelAddress(address))
-    return { kind: 'level', name: LINKED_LEVEL_NAME, address, lesson: await parseLevelAddress(address) };
+  if (isLevelFragment(address))
+    return { kind: 'level', name: LINKED_LEVEL_NAME, address, lesson: await parseLevelFragment(address) };
   const lesson = address === '' ? OPENING : LESSONS_BY_NAME.get(address);
   if (lesson === undefined) throw new OxideError('bad_request', `There is no page or level "${address.slice(0, 40)}"`);
   const kind = isLevel(lesson) ? 'level' : lesson === OPENING ? 'opening' : 'tour';

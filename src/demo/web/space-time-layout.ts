@@ -1,13 +1,17 @@
 /**
- * Places a story on the time axis of the space-time diagram. Only the order of events is kept. Each event gets the space that its
- * label needs, regardless of how much time has passed. Lengths are in units of the SVG.
+ * Computes the layout of the space-time diagram for a `Story`, which holds the steps, messages and entries that explain a run.
+ * Each server has a lane along the time axis. The axis preserves only the order of events: each event gets the space that its
+ * label needs, regardless of how much time has passed. Lengths are in SVG units.
  */
 import type { Frame, LogEntry } from '../../sim/time-travel/trace.ts';
 import { type Delivery, isLeading, listEvents } from '../lessons/run-history.ts';
 import type { Step } from '../lessons/story-steps.ts';
 import type { Story } from '../lessons/story.ts';
 
-/** A stretch of a lane in which a server keeps its role. Terms in which nothing else happens share one band. */
+/**
+ * A section of a server's lane during which the server keeps its role and term. Consecutive terms that have no message or step in
+ * the diagram share one band, from `term` to `lastTerm`.
+ */
 export interface Band {
   readonly kind: 'follower' | 'leader' | 'crashed';
   readonly term: number;
@@ -19,7 +23,7 @@ export interface Mark {
   readonly frameIndex: number;
   readonly serverId: number;
   band?: Band;
-  /** The servers to which this server's links are cut from this frame on. It is set only in the frames in which they change. */
+  /** The peers that this server is cut off from, starting at this frame. It is set only in frames in which the list changes. */
   cutPeers?: readonly number[];
   /** The entries that the server appends in this frame. Each is drawn as a small box whose centre is at `time` on the axis. */
   readonly entryBoxes: { readonly entry: LogEntry; time: number }[];
@@ -34,8 +38,11 @@ export interface Layout {
   /** The marks in time order. */
   readonly marks: readonly Mark[];
   readonly arrows: readonly (Delivery & { readonly from: Mark; readonly to: Mark })[];
-  /** The letter of each step is drawn on a rail, which is a line before the first lane (-1) or after the last lane (1). */
-  readonly pins: readonly (Step & { readonly mark: Mark; readonly rail: number })[];
+  /**
+   * A callout shows the letter and the label of a step. It is drawn on a rail, which is a line parallel to the lanes: `rail` is
+   * -1 before the first lane, and 1 after the last lane.
+   */
+  readonly callouts: readonly (Step & { readonly mark: Mark; readonly rail: number })[];
 }
 
 /** Shortens a command so that it fits into the box of an entry. It keeps the end of the command, where the value is. */
@@ -54,7 +61,10 @@ export function formatTerms({ term, lastTerm }: Band): string {
   return term === lastTerm ? `${term}` : `${term}–${lastTerm}`;
 }
 
-/** A cut link is drawn on the lane of only one of its servers: the one that has lost more links, or else the first. */
+/**
+ * Returns the peers whose cut links are drawn on the lane of server `id`. A cut link is drawn for only one of its two servers:
+ * the server that has more cut links or, in a tie, the server with the lower id.
+ */
 function listCuts({ links }: Frame, id: number): readonly number[] {
   const cuts = links.filter(({ fault }) => fault === 'cut');
   const listPeers = (serverId: number): readonly number[] => [
@@ -109,10 +119,10 @@ function collectMarks(
     for (const { frameIndex, server } of listEvents(history, 'appended', entry))
       if (frameIndex >= startFrame) getOrCreateMark(frameIndex, server.id).entryBoxes.push({ entry, time: 0 });
   const ids = [...bands.keys()].toSorted((a, b) => a - b);
-  const pins = steps.map((step, i) => {
+  const callouts = steps.map((step, i) => {
     const nearestRail = Math.sign(ids.indexOf(step.server.id) - (ids.length - 1) / 2);
-    // The steps of the middle lane alternate between the two rails. So do the steps of one frame, which may lie at the same
-    // point.
+    // A step goes on the rail that is nearest to its lane. Steps of the middle lane alternate between the two rails. Steps that
+    // share a frame alternate too, because they could otherwise overlap.
     const shouldAlternate =
       nearestRail === 0 || steps.some((other) => other !== step && other.frameIndex === step.frameIndex);
     return {
@@ -121,7 +131,7 @@ function collectMarks(
       rail: shouldAlternate ? ((steps.length - i) % 2) * 2 - 1 : nearestRail,
     };
   });
-  return { ids, arrows, pins, marks: [...marks.values()].toSorted((a, b) => a.frameIndex - b.frameIndex) };
+  return { ids, arrows, callouts, marks: [...marks.values()].toSorted((a, b) => a.frameIndex - b.frameIndex) };
 }
 
 function measureBandLabel(band: Band, isVertical: boolean): number {
@@ -130,22 +140,25 @@ function measureBandLabel(band: Band, isVertical: boolean): number {
   return formatTerms(band).length * 8 + (band.kind === 'leader' ? 32 : 12);
 }
 
-/** Moves each mark to the earliest position that its labels and messages allow, with `gap` to spare. Returns the length of the axis. */
-function placeMarks({ marks, arrows, pins }: Omit<Layout, 'length'>, gap: number, isVertical: boolean): number {
+/**
+ * Moves each mark to the earliest position that its labels and messages allow, plus a spacing that is proportional to `gap`.
+ * Returns the length of the axis.
+ */
+function placeMarks({ marks, arrows, callouts }: Omit<Layout, 'length'>, gap: number, isVertical: boolean): number {
   // These maps hold the position on the axis from which each lane and each rail is free.
   const [laneEnds, railEnds] = [new Map<number, number>(), new Map<number, number>()];
   let latestEnd = 0;
   for (const mark of marks) {
     const { frameIndex, serverId, band, entryBoxes } = mark;
-    const ownPins = pins.filter((pin) => pin.mark === mark);
+    const markCallouts = callouts.filter((callout) => callout.mark === mark);
     // The label of the last step is placed before its letter, and every other label after its letter.
-    const measureLabel = (pin: Layout['pins'][number], isBefore: boolean): number =>
-      14 + (!isVertical && isBefore === (pin === pins.at(-1)) ? pin.label.length * 9 + 14 : 0);
+    const measureLabel = (callout: Layout['callouts'][number], isBefore: boolean): number =>
+      14 + (!isVertical && isBefore === (callout === callouts.at(-1)) ? callout.label.length * 9 + 14 : 0);
     mark.start = Math.max(
       frameIndex === marks[0]?.frameIndex ? 0 : latestEnd + gap / 2,
       band === undefined ? 0 : (laneEnds.get(serverId) ?? 0),
       ...arrows.filter(({ to }) => to === mark).map(({ from }) => from.end + 6 + gap * 2),
-      ...ownPins.map((pin) => (railEnds.get(pin.rail) ?? -50) + measureLabel(pin, true)),
+      ...markCallouts.map((callout) => (railEnds.get(callout.rail) ?? -50) + measureLabel(callout, true)),
     );
     mark.end = mark.start;
     if (band !== undefined) laneEnds.set(serverId, mark.start + measureBandLabel(band, isVertical) + gap);
@@ -154,7 +167,7 @@ function placeMarks({ marks, arrows, pins }: Omit<Layout, 'length'>, gap: number
       box.time = mark.end = Math.max(mark.end, (laneEnds.get(serverId) ?? 0) + halfLength);
       laneEnds.set(serverId, mark.end + halfLength + 2);
     }
-    for (const pin of ownPins) railEnds.set(pin.rail, mark.end + measureLabel(pin, false));
+    for (const callout of markCallouts) railEnds.set(callout.rail, mark.end + measureLabel(callout, false));
     latestEnd = Math.max(latestEnd, mark.end);
   }
   return Math.max(latestEnd + 30, ...laneEnds.values(), ...railEnds.values());

@@ -166,9 +166,9 @@ export function Arrows({ toPoint, ids, laneSpacing, arrows }: Canvas): ReactNode
 }
 
 /** Draws the letters of the steps outside the outer lanes, and the red zone after a violation. */
-export function Callouts({ story, pins, length, ids, toPoint, isPhone }: Canvas): ReactNode {
-  return pins.map(({ mark: { serverId, end }, rail, label, symbol }, i) => {
-    const isLast = i === pins.length - 1;
+export function Callouts({ story, callouts, length, ids, toPoint, isPhone }: Canvas): ReactNode {
+  return callouts.map(({ mark: { serverId, end }, rail, label, symbol }, i) => {
+    const isLast = i === callouts.length - 1;
     const isFailure = isLast && story.property !== undefined;
     const [dotX, dotY] = toPoint(serverId, end, rail * 14);
     const [x, y] = toPoint(ids.at(rail < 0 ? 0 : -1), end, rail * 48);

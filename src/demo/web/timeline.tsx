@@ -12,8 +12,8 @@ export interface TimelineProps {
   readonly violation: Pick<Violation, 'frameIndex'> | undefined;
   readonly isPlaying: boolean;
   /**
-   * Virtual time as a multiple of real time. A run that has only steps and no clock omits it, and labels its positions with
-   * `formatTime`.
+   * The ratio of virtual time to real time. It is omitted for a run that has only steps and no clock. Such a run labels its
+   * positions with `formatTime`.
    */
   readonly speed?: number;
   readonly formatTime?: (ms: number) => string;

@@ -23,8 +23,8 @@ export function isAllowed({ kind, lesson }: Scene, isSolved: boolean, command: s
   return kind !== 'tour' || isSolved;
 }
 
-/** Returns the commands that a level mentions, sorted so that their order does not give the solution away. */
-function listKnownCommands({ lesson }: Scene): readonly string[] {
+/** Returns the commands of a level's solution and wrong attempts, sorted so that their order does not give the solution away. */
+function listLevelCommands({ lesson }: Scene): readonly string[] {
   if (!isLevel(lesson)) return [];
   const lines = [...lesson.solution, ...lesson.wrongAttempts.flatMap(({ actions }) => actions)];
   return [...new Set(lines.map((line) => formatAction(parseAction(line))))].toSorted();
@@ -35,7 +35,7 @@ function listKnownCommands({ lesson }: Scene): readonly string[] {
  * time, so that entries can be told apart.
  */
 function listRequests(scene: Scene, moveCount: number): readonly ToolAction[] {
-  const levelRequests = listKnownCommands(scene).filter((command) => parseAction(command).kind === 'request');
+  const levelRequests = listLevelCommands(scene).filter((command) => parseAction(command).kind === 'request');
   const defaults = [`set x ${moveCount + 1}`, 'get x', ...(isLevel(scene.lesson) ? ['del x'] : [])];
   const missingDefaults = defaults.filter(
     (command) => !levelRequests.some((each) => each.startsWith(command.slice(0, 4))),
@@ -93,7 +93,7 @@ export function listServerActions(
   ];
 }
 
-/** Turns the selector of one message into that of all messages of its type on its link. */
+/** Removes the ordinal (`next`, `2nd`) from a message selector, so that it selects all messages of that type on that link. */
 function dropOrdinal(text = ''): string {
   return text.replace(/^(?:next|\d+\w\w) /, '');
 }
@@ -119,8 +119,9 @@ export function listMessageActions({ pending }: Frame, id: number): readonly Too
 
 /** Returns the actions that need no selection. The client requests among them find the leader automatically, and are retried. */
 export function listClusterActions(scene: Scene, moveCount: number): readonly ToolAction[] {
-  // These commands select messages that may not have been sent yet, or several types at once.
-  const broadCommands = listKnownCommands(scene).filter((command) => {
+  // The inspector has buttons for a selected message. Commands that select messages that may not have been sent yet, or several
+  // types of message at once, need their own buttons here.
+  const broadCommands = listLevelCommands(scene).filter((command) => {
     const action = parseAction(command);
     if (action.kind !== 'message' || action.action === 'release') return false;
     return action.action === 'hold' || !/^\w+ (?:\w+ )?\w+[^s] n\d>n\d$/.test(command);
@@ -137,7 +138,7 @@ export function listClusterActions(scene: Scene, moveCount: number): readonly To
   ];
 }
 
-/** Returns the faults of the one-way link between two servers. */
+/** Returns the actions that inject or heal a fault on the one-way link between two servers. */
 export function listLinkActions(from: number, to: number): readonly ToolAction[] {
   const link = `n${from}>n${to}`;
   return [
@@ -149,11 +150,11 @@ export function listLinkActions(from: number, to: number): readonly ToolAction[]
 }
 
 /**
- * Returns the command that separates the chosen servers from the rest. If the level mentions this partition, its order of the two
- * groups is used.
+ * Returns the command that separates the chosen servers from the rest. If one of the level's commands is the same partition, the
+ * two groups are listed in the order of that command.
  */
 export function createPartition(scene: Scene, ids: readonly number[], chosenIds: readonly number[]): string {
   const groups = [ids.filter((id) => chosenIds.includes(id)), ids.filter((id) => !chosenIds.includes(id))];
   const commands = [groups, groups.toReversed()].map((each) => formatAction({ kind: 'partition', groups: each }));
-  return listKnownCommands(scene).find((command) => commands.includes(command)) ?? at(commands, 0);
+  return listLevelCommands(scene).find((command) => commands.includes(command)) ?? at(commands, 0);
 }

@@ -11,7 +11,8 @@ export interface Ballot {
 }
 
 /**
- * Returns the ballots of the last two terms, if one of those terms has several candidates and no leader has been elected since.
+ * Returns the ballots of the last two terms if one of those terms has several candidates. Terms up to the latest one that elected
+ * a leader are ignored. Returns an empty list if there is no split vote.
  */
 export function findSplitVote(trace: Trace, frameIndex: number): readonly Ballot[] {
   const newestTerm = Math.max(...(trace[frameIndex]?.servers ?? []).map(({ currentTerm }) => currentTerm));

@@ -2,7 +2,7 @@
 import { deflateRawSync } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
-import { createLevelAddress, parseLevelAddress } from '../../../src/demo/lessons/level-link.ts';
+import { createLevelFragment, parseLevelFragment } from '../../../src/demo/lessons/level-link.ts';
 
 const LEVEL_SOURCE = `# Away with n1
 # cluster: 3 nodes, seed 1, n1 n2 first
@@ -23,9 +23,9 @@ function forgeAddress(source: string): string {
 }
 
 test('a level is unchanged after it is encoded in a link and parsed again', async () => {
-  const address = await createLevelAddress(LEVEL_SOURCE);
+  const address = await createLevelFragment(LEVEL_SOURCE);
   expect(address).toMatch(/^level=[\w-]{200,300}$/);
-  expect(await parseLevelAddress(address)).toEqual(parseLevel(LEVEL_SOURCE));
+  expect(await parseLevelFragment(address)).toEqual(parseLevel(LEVEL_SOURCE));
 });
 
 test.each([
@@ -46,13 +46,13 @@ test.each([
   ],
   ['too many nodes', LEVEL_SOURCE.replace('# you', `${'add\n'.repeat(9)}# you`), 'At most 9 nodes'],
 ])('a link with %s is rejected with the reason', async (_, source, reason) => {
-  await expect(parseLevelAddress(forgeAddress(source))).rejects.toThrow(new RegExp(reason));
+  await expect(parseLevelFragment(forgeAddress(source))).rejects.toThrow(new RegExp(reason));
 });
 
 test('a truncated or malformed link is rejected with the reason', async () => {
-  const address = await createLevelAddress(LEVEL_SOURCE);
+  const address = await createLevelFragment(LEVEL_SOURCE);
   for (const damagedAddress of [address.slice(0, -20), 'level=', 'level=%00', `${address}!`])
-    await expect(parseLevelAddress(damagedAddress)).rejects.toThrow('is incomplete or too long');
+    await expect(parseLevelFragment(damagedAddress)).rejects.toThrow('is incomplete or too long');
 });
 
 test('the texts of a level cannot control a terminal or reverse the direction of the surrounding text', () => {

@@ -86,9 +86,9 @@ function formatLink(a: number, b: number): string {
 
 function expectValidLayout(story: Story, trace: Trace): void {
   const deliveries = story.history.deliveries.filter(({ sentFrame }) => sentFrame >= story.startFrame);
-  const { arrows, marks, pins, ids, length } = layOutStory(story, deliveries, 650, false);
+  const { arrows, marks, callouts, ids, length } = layOutStory(story, deliveries, 650, false);
   expect(arrows.filter(({ from, to }) => from.end >= to.start || to.end > length)).toEqual([]);
-  const times = pins.map(({ mark }) => mark.end);
+  const times = callouts.map(({ mark }) => mark.end);
   expect(times).toEqual(times.toSorted((a, b) => a - b));
   for (const id of ids) {
     const chips = marks.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));

@@ -7,7 +7,7 @@ import { createFailureFragment } from '../../../src/demo/lab/failure-link.ts';
 import { writeFailurePage } from '../../../src/demo/lab/failure-page.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import { checkProgram } from '../../../src/demo/lab/search.ts';
-import { createLevelAddress } from '../../../src/demo/lessons/level-link.ts';
+import { createLevelFragment } from '../../../src/demo/lessons/level-link.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { TOUR } from '../../../src/demo/lessons/tour.ts';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
@@ -157,7 +157,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     for (let i = 0; i < 20 && (await readFocus()) !== 'Next level'; i++) await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
-    await page.goto(`${PAGE.href}#${await createLevelAddress(TEACHERS_LEVEL)}`);
+    await page.goto(`${PAGE.href}#${await createLevelFragment(TEACHERS_LEVEL)}`);
     await page.getByRole('heading', { name: 'Away with n1' }).waitFor();
     await click(page, 'Crash');
     await page.getByText('It is down now.').waitFor();

@@ -1,6 +1,6 @@
 /**
- * Levels on three extensions of Raft that the real store uses. They improve availability, and safety does not depend on them. The
- * level on each extension follows a level that shows the problem without the extension. See level.ts for the format.
+ * Levels on three extensions of Raft that the real store uses. The extensions improve availability, and safety does not depend on
+ * them. For each extension, an earlier level shows the problem that the extension solves. See level.ts for the format.
  */
 
 const N5_IS_ISOLATED = `run until leader n1

@@ -1,4 +1,4 @@
-/** Levels in which less than a majority decides. See level.ts for the format. */
+/** Levels in which fewer servers than a majority can make a decision. See level.ts for the format. */
 export const MAJORITY_LEVELS: readonly string[] = [
   `# Elected by half
 # cluster: 4 nodes, n1 n3 first

@@ -1,4 +1,4 @@
-/** Levels in which servers forget their state, or do not know it yet. See level.ts for the format. */
+/** Levels on lost persistent state, retried commands, and reads on a new leader. See level.ts for the format. */
 export const PERSISTENCE_LEVELS: readonly string[] = [
   `# A command applied twice
 # cluster: 3 nodes, n1 n2 first

@@ -1,4 +1,4 @@
-/** The details of one node: its state in the terms of Figure 2 of the Raft paper, and its storage. */
+/** The details of one node: its state, named as in Figure 2 of the Raft paper, and its storage. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';

@@ -23,7 +23,7 @@ export function countFooterRows({ snapshot, width }: RowProps): number {
   return wrapNotice(snapshot.controls, width).length + (snapshot.summary.time === undefined ? 2 : 3);
 }
 
-/** The footer. The hotkeys stay visible whatever else it shows. */
+/** The footer. The hotkeys stay visible even while a notice or an input line is shown. */
 export function Footer({ snapshot: { controls, selectedNodeId, summary }, width }: RowProps): ReactNode {
   const { input, notice } = controls;
   const { time } = summary;

@@ -8,8 +8,8 @@ import type { Snapshot } from '../snapshot.ts';
 import { alignLeft, alignRight, clip, makePrintable, measureWidth } from '../text.ts';
 import { type AreaProps, Muted, Panel, Span } from './theme.tsx';
 
-/** Replica columns of this width have room for a value. */
-const REPLICA_COLUMNS_WIDE = 6;
+/** A replica's column shows values if it is at least this wide. A narrower column shows only `≠`. */
+const WIDE_REPLICA_WIDTH = 6;
 const KEY_AND_VALUE_COLUMNS_PREFERRED = 22;
 const KEY_AND_VALUE_COLUMNS_MIN = 15;
 
@@ -23,9 +23,7 @@ export function Keyspace({ snapshot, width, height }: AreaProps): ReactNode {
   const rows = [keyspace.pinnedRow ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
   const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_COLUMNS_PREFERRED) / nodes.length);
   const headings = nodes.map(({ id }) =>
-    ` ${widthPerReplica >= 2 ? 'n' : ''}${id}`.padStart(
-      widthPerReplica >= REPLICA_COLUMNS_WIDE ? REPLICA_COLUMNS_WIDE : 0,
-    ),
+    ` ${widthPerReplica >= 2 ? 'n' : ''}${id}`.padStart(widthPerReplica >= WIDE_REPLICA_WIDTH ? WIDE_REPLICA_WIDTH : 0),
   );
   const availableWidth = Math.max(2, width - 4 - headings.join('').length);
   const keyWidth = Math.min(
@@ -60,7 +58,7 @@ function drawReplica(row: KeyRow, id: number, { unreadableNodeIds }: KeyspaceVie
   const difference = row.differences.find(({ node }) => node === id);
   if (difference === undefined)
     return <Muted key={id}>{alignRight(unreadableNodeIds.includes(id) ? '?' : '=', width)}</Muted>;
-  const text = width < REPLICA_COLUMNS_WIDE ? '≠' : (difference.value ?? '–');
+  const text = width < WIDE_REPLICA_WIDTH ? '≠' : (difference.value ?? '–');
   return <Span key={id} tone="warning">{` ${alignRight(text, width - 1)}`}</Span>;
 }
 

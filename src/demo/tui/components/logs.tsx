@@ -29,8 +29,8 @@ export function formatIndexes({ columns, cellWidth, padding }: LogPlan): string 
 }
 
 /**
- * Draws the log of one node. Ink 6.8 caches every text that it has measured, and never evicts any. To keep that cache small, this
- * long text contains no changing numbers such as indexes, so that the same few rows recur.
+ * Draws the log of one node. Ink 6.8 caches every text that it has measured, and never evicts any. To keep that cache small, a
+ * log row contains no constantly changing numbers such as indexes, so the same few texts are measured again and again.
  */
 export function LogRow({ node, logs }: { readonly node: NodeSummary; readonly logs: LogPlan }): ReactNode {
   const { columns, cellWidth, padding } = logs;

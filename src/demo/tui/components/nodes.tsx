@@ -119,7 +119,7 @@ function formatProgress({ progress }: NodeSummary): string {
   return alignRight(progress?.matchIndex ?? '', 11) + alignRight(progress?.nextIndex ?? '', 10);
 }
 
-/** Lists the faults if they all fit, and otherwise counts those after the first. */
+/** Lists all faults if they fit. Otherwise it shows the first fault and the number of the others. */
 function formatFaults(faults: readonly string[], width: number): string {
   const [first = 'running', ...others] = faults;
   const allFaultsText = [first, ...others].join(', ');

@@ -28,8 +28,8 @@ type BodyProps = AreaProps & { readonly layout: Layout };
 
 /** Returns the area between the header and the tour or the footer, and its layout. */
 function planBody({ snapshot, terminal }: ScreenProps): BodyProps & { readonly tourRows: number } {
-  // Ink clears the whole terminal for each frame of full height, and it ends lines with "erase to the end of the line", which
-  // erases a character in the last column. So the last row and the last column stay empty.
+  // The last row and the last column stay empty. If a frame fills the whole height, Ink clears the terminal before drawing it.
+  // Ink also ends each line with "erase to the end of the line", which would erase a character in the last column.
   const width = terminal.width - 1;
   const rows = terminal.height - 1 - HEADER_ROWS - countFooterRows({ snapshot, width });
   const tourRows = countTourRows({ snapshot, width }, rows - PANEL_CHROME_ROWS - snapshot.nodes.length);

@@ -8,8 +8,9 @@ import { type AreaProps, Lines, Panel, type RowProps } from './theme.tsx';
 const PAGE_CELLS_MAX = 375;
 
 /**
- * Returns the height of the panel with its frame, or 0 while it is not shown. It has room for the longest page, so that the other
- * panels keep their size, unless that takes more than `spareRows`.
+ * Returns the height of the panel with its frame, or 0 while the panel is hidden. The panel is tall enough for the longest page,
+ * so that the other panels keep their size when a page is turned. It takes more than `spareRows` only if the current page needs
+ * them.
  */
 export function countTourRows({ snapshot: { tour, controls }, width }: RowProps, spareRows: number): number {
   if (tour === undefined || controls.page !== undefined) return 0;

@@ -5,7 +5,7 @@
  *     PUT /report?learner=ID&…   a student's progress (see `encodeReport`)
  *     GET /class?token=TOKEN     an event stream of `ClassSummary`, for the teacher
  *
- * Browsers do not let another site send a PUT without a preflight request, which this server rejects.
+ * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ import { Classroom, parseReport } from '../../lessons/classroom.ts';
 
 /** If the default port is in use, the server takes the next free one. */
 const DEFAULT_PORTS = Array.from({ length: 10 }, (_, i) => 9080 + i);
-/** A connection without traffic is closed after `idleMs`, and one that has not sent all of its headers after `headersMs`. */
+/** A connection is closed after `idleMs` without traffic, or if its request headers are not complete after `headersMs`. */
 const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>> = {
   connectionsMax: 1000,
   idleMs: 20_000,
@@ -70,7 +70,7 @@ export class PageServer {
       host.toLowerCase(),
       name.toLowerCase(),
     ]);
-    // Only a page with this attribute sends reports. A copy on a disk or on another web server makes no request.
+    // Only a page with this attribute sends reports. A copy of the page on a disk or on another web server makes no request.
     this.#gzippedPage = gzipSync(html.replace('<html', '<html data-classroom'));
     this.#server = server;
     this.addresses = listAddresses(server, host);
@@ -170,8 +170,9 @@ export class PageServer {
 }
 
 /**
- * Whether the `Host` header of a request names this server. In a DNS rebinding attack, a page of another site sends that site's name. IP
- * addresses and the machine's own `names` (in lower case) are safe, since no attacker controls them.
+ * Whether the `Host` header of a request names this server. This check prevents DNS rebinding attacks, in which the header
+ * contains the attacker's domain. IP addresses and the machine's own `names` (in lower case) are safe, since no attacker controls
+ * them.
  */
 function isOwnHost(host: string | undefined, names: ReadonlySet<string>): boolean {
   const url = `http://${host ?? ''}`;
