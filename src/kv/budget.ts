@@ -2,8 +2,8 @@
  * Limits the work of one log entry. Every replica applies an entry without interruption, and applies it again after a restart, so
  * an entry that takes too much time or memory would stop the whole cluster permanently.
  *
- * The leader writes its budget into the entry (command-codec.ts). The result of an entry therefore never depends on the limits of
- * the program that replays it, and an entry without a budget is applied without a limit. Only keys that exist are counted,
+ * The leader writes its budget into the entry (command-codec.ts). The result of an entry therefore never depends on the limits built into
+ * the release that replays it, and an entry without a budget is applied without a limit. Only keys that exist are counted,
  * because replicas drop tombstones and old versions at different times. gap-scanner.ts bounds the cost of skipping those
  * versions.
  */
@@ -18,7 +18,10 @@ export interface Budget {
   readonly keysVisitedMax: number;
   /** The maximum total size of the visited keys and their values. */
   readonly bytesVisitedMax: number;
-  /** The number of keys that may be put or deleted. It also limits the keys of a lease, since a revocation is never rejected. */
+  /**
+   * The number of keys that may be put or deleted. It also limits how many keys a lease may have, because revoking a lease
+   * deletes all its keys and cannot be rejected.
+   */
   readonly keysChangedMax: number;
   /** The maximum total size of the changed keys and their new values. It also limits the total size of the keys of a lease. */
   readonly bytesChangedMax: number;
@@ -33,9 +36,9 @@ export const BUDGET: Budget = {
 };
 
 /**
- * Reading ranges at another revision takes another pass over their history, and the cost of that pass cannot be measured
- * deterministically. So every revision after the first is charged this fraction of `keysVisitedMax`. The value is part of the
- * log's format.
+ * Each additional revision at which an operation reads ranges takes another pass over the history of those ranges, and the cost
+ * of that pass cannot be measured deterministically. So every revision after the first is charged this fraction of
+ * `keysVisitedMax`. The value is part of the log's format.
  */
 const REVISION_COST_FRACTION = 1 / 16;
 
@@ -49,7 +52,10 @@ export const BUDGET_MESSAGES = {
   leaseFull: `a lease may have at most ${CHANGE_LIMIT_TEXT} of keys; attach further keys to another lease`,
 } as const;
 
-/** Counts what an operation would visit and change, while it is checked and before anything is written. */
+/**
+ * Counts the keys and bytes that an operation would visit and change. The executor uses it while checking the operation, before
+ * anything is written.
+ */
 export class BudgetMeter implements RangeSource {
   /** The first limit that was exceeded. Once it is set, scans end early, so their results must not be used. */
   exceededLimit: Extract<RejectionReason, keyof typeof BUDGET_MESSAGES> | undefined;
@@ -60,10 +66,10 @@ export class BudgetMeter implements RangeSource {
   #bytesChanged = 0;
   readonly #changedKeys = new Set<string>();
   readonly #scannedRevisions: number[] = [];
-  /** The size that leases would have with the keys that were attached so far. */
+  /** For each lease that the operation attaches keys to, the size that the lease would have with those keys. */
   #leaseSizes: Map<Lease, { keys: number; bytes: number }> | undefined;
   #grantCount = 0;
-  /** The single-key leases that end with the operation, because their key gets a new lease. */
+  /** The single-key leases that the operation removes by giving their key a new lease. */
   #replacedLeases: Set<Lease> | undefined;
 
   constructor(source: RangeSource, budget: Budget) {

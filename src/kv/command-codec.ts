@@ -5,9 +5,9 @@
  *   1     version and kind: the upper four bits are the version of the format
  *   1     flags: bit 0 has a session, bit 1 has an expected value, bit 2 expects the key to be absent, bit 3 has a budget
  *   24    session id, seq, ackedBelow
- *   ~16   the budget (budget.ts), only with 0x15: a plain put touches one key and attaches it to no lease
- *   rest  0x11: a put or a compare-and-set without other options, as most operations are: key, expected value, value
- *         0x15: any other operation, see operation-codec.ts
+ *   ~16   the budget (budget.ts), only with kind 0x15. A plain put needs none, since it touches one key and no lease
+ *   rest  kind 0x11, a plain put or compare-and-set (the most common operations): key, expected value, value
+ *         kind 0x15, any other operation: see operation-codec.ts
  *
  * A command that opens a session consists of 0x14, a byte that says whether an id follows, and the id.
  */
@@ -180,7 +180,7 @@ export function isOpenSessionCommand(bytes: Uint8Array): boolean {
   return bytes[0] === CODE_OPEN_SESSION;
 }
 
-/** Whether an encoded command without a budget only deletes keys. */
+/** Whether an encoded command is a `deleteRange`. The command must not have a budget yet. */
 export function isDeletion(bytes: Uint8Array): boolean {
   const start = HEADER_BYTES + (hasSession(bytes) ? SESSION_BYTES : 0);
   return bytes[0] === CODE_OPERATION && bytes[start] === CODE_DELETE_RANGE;

@@ -34,20 +34,20 @@ function evaluateCompare(store: RangeSource, compare: Compare): boolean {
 function evaluateOnVersion(version: Version | undefined, compare: Compare): boolean {
   switch (compare.kind) {
     case 'version':
-      return matchesResult((version?.version ?? 0) - compare.operand, compare.result);
+      return satisfiesComparison((version?.version ?? 0) - compare.operand, compare.result);
     case 'createRevision':
-      return matchesResult((version?.created ?? 0) - compare.operand, compare.result);
+      return satisfiesComparison((version?.created ?? 0) - compare.operand, compare.result);
     case 'modRevision':
-      return matchesResult((version?.revision ?? 0) - compare.operand, compare.result);
+      return satisfiesComparison((version?.revision ?? 0) - compare.operand, compare.result);
     case 'value': {
       const { operand } = compare;
       const order = version === undefined || version.value === operand ? 0 : version.value < operand ? -1 : 1;
-      return version !== undefined && matchesResult(order, compare.result);
+      return version !== undefined && satisfiesComparison(order, compare.result);
     }
     case 'lease': {
       const lease = version?.lease ?? 0n;
       const order = lease === compare.operand ? 0 : lease < compare.operand ? -1 : 1;
-      return matchesResult(order, compare.result);
+      return satisfiesComparison(order, compare.result);
     }
     default:
       return unreachable(compare);
@@ -55,7 +55,7 @@ function evaluateOnVersion(version: Version | undefined, compare: Compare): bool
 }
 
 /** @param order negative, zero or positive if the field is less than, equal to or greater than the operand */
-function matchesResult(order: number, result: CompareResult): boolean {
+function satisfiesComparison(order: number, result: CompareResult): boolean {
   switch (result) {
     case 'equal':
       return order === 0;

@@ -17,7 +17,9 @@ const GAP_VERSIONS_MIN = 32;
 
 export class GapScanner implements RangeSource {
   readonly #store: Store;
-  /** The known gaps of each revision. They are ranges without any key, disjoint and in key order. */
+  /**
+   * The known gaps of each revision, in key order. The gaps are disjoint, and none contains a key that exists at that revision.
+   */
   #gaps: Map<number, KeyRange[]> | undefined;
 
   constructor(store: Store) {
@@ -46,10 +48,10 @@ export class GapScanner implements RangeSource {
     const gaps = this.#gaps?.get(this.readRevision);
     if (gaps === undefined) return;
     const nextKey = `${key}\0`;
-    const position = findGap(gaps, nextKey);
-    const gap = gaps[position];
+    const gapIndex = findGap(gaps, nextKey);
+    const gap = gaps[gapIndex];
     if (gap !== undefined && gap.start <= key)
-      gaps.splice(position, 1, { start: gap.start, end: key }, { start: nextKey, end: gap.end });
+      gaps.splice(gapIndex, 1, { start: gap.start, end: key }, { start: nextKey, end: gap.end });
   }
 
   *#scanAroundGaps(gaps: KeyRange[], { start, end }: KeyRange, revision: number): IterableIterator<Version> {
@@ -60,11 +62,11 @@ export class GapScanner implements RangeSource {
       store.recordWork(version);
     };
     while (isBefore(start, end)) {
-      let position = findGap(gaps, start);
-      const gap = gaps[position];
+      let gapIndex = findGap(gaps, start);
+      const gap = gaps[gapIndex];
       if (gap !== undefined && gap.start <= start) {
         if (gap.end === undefined || !isBefore(gap.end, end)) return;
-        // The key after a gap is looked up directly, because the skipped versions may have been its own.
+        // The key at the end of a gap is looked up directly, because the skipped versions may be old versions of that same key.
         const version = store.at(gap.end, revision);
         if (version !== undefined) yield version;
         start = `${gap.end}\0`;
@@ -72,14 +74,14 @@ export class GapScanner implements RangeSource {
       }
       const scanEnd = gap !== undefined && isBefore(gap.start, end) ? gap.start : end;
       for (const version of store.scan({ start, end: scanEnd }, revision, onSkip)) {
-        if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(position++, 0, { start, end: version.key });
+        if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(gapIndex++, 0, { start, end: version.key });
         skippedCount = 0;
         start = `${version.key}\0`;
         store.recordWork(version);
         yield version;
         if (!isBefore(start, scanEnd)) break;
       }
-      if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(position, 0, { start, end: scanEnd });
+      if (skippedCount >= GAP_VERSIONS_MIN) gaps.splice(gapIndex, 0, { start, end: scanEnd });
       skippedCount = 0;
       if (scanEnd === undefined) return;
       start = scanEnd;
@@ -91,7 +93,7 @@ function isBefore(key: string, end: string | undefined): boolean {
   return end === undefined || key < end;
 }
 
-/** Returns the position of the first gap that ends at or after `key`. */
+/** Returns the index of the first gap that ends at or after `key`. */
 function findGap(gaps: readonly KeyRange[], key: string): number {
   let low = 0;
   let high = gaps.length;

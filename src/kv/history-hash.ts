@@ -24,7 +24,8 @@ export function hashHistory(store: Store, revision: number): number | undefined 
     if (bytes <= HASH_BYTES_MAX) versions.push(version);
   };
   for (const version of store.changes(ALL_KEYS, compactedRevision, revision)) addVersion(version);
-  // Of the versions that survived the compaction, etcd hashes only those of keys that still exist, or all if no key does.
+  // Of the versions at or before the compacted revision, etcd hashes only those that are still current at `revision`. The
+  // exception is a store without any key at `revision`: then etcd hashes all versions that survived the compaction.
   let isEmpty = true;
   for (const version of store.scan(ALL_KEYS, revision)) {
     isEmpty = false;

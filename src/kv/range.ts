@@ -41,7 +41,7 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
   const { range, limit, countOnly, keysOnly } = query;
   const revision = query.revision <= 0 ? store.readRevision : query.revision;
   const isWholeKeyspace = range.start === '' && range.end === undefined && revision === store.readRevision;
-  const isSorted = query.sortTarget === 'key' && query.sortOrder !== 'descending';
+  const isInScanOrder = query.sortTarget === 'key' && query.sortOrder !== 'descending';
   const keysMax = countKeysToSort(query);
   const versions: Version[] = [];
   let count = 0;
@@ -55,10 +55,10 @@ export function readRange(store: RangeSource, query: RangeQuery, bytesMax: numbe
     if (more) continue;
     bytes += KEY_VALUE_OVERHEAD_BYTES + version.key.length + (keysOnly ? 0 : version.value.length);
     if (bytes > bytesMax) return undefined;
-    // Values that are not returned do not count against the limit, so they must not stay in memory.
+    // Values that are not returned do not count against `bytesMax`, so they must not stay in memory.
     versions.push(keysOnly && query.sortTarget !== 'value' ? { ...version, value: '' } : version);
   }
-  const sorted = isSorted ? versions : versions.toSorted(createComparator(query));
+  const sorted = isInScanOrder ? versions : versions.toSorted(createComparator(query));
   more ||= limit > 0 && sorted.length > limit;
   const keyValues = (limit > 0 ? sorted.slice(0, limit) : sorted).map(keysOnly ? toKeyValueWithoutValue : toKeyValue);
   return {
@@ -90,8 +90,8 @@ export function canSortValues(store: RangeSource, query: RangeQuery, bytesMax: n
 
 /**
  * Returns how many keys must be collected and sorted before the limit is applied. That is all of them, unless the scan already
- * yields them in the requested order. With a sort target but neither an order nor a filter, etcd sorts only the first `limit + 1`
- * keys, and so do we.
+ * yields them in the requested order. There is one exception for compatibility: if a query has a sort target, but no sort order
+ * and no filter, etcd sorts only the first `limit + 1` keys.
  */
 function countKeysToSort(query: RangeQuery): number {
   const { limit, sortTarget, sortOrder } = query;

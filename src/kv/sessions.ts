@@ -23,7 +23,10 @@ export const SESSIONS_BYTES_MAX = 67_108_864;
 const RESULT_OVERHEAD_BYTES = 64;
 const KEY_VALUE_OVERHEAD_BYTES = 320;
 
-/** The result of an applied operation. A command that its session rejects changes nothing, so its result is not stored. */
+/**
+ * The result of an applied operation. Only such results are stored, because `sessionExpired` and `sessionRejected` mean that the
+ * command changed nothing.
+ */
 export type SessionResponse = Extract<Result, { kind: 'done' }>;
 
 /** A session in a snapshot. */
@@ -70,29 +73,30 @@ export class SessionTable {
    * @returns undefined for a new command, which the caller applies and then passes to {@link storeResponse}. Otherwise it returns the
    *   earlier response or a rejection, and the command must not be applied
    */
-  admit(tag: CommandSession): Result | undefined {
-    const session = this.#lastUsedSession?.id === tag.id ? this.#lastUsedSession : this.#sessions.get(tag.id);
-    if (session === undefined) return { kind: 'sessionExpired', id: tag.id };
+  admit(commandSession: CommandSession): Result | undefined {
+    const session =
+      this.#lastUsedSession?.id === commandSession.id ? this.#lastUsedSession : this.#sessions.get(commandSession.id);
+    if (session === undefined) return { kind: 'sessionExpired', id: commandSession.id };
     this.#touch(session);
-    if (tag.ackedBelow > session.ackedBelow) this.#acknowledge(session, tag.ackedBelow);
-    if (tag.seq < session.ackedBelow) {
-      const reason = `Response ${tag.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
-      return { kind: 'sessionRejected', id: tag.id, reason };
+    if (commandSession.ackedBelow > session.ackedBelow) this.#acknowledge(session, commandSession.ackedBelow);
+    if (commandSession.seq < session.ackedBelow) {
+      const reason = `Response ${commandSession.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
+      return { kind: 'sessionRejected', id: commandSession.id, reason };
     }
-    const response = session.responses.get(tag.seq);
+    const response = session.responses.get(commandSession.seq);
     if (response !== undefined) return response;
     const isFull = session.responses.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
-    return isFull ? { kind: 'sessionExpired', id: tag.id } : undefined;
+    return isFull ? { kind: 'sessionExpired', id: commandSession.id } : undefined;
   }
 
   /** Stores the response to the command that was just admitted. The table owns the response from now on. */
-  storeResponse(tag: CommandSession, response: SessionResponse): void {
+  storeResponse(commandSession: CommandSession, response: SessionResponse): void {
     // `admit` has just made the command's session the most recently used one.
     const session = this.#lastUsedSession;
-    assert(session?.id === tag.id, 'Expected the command that was just admitted');
-    assert(!session.responses.has(tag.seq), 'The command was already applied');
+    assert(session?.id === commandSession.id, 'Expected the command that was just admitted');
+    assert(!session.responses.has(commandSession.seq), 'The command was already applied');
     const bytes = estimateResultBytes(response.result);
-    session.responses.set(tag.seq, response);
+    session.responses.set(commandSession.seq, response);
     session.bytes += bytes;
     this.#bytes += bytes;
     while (this.#bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.#evictOldest();

@@ -145,7 +145,10 @@ function copyToTextBuffer(text: string, start: number): number {
   return size;
 }
 
-/** Mixes one 32-bit word into both lanes, with different constants and rotations, so that they do not collide together. */
+/**
+ * Mixes one 32-bit word into both lanes. The lanes use different constants and rotations, so that a collision in one lane is not
+ * also a collision in the other.
+ */
 function mix(word: number): void {
   laneA = mixLaneA(laneA, word);
   laneB = mixLaneB(laneB, word);

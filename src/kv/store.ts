@@ -10,9 +10,9 @@ export const FIRST_REVISION = 1;
 /** The overhead that is counted for each version in the history. */
 export const OLD_VERSION_OVERHEAD_BYTES = 256;
 
-/** Progress is reported after this many versions were read or written, which takes a few milliseconds. */
+/** `onProgress` is called each time this many versions have been read or written, which takes a few milliseconds. */
 const VERSIONS_PER_PROGRESS_CALL = 1024;
-/** For progress reports, a large version counts as one more version for each multiple of this size. */
+/** When the work between calls of `onProgress` is counted, a large version counts once more for each multiple of this size. */
 const BYTES_PER_VERSION = 4096;
 
 /** The state of a store besides the versions in its engine. */
@@ -103,7 +103,7 @@ export class Store {
     return (version === undefined ? [] : [version]).values();
   }
 
-  /** Iterates in key order over every change with `after < revision <= upTo`. See {@link VersionEngine}. */
+  /** Iterates in key order over every change with `after < revision <= upTo`. See {@link VersionEngine.changes}. */
   changes(range: KeyRange, after: number, upTo: number): IterableIterator<Version> {
     return this.#engine.changes(range, after, upTo);
   }
@@ -170,8 +170,8 @@ export class Store {
   /**
    * Compacts the history before `revision`, which must be readable.
    *
-   * The engine compacts to one revision less, so that it keeps all changes made *at* `revision`, deletions included: a watch may
-   * begin there.
+   * The engine is compacted only to `revision - 1`. A watch may begin at `revision`, so the engine must keep all changes made at
+   * that revision, including deletions.
    */
   compact(revision: number): void {
     assert(revision > this.compactedRevision && revision <= this.revision, 'Revision out of range');
