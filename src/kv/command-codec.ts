@@ -25,7 +25,7 @@ import {
   integer,
   natural,
   struct,
-  maybe,
+  withPresenceByte,
 } from '../lib/codec/schema.ts';
 import { BUDGET, type Budget } from './budget.ts';
 import type { Command, CommandSession } from './command.ts';
@@ -50,7 +50,7 @@ const sessionSchema: Schema<CommandSession> = checked(
   })),
   ({ id, seq, ackedBelow }) => (id >= 1 && seq >= 1 && ackedBelow >= 0 ? undefined : 'session numbers out of range'),
 );
-const sessionIdSchema: Schema<number | undefined> = maybe(
+const sessionIdSchema: Schema<number | undefined> = withPresenceByte(
   checked(integer, (id) => (id >= 1 ? undefined : 'session id out of range')),
 );
 const budgetSchema: Schema<Budget> = struct({

@@ -69,7 +69,8 @@ export function fromLatin1(text: string): Uint8Array {
 }
 
 /**
- * Returns the bytes in an ArrayBuffer that holds nothing else, so that users can transfer it and it keeps no other data alive.
+ * Returns the bytes in an ArrayBuffer that holds nothing else. Users can then transfer the buffer, and it keeps no other data
+ * alive.
  */
 export function toOwnedBuffer(bytes: Uint8Array): Buffer {
   if (bytes.length === bytes.buffer.byteLength) return Buffer.from(bytes.buffer);
@@ -88,8 +89,8 @@ export function latin1ToOwnedBuffer(text: string): Buffer {
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
 /**
- * V8 knows without scanning that this pattern cannot match a one-byte string. The inverse pattern would scan the string, at 0.4
- * ms per megabyte.
+ * Matches a character above 0xff. V8 knows without scanning that a one-byte string has no such character. A pattern that matched
+ * valid strings instead would scan the string, at 0.4 ms per megabyte.
  */
 // oxlint-disable-next-line no-control-regex -- latin-1 includes the control characters
 const NON_LATIN1_CHARACTER = /[^\0-\xff]/;

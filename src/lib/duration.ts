@@ -1,5 +1,3 @@
-/** Parses durations as people and programs write them. */
-
 const UNITS_MS: ReadonlyMap<string, number> = new Map([
   ['ms', 1],
   ['s', 1000],

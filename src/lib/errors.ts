@@ -26,7 +26,7 @@ export const ERROR_CODES = [
   'storage_full', // No majority can write, because disks are full or directories were deleted. Reads still work.
   'paused', // The cluster's virtual time is stopped until the user resumes it.
   'other_cluster', // The node belongs to a different cluster than the client.
-  'simulation_incomplete', // A simulation ran out of time before it had tried everything.
+  'simulation_incomplete', // A simulation ran out of time before it had tried every single fault.
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];
@@ -122,8 +122,8 @@ export class StorageError extends Error {
 }
 
 /**
- * A change to the files failed midway, and can be neither undone nor repeated. The data on disk are intact, so if an exhausted
- * resource was the cause, the node can continue after a restart.
+ * A change to the files failed midway, and can be neither undone nor repeated. The data on disk are still intact. If the cause
+ * was an exhausted resource, the node can continue after a restart.
  */
 export class InterruptedError extends StorageError {}
 

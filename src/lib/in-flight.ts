@@ -1,8 +1,9 @@
 /**
- * A map from numbers to short-lived items, such as requests in flight, that is cheaper for the garbage collector than a Map. V8
- * links each hash table that a Map has outgrown to its replacement. Once a Map is in the old generation, its deleted items
- * therefore stay alive, and are copied twice, until the next full collection. Here each key has a slot in a ring buffer, and a
- * deleted item can be collected at once.
+ * A map from numbers to short-lived items, such as requests in flight. It is cheaper for the garbage collector than a Map.
+ *
+ * When a Map replaces its hash table, V8 links the old table to the new one. Once an old table is in the old generation, this
+ * link keeps later tables and their deleted items alive until the next full collection, and the collector copies those items
+ * twice. Here each key has a slot in a ring buffer instead, so a deleted item can be collected at once.
  */
 
 const SLOTS_MIN = 16;

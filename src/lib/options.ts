@@ -32,8 +32,8 @@ export function checkNoOptions(callName: string, options: NoOptions | undefined)
 }
 
 /**
- * Runs the argument checks of a call, and makes an error's stack trace begin at the caller. V8 keeps only ten frames, which the
- * checks themselves could fill.
+ * Runs the argument checks of a call, and makes the stack trace of an error begin at the caller. V8 keeps only ten stack frames,
+ * so the frames of the checks could otherwise push out those of the user's code.
  */
 export function runArgumentChecks<T>(check: () => T): T {
   try {

@@ -4,12 +4,15 @@
  */
 import { at } from './assert.ts';
 
-/** Randomness for delays and timeouts. Users can repeat its seed across runs, so it must not be used to generate ids. */
+/**
+ * Randomness for delays and timeouts. Users can choose the same seed for several runs, so this source must not be used to
+ * generate ids.
+ */
 export type DelaySource = Pick<Random, 'ratio'>;
 
 /**
- * Randomness for boot ids and request ids, which must never repeat. It does not depend on a user's seed, except in virtual time,
- * where it is derived from the seed of the simulation and the number of times that the node has started.
+ * Randomness for boot ids and request ids, which must never repeat. In real time, this source does not depend on the user's seed.
+ * In virtual time, it is derived from the seed of the simulation and the number of times that the node has started.
  */
 export type IdSource = Pick<Random, 'uint32' | 'nextUint32'>;
 

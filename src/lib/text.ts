@@ -3,8 +3,8 @@
 /*
  * These characters are unsafe: C0, DEL and C1; the Arabic letter mark; zero-width and bidi controls; line and paragraph
  * separators; invisible operators; the byte order mark; interlinear annotations; tag characters; and lone surrogates.
- * Joiners and variation selectors only change how the preceding character looks, and Persian, Hindi and emoji need them. So they
- * are safe after a character that they can change, and unsafe elsewhere, where they would be invisible.
+ * Joiners and variation selectors only change how the preceding character looks, and Persian, Hindi and emoji need them. They
+ * are therefore safe after a character whose look they can change, and unsafe elsewhere, where they would be invisible.
  */
 const UNSAFE_CHARACTER =
   // oxlint-disable-next-line no-control-regex -- matching control characters is the purpose

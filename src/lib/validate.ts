@@ -5,7 +5,7 @@
 import { CorruptionError } from './errors.ts';
 import { sanitize } from './text.ts';
 
-/** Returns the value if it is valid, and otherwise throws a CorruptionError that refers to it as `name`. */
+/** Returns the value if it is valid. Otherwise throws a CorruptionError, whose message refers to the value as `name`. */
 export type Validator<T> = (value: unknown, name: string) => T;
 
 interface Optional<T> {

@@ -1,7 +1,7 @@
 /** Tests that etcd's messages have etcd's Protobuf and JSON encodings, survive a round trip, and withstand hostile input. */
 import { describe, expect, test } from 'vitest';
 import { OxideError } from '../../src/lib/errors.ts';
-import type { Declaration } from '../../src/lib/codec/declaration.ts';
+import type { SchemaNode } from '../../src/lib/codec/declaration.ts';
 import type { JsonCodec } from '../../src/lib/codec/json.ts';
 import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -9,7 +9,7 @@ import * as messages from '../../src/net/etcd-messages.ts';
 import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
-type AnyMessage = Declaration & ProtobufCodec<unknown> & JsonCodec<unknown>;
+type AnyMessage = SchemaNode & ProtobufCodec<unknown> & JsonCodec<unknown>;
 const ALL_MESSAGES: readonly AnyMessage[] = Object.values(messages);
 const {
   Compare,

@@ -1,5 +1,5 @@
 /** Generates random values for any schema of src/lib/codec/schema.ts. A schema is data, so no test needs to know its fields. */
-import { type Declaration, type Fields, createCompiler } from '../../src/lib/codec/declaration.ts';
+import { type SchemaNode, type Fields, createCompiler } from '../../src/lib/codec/declaration.ts';
 import type { Schema } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
@@ -59,7 +59,7 @@ function tryPredicate(predicate: () => boolean): boolean {
 const generateLatin1: Generate = (random) => Buffer.from(generateBytes(random)).toString('latin1');
 const generateBoolean: Generate = (random) => random.ratio() < 0.5;
 
-const compileGenerator: (schema: Declaration) => Generate = createCompiler({
+const compileGenerator: (schema: SchemaNode) => Generate = createCompiler({
   natural:
     ({ min, max }) =>
     (random) =>
@@ -86,7 +86,7 @@ const compileGenerator: (schema: Declaration) => Generate = createCompiler({
     ({ names }) =>
     (random) =>
       random.pick(names.filter((name) => name !== undefined)),
-  maybe:
+  withPresenceByte:
     ({ value }) =>
     (random, depth) =>
       shouldOmit(random, depth) ? undefined : compileGenerator(value)(random, depth),
@@ -137,6 +137,6 @@ function generateObject(fields: Fields, random: Random, depth: number): object {
 
 /** Generates a random value that the schema can encode. */
 export function generateValue<T>(schema: Schema<T>, random: Random): T;
-export function generateValue(schema: Declaration, random: Random): unknown {
+export function generateValue(schema: SchemaNode, random: Random): unknown {
   return compileGenerator(schema)(random, 0);
 }

@@ -1,11 +1,11 @@
-/** Compiles the declarations of schema.ts to the binary encoding that the log uses. Each value has exactly one encoding. */
+/** Compiles schemas (schema.ts) to the binary encoding that the log uses. Each value has exactly one encoding. */
 import { assert, at, defined } from '../assert.ts';
 import {
   type Schema,
   type AnyBinaryEncoding,
   type BinaryEncoding,
-  type Declaration,
-  type DeclarationOfKind,
+  type SchemaNode,
+  type SchemaNodeOfKind,
   createCheckedEncoding,
   createNestedEncoding,
   createCompiler,
@@ -13,7 +13,7 @@ import {
 } from './declaration.ts';
 
 export function compileBinaryEncoding<T>(schema: Schema<T>): BinaryEncoding<T>;
-export function compileBinaryEncoding(schema: Declaration): AnyBinaryEncoding {
+export function compileBinaryEncoding(schema: SchemaNode): AnyBinaryEncoding {
   return compile(schema);
 }
 
@@ -23,14 +23,17 @@ const flag: AnyBinaryEncoding = {
   read: (reader) => reader.flags(1) !== 0,
 };
 
-/** Avoids the spread operator, because V8 is faster when all encodings have the same hidden class. */
+/**
+ * Adds `bytesMin` to an encoding. It avoids the spread operator, because V8 is faster when all encodings have the same hidden
+ * class.
+ */
 const withBytesMin = (bytesMin: number, { write, read }: Omit<AnyBinaryEncoding, 'bytesMin'>): AnyBinaryEncoding => ({
   bytesMin,
   write,
   read,
 });
 
-const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
+const compile: (schema: SchemaNode) => AnyBinaryEncoding = createCompiler({
   natural: ({ min, max }) => ({
     bytesMin: 1,
     write: (writer, value: number) => writer.natural(value),
@@ -74,7 +77,7 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
     write: (writer, value: string) => writer.byte(names.indexOf(value)),
     read: (reader) => reader.enumName(names),
   }),
-  maybe({ value }) {
+  withPresenceByte({ value }) {
     const encoding = compile(value);
     return {
       bytesMin: 1,
@@ -101,7 +104,7 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
       },
     };
   },
-  struct: createRecordEncoding,
+  struct: createStructEncoding,
   variants: createUnionEncoding,
   checked: (schema) =>
     withBytesMin(compile(schema.inner).bytesMin, createCheckedEncoding(schema, compile(schema.inner))),
@@ -125,7 +128,7 @@ const compile: (schema: Declaration) => AnyBinaryEncoding = createCompiler({
   custom: ({ encoding }) => encoding,
 });
 
-function createRecordEncoding({ fields, customDecoder, variant }: DeclarationOfKind<'struct'>): AnyBinaryEncoding {
+function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKind<'struct'>): AnyBinaryEncoding {
   const bitFieldNames: string[] = [];
   const valueFields: { name: string; encoding: AnyBinaryEncoding; mask: number; isAlwaysSet: boolean }[] = [];
   const readers: Record<string, AnyBinaryEncoding & { readonly value: AnyBinaryEncoding }> = {};
@@ -182,12 +185,12 @@ function createRecordEncoding({ fields, customDecoder, variant }: DeclarationOfK
   };
 }
 
-function createUnionEncoding({ inner }: DeclarationOfKind<'variants'>): AnyBinaryEncoding {
+function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): AnyBinaryEncoding {
   const byCode: AnyBinaryEncoding[] = [];
   const byKind: Record<string, { readonly code: number; readonly record: AnyBinaryEncoding }> = {};
   for (const [kind, { number, value }] of Object.entries(inner)) {
     const code = number - 1;
-    assert(byCode[code] === undefined, 'Two variants have one code');
+    assert(byCode[code] === undefined, 'Two variants have the same code');
     const record = compile(value);
     byCode[code] = record;
     byKind[kind] = { code, record };

@@ -1,8 +1,11 @@
-/** The data types of the declarations that schema.ts returns, and helpers that their compilers share. */
+/**
+ * A schema is a tree of plain data. This file has the types of its nodes, which schema.ts creates, and helpers that the compilers
+ * of schemas share.
+ */
 import { assert } from '../assert.ts';
 import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
 
-/** The kinds of declarations, each with its parameters. schema.ts documents them where it creates them. */
+/** The kinds of schema nodes, each with its parameters. schema.ts documents each kind at the function that creates it. */
 interface Kinds {
   readonly natural: { readonly min: number; readonly max: number };
   readonly integer: { readonly isClamped: boolean };
@@ -15,59 +18,62 @@ interface Kinds {
   readonly bit: object;
   readonly presenceFlag: object;
   readonly enumeration: { readonly names: readonly (string | undefined)[]; readonly isOpen: boolean };
-  readonly maybe: { readonly value: Declaration };
-  readonly array: { readonly item: Declaration; readonly max: number };
+  readonly withPresenceByte: { readonly value: SchemaNode };
+  readonly array: { readonly item: SchemaNode; readonly max: number };
   /** `variant` is the object's `kind` if it belongs to a union. `name` is the name of its Protobuf message (see `named`). */
   readonly struct: {
     readonly fields: Fields;
     readonly name?: string;
     readonly variant?: string;
-    readonly customDecoder?: RecordDecoder<Fields, object> | undefined;
+    readonly customDecoder?: StructDecoder<Fields, object> | undefined;
   };
-  /** A union, whose variants are in `inner` by kind. Protobuf and JSON encode it as an object whose only field is the variant. */
+  /**
+   * A union. `inner` maps the `kind` of each variant to its schema. Protobuf and JSON encode a union as an object whose only
+   * field is the variant.
+   */
   readonly variants: {
     readonly inner: Readonly<Record<string, Optional & { readonly number: number }>>;
     readonly name?: string;
   };
   readonly checked: {
-    readonly inner: Declaration;
+    readonly inner: SchemaNode;
     findProblem(this: void, value: unknown): string | undefined;
   };
   readonly converted: {
-    readonly inner: Declaration;
+    readonly inner: SchemaNode;
     toInner(this: void, value: unknown): unknown;
     fromInner(this: void, innerValue: unknown): unknown;
   };
   readonly nested: {
-    readonly inner: () => Declaration;
+    readonly inner: () => SchemaNode;
     readonly bytesMin: number;
     readonly depthMax: number;
   };
-  readonly prefixed: { readonly inner: Declaration; readonly constant: number };
-  readonly custom: { readonly inner: Declaration; readonly encoding: AnyBinaryEncoding };
+  readonly prefixed: { readonly inner: SchemaNode; readonly constant: number };
+  readonly custom: { readonly inner: SchemaNode; readonly encoding: AnyBinaryEncoding };
 }
 
-/** A declaration of one of these kinds. Protobuf and JSON leave out a value that equals `defaultValue`. */
-export type DeclarationOfKind<K extends keyof Kinds> = {
+/** A schema node of one of the kinds `K`. Protobuf and JSON leave out a value that equals `defaultValue`. */
+export type SchemaNodeOfKind<K extends keyof Kinds> = {
   [P in K]: { readonly kind: P; readonly defaultValue?: unknown } & Kinds[P];
 }[K];
-export type Declaration = DeclarationOfKind<keyof Kinds>;
+export type SchemaNode = SchemaNodeOfKind<keyof Kinds>;
 
 /** An optional property. `missingAs` says how an object represents a missing value: the property is absent, or undefined. */
-export interface Optional<L = Declaration, Missing = 'absent' | 'undefined'> {
+export interface Optional<L = SchemaNode, Missing = 'absent' | 'undefined'> {
   readonly kind: 'optional';
   readonly value: L;
   readonly missingAs: Missing;
 }
 /** A property of an object. `number` is its Protobuf field number, which defaults to its position. */
-export type Field = (Declaration | Optional) & { readonly number?: number };
+export type Field = (SchemaNode | Optional) & { readonly number?: number };
 export type Fields = Readonly<Record<string, Field>>;
 
 /** The schema of values of type `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
-export type Schema<T, AllFields = Required<T>> = Declaration & {
+export type Schema<T, AllFields = Required<T>> = SchemaNode & {
   /**
    * This phantom property exists only at compile time. `input` and `output` make the schema invariant in `T`. `allFields` forces
-   * it to declare the optional fields too, whose values would otherwise be lost.
+   * the schema to declare the optional fields of `T` too, because their values would otherwise be lost in encoding.
    */
   readonly type?: { readonly input: (value: T) => void; readonly output: T; readonly allFields: AllFields };
 };
@@ -76,12 +82,12 @@ export type Schema<T, AllFields = Required<T>> = Declaration & {
 export type TypeOf<L> = [L] extends [{ readonly type?: { readonly output: infer T } }] ? T : unknown;
 
 /**
- * A hand-written decoder that reads the fields of a record in order. The generic loop takes twice as long, which matters for
- * records that arrive by the hundreds.
+ * A hand-written decoder that reads the fields of a struct in order. The generic loop takes twice as long, which matters for
+ * structs that are decoded in large batches.
  *
  * @param presentBits has a bit set for each optional field with a value; the first such field has the lowest bit
  */
-export type RecordDecoder<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, presentBits: number) => T;
+export type StructDecoder<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, presentBits: number) => T;
 
 type Reader<L> = Pick<BinaryEncoding<TypeOf<L>>, 'read'>;
 
@@ -105,14 +111,14 @@ export interface AnyBinaryEncoding {
 }
 
 /**
- * Creates a compiler that caches its result for each declaration.
- * @param compilersByKind a function for each kind of declaration
+ * Creates a compiler that caches its result for each schema node.
+ * @param compilersByKind a function for each kind of schema node
  */
 export function createCompiler<F>(compilersByKind: {
-  readonly [K in keyof Kinds]: (schema: DeclarationOfKind<K>) => F;
-}): (schema: Declaration) => F {
-  const cache = new WeakMap<Declaration, F>();
-  const compileOne = <K extends keyof Kinds>(schema: DeclarationOfKind<K>): F => compilersByKind[schema.kind](schema);
+  readonly [K in keyof Kinds]: (schema: SchemaNodeOfKind<K>) => F;
+}): (schema: SchemaNode) => F {
+  const cache = new WeakMap<SchemaNode, F>();
+  const compileOne = <K extends keyof Kinds>(schema: SchemaNodeOfKind<K>): F => compilersByKind[schema.kind](schema);
   return (schema) => {
     const cachedEncoding = cache.get(schema);
     if (cachedEncoding !== undefined) return cachedEncoding;
@@ -130,7 +136,7 @@ interface Encoding {
 
 /** Wraps an encoding so that values are checked when they are written and when they are read. */
 export function createCheckedEncoding(
-  { findProblem }: DeclarationOfKind<'checked'>,
+  { findProblem }: SchemaNodeOfKind<'checked'>,
   { write, read }: Encoding,
 ): Encoding {
   return {
@@ -150,7 +156,7 @@ export function createCheckedEncoding(
 
 /** Wraps an encoding so that values are converted before they are written and after they are read. */
 export function createConvertingEncoding(
-  { toInner, fromInner }: DeclarationOfKind<'converted'>,
+  { toInner, fromInner }: SchemaNodeOfKind<'converted'>,
   { write, read }: Encoding,
 ): Encoding {
   return {
@@ -165,8 +171,8 @@ export function createConvertingEncoding(
 
 /** Creates the encoding of a recursive schema. The inner schema is compiled on first use. */
 export function createNestedEncoding(
-  { inner, depthMax }: DeclarationOfKind<'nested'>,
-  compile: (schema: Declaration) => Encoding,
+  { inner, depthMax }: SchemaNodeOfKind<'nested'>,
+  compile: (schema: SchemaNode) => Encoding,
 ): Encoding {
   return {
     write(writer, value) {

@@ -1,14 +1,14 @@
 /** Default values, shared by the Protobuf and JSON encodings. In both, a missing field has its default value. */
 import { isBytes } from '../bytes.ts';
-import type { Declaration, DeclarationOfKind } from './declaration.ts';
+import type { SchemaNode, SchemaNodeOfKind } from './declaration.ts';
 
 export interface Property {
   readonly name: string;
   /** The Protobuf field number, starting at 1. */
   readonly number: number;
-  readonly value: Declaration;
-  /** The list declaration, if this is a repeated field in Protobuf. An empty list is then the same as a missing one. */
-  readonly list: DeclarationOfKind<'array'> | undefined;
+  readonly value: SchemaNode;
+  /** The schema of the list, if this is a repeated field in Protobuf. An empty list is then the same as a missing one. */
+  readonly list: SchemaNodeOfKind<'array'> | undefined;
   /** The default value, which is omitted from the encoding. It is undefined if the field has no default. */
   readonly defaultValue: unknown;
   /** A field is required if it is not optional and has no default value. */
@@ -16,13 +16,13 @@ export interface Property {
 }
 
 /** Returns the fields of an object, and the value that an empty message decodes to. */
-export function listProperties({ fields, variant }: DeclarationOfKind<'struct'>): {
+export function listProperties({ fields, variant }: SchemaNodeOfKind<'struct'>): {
   readonly properties: readonly Property[];
   readonly emptyValue: Readonly<Record<string, unknown>>;
 } {
   const emptyValue: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
   const properties = Object.entries(fields).map(([name, field], position) => {
-    const isOptional = field.kind === 'optional' || field.kind === 'maybe';
+    const isOptional = field.kind === 'optional' || field.kind === 'withPresenceByte';
     const defaultValue = isOptional ? undefined : getDefaultValue(field);
     if (field.kind !== 'optional' || field.missingAs === 'undefined') emptyValue[name] = defaultValue;
     return {
@@ -37,7 +37,7 @@ export function listProperties({ fields, variant }: DeclarationOfKind<'struct'>)
   return { properties, emptyValue };
 }
 
-function getDefaultValue(schema: Declaration): unknown {
+function getDefaultValue(schema: SchemaNode): unknown {
   const { kind } = schema;
   if (kind === 'checked' || kind === 'prefixed' || kind === 'custom') return getDefaultValue(schema.inner);
   if (kind !== 'converted') return schema.defaultValue;
@@ -46,7 +46,7 @@ function getDefaultValue(schema: Declaration): unknown {
 }
 
 /** Wraps a union, or a list that is not a field, in an object with one field. */
-export function wrapInObject(schema: DeclarationOfKind<'variants' | 'array'>): DeclarationOfKind<'converted'> {
+export function wrapInObject(schema: SchemaNodeOfKind<'variants' | 'array'>): SchemaNodeOfKind<'converted'> {
   const isUnion = schema.kind === 'variants';
   return {
     kind: 'converted',
@@ -65,11 +65,11 @@ export function isOmitted({ defaultValue }: Property, value: unknown): boolean {
 /**
  * Converts an integer from the wire to the value that it represents.
  *
- * @param integer is a bigint if it is not a safe integer; a negative value may be given as two's complement
+ * @param integer a bigint if it is not a safe integer. A negative value may be given as two's complement
  * @returns undefined if the schema does not allow the integer
  */
 export function convertInteger(
-  schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>,
+  schema: SchemaNodeOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>,
   integer: number | bigint,
 ): unknown {
   if (schema.kind === 'natural') return integer >= schema.min && integer <= schema.max ? integer : undefined;

@@ -1,5 +1,5 @@
 /**
- * Encodes byte strings in JSON: as text if they are UTF-8, otherwise as `{"base64":"…"}`. Each has exactly one valid encoding.
+ * Encodes byte strings in JSON: as text if they are UTF-8, otherwise as `{"base64":"…"}`. A byte string has exactly one valid encoding.
  */
 import { fromLatin1, isAscii, toLatin1, decodeUtf8, toBase64, encodeUtf8 } from '../bytes.ts';
 

@@ -1,9 +1,9 @@
 /**
- * Compiles the declarations of schema.ts to the JSON mapping of Protobuf, as etcd's gateway uses it. 64-bit integers are strings,
+ * Compiles schemas (schema.ts) to the JSON mapping of Protobuf, as etcd's gateway uses it. 64-bit integers are strings,
  * bytes are base64, and default values are omitted. The decoder also accepts field names in camel case.
  */
 import { fromLatin1, toLatin1, toBase64 } from '../bytes.ts';
-import { type Declaration, type DeclarationOfKind, createCompiler } from './declaration.ts';
+import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './declaration.ts';
 import { CorruptionError, OxideError } from '../errors.ts';
 import type { Schema, Sparse } from './schema.ts';
 import { wrapInObject, isOmitted, listProperties, convertInteger } from './defaults.ts';
@@ -26,7 +26,7 @@ interface Encoding {
 const UINT32_MAX = 0xffff_ffff;
 const identity = (value: unknown): unknown => value;
 
-const integer = (schema: DeclarationOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>): Encoding => ({
+const integer = (schema: SchemaNodeOfKind<'natural' | 'integer' | 'bigInteger' | 'enumeration'>): Encoding => ({
   toJson: schema.kind === 'natural' && schema.max <= UINT32_MAX ? identity : String,
   fromJson: mapValidator(parseInteger, (parsed) => {
     const value = convertInteger(schema, parsed);
@@ -39,7 +39,7 @@ const latin1: Encoding = {
 };
 const flag: Encoding = { toJson: identity, fromJson: expectBoolean };
 
-const compile: (schema: Declaration) => Encoding = createCompiler({
+const compile: (schema: SchemaNode) => Encoding = createCompiler({
   natural: integer,
   integer,
   bigInteger: integer,
@@ -71,7 +71,7 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
       );
     },
   }),
-  maybe: ({ value }) => compile(value),
+  withPresenceByte: ({ value }) => compile(value),
   array({ item, max }) {
     const encoding = compile(item);
     return {
@@ -79,7 +79,7 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
       fromJson: expectList(encoding.fromJson, max),
     };
   },
-  struct: createRecordEncoding,
+  struct: createStructEncoding,
   variants: (schema) => compile(wrapInObject(schema)),
   checked(schema) {
     const encoding = compile(schema.inner);
@@ -102,7 +102,10 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
   custom: ({ inner }) => compile(inner),
 });
 
-/** Rejects an unsafe JSON number, because JavaScript may have rounded it to the id of something else. */
+/**
+ * Parses an integer from a JSON number or string. A number beyond the safe integers is rejected: `JSON.parse` may have rounded
+ * it, and a rounded id would refer to a different lease or member.
+ */
 function parseInteger(json: unknown, name: string): number | bigint {
   if (typeof json === 'number' && Number.isSafeInteger(json)) return json;
   const value = typeof json === 'string' && /^-?\d{1,20}$/.test(json) ? BigInt(json) : undefined;
@@ -121,7 +124,7 @@ function parseBase64(json: unknown, name: string): Uint8Array {
   return isValid ? bytes : throwValidationError(json, name, 'base64');
 }
 
-function createNestedEncoding({ inner, depthMax }: DeclarationOfKind<'nested'>): Encoding {
+function createNestedEncoding({ inner, depthMax }: SchemaNodeOfKind<'nested'>): Encoding {
   let depth = 0;
   return {
     toJson: (value) => compile(inner()).toJson(value),
@@ -137,7 +140,7 @@ function createNestedEncoding({ inner, depthMax }: DeclarationOfKind<'nested'>):
   };
 }
 
-function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
+function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
   const { properties, emptyValue } = listProperties(schema);
   const compiledFields = properties.map((property) => ({
     ...property,
@@ -173,7 +176,7 @@ export interface JsonCodec<T> {
 
 /** The codec works on parsed JSON values, not on JSON text. */
 export function createJsonCodec<T>(schema: Schema<T>): JsonCodec<T>;
-export function createJsonCodec(schema: Declaration): JsonCodec<unknown> {
+export function createJsonCodec(schema: SchemaNode): JsonCodec<unknown> {
   const encoding = compile(schema);
   return {
     toJson: (value) => encoding.toJson(value),

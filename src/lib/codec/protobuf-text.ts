@@ -1,5 +1,5 @@
-/** Generates a `.proto` file from the declarations of schema.ts, for programs in other languages. */
-import { type Declaration, type DeclarationOfKind, createCompiler } from './declaration.ts';
+/** Generates a `.proto` file from a schema (schema.ts), for programs in other languages. */
+import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './declaration.ts';
 import { wrapInObject, listProperties } from './defaults.ts';
 
 /** The declarations of one scope, which is either the file or a message. */
@@ -18,7 +18,7 @@ const formatBlock = (head: string, lines: readonly string[]): string =>
   lines.length === 0 ? `${head} {}` : `${head} {\n${lines.join('\n').replaceAll(/^(?=.)/gm, '  ')}\n}`;
 const declareScalar = (type: string) => (): TypeDeclarer => () => type;
 
-const compileType: (schema: Declaration) => TypeDeclarer = createCompiler({
+const compileType: (schema: SchemaNode) => TypeDeclarer = createCompiler({
   natural({ max }) {
     return () => (max <= 0xffff_ffff ? 'uint32' : 'uint64');
   },
@@ -41,7 +41,7 @@ const compileType: (schema: Declaration) => TypeDeclarer = createCompiler({
       return toPascalCase(name);
     };
   },
-  maybe: ({ value }) => compileType(value),
+  withPresenceByte: ({ value }) => compileType(value),
   array: (schema) => compileType(wrapInObject(schema)),
   struct: (schema) => declareMessage(schema, (scope) => formatFields(schema, scope)),
   variants: (schema) =>
@@ -58,7 +58,7 @@ const compileType: (schema: Declaration) => TypeDeclarer = createCompiler({
   custom: ({ inner }) => compileType(inner),
 });
 
-function formatFields(schema: DeclarationOfKind<'struct'>, scope: Scope): readonly string[] {
+function formatFields(schema: SchemaNodeOfKind<'struct'>, scope: Scope): readonly string[] {
   return listProperties(schema).properties.map(({ name, number, value, list, defaultValue, isRequired }) => {
     const suffix = ` ${toSnakeCase(name)} = ${number};`;
     if (list !== undefined) return `repeated ${compileType(list.item)(name.replace(/s$/, ''), scope)}${suffix}`;
@@ -69,13 +69,13 @@ function formatFields(schema: DeclarationOfKind<'struct'>, scope: Scope): readon
 
 /** A named message is declared at the top level. An anonymous one is declared inside the message that uses it. */
 function declareMessage(
-  schema: DeclarationOfKind<'struct' | 'variants'>,
+  schema: SchemaNodeOfKind<'struct' | 'variants'>,
   formatLines: (scope: Scope) => readonly string[],
 ): TypeDeclarer {
   return (field, { declarations, topLevelMessages }) => {
     const name = schema.name ?? toPascalCase(field);
     if (schema.name !== undefined && topLevelMessages.has(name)) return name;
-    if (schema.name !== undefined) topLevelMessages.set(name, ''); // The message may be recursive.
+    if (schema.name !== undefined) topLevelMessages.set(name, ''); // Registered early, in case of recursion.
     const inner: Scope = { declarations: [], topLevelMessages };
     const lines = formatLines(inner);
     const text = formatBlock(`message ${name}`, [...lines, ...inner.declarations]);
@@ -86,7 +86,7 @@ function declareMessage(
 }
 
 /** Generates the `.proto` file for a message and all messages that it contains. */
-export function generateProtoFile(packageName: string, messageName: string, schema: Declaration): string {
+export function generateProtoFile(packageName: string, messageName: string, schema: SchemaNode): string {
   const scope: Scope = { declarations: [], topLevelMessages: new Map() };
   compileType(schema)(messageName, scope);
   const parts = [

@@ -5,14 +5,17 @@ import { writeLatin1 } from '../bytes.ts';
 const CAPACITY_BYTES = 16_384;
 
 /**
- * Writes a message backwards, so that the length of a nested message is known when it has to be written and no byte is moved.
- * Callers write a value first, then its length, then its tag.
+ * Writes a message backwards, so that the length of a nested message is already known when its length prefix is written, and no
+ * bytes have to be moved. Callers write a value first, then its length, then its tag.
  */
 export class ProtobufWriter {
   /** The current nesting depth of recursive schemas. */
   depth = 0;
   #bytes: Uint8Array = new Uint8Array(CAPACITY_BYTES);
-  /** The message is `#bytes[#start..#end)`. The bytes after it were returned by {@link takeMessage}, and belong to its callers. */
+  /**
+   * The current message is `#bytes[#start..#end)`. The bytes after `#end` are earlier messages that {@link takeMessage} has
+   * returned, and must not be overwritten.
+   */
   #start = CAPACITY_BYTES;
   #end = CAPACITY_BYTES;
 

@@ -1,13 +1,13 @@
 /**
- * Compiles the declarations of schema.ts to Protobuf encoders and decoders. Default values are omitted. Unknown fields are
+ * Compiles schemas (schema.ts) to Protobuf encoders and decoders. Default values are omitted. Unknown fields are
  * skipped, so that newer versions can add fields. A union is a message with one field.
  */
 import { defined } from '../assert.ts';
 import { BinaryReader } from './reader-writer.ts';
 import { encodeUtf8 } from '../bytes.ts';
 import {
-  type Declaration,
-  type DeclarationOfKind,
+  type SchemaNode,
+  type SchemaNodeOfKind,
   createCheckedEncoding,
   createNestedEncoding,
   createCompiler,
@@ -32,7 +32,7 @@ interface Encoding {
   read(this: void, reader: BinaryReader, length: number): unknown;
 }
 
-const integer = (schema: DeclarationOfKind<'integer' | 'bigInteger' | 'enumeration'>): Encoding => ({
+const integer = (schema: SchemaNodeOfKind<'integer' | 'bigInteger' | 'enumeration'>): Encoding => ({
   wireType: VARINT,
   write: (writer, value: number | bigint) => writer.integer(value),
   read: (reader) =>
@@ -49,7 +49,7 @@ const latin1: Encoding = {
   read: (reader, length) => reader.characters(length),
 };
 
-const compile: (schema: Declaration) => Encoding = createCompiler({
+const compile: (schema: SchemaNode) => Encoding = createCompiler({
   // Natural numbers are by far the most frequent kind, so their decoder avoids the cost of `convertInteger`.
   natural: ({ min, max }) => ({
     wireType: VARINT,
@@ -85,9 +85,9 @@ const compile: (schema: Declaration) => Encoding = createCompiler({
     write: (writer, value: string | number) =>
       writer.integer(typeof value === 'number' ? value : schema.names.indexOf(value)),
   }),
-  maybe: ({ value }) => compile(value),
+  withPresenceByte: ({ value }) => compile(value),
   array: (schema) => compile(wrapInObject(schema)),
-  struct: createRecordEncoding,
+  struct: createStructEncoding,
   variants: createUnionEncoding,
   checked: (schema) => ({
     wireType: compile(schema.inner).wireType,
@@ -144,7 +144,7 @@ function readUint32(reader: BinaryReader): number {
   return typeof value === 'number' && value <= UINT32_MAX ? value : reject(reader, `${value} is out of range`);
 }
 
-function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
+function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
   const { properties, emptyValue } = listProperties(schema);
   const compiledFields = properties.map((property) => ({
     ...property,
@@ -190,7 +190,7 @@ function createRecordEncoding(schema: DeclarationOfKind<'struct'>): Encoding {
 }
 
 /** Encodes a union as a `oneof`. If several fields are present, the last one wins, as always in Protobuf. */
-function createUnionEncoding({ inner }: DeclarationOfKind<'variants'>): Encoding {
+function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): Encoding {
   const byKind: Record<string, { readonly number: number; readonly record: Encoding }> = {};
   const byNumber: (Encoding | undefined)[] = [];
   for (const [kind, { number, value }] of Object.entries(inner)) {
@@ -235,7 +235,7 @@ let idleWriter: ProtobufWriter | undefined;
 
 /** The schema must describe an object or a union. */
 export function createProtobufCodec<T>(schema: Schema<T>): ProtobufCodec<T>;
-export function createProtobufCodec(schema: Declaration): ProtobufCodec<unknown> {
+export function createProtobufCodec(schema: SchemaNode): ProtobufCodec<unknown> {
   const encoding = compile(schema);
   return {
     encode(value, headroom = 0) {
@@ -249,7 +249,7 @@ export function createProtobufCodec(schema: Declaration): ProtobufCodec<unknown>
   };
 }
 
-/** Encodes a list in Protobuf, as one message or several if it is long, and decodes such a message. */
+/** Encodes a list as one Protobuf message, or as several if the list is long. `decode` takes one of these messages. */
 export interface ProtobufListCodec<T> {
   /**
    * @param bytesMax a message exceeds this size by at most one item

@@ -22,7 +22,7 @@ export class BinaryWriter {
   depth = 0;
   #bytes: OwnedBytes = new Uint8Array(CAPACITY_BYTES);
   #view = new DataView(this.#bytes.buffer);
-  /** The bytes before this offset were returned by {@link finishShared}, and belong to its callers. */
+  /** The bytes before this offset are earlier results of {@link finishShared}, and must not be overwritten. */
   #start = 0;
   #length = 0;
   /** The long byte strings. The `position` of each is the number of buffered bytes that precede it. */
@@ -145,8 +145,8 @@ export class BinaryWriter {
   }
 
   /**
-   * Copies the `writtenBytes` of the current value to a new buffer with space for `extraBytes` more, and returns the offset after
-   * them.
+   * Copies the value that is being encoded, which has `writtenBytes` so far, to a new buffer with space for `extraBytes` more.
+   * Returns the offset of that space.
    */
   #reallocate(writtenBytes: number, extraBytes: number): number {
     const shouldGrow = this.#start === 0;

@@ -1,24 +1,25 @@
 /**
- * Declares the schemas of messages and records. A declaration is plain data, from which four compilers generate encoders and
- * decoders: binary.ts for the log ({@link createCodec}), protobuf.ts, json.ts and tuples.ts. Limits are enforced when a message is
- * decoded. The sender is expected to have checked them before encoding.
+ * Functions that declare the schemas of messages and stored data. A schema is plain data, from which four compilers generate
+ * encoders and decoders: binary.ts for the log ({@link createCodec}), protobuf.ts, json.ts and tuples.ts. Limits are enforced
+ * when a message is decoded. The sender is expected to have checked them before encoding.
  *
- * A field's number is its position in its record, starting at 1. A variant's number is its code, plus one in Protobuf, which has
- * no field 0. An enum name's number is its position among the names. Numbers never change, so new items must be appended.
+ * The encodings identify fields, variants and enum names by number. A field's number is its position in its struct, starting at
+ * 1. A variant's number is its code, plus one in Protobuf, which has no field 0. An enum name's number is its position among the
+ * names. Numbers must never change, so new items must be appended.
  */
 import { assert } from '../assert.ts';
 import { compileBinaryEncoding } from './binary.ts';
 import { BinaryReader, BinaryWriter } from './reader-writer.ts';
 import { type OwnedBytes, isBytes } from '../bytes.ts';
 import type {
-  Declaration,
+  SchemaNode,
   Field,
   Fields,
   Optional,
   BinaryEncoding,
   Schema,
   TypeOf,
-  RecordDecoder,
+  StructDecoder,
 } from './declaration.ts';
 import { OxideError } from '../errors.ts';
 
@@ -44,8 +45,8 @@ export type RecordOf<F extends Fields> = {
 };
 type Variants = Readonly<Record<string, readonly [code: number, fields: Fields]>>;
 type VariantOf<V extends Variants, K extends keyof V> = { readonly kind: K } & RecordOf<V[K][1]>;
-type RecordDecoders<V extends Variants> = {
-  readonly [K in keyof V]?: RecordDecoder<V[K][1], NoInfer<VariantOf<V, K>>>;
+type StructDecoders<V extends Variants> = {
+  readonly [K in keyof V]?: StructDecoder<V[K][1], NoInfer<VariantOf<V, K>>>;
 };
 
 /** An integer from `min` to `max`, in as few bytes as it needs. */
@@ -86,7 +87,7 @@ export function text(charsMax: number): Schema<string> {
 /** A boolean that takes one byte. */
 export const flag: Schema<boolean> = { kind: 'flag', defaultValue: false };
 
-/** A boolean that takes one bit. All bits of a record share one byte, which follows its other fields. */
+/** A boolean that takes one bit. All `bit` fields of a struct share one byte, which follows its other fields. */
 export const bit: Schema<boolean> = { kind: 'bit', defaultValue: false };
 
 /** A field that has no value, and is only present or absent. Use it with {@link optional}. */
@@ -117,36 +118,39 @@ export function numbered<F extends Field>(number: number, field: F): F {
   return { ...field, number };
 }
 
-/** A value or undefined, for use where it is not a property, as in a list. A leading byte tells whether the value is present. */
-export function maybe<T>(value: Schema<T>): Schema<T | undefined> {
-  return { kind: 'maybe', value };
+/**
+ * A value or undefined. In the binary encoding, a leading byte tells whether the value is present. Unlike {@link optional} and
+ * {@link orUndefined}, it can also be used outside a struct, for example as the item of a list.
+ */
+export function withPresenceByte<T>(value: Schema<T>): Schema<T | undefined> {
+  return { kind: 'withPresenceByte', value };
 }
 
-/** @param max the maximum number of items; the length of the input always bounds it too */
+/** @param max the maximum number of items. The decoder also rejects more items than the input can hold */
 export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[]> {
   return { kind: 'array', item, max, defaultValue: [] };
 }
 
 /**
- * An object. Its binary encoding is a byte that tells which optional properties are present (if it has any), then its fields in
- * order, then a byte with its bits.
+ * An object. Its binary encoding has three parts: a byte that tells which optional properties are present, the fields in order,
+ * and a byte with the values of the {@link bit} fields. Each of the two bytes is left out if there are no such fields.
  */
-export function struct<F extends Fields>(fields: F, customDecoder?: RecordDecoder<F, RecordOf<F>>): Schema<RecordOf<F>>;
-export function struct(fields: Fields, customDecoder?: RecordDecoder<Fields, object>): Declaration {
+export function struct<F extends Fields>(fields: F, customDecoder?: StructDecoder<F, RecordOf<F>>): Schema<RecordOf<F>>;
+export function struct(fields: Fields, customDecoder?: StructDecoder<Fields, object>): SchemaNode {
   return { kind: 'struct', fields, customDecoder };
 }
 
-/** A union of records that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the record. */
+/** A union of structs that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the struct. */
 export function variants<V extends Variants>(
   members: V,
-  customDecoders?: RecordDecoders<V>,
+  customDecoders?: StructDecoders<V>,
 ): Schema<{ [K in keyof V]: VariantOf<V, K> }[keyof V]>;
 export function variants(
   members: Variants,
-  customDecoders: Readonly<Record<string, RecordDecoder<Fields, object> | undefined>> = {},
-): Declaration {
+  customDecoders: Readonly<Record<string, StructDecoder<Fields, object> | undefined>> = {},
+): SchemaNode {
   const records = Object.entries(members).map(([kind, [code, fields]]) => {
-    const value: Declaration = { kind: 'struct', fields, variant: kind, customDecoder: customDecoders[kind] };
+    const value: SchemaNode = { kind: 'struct', fields, variant: kind, customDecoder: customDecoders[kind] };
     return [kind, { kind: 'optional', value, missingAs: 'absent', number: code + 1 }] as const;
   });
   return { kind: 'variants', inner: Object.fromEntries(records) };
@@ -156,20 +160,20 @@ export function variants(
 export function extendVariants<T, V extends Variants>(
   union: Schema<T>,
   extraMembers: V,
-  customDecoders?: RecordDecoders<V>,
+  customDecoders?: StructDecoders<V>,
 ): Schema<T | { [K in keyof V]: VariantOf<V, K> }[keyof V]>;
 export function extendVariants(
-  union: Declaration,
+  union: SchemaNode,
   extraMembers: Variants,
-  customDecoders?: RecordDecoders<Variants>,
-): Declaration {
-  const extraUnion: Declaration = variants(extraMembers, customDecoders);
+  customDecoders?: StructDecoders<Variants>,
+): SchemaNode {
+  const extraUnion: SchemaNode = variants(extraMembers, customDecoders);
   assert(union.kind === 'variants' && extraUnion.kind === 'variants', 'Only a union has variants');
   return { ...union, inner: { ...union.inner, ...extraUnion.inner } };
 }
 
 /** Names an object or a union in the `.proto` file. A schema that is used in several places needs a name. */
-export function named<L extends Declaration>(name: string, schema: L): L {
+export function named<L extends SchemaNode>(name: string, schema: L): L {
   return { ...schema, name };
 }
 
@@ -214,7 +218,7 @@ export function custom<T>(inner: Schema<T>, encoding: BinaryEncoding<T>): Schema
 export interface Codec<T> {
   /** The result has an ArrayBuffer of its own. */
   readonly encode: (value: T) => OwnedBytes;
-  /** This is several times as fast as `encode`. Short results share, and keep alive, a buffer of a few kilobytes. */
+  /** Like `encode`, but several times as fast. Short results share a buffer of a few kilobytes, and keep that buffer alive. */
   readonly encodeShared: (value: T) => Uint8Array;
   /**
    * Byte strings in the result are views of `input`. They keep it alive, and it must not change while they are in use.

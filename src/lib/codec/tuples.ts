@@ -1,13 +1,13 @@
 /**
- * Compiles the declarations of schema.ts to converters between values and tuples, which MessagePack carries (net/msgpack.ts).
+ * Compiles schemas (schema.ts) to converters between values and tuples, which MessagePack carries (net/msgpack.ts).
  *
- * A record becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An enum name
- * becomes its number. Text becomes bytes, because MessagePack decoders repair malformed UTF-8 where we must reject it.
+ * A struct becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An enum name
+ * becomes its number. Text becomes bytes, because MessagePack decoders silently repair malformed UTF-8, which we must reject.
  */
 import { assert, defined } from '../assert.ts';
 import { fromLatin1, isBytes, toLatin1, decodeUtf8, encodeUtf8 } from '../bytes.ts';
 import { OxideError } from '../errors.ts';
-import { type Declaration, type DeclarationOfKind, type Schema, createCompiler } from './declaration.ts';
+import { type SchemaNode, type SchemaNodeOfKind, type Schema, createCompiler } from './declaration.ts';
 
 /**
  * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` counts the enclosing recursive
@@ -15,12 +15,12 @@ import { type Declaration, type DeclarationOfKind, type Schema, createCompiler }
  */
 export interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
-  /** @throws OxideError `bad_request` for anything that the declaration does not allow */
+  /** @throws OxideError `bad_request` for anything that the schema does not allow */
   read(this: void, tuple: unknown, depth: number): T;
 }
 
 export function compileTupleEncoding<T>(schema: Schema<T>): TupleEncoding<T>;
-export function compileTupleEncoding(schema: Declaration): TupleEncoding {
+export function compileTupleEncoding(schema: SchemaNode): TupleEncoding {
   return compile(schema);
 }
 
@@ -57,7 +57,7 @@ const FLAG: TupleEncoding = {
 };
 const LATIN1: TupleEncoding = { write: fromLatin1, read: (tuple) => toLatin1(readBytes(tuple, Infinity)) };
 
-const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEncoding>({
+const compile: (schema: SchemaNode) => TupleEncoding = createCompiler<TupleEncoding>({
   // As in the binary encoding, only the receiver checks limits. If a value exceeds its limit, the receiver rejects the frame, but
   // the sender does not crash.
   natural: ({ min, max }) => ({
@@ -94,7 +94,7 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
     write: (name: string) => names.indexOf(name),
     read: (tuple) => (isInteger(tuple) ? names[tuple] : undefined) ?? reject('a known enum value'),
   }),
-  maybe: ({ value }) => createNullableEncoding(compile(value)),
+  withPresenceByte: ({ value }) => createNullableEncoding(compile(value)),
   array({ item, max }) {
     const { write, read } = compile(item);
     return {
@@ -105,7 +105,7 @@ const compile: (schema: Declaration) => TupleEncoding = createCompiler<TupleEnco
       },
     };
   },
-  struct: (schema) => createRecordEncoding(schema, undefined),
+  struct: (schema) => createStructEncoding(schema, undefined),
   variants: createUnionEncoding,
   checked({ inner, findProblem }) {
     const { write, read } = compile(inner);
@@ -145,8 +145,8 @@ function createNullableEncoding({ write, read }: TupleEncoding): TupleEncoding {
   };
 }
 
-/** @param code the first item of the tuple, if the record is a variant */
-function createRecordEncoding(schema: DeclarationOfKind<'struct'>, code: number | undefined): TupleEncoding {
+/** @param code the first item of the tuple, if the struct is a variant */
+function createStructEncoding(schema: SchemaNodeOfKind<'struct'>, code: number | undefined): TupleEncoding {
   const { variant } = schema;
   const start = code === undefined ? 0 : 1;
   const fields = Object.entries(schema.fields).map(([name, field], position) => ({
@@ -175,12 +175,12 @@ function createRecordEncoding(schema: DeclarationOfKind<'struct'>, code: number 
   };
 }
 
-function createUnionEncoding({ inner }: DeclarationOfKind<'variants'>): TupleEncoding {
+function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): TupleEncoding {
   const byCode = new Map<unknown, TupleEncoding>();
   const byKind = new Map<string, TupleEncoding>();
   for (const [kind, { number, value }] of Object.entries(inner)) {
-    assert(value.kind === 'struct', 'A variant must be a record');
-    const encoding = createRecordEncoding(value, number - 1);
+    assert(value.kind === 'struct', 'A variant must be a struct');
+    const encoding = createStructEncoding(value, number - 1);
     byCode.set(number - 1, encoding);
     byKind.set(kind, encoding);
   }
