@@ -42,7 +42,10 @@ export function isWildcardHost(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
-/** Resolves the address `text`, which the node at `source` has reported. A wildcard host is replaced by the host of `source`. */
+/**
+ * Resolves the address `text`, which was reported by the node that we reached at the endpoint `source`. If `text` has a wildcard
+ * host, that host is replaced by the host of `source`.
+ */
 export function resolveReportedAddress(source: string, text: string): string {
   const { isEtcd, address } = splitEndpoint(source);
   if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(address, text);

@@ -1,4 +1,6 @@
-/** Warns before a certificate expires. A node reads its certificate only at its start, and clients reject an expired one. */
+/**
+ * Warns before a certificate expires. A node reads its certificate only at startup, and clients reject an expired certificate.
+ */
 import { X509Certificate } from 'node:crypto';
 import type { Certificates } from './tls.ts';
 

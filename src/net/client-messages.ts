@@ -1,6 +1,7 @@
 /**
- * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them between
- * threads, and client-stream.ts between processes. Client-only programs load this file, so it must not import Raft.
+ * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them for
+ * sending between threads, and client-stream.ts for sending between processes. Client-only programs load this file, so it must
+ * not import the Raft implementation.
  */
 import { type Schema, bytes, array, presenceFlag, natural, optional, text, variants } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
@@ -46,7 +47,10 @@ export const request: Schema<Request> = variants(
   { write: ({ command }, reader) => ({ kind: 'write', command: command.read(reader) }) },
 );
 
-/** The schema of all replies except `status`. The schema of that reply is in codec.ts, because it imports Raft. */
+/**
+ * The schema of all replies except `status`. The schema of `status` is in codec.ts, because it needs imports from the Raft
+ * implementation.
+ */
 export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = variants(
   {
     ok: [1, { index: anyNatural }],

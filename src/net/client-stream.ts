@@ -18,17 +18,18 @@ const ERROR_CODE_HEADER = 'oxide-kv-error';
 /** The gRPC status `FAILED_PRECONDITION`. */
 const FAILED_PRECONDITION = 9;
 
-/** The maximum number of items in one message. */
+/** The maximum number of items (such as requests, replies or watch events) in one gRPC message. */
 const ITEMS_MAX = 4_096;
 /** No further item is added to a message that has reached this size. */
 const FULL_MESSAGE_BYTES = 1_048_576;
 /**
- * The largest message that a client can send: one that is just below {@link FULL_MESSAGE_BYTES}, plus a request of the maximum
- * size.
+ * An upper bound on the size of a message from a client: a message that is just below {@link FULL_MESSAGE_BYTES}, plus one
+ * request of the maximum size.
  */
 export const CLIENT_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.requestBytesMax;
 /**
- * The largest message that a node can send: one that is just below {@link FULL_MESSAGE_BYTES}, plus a result of the maximum size.
+ * An upper bound on the size of a message from a node: a message that is just below {@link FULL_MESSAGE_BYTES}, plus one result
+ * of the maximum size.
  */
 export const NODE_MESSAGE_BYTES_MAX: number = FULL_MESSAGE_BYTES + 2 * LIMITS.resultBytesMax;
 const STATUS_CHARS_MAX = 1_048_576;

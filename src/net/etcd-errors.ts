@@ -17,7 +17,7 @@ export const CODES = {
   unauthenticated: { grpc: 16, http: 401 },
 } as const;
 
-/** An error that ends a call. Its message is the same as etcd's wherever etcd has that error. */
+/** An error that ends a call. If etcd has the same error, the message is identical to etcd's. */
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';
   readonly code: keyof typeof CODES;

@@ -24,7 +24,10 @@ import {
 import { message } from '../lib/codec/message.ts';
 import { TXN_OPERATIONS_MAX } from '../kv/operation.ts';
 
-/** The maximum length of a list in a request. It is above etcd's limits, so that a list that exceeds them gets etcd's error. */
+/**
+ * The maximum length of a list in a request. It is higher than etcd's own limits, so that a list that exceeds those limits can
+ * still be decoded, and is rejected with etcd's error.
+ */
 const ITEMS_MAX = 4_096;
 const line = text(65_536);
 const key = latin1;
@@ -165,7 +168,7 @@ export const WatchResponse = message({
 
 export const LeaseGrantRequest = message({ TTL: int64, ID: id64 });
 export const LeaseGrantResponse = message({ header, ID: id64, TTL: int64, error: line });
-/** This message serves for all requests that carry only a lease id. */
+/** This message is used for all requests that carry only a lease id. */
 export const LeaseRequest = message({ ID: id64 });
 export const LeaseKeepAliveResponse = message({ header, ID: id64, TTL: int64 });
 export const LeaseTimeToLiveRequest = message({ ID: id64, keys: flag });
@@ -189,7 +192,7 @@ export const Member = message({
 export const MembersResponse = message({ header, members: array(Member) });
 export const MemberAddRequest = message({ peerURLs: array(line, ITEMS_MAX), isLearner: flag });
 export const MemberAddResponse = message({ header, member: orUndefined(Member), members: array(Member) });
-/** This message serves for all requests that carry only a member id. */
+/** This message is used for all requests that carry only a member id. */
 export const MemberRequest = message({ ID: uid64 });
 export const MemberUpdateRequest = message({ ID: uid64, peerURLs: array(line, ITEMS_MAX) });
 
@@ -215,7 +218,7 @@ export const StatusResponse = message({
 /** Requests the hash of all keys up to a revision. */
 export const HashKVRequest = message({ revision: int64 });
 export const HashKVResponse = message({ header, hash: uint32, compact_revision: int64 });
-/** A chunk of a snapshot file. The last chunk is the SHA-256 of the others. */
+/** A chunk of a snapshot file. The last chunk is the SHA-256 hash of all earlier chunks. */
 export const SnapshotResponse = message({ header, remaining_bytes: uid64, blob: value });
 export const MoveLeaderRequest = message({ targetID: uid64 });
 
@@ -243,6 +246,6 @@ export const HealthCheckResponse = message({
 export const AuthenticateRequest = message({ name: line, password: line });
 export const AuthenticateResponse = message({ header, token: line });
 
-/** `Empty` serves for all requests without fields, and `HeaderOnly` for all responses that have only a header. */
+/** `Empty` is used for all requests without fields, and `HeaderOnly` for all responses that have only a header. */
 export const Empty = message({});
 export const HeaderOnly = message({ header });

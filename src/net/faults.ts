@@ -6,7 +6,10 @@ import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
 
-/** The highest node id in a table. It exceeds the size of a cluster because the ids of removed nodes are not reused soon. */
+/**
+ * The highest node id that a table supports. It is larger than any cluster, because the ids of removed nodes are not reused right
+ * away.
+ */
 export const NODES_MAX = 64;
 const CELLS_PER_LINK = 3;
 const BLOCKED_OFFSET = 0;

@@ -1,6 +1,7 @@
 /**
- * Applies the faults of a {@link LinkTable} to any transport, so that they have the same effect on MessagePorts and on sockets.
- * Faults act on the envelopes of one `send` together, and leave the connection below them open.
+ * Applies the faults of a {@link LinkTable} to any transport, so that the faults have the same effect on MessagePorts and on
+ * sockets. The envelopes of one `send` call form a frame, which is dropped or delayed as a whole. The underlying connection stays
+ * open.
  */
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
@@ -26,7 +27,7 @@ export interface FaultyTransportOptions {
 
 export class FaultyTransport implements Transport {
   readonly #options: FaultyTransportOptions;
-  /** For each peer that has ever connected: the number of its connections, and of the frames to it that a fault has dropped. */
+  /** For each peer that has ever connected: how often it has connected, and how many frames to that peer a fault has dropped. */
   readonly #peers: Map<NodeId, { connectionCount: number; droppedCount: number }> = new Map();
   #delayedCount = 0;
 
@@ -44,7 +45,10 @@ export class FaultyTransport implements Transport {
     return traffic;
   }
 
-  /** Records a new connection to a peer. The frames to that peer that are still delayed are lost, since it may have restarted. */
+  /**
+   * Records a new connection to a peer. Frames to that peer that are still being delayed are dropped, since the peer may have
+   * restarted.
+   */
   handleConnected(id: NodeId): void {
     const peer = this.#peers.get(id) ?? { connectionCount: 0, droppedCount: 0 };
     peer.connectionCount += 1;

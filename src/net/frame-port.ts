@@ -14,7 +14,10 @@ export interface FramePort {
 /** Smaller frames are copied, which is faster than a transfer. */
 const TRANSFERRED_BYTES_MIN = 16 * 1024;
 
-/** Sends a frame, which must fill its whole ArrayBuffer. The receiver then owns it, so the caller must not read it again. */
+/**
+ * Sends a frame, which must fill its whole ArrayBuffer. The receiver then owns the frame, so the caller must not read the frame
+ * again.
+ */
 export function postFrame(port: Pick<FramePort, 'postMessage'>, frame: OwnedBytes): void {
   if (frame.length < TRANSFERRED_BYTES_MIN) port.postMessage(frame);
   else port.postMessage(frame, [frame.buffer]);

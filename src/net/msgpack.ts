@@ -1,6 +1,7 @@
 /**
- * The wire format between the threads of a cluster: the envelopes of one `send`, as a MessagePack array. Log entries are opaque bytes
- * inside it. Frames may be lost, so none depends on another: msgpackr's shared record structures are not used.
+ * The wire format between the threads of a cluster. A frame is a MessagePack array of the envelopes of one `send` call, in which
+ * log entries are opaque bytes. Frames may be lost, so no frame may depend on an earlier frame. That is why msgpackr's shared
+ * record structures are not used.
  */
 // Unlike the package's main entry point, this one does not look for a native add-on.
 import { Packr, RESET_BUFFER_MODE } from 'msgpackr/pack';
@@ -63,9 +64,9 @@ const NUMBER_BYTES: Readonly<Record<number, number>> = {
 };
 
 /**
- * Returns whether the bytes are exactly one complete value that consists only of the types of the tuple encoding. This check
- * keeps out msgpackr's extensions, which no option turns off. They are unsafe on untrusted input, because they compile record
- * definitions to code and let a short frame refer to one large value many times.
+ * Returns whether the bytes are exactly one complete MessagePack value, and use only the types that the tuple encoding produces.
+ * This check rejects msgpackr's extensions, which cannot be turned off with an option. The extensions are unsafe on untrusted
+ * input, because they compile record definitions to code and let a short frame refer to one large value many times.
  */
 function isPlainMessagePack(bytes: Uint8Array): boolean {
   let offset = 0;

@@ -40,8 +40,8 @@ export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
 }
 
 /**
- * Decodes a message, given without its prefix. The caller must not modify the bytes afterwards, because log entries are views of
- * them.
+ * Decodes a message that is given without its gRPC prefix. The caller must not modify `bytes` afterwards, because the decoded log
+ * entries are views of `bytes`.
  *
  * @returns undefined if the message is damaged or malformed
  */

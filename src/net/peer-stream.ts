@@ -15,11 +15,12 @@ import type { Envelope } from './protocol.ts';
 
 /** The limit of bytes queued for a slow peer. Further messages are dropped, and Raft resends what it needs. */
 const QUEUE_BYTES_MAX = 64 * 1024 * 1024;
-/** A message has space for the largest AppendEntries, or for a burst of forwarded requests. */
+/** The maximum size of a message. It is enough for the largest AppendEntries, or for a burst of forwarded requests. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * The size limit of messages until the peer has sent its `hello`, so that unknown peers cannot exhaust the memory. A `hello` is
- * far smaller, and nothing else is accepted before it.
+ * The maximum size of a message until the peer has sent its `hello` (the first envelope on every connection), so that unknown
+ * peers cannot exhaust the memory. A `hello` is far smaller than this limit, and no other envelope is accepted before the
+ * `hello`.
  */
 const HELLO_BYTES_MAX = 1024 * 1024;
 /** The time that the other end has to read the last messages before the socket is destroyed. */
@@ -81,7 +82,7 @@ export class PeerCall {
   #idleCheckCount = 0;
   #bytesReadAtLastCheck = 0;
 
-  /** @param socket an established connection. The caller handles its errors and its closing */
+  /** @param socket an established connection. The caller handles the socket's `error` and `close` events. */
   constructor(socket: PeerSocket, role: 'server' | 'client', listener: PeerListener) {
     this.socket = socket;
     this.#role = role;
@@ -136,10 +137,12 @@ export class PeerCall {
   }
 
   /**
-   * Closes the connection if the other end has sent nothing for too long. It must be called at regular intervals, in each of
-   * which a healthy peer sends something. After an outage TCP retransmits with a growing backoff, so reconnecting is faster than
-   * waiting. The timeout counts checks rather than time, because after a pause of this process the input that arrived meanwhile
-   * is still unread.
+   * Closes the connection if the other end has sent nothing for too long. Call this method at regular intervals that are long
+   * enough for a healthy peer to send something.
+   *
+   * After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. The timeout counts checks
+   * rather than elapsed time: after a pause of this process, the input that arrived meanwhile is still unread, and a healthy peer
+   * would look idle.
    */
   checkIdleTimeout(): void {
     const { bytesRead } = this.socket;
@@ -164,19 +167,20 @@ export class PeerCall {
   readonly #streamListener: StreamListener = {
     onHeaders: (fields) => this.#handleHandshake(parseHandshake(fields)),
     onData: (chunk) => {
-      // A node always sends its handshake before any message.
+      // A node always sends its handshake before any message, so data without an earlier handshake does not come from a node.
       this.#handleHandshake(undefined);
       this.#handleData(chunk);
     },
     onEnd: () => this.end(),
     onClose: () => {
-      // A connection that closes before its first byte may still have come from a node.
+      // Report that the other end is not a node only if it has sent something. A connection that closes before its first byte may
+      // still have come from a node.
       if (!this.socket.destroyed && this.socket.bytesRead > 0) this.#handleHandshake(undefined);
       this.end();
     },
   };
 
-  /** Only the first handshake counts. Later header fields, such as the trailers of a server, carry none. */
+  /** Only the first call has an effect. Later header fields, such as the trailers of a server, contain no handshake. */
   #handleHandshake(peer: Handshake | undefined): void {
     if (this.#hasHandshake) return;
     this.#hasHandshake = true;
@@ -195,7 +199,8 @@ export class PeerCall {
   #handleMessage(message: Uint8Array): void {
     // Another connection may have replaced this one.
     if (this.#isEnded || this.socket.destroyed) return;
-    // The message is copied because log entries live long, and as views they would keep the whole received buffer alive.
+    // The message is copied because the decoded log entries are long-lived views of it. Without the copy, they would keep the
+    // whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
     if (envelopes === undefined) return void this.socket.destroy();
     if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello))
@@ -207,9 +212,9 @@ export class PeerCall {
 /** Parses the handshake header of a request or response. Returns undefined if it is missing or malformed. */
 function parseHandshake(fields: readonly HeaderField[]): Handshake | undefined {
   const text = fields.find(({ name }) => name === HANDSHAKE_HEADER)?.value ?? '';
-  const [, protocol, id, run, version] = /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
+  const [, protocol, id, runId, version] = /^(\d{1,9}) ([1-9]\d{0,9}) (\d{1,10}) ([\w.+-]{1,20})$/.exec(text) ?? [];
   if (version === undefined) return undefined;
-  return { protocol: Number(protocol), id: Number(id), runId: Number(run), version };
+  return { protocol: Number(protocol), id: Number(id), runId: Number(runId), version };
 }
 
 function isHello({ kind }: Envelope): boolean {

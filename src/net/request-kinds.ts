@@ -41,7 +41,8 @@ export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer 
 
 /**
  * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which the store
- * applies only once. A change of the cluster is not retried, because the first attempt would make the second one fail.
+ * applies only once. A membership change or leadership transfer is not retried, because the retry would fail if the first attempt
+ * had succeeded.
  */
 export function isRetryable(request: Request): boolean {
   if (request.kind === 'write') return hasSession(request.command) || isOpenSessionCommand(request.command);
@@ -91,8 +92,8 @@ export function getEffectName({ kind }: Request): 'write' | 'change' | undefined
 }
 
 /**
- * Returns the error that ends a request, for both clients and nodes. A rejection means "certainly no effect" only for its own
- * attempt. If an earlier attempt may have taken effect, the outcome is `unknown`.
+ * Returns the final error of a request, for both clients and nodes. A rejection proves only that the rejected attempt had no
+ * effect. If an earlier attempt may have taken effect, the outcome is `unknown`.
  */
 export function createFinalError(rejection: ErrorReply, request: Request, mayHaveTakenEffect: boolean): ErrorReply {
   const effect = getEffectName(request);

@@ -14,7 +14,9 @@ import type { Address } from './address.ts';
 /** A shorter secret might be guessed, because an attacker that poses as a node can test keys offline against a response. */
 export const SECRET_BYTES_MIN = 32;
 
-/** Session tickets are off, because a resumed session skips the key exchange, and a stolen ticket key would decrypt it. */
+/**
+ * Session tickets are off, because a resumed session skips the key exchange, so a stolen ticket key could decrypt that session.
+ */
 const TLS_OPTIONS = {
   secureOptions: constants.SSL_OP_NO_TICKET,
   ciphers: 'ECDHE-PSK-CHACHA20-POLY1305',

@@ -9,14 +9,15 @@ import type { CommandSession } from '../kv/command.ts';
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
 /**
- * The exclusive upper bound of clients' session ids. They have at most 14 digits, because Lua's JSON encoder rounds longer
+ * The exclusive upper bound of clients' session ids. The ids have at most 14 digits, because Lua's JSON encoder rounds longer
  * numbers.
  */
 export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
 
 /**
- * Generates the id of a new session, with at least 46 random bits. Whoever knows an id can write in that session. The store would
- * then mistake the owner's next writes for retries, and acknowledge them without applying them.
+ * Generates the id of a new session, with at least 46 random bits. Ids must be hard to guess, because whoever knows an id can
+ * write in that session. The store would then mistake the owner's next writes for retries, and acknowledge them without applying
+ * them.
  */
 export function generateSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
   const bits = (random.uint32() >>> 12) * 2 ** 32 + random.uint32();
@@ -52,7 +53,10 @@ export class Session {
     return { id: this.id, seq, ackedBelow: this.#ackedBelow };
   }
 
-  /** Ends a completed or abandoned write. The store rejects a delayed attempt once a later write has acknowledged it. */
+  /**
+   * Ends a completed or abandoned write. Once a later write has carried an `ackedBelow` above `seq`, the store rejects any
+   * delayed attempt of this write.
+   */
   end(seq: number): void {
     assert(seq >= this.#ackedBelow && this.#isPending[seq % WINDOW_SIZE] === true, 'A write must end only once');
     this.#isPending[seq % WINDOW_SIZE] = false;

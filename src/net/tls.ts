@@ -8,7 +8,7 @@ import type { Address } from './address.ts';
 
 /** The certificates and the key of one end, each as the text of a PEM file. */
 export interface Certificates {
-  /** The authorities that must have signed the certificate of the other end. */
+  /** The certificate authorities, one of which must have signed the certificate of the other end. */
   readonly ca?: string;
   /** The certificate of this end, followed by any intermediate certificates, and its private key. */
   readonly cert?: string;
@@ -32,8 +32,8 @@ export function checkCertificates({ ca, cert, key }: Certificates): void {
 }
 
 /**
- * OpenSSL compares a key only with a certificate of the same key type. With another type, the port would open but every handshake
- * would fail.
+ * Checks that the key belongs to the first certificate of the chain. OpenSSL checks this only if both have the same key type. If
+ * the types differ, the port would open but every handshake would fail.
  */
 function checkKeyMatchesCertificate(cert: string, key: string): void {
   const privateKey = createPrivateKey(key);
@@ -92,7 +92,7 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
 /** The TLS handshake failed, and would fail again on a retry. */
 export class TlsError extends Error {}
 
-/** A connection to a node, which does not keep the process alive. */
+/** A connection to a node. The connection does not keep the process alive. */
 export interface DialledSocket {
   /** The socket for application data. With TLS, this is the TLS socket. */
   readonly socket: Socket;
@@ -134,8 +134,8 @@ function explainTlsError(error: Error, certificates: Certificates | undefined): 
     return new TlsError(reason === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : reason, {
       cause: error,
     });
-  // A Go server without TLS closes the connection at this point. So does a server that is stopping, so another attempt may
-  // succeed.
+  // A Go server without TLS closes the connection during the handshake. But so does a server that is stopping, so another attempt
+  // may succeed, and this is not a TlsError.
   const wasClosedInHandshake = error.message.includes('before secure TLS connection was established');
   return wasClosedInHandshake
     ? new Error('it closed the connection during the TLS handshake: does it speak TLS?', { cause: error })

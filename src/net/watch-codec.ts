@@ -27,7 +27,10 @@ export const truncatedText: Schema<string> = converted(
   (decodedText) => decodedText,
 );
 export const leader: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: line }));
-/** In Protobuf, an error code from a later version is decoded as `unknown`, because it may not mean "certainly no effect". */
+/**
+ * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. Every other code promises that the
+ * request had no effect, and the new code might not.
+ */
 export const errorCode: Schema<ErrorCode> = converted(
   openEnumeration(...ERROR_CODES),
   (code) => code,

@@ -8,9 +8,12 @@ export type WatchFault = 'disconnect' | 'hold' | 'release';
 interface OpenWatch {
   source: Watch;
   readonly onEvent: (event: WatchEvent) => void;
-  /** The last revision that the client had when the watch was held; undefined while it is not held. */
+  /** The last revision that the client had received when the hold began; undefined while the watch is not held. */
   heldAfterRevision: number | undefined;
-  /** The event that waits for the release. The node sends no further one until the client has taken it. */
+  /**
+   * The event that is withheld until the release. There is at most one, because the node sends no further event until the client
+   * requests more.
+   */
   heldEvent: WatchEvent | undefined;
 }
 
@@ -82,8 +85,8 @@ export class WatchFaults {
     const { heldAfterRevision = Infinity, heldEvent, source } = watch;
     watch.heldAfterRevision = undefined;
     watch.heldEvent = undefined;
-    // The compaction error is raised here rather than by the node. The node can still serve recent changes from memory, so
-    // whether the watch fails would depend on their size.
+    // The compaction error is raised here rather than by the node. The node can still serve recent changes from memory after a
+    // compaction, so with the node's check the outcome would depend on the size of those changes.
     if (heldAfterRevision + 1 < compactedRevision) {
       const revision = Math.max(source.revision, compactedRevision);
       this.#deliver(watch, { kind: 'rejected', reason: 'compacted', revision, compactedRevision });

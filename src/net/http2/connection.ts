@@ -75,8 +75,8 @@ export class Http2Connection {
   /** Bytes received since the last WINDOW_UPDATE for the connection. */
   #receivedBytes = 0;
   #floodBudget = FLOOD_BUDGET_MAX;
-  /** The total refill that had accrued when the flood budget was last refilled. */
-  #floodBudgetGranted: number = performance.now();
+  /** The total number of units that had been earned (by time and by frames sent) when the flood budget was last refilled. */
+  #earnedAtLastRefill: number = performance.now();
 
   constructor(socket: Duplex, options: Http2Options) {
     const { role } = options;
@@ -119,7 +119,10 @@ export class Http2Connection {
     return hasPartialFrame || this.#state === 'preface' || this.#state === 'settings' ? this.#frameCount : undefined;
   }
 
-  /** Begins a request with headers from `encodeFields`. The stream is already closed if the connection accepts no more. */
+  /**
+   * Begins a request with headers from `encodeFields`. If the connection accepts no more streams, the returned stream is already
+   * closed.
+   */
   request(headers: Uint8Array, listener: StreamListener): Http2Stream {
     const stream = new Http2Stream(this.#host, this.#lastStreamId + 2, this.#peerInitialWindowBytes, false);
     stream.setListener(listener);
@@ -131,7 +134,7 @@ export class Http2Connection {
     return stream;
   }
 
-  /** Writes the pending frames now, rather than at the end of the turn. */
+  /** Writes the pending frames now, rather than at the end of the event loop turn. */
   flush(): void {
     this.#writer.flush();
   }
@@ -304,7 +307,10 @@ export class Http2Connection {
     this.#closeIfFinished();
   }
 
-  /** Returns undefined for a closed stream. The peer may not know yet that it is closed, so the frame is ignored. */
+  /**
+   * Returns undefined for a closed stream. The peer may not know yet that the stream is closed, so a frame on that stream is
+   * ignored rather than treated as an error.
+   */
   #getStream(id: number): Http2Stream | undefined {
     checkProtocol(id % 2 === 1 && id <= this.#lastStreamId, Http2Code.protocol, 'Frame on an idle stream');
     return this.#streams.get(id >>> 1);
@@ -313,9 +319,9 @@ export class Http2Connection {
   #spendFloodBudget(cost: number): void {
     this.#floodBudget -= cost;
     if (this.#floodBudget >= 0) return;
-    const grantedTotal = performance.now() + 4 * this.#writer.messageFrameCount;
-    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + grantedTotal - this.#floodBudgetGranted);
-    this.#floodBudgetGranted = grantedTotal;
+    const earnedTotal = performance.now() + 4 * this.#writer.messageFrameCount;
+    this.#floodBudget = Math.min(FLOOD_BUDGET_MAX, this.#floodBudget + earnedTotal - this.#earnedAtLastRefill);
+    this.#earnedAtLastRefill = earnedTotal;
     checkProtocol(
       this.#floodBudget >= 0,
       Http2Code.enhanceYourCalm,

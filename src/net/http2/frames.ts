@@ -88,7 +88,10 @@ export interface HeaderField {
  * URL or a list in it.
  */
 export function areFieldsValid(fields: readonly HeaderField[], isRequest: boolean): boolean {
-  /** Each pseudo-header field has its own bit, and the highest bit stands for all regular fields. */
+  /**
+   * Each pseudo-header field has its own bit. The sign bit stands for all regular fields, so the value is negative once a regular
+   * field has been seen.
+   */
   let seenBits = isRequest ? 0 : 1 << 31;
   for (const { name, value } of fields) {
     const isPseudo = name.startsWith(':');

@@ -7,7 +7,10 @@ import { equalBytes, readLatin1 } from '../../lib/bytes.ts';
 import { type HeaderField, Http2Code, checkProtocol } from './frames.ts';
 import { decodeHuffman } from './huffman.ts';
 
-/** SETTINGS_MAX_HEADER_LIST_SIZE. It counts decoded fields (§4.1), since a short index can stand for a large field. */
+/**
+ * SETTINGS_MAX_HEADER_LIST_SIZE. The limit applies to the decoded size of the fields (§4.1), since a short index can stand for a
+ * large field.
+ */
 export const FIELDS_BYTES_MAX = 65_536;
 /** The initial size of the dynamic table. This implementation never sends a setting that changes it. */
 export const TABLE_BYTES_MAX = 4096;
@@ -41,7 +44,10 @@ export class FieldReader {
   #tableBytes = 0;
   #tableBytesMax = TABLE_BYTES_MAX;
   #block: Uint8Array = new Uint8Array(0);
-  /** Caches blocks that do not use the dynamic table, and so always decode alike. Clients repeat a few such blocks. */
+  /**
+   * Caches blocks that do not use the dynamic table, and therefore always decode to the same fields. Clients repeat a few such
+   * blocks.
+   */
   readonly #cache: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
   /** Whether the current block has been decoded without the dynamic table so far. */
   #isCacheable = true;
@@ -98,7 +104,10 @@ export class FieldReader {
     return field;
   }
 
-  /** Reads a literal field, whose name may be indexed. Its characters are validated here, not at each later reference. */
+  /**
+   * Reads a literal field, whose name may be an index into the tables. The field's characters are validated here, so that later
+   * references to it need no validation.
+   */
   #readLiteral(shouldIndex: boolean): HeaderField {
     const index = this.#readInteger(shouldIndex ? 6 : 4);
     const name = index === 0 ? this.#readString() : this.#getField(index).name;

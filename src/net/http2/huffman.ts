@@ -1,4 +1,7 @@
-/** Decodes the Huffman code of HPACK (RFC 7541, appendix B). The encoder does not use this code. */
+/**
+ * Decodes the Huffman code of HPACK (RFC 7541, appendix B). There is no Huffman encoder, because `encodeFields` writes plain
+ * strings.
+ */
 
 /** The code length of each byte, and of the end-of-string symbol, as digits of base 36. */
 const CODE_LENGTHS =

@@ -26,21 +26,20 @@ export interface StreamHost {
 }
 
 /**
- * A stream of an HTTP/2 connection. A closed stream ignores all calls. `setListener` and the methods below it are meant for the
- * connection only.
+ * A stream of an HTTP/2 connection. A closed stream ignores all calls. Only `Http2Connection` and its writer may call
+ * `setListener` and the methods that are declared after it.
  */
 export class Http2Stream {
   readonly id: number;
   /** Called when all queued data has been sent, so that `unsentBytes` is 0 again. */
   onDrained: (() => void) | undefined;
-  /** Whether header fields were sent. */
   hasSentHeaders: boolean = false;
   readonly #host: StreamHost;
   #listener: StreamListener | undefined;
   #sendWindowBytes: number;
   #unsentChunks: Uint8Array[] = [];
   #unsentBytes = 0;
-  /** Whether the queued data could not be sent at once, so that `onDrained` is called when it has been sent. */
+  /** Whether data had to be queued because it could not be sent at once. Only then is `onDrained` called. */
   #hasWaited = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
   #trailers: Uint8Array | undefined;
@@ -118,7 +117,7 @@ export class Http2Stream {
 
   setListener(listener: StreamListener): void {
     this.#listener = listener;
-    // The stream may have been closed by its response before it had a listener.
+    // `onRequest` may have sent a complete response, which closes the stream, before it returned the listener.
     if (this.#isClosed) listener.onClose();
     else this.#notifyEnd();
   }
@@ -183,7 +182,10 @@ export class Http2Stream {
     this.#listener?.onClose();
   }
 
-  /** Copies the rest of a mostly sent message, so that a peer that withholds its window cannot pin all of it in memory. */
+  /**
+   * Copies the unsent rest of a mostly sent message, so that a peer that withholds WINDOW_UPDATE frames cannot keep the whole
+   * message in memory.
+   */
   #copyRestOfFirstChunk(): void {
     const [firstChunk] = this.#unsentChunks;
     if (firstChunk !== undefined && firstChunk.byteOffset > firstChunk.length)

@@ -17,7 +17,9 @@ const FRAME_HEADER_BYTES = 9;
 const SLAB_BYTES = 16_384;
 /** The amount of data that is passed to the socket at a time. */
 const PIECE_BYTES = 262_144;
-/** A prefix for a field block that sets the size of the dynamic table, which the encoder does not use, to 0 (RFC 7541, §6.3). */
+/**
+ * A prefix for a field block that sets the size of the dynamic table to 0 (RFC 7541, §6.3). The encoder never uses that table.
+ */
 const ZERO_TABLE_SIZE_UPDATE = Uint8Array.of(0x20);
 
 /** A stream that has data to send. */
@@ -38,7 +40,10 @@ export class FrameWriter {
   /** Streams with queued data and an open flow-control window, in round-robin order. */
   readonly readyStreams: Set<SendingStream> = new Set();
   readonly #socket: Duplex;
-  /** Pending frames are in `#slab[#start..#end)`. Several writes share the buffer, so earlier bytes are never overwritten. */
+  /**
+   * Pending frames are in `#slab[#start..#end)`. The socket may still be reading the bytes before `#start`, so they are never
+   * overwritten.
+   */
   #slab: Buffer = Buffer.alloc(0);
   #start = 0;
   #end = 0;
