@@ -1,14 +1,14 @@
 /**
- * Slows writes down while the engine's compactions fall behind, so that they need not be rejected later. Writes are admitted at a
- * fraction of the rate at which they were applied before. LevelDB delays each write by a millisecond for the same reason, and
- * RocksDB limits the rate ("Write Stalls" in its wiki).
+ * Slows writes down while the engine's compactions fall behind, so that writes need not be rejected later. Writes are then
+ * admitted at a fraction of the rate at which they were applied before. LevelDB delays each write by a millisecond for the same
+ * reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
  */
 
 /** The write rate is averaged over this period. */
 const AVERAGING_PERIOD_MS = 5000;
 /** The minimum write rate that is assumed, in case the engine is already behind when the node starts. */
 const BYTES_PER_MS_MIN = 1024;
-/** Unused budget is kept for this long. */
+/** The budget accumulates for at most this long, which limits the size of a burst. */
 const BURST_MS = 50;
 /** The minimum length of a pause. All waiting writes are retried after each pause. */
 const PAUSE_MS_MIN = 5;
@@ -17,7 +17,7 @@ const PAUSE_MS_MIN = 5;
 export class BackPressure {
   #lastUpdateMs: number;
   #pressurePercent = 0;
-  /** The rate of applied writes without pressure. */
+  /** The average rate of applied writes. It is measured only while there is no pressure. */
   #bytesPerMs = 0;
   /** The bytes applied since the last {@link update}. */
   #appliedBytes = 0;
@@ -33,7 +33,7 @@ export class BackPressure {
   /**
    * Updates the budget. Call it before reading {@link state}.
    *
-   * @param pressurePercent see `VersionEngine`
+   * @param pressurePercent how far the engine's compactions are behind, from 0 (no throttling) to 100 (writes are rejected)
    */
   update(nowMs: number, pressurePercent: number): void {
     const elapsedMs = Math.max(0, nowMs - this.#lastUpdateMs);

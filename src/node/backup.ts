@@ -26,8 +26,9 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 /** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
 const BACKUPS_MAX = 4;
 /**
- * The number of generator steps in one call of `next`. They take about two milliseconds, during which heartbeats and clients
- * wait. A time limit is not used, because it would also count the time that other processes take.
+ * The number of generator steps in one call of `next`. Together the steps take about two milliseconds, during which heartbeats
+ * and clients wait. Steps are counted instead of time, because elapsed time would include the time during which other processes
+ * had the CPU.
  */
 const STEPS_PER_SLICE = 2;
 const LEASES_PER_SLICE = 1024;
@@ -41,7 +42,7 @@ export interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'applied' | 'store' | 'leases'>;
   readonly raft: Pick<Raft, 'log' | 'term' | 'abstainReason'>;
-  /** Stops the node after an error of its storage, and rethrows any other error. */
+  /** Stops the node if `error` is a storage error, and rethrows any other error. */
   failStorage(error: unknown): void;
 }
 
@@ -55,7 +56,7 @@ export class Backups {
     this.#node = node;
   }
 
-  /** See `NodeService.backup`. */
+  /** See `NodeService.openBackup`. */
   open(): Backup {
     const backup = new OpenBackup(this.#node, () => this.#openBackups.delete(backup));
     const rejection = this.#findRejection();
@@ -76,8 +77,8 @@ export class Backups {
   #findRejection(): ErrorReply | undefined {
     const { raft } = this.#node;
     if (this.#closeError !== undefined) return this.#closeError;
-    // Without a leader, a node backs up the state that it has, as etcd does, because that may be the last copy. A node that has
-    // lost data rejects the backup, because its state is incomplete.
+    // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A node that
+    // has lost data rejects the backup, because its state is incomplete.
     const reason = findExclusionReason(this.#node) ?? raft.abstainReason;
     if (reason !== undefined) return createErrorReply('unavailable', reason);
     if (this.#openBackups.size < BACKUPS_MAX) return undefined;

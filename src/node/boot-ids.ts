@@ -13,9 +13,14 @@ import type { BootId } from '../net/protocol.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
-/** The number of boot ids that a directory keeps. A peer that knows only older ones accepts the directory unchecked. */
+/**
+ * The number of boot ids that a directory keeps. A peer that knows only boot ids older than these cannot check the directory, and
+ * accepts it.
+ */
 const BOOT_IDS_MAX = 64;
-/** The interval at which the age is incremented. A copy that is more recent than this is not detected. */
+/**
+ * The interval at which the age is incremented. A copy of the directory that was made since the last increment is not detected.
+ */
 const AGE_INTERVAL_MS = 300_000;
 const FILE_NAME_PATTERN = /^life\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
 
@@ -25,8 +30,8 @@ export class BootIds {
   readonly #directory: string;
   /** The boot ids, oldest first. The last is the current one. */
   all: readonly BootId[];
-  /** The time and the last log index when the current boot id was created or last aged. */
-  #lastAged: { readonly atMs: number; readonly lastIndex: LogIndex } | undefined;
+  /** The time and the last log index when the current boot id was created, or when its age was last incremented. */
+  #lastIncrement: { readonly atMs: number; readonly lastIndex: LogIndex } | undefined;
 
   /**
    * Durably adds a new boot id. If the directory has its maximum number of boot ids, or no space for another file, the file of
@@ -60,23 +65,23 @@ export class BootIds {
     );
   }
 
-  /** Returns whether {@link incrementAge} should be called now. Call it in every turn of the node. */
+  /** Returns whether {@link incrementAge} should be called now. Call this method in every iteration of the node's event loop. */
   shouldIncrementAge(nowMs: number, lastIndex: LogIndex): boolean {
-    this.#lastAged ??= { atMs: nowMs, lastIndex };
-    return nowMs - this.#lastAged.atMs >= AGE_INTERVAL_MS && lastIndex > this.#lastAged.lastIndex;
+    this.#lastIncrement ??= { atMs: nowMs, lastIndex };
+    return nowMs - this.#lastIncrement.atMs >= AGE_INTERVAL_MS && lastIndex > this.#lastIncrement.lastIndex;
   }
 
-  /** Increments the age of the current boot id. If it throws StorageError, the age may still have changed. */
+  /** Increments the age of the current boot id. The age may have changed even if the method throws StorageError. */
   incrementAge(nowMs: number, lastIndex: LogIndex): void {
     const currentBootId = defined(this.all.at(-1), 'current boot id');
     const agedBootId = { ...currentBootId, age: currentBootId.age + 1 };
     this.#rename(currentBootId, agedBootId);
     this.all = [...this.all.slice(0, -1), agedBootId];
-    this.#lastAged = { atMs: nowMs, lastIndex };
+    this.#lastIncrement = { atMs: nowMs, lastIndex };
     this.#fs.syncDirectory(this.#directory);
   }
 
-  /** Creates the file of a boot id. If a resource is exhausted, it returns false, or throws if `mustSucceed` is set. */
+  /** Creates the file of a boot id. If a resource is exhausted, the method returns false, or throws if `mustSucceed` is set. */
   #tryCreateFile(bootId: BootId, mustSucceed: boolean): boolean {
     try {
       this.#fs.open(this.#getPath(bootId), 'create').close();

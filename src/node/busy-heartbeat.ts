@@ -1,7 +1,10 @@
 /**
- * Sends heartbeats during work that a turn can neither postpone nor split. For example, one entry may delete all keys, and a
- * snapshot first serializes all leases and sessions. Without heartbeats, the followers of a busy leader would start an election.
- * After the work, the leader would step down, because its followers are busy with the same entry and do not respond.
+ * Sends heartbeats during long synchronous work that the node can neither postpone nor split. For example, one entry may delete
+ * all keys, and a snapshot first serializes all leases and sessions. Without heartbeats, the followers of a busy leader would
+ * start an election.
+ *
+ * This module also tells the Raft core how long the work took. Otherwise the leader would step down after the work, because its
+ * followers are then busy with the same entry and do not respond.
  */
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -32,7 +35,7 @@ export class BusyHeartbeat {
 
   /**
    * Call this every few milliseconds during long work. The heartbeats of a leader carry its commit index, so that the followers
-   * do the same work at the same time.
+   * apply the same entries in parallel with the leader.
    */
   sendHeartbeats(): void {
     const { env, raft, outbox, nowMs: turnMs } = this.#node;

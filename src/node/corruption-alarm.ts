@@ -1,9 +1,9 @@
 /**
  * The corruption alarm records on disk that committed entries of this node contradict those of other replicas. After a restart,
- * the log alone may not show this, and a node that had elected itself would lead alone again until a peer connects. So the node
- * does not open the directory until an operator has decided whose data to keep.
+ * the log alone may not show the contradiction, and a node that had elected itself would again act as leader on its own until a
+ * peer connects. So the node does not open the directory until an operator has decided whose data to keep.
  *
- *   contradiction.json   {why}
+ * The alarm is the file `contradiction.json`, whose field `why` holds the reason.
  */
 import { CorruptionAlarmError } from '../lib/errors.ts';
 import { expectFields, expectText } from '../lib/validate.ts';

@@ -26,8 +26,8 @@ export interface CorruptionCheckOptions {
 }
 
 /**
- * The methods throw DiskDamageError if this node's state differs from that of a majority. That error is justified because the
- * hash acts as a checksum, and the majority that agrees on it keeps its data.
+ * The methods throw DiskDamageError if this node's state differs from that of a majority. Treating this node's data as damaged is
+ * safe, because the nodes of that majority agree with each other and keep their data.
  */
 export class CorruptionCheck {
   readonly #options: CorruptionCheckOptions;
@@ -58,7 +58,7 @@ export class CorruptionCheck {
     this.onApplied(this.#options.machine.applied);
   }
 
-  /** Call this when the state machine has applied the entry at `index`, and no later one. */
+  /** Call this right after the state machine has applied the entry at `index`, before it applies the next entry. */
   onApplied(index: LogIndex): void {
     const { id, machine } = this.#options;
     if (index !== this.#checkIndex || index === 0 || this.#hashes.has(id)) return;

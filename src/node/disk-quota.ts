@@ -35,12 +35,16 @@ const PAUSE_MS = 1000;
 /** The maximum number of waiting writes. The leader's window of unacknowledged entries fills up long before this is reached. */
 const WAITING_WRITES_MAX = 4096;
 /**
- * When all disks fill up at once, followers must report that before the leader steps down in their favour, which it does after a
- * heartbeat or two (`RaftConfig.storageStallMs`). So the free space is checked this often.
+ * The interval at which the free space is checked. A leader whose disk is full steps down in favour of a follower after a
+ * heartbeat or two, if a majority can still write (rule `canOthersFormWriteQuorum`). The interval is short, so that when all
+ * disks fill up at once, the followers report their own full disks before that happens.
  */
 const SPACE_CHECK_INTERVAL_MS = 50;
 const DIRECTORY_CHECK_INTERVAL_MS = 500;
-/** The default reserve for the cluster itself. It is enough for many elections, even if all nodes share a disk. */
+/**
+ * The default disk space that is reserved for the cluster's own writes, such as votes. It is enough for many elections, even if
+ * all nodes share a disk.
+ */
 const RESERVE_BYTES = 4 * 2 ** 20;
 
 /**
@@ -107,7 +111,10 @@ export class DiskQuota {
   #nextSpaceCheckMs = -Infinity;
   /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
-  /** The free space that log and history may still use. The rest is reserved for the next checkpoint and the cluster. */
+  /**
+   * The free space that the log and the key history may still use. The rest is reserved for the next checkpoint and for the
+   * cluster's own writes.
+   */
   spareBytes: number = Infinity;
   /** The reason why the node has stopped using the disk, or undefined if it has not. */
   failureReason: string | undefined;
@@ -166,7 +173,8 @@ export class DiskQuota {
     if (reserveBytes === 0) return;
     this.spareBytes =
       this.freeBytes - reserveBytes - snapshotter.neededBytes - checkpoints.estimateMergeBytes(machine.store);
-    // Writes resume only when a second reserve is free. Without this hysteresis, the next write would stop them again.
+    // Writes resume only when `reserveBytes` are spare on top of the reserve. Without this hysteresis, the next write would stop
+    // them again.
     const isLow = this.spareBytes < (this.#isSpaceLow ? reserveBytes : 0);
     if (isLow === this.#isSpaceLow) return;
     this.#isSpaceLow = isLow;
@@ -178,7 +186,10 @@ export class DiskQuota {
     else this.#logEvent('has free disk space again', { kind: 'diskSpace', isLow: false });
   }
 
-  /** Whether an accepted snapshot waits to be installed. Until then, no later entry is applied and no checkpoint written. */
+  /**
+   * Whether an accepted snapshot is waiting to be installed. Until it is installed, no later entry is applied and no checkpoint
+   * is written.
+   */
   get isInstalling(): boolean {
     return this.#waitingWrites.some(({ snapshot }) => snapshot !== undefined);
   }

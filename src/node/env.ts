@@ -8,7 +8,10 @@ import type { CheckpointStore } from '../storage/checkpoint.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { SafetyHooks } from './safety-hooks.ts';
 
-/** The interfaces through which a node reaches the outside. The simulator implements them too. */
+/**
+ * The interfaces through which a node reaches the outside world. The simulator implements them too. A "turn" is one iteration of
+ * the node's event loop.
+ */
 export interface NodeEnv {
   readonly fs: FileSystem;
   readonly transport: Transport;
@@ -31,7 +34,7 @@ export interface NodeEnv {
   readonly listProblems?: () => readonly string[];
 }
 
-/** Another member, to which this node connects. */
+/** The id and address of another member, to which this node connects. */
 export interface Contact {
   readonly id: NodeId;
   /** The member's address in the configuration in the log. It is empty if the configuration has none. */
@@ -48,9 +51,12 @@ export interface NodeOptions {
    * directory. After that, the log defines the members.
    */
   readonly voters: readonly NodeId[];
-  /** The addresses of the voters. They are written to the log, where nodes that join later find them. */
+  /** The addresses of the voters. The addresses are written to the log, so that nodes that join later can find the voters. */
   readonly addresses?: ReadonlyMap<NodeId, string>;
-  /** Whether nodes must be added with an address or without one. Default: either. */
+  /**
+   * Whether a request to add a member must give an address (`needed`), must not give one (`none`), or may do either (`any`, the
+   * default).
+   */
   readonly memberAddresses?: 'needed' | 'none' | 'any';
   readonly cluster: string;
   /** The id of the data directory. A wiped directory gets a new id. */
@@ -68,16 +74,22 @@ export interface NodeOptions {
   readonly shouldElectAtOnce?: boolean;
   /**
    * How long a sole voter with an empty log waits before it elects itself. The node may be an initial member that has lost its
-   * data, so members that were added later need time to connect and reject it. It waits again when a peer reconnects after a
-   * rejection. Default 0.
+   * data, so members that were added later need time to connect and reject the node. The wait starts again when a peer reconnects
+   * after a rejection. Default 0.
    */
   readonly soleVoterWaitMs?: number;
   readonly requestTimeoutMs: number;
-  /** A snapshot is saved after this many entries, or later if the store is large, or sooner if the engine's memory is full. */
+  /**
+   * A snapshot is normally saved after this many entries. It is saved later if the store is large, and sooner if the engine's
+   * memory is full.
+   */
   readonly snapshotEntries: number;
   /** The number of entries before a snapshot that stay in the log, for followers that are slightly behind. Default 10,000. */
   readonly trailingEntries?: number;
-  /** The leader compacts all but this many old revisions, and more if the history gets too large. Default 100,000. */
+  /**
+   * The number of old revisions that the leader keeps when it compacts the history. It keeps fewer if the history gets too large.
+   * Default 100,000.
+   */
   readonly historyRevisions?: number;
   /** A fixed size limit of the history. By default the limit follows the size of the data and the free space. */
   readonly historyBytesMax?: number;

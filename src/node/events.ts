@@ -49,7 +49,8 @@ export type NodeEventDetail =
   | { readonly kind: 'snapshotSent'; readonly to: number; readonly index: number }
   | { readonly kind: 'snapshotInstalled'; readonly from: number; readonly index: number }
   /**
-   * The node has started from its directory. `hasLostData` is true if it set damaged data aside or lacks acknowledged entries.
+   * The node has started from its directory. `hasLostData` is true if the node has quarantined damaged data, or lacks entries
+   * that it had acknowledged.
    */
   | {
       readonly kind: 'recover';
@@ -76,13 +77,13 @@ export interface NodeEvent {
   readonly detail: NodeEventDetail;
 }
 
-/** Where the parts of a node log their events. */
+/** The interface through which the components of a node log their events. */
 export interface EventSink {
   /** `text` is a sentence without its subject, which is the node. `detail` defaults to {@link NOTICE}. */
   logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
-/** Beyond this number of unread events, only important events are kept, up to twice this number. */
+/** Once this many events are unread, only events of levels 0 and 1 are added, until the queue holds twice this number. */
 const EVENTS_MAX = 512;
 
 /** A bounded queue of events, which drops the least important events first. */
@@ -127,7 +128,10 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
   drop: 3,
 };
 
-/** Returns the level of an event of the Raft core. The leader reports membership changes for the whole cluster. */
+/**
+ * Returns the level of an event of the Raft core. A membership change is more important on the leader, which reports it on behalf
+ * of the whole cluster.
+ */
 export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
   // A pre-vote is not binding, and the candidate reports its result.
@@ -135,7 +139,8 @@ export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
 }
 
 /**
- * Extracts the plain data of an event of the core, without its explanation and without the messages and maps that it refers to.
+ * Extracts the plain data of an event of the Raft core. The event's `reason` text, and the messages and maps that the event
+ * refers to, are left out.
  */
 export function toEventDetail(event: Event): NodeEventDetail {
   switch (event.kind) {
@@ -222,7 +227,10 @@ export function describeEvent(event: Event, isLeader: boolean): string {
   }
 }
 
-/** Formats a list of node ids. An empty list is formatted as "it", meaning the node itself, whose own vote is not durable yet. */
+/**
+ * Formats a list of voters. An empty list occurs when the node's own vote is not durable yet, and is formatted as "it", meaning
+ * the node itself.
+ */
 function formatNodeNames(ids: readonly number[]): string {
   return ids.length === 0 ? 'it' : ids.map((id) => `n${id}`).join(' ');
 }

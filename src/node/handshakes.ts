@@ -1,8 +1,8 @@
 /**
  * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same engine,
- * and still has the newest state of its own data directory. A member on a wiped directory, or on an old copy, has lost its votes
- * and acknowledgements. If it counted under its old identity, committed entries could be lost, so it is rejected until it is
- * removed and added again.
+ * and still has the newest state of its own data directory. A member that runs on a wiped directory, or on an old copy, has lost
+ * its votes and acknowledgements. If such a member counted towards majorities under its old identity, committed entries could be
+ * lost. It is therefore rejected until it is removed and added again.
  *
  * Non-members are accepted too. Such a node may be waiting to be added, or may be the leader of a newer configuration that this
  * node has not received yet (§6: servers accept entries from a leader that is not in their configuration). The Raft core counts
@@ -44,7 +44,7 @@ interface Peer {
   isAccepted: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasAcceptedOurHello: boolean;
-  /** Whether the peer has accepted a hello since this node last started, perhaps on an earlier connection. */
+  /** Whether the peer has accepted a hello from this node since this node last started, perhaps on an earlier connection. */
   knowsOurBootId: boolean;
   /** The peer's last accepted hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
@@ -125,8 +125,8 @@ export class Handshakes {
   /**
    * Sets the peers to the members of a configuration. A removed member stays a peer until its removal is committed.
    *
-   * @param previousConfig the previous configuration, if the new one is not committed. This node keeps its identity as a member until its
-   * own removal is committed, because the others may need its log (thesis §4.2.2).
+   * @param previousConfig the previous configuration, if the new one is not committed. This node keeps its identity as a member
+   * until its own removal is committed, because the other members may need its log (thesis §4.2.2).
    */
   setConfig(config: Config, index: LogIndex, isCommitted: boolean, previousConfig: Config = config): void {
     const { id: self } = this.#options;
@@ -137,8 +137,8 @@ export class Handshakes {
     const members = listMembers(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
       const addedAtIndex = config.since.get(id) ?? 0;
-      // A node that was removed and added again is a new member, and late messages from the old one must not count (openraft,
-      // cecb5de8).
+      // A node that was removed and added again is a new member, and late messages from the old member must not count (see commit
+      // cecb5de8 of openraft).
       if (this.#peers.get(id)?.addedAtIndex !== addedAtIndex) this.#resetPeer(id, addedAtIndex);
     }
     if (!isCommitted) return;
@@ -158,7 +158,10 @@ export class Handshakes {
     this.#resetPeer(id, this.#peers.get(id)?.addedAtIndex).connectionNumber += 1;
   }
 
-  /** Handles a message from a node without a handshake. That node may consider an earlier handshake still valid. */
+  /**
+   * Handles a message from a node that has not completed the handshake. That node may consider an earlier handshake still valid,
+   * so if hellos to it have stopped, one more is scheduled.
+   */
   onSkippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
@@ -188,9 +191,9 @@ export class Handshakes {
   }
 
   /**
-   * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two vote for each other. A
-   * late hello from an earlier boot may describe a directory that is gone, and the new directory does not contain the votes of
-   * the old one (§5.2).
+   * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two nodes vote for each
+   * other. Otherwise the peer may have accepted only a late hello from an earlier boot. That hello may describe a directory that
+   * is gone, and the new directory does not contain the votes of the old one (§5.2).
    */
   knowsOurBootId(id: NodeId): boolean {
     return this.#peers.get(id)?.knowsOurBootId ?? false;
@@ -251,7 +254,10 @@ export class Handshakes {
     return [...this.#describeMajorityLoss(), ...peerProblems];
   }
 
-  /** Reports a problem if so many voters have lost their data that no majority is left to remove them and add them again. */
+  /**
+   * Reports a problem if so many voters have lost their data that the remaining voters are not a majority, and therefore cannot
+   * remove and re-add the wiped voters.
+   */
   #describeMajorityLoss(): readonly string[] {
     const { voters } = this.#config;
     const wipedVoters = voters.filter((id) => this.getRejectReason(id) === this.#describeWiped(id));
@@ -350,8 +356,9 @@ export class Handshakes {
   }
 
   /**
-   * Whether a member rejects this node, because this node was removed or has lost its directory. Such a node lacks committed
-   * entries and cannot win an election, so it does not start one, which would only disrupt the others (thesis §4.2.3).
+   * Whether a member rejects this node, because this node was removed or has lost its directory. A rejected node lacks committed
+   * entries and cannot win an election. It does not start elections, because they would only disrupt the other nodes (thesis
+   * §4.2.3).
    */
   get isRejected(): boolean {
     return this.receivedRejectionText !== undefined;
@@ -383,20 +390,22 @@ export class Handshakes {
       return `n${from} was started as one of ${formatNodeNames(hello.initialMembers)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
-    // The peer is a non-member, or it was added again and this node does not know that yet. Its directory is recorded later.
+    // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the peer's
+    // directory is recorded later.
     if (peer.addedAtIndex === undefined || hello.addedAtIndex > peer.addedAtIndex) return undefined;
     const { incarnation } = hello;
     const bootId = getCurrentBootId(hello);
     const presentedDirectory = { since: peer.addedAtIndex, incarnation, ...bootId };
     const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
-    // Every voter has recorded on disk that it is an initial member or was added, so a wiped one is recognized even on its first
-    // connection.
+    // Every voter has recorded on its own disk that it is an initial member, or at which index it was added. A wiped voter lacks
+    // that record, so it is recognized even on its first connection.
     const isWiped =
       peer.addedAtIndex === 0 ? !hello.initialMembers.includes(from) : hello.addedAtIndex < peer.addedAtIndex;
     if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
-    // The hello may describe the directory from before the member was replaced, because the hello is late or the old node is back
-    // with all its data. That directory is accepted but not recorded, since the new one may still come. A new directory has
-    // neither `addedAtIndex` nor `initialMembers`.
+    // The member may have been removed and added again, and the hello may describe its directory from before that: either the
+    // hello is late, or the old node is back with all its data. The former directory is accepted but not recorded, since the
+    // member may still connect with its new directory. A new directory can be told apart because it has neither `addedAtIndex`
+    // nor `initialMembers`.
     const isFormerDirectory =
       hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
@@ -410,7 +419,10 @@ export class Handshakes {
     return undefined;
   }
 
-  /** Explains why a node with another engine is rejected. The node that is not a voter yet is told to change its engine. */
+  /**
+   * Explains why a node with another engine is rejected. Of the two nodes, the one that is not a voter yet is told to change its
+   * engine.
+   */
   #describeWrongEngine(from: NodeId, { engine }: Hello): string {
     const { id, getEngineKind: getOwnEngineKind } = this.#options;
     const ownEngineKind = getOwnEngineKind();

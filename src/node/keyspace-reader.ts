@@ -2,7 +2,7 @@
 import type { StoreReader } from '../kv/store.ts';
 import { shortenForDisplay } from './status.ts';
 
-/** A page of a listing is limited, because the node does nothing else while it reads. */
+/** The size of a page of keys is limited, because the node does nothing else while it reads the page. */
 const PAGE_KEYS_MAX = 1000;
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 

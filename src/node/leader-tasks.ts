@@ -1,7 +1,7 @@
 /**
- * Proposes the commands that a leader issues by itself: revoking expired leases, logging the lease clock, and compacting old
- * revisions. The caller passes in the time. Only the lease clock is kept when the node loses leadership, since the next leader
- * derives the due commands from the replicated state.
+ * Proposes the commands that a leader issues by itself: revoking expired leases, logging the lease clock (the replicated time
+ * against which leases expire), and compacting old revisions. The caller passes in the time. When the node loses leadership, it
+ * discards all of this state except the lease clock, since the next leader derives the due commands from the replicated state.
  */
 import { encodeCommand } from '../kv/command-codec.ts';
 import { LeaseClock } from '../kv/lease-clock.ts';
@@ -18,8 +18,9 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 export const HISTORY_REVISIONS = 100_000;
 /**
- * The history may grow to this size, or to this fraction of the data if that is more. Beyond that, half of it is compacted.
- * Unless the engine is `lsm`, the history is in memory, so the limit is just enough for {@link HISTORY_REVISIONS} small values.
+ * The history may grow to `HISTORY_BYTES_MAX`, or to `HISTORY_RATIO_MAX` times the size of the data if that is more. Beyond that,
+ * half of the history is compacted. Unless the engine is `lsm`, the history is in memory, so the limit is just enough for
+ * {@link HISTORY_REVISIONS} small values.
  */
 const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 const HISTORY_RATIO_MAX = 1 / 4;
@@ -50,8 +51,8 @@ export class LeaderTasks {
   /** The term in which this node leads. It is undefined until the node has applied an entry of that term. */
   #leaderTerm: Term | undefined;
   /**
-   * The leases whose revocation was proposed and has no outcome yet. They are not proposed again. If commits are slow, every
-   * retry would make them slower, and the log would grow faster than it is committed.
+   * The leases whose revocation was proposed and has no outcome yet. These revocations are not proposed again. If commits are
+   * slow, every retry would slow them further, and the log would grow faster than it is committed.
    */
   readonly #revokingLeaseIds: Set<bigint> = new Set();
   readonly #leaseIdByProposal: Map<number, bigint> = new Map();
@@ -98,7 +99,10 @@ export class LeaderTasks {
     return proposals.length > 0;
   }
 
-  /** Proposes the lease clock before this node stops. Returns whether it did, which only a leader with leases does. */
+  /**
+   * Proposes the lease clock before this node stops. Returns whether anything was proposed, which is the case only on a leader
+   * that has leases.
+   */
   proposeFinalLeaseClock(nowMs: number): boolean {
     const { raft, machine, quota } = this.#node;
     const clockMs =
@@ -109,7 +113,10 @@ export class LeaderTasks {
     return true;
   }
 
-  /** Handles the core's outcome of a proposal. A lease whose revocation was rejected stays due. */
+  /**
+   * Handles the outcome that the Raft core reports for a proposal. A lease whose revocation was rejected stays expired, so its
+   * revocation is proposed again.
+   */
   handleOutcome(outcome: RequestOutcome, nowMs: number): void {
     const leaseId = this.#leaseIdByProposal.get(outcome.id);
     if (leaseId !== undefined) this.#revokingLeaseIds.delete(leaseId);
@@ -163,8 +170,8 @@ export class LeaderTasks {
     if (historyBytes <= bytesMax || revision === compactedRevision) return undefined;
     if (bytesMax === 0) return revision;
     const middleRevision = Math.ceil((compactedRevision + revision) / 2);
-    // If a few values are large, half of the revisions may contain hardly any bytes, so the engine is asked which revision frees
-    // enough. One is added to it, because a compaction keeps the changes at its own revision.
+    // If a few values are large, half of the revisions may contain hardly any bytes, so the engine is asked up to which revision
+    // a compaction frees enough. The result is incremented, because a compaction keeps the changes at its own revision.
     const neededRevision = (checkpoints.engine.findCompactionRevision?.(bytesMax / 2) ?? 0) + 1;
     return Math.min(revision, Math.max(middleRevision, neededRevision));
   }

@@ -4,7 +4,7 @@
  * records the end of the log and the last vote, so that the Raft core abstains from elections until peers have restored the lost
  * entries (rule `mustAbstain`).
  *
- *   lost.json   {index?, term, vote, segment?, offset?}   no `index`: the end is unknown; `segment`: truncation is in progress
+ *   lost.json   {index?, term, vote, segment?, offset?}   see `LossFile`; `index` is absent if the log's end is unknown
  *   damaged/    the truncated segments, as they were before the truncation
  */
 import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
@@ -46,7 +46,10 @@ interface LossRecord {
 }
 
 interface LossFile extends LossRecord {
-  /** The location at which the log must be truncated. It is undefined once that is done. */
+  /**
+   * The location at which the log must be truncated, stored as `segment` and `offset`. It is undefined once the truncation is
+   * done.
+   */
   readonly truncateAt: TruncationPoint | undefined;
 }
 
@@ -94,7 +97,8 @@ export function openLog(options: LogOptions): OpenedLog {
 }
 
 /**
- * Moves the whole log to `damaged/` because the state before it is lost, and records the last vote and the end of the log.
+ * Moves the whole log to `damaged/` because the checkpoint that precedes the log is lost, and records the last vote and the end
+ * of the log.
  *
  * @param onBegin is called before anything is changed
  * @returns false if peers could not restore the log, in which case nothing has changed
@@ -107,7 +111,8 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   const { replay } = replayAll(records, directory);
   if (!canRestoreFromPeers(findNewestConfig(replay))) return false;
   onBegin();
-  // The log was already quarantined before a crash. The empty log that followed must not replace the quarantined files.
+  // The log was already quarantined before a crash. The empty log that was created afterwards must not replace the quarantined
+  // files.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
   const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
   const index = Math.max(getLastIndex(replay), findUnrestoredIndex(loss, replay.entries.at(-1) ?? replay.base));
@@ -118,7 +123,10 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   return true;
 }
 
-/** Returns the newer of the hard states in the log and in the loss record, since the log may have lost the newest one. */
+/**
+ * Compares the hard state from the log with the one in the loss record, and returns the newer one. The newest hard state may have
+ * been in the lost part of the log.
+ */
 export function mergeHardState(loss: LossRecord, hardState: HardState): HardState {
   const { term } = loss.lostLog;
   if (hardState.term > term || (hardState.term === term && hardState.vote !== 0)) return hardState;
@@ -148,8 +156,8 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
 }
 
 /**
- * Determines the lost part of the log. That part ends with the newest append after the damage. If there is no such append, its
- * end is unknown. It includes any earlier loss that has not been restored yet.
+ * Determines the lost part of the log, which ends with the newest append after the damage. If there is no such append, the end is
+ * unknown. The result also covers any earlier loss that has not been restored yet.
  */
 function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(recordsAfter);
@@ -165,8 +173,8 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
 }
 
 /**
- * Returns the last index of an earlier loss, or 0 if a log that ends at `lastPosition` has restored it. The record of a restored
- * loss stays on disk until the next start.
+ * Returns the last index of an earlier loss, or 0 if a log that ends at `lastPosition` has restored the lost entries. This check
+ * is needed because the record of a restored loss stays on disk until the next start.
  */
 function findUnrestoredIndex(earlierLoss: LossRecord | undefined, lastPosition: LogPosition): LogIndex {
   return earlierLoss !== undefined && RULES.mustAbstain(earlierLoss.lostLog, lastPosition)

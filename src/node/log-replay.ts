@@ -2,10 +2,10 @@
  * Replays the records of the write-ahead log into a Raft log. Their payloads (integers are u64 little-endian):
  *
  *   type 1  write    term | vote | commit | hasAppend u8 | after | entries, encoded, one after the other
- *   type 2  restart  term | vote | commit | base index | base term | keepLog u8: the log restarts after base. Also the first
- *                    record of every new segment, with `keepLog` set, so that older segments can be deleted. Its commit index
- *                    is that of the write in the next record, and is ignored: after a crash that record may be missing with
- *                    its entries
+ *   type 2  restart  term | vote | commit | base index | base term | keepLog u8
+ *                    The log restarts after `base`, the position just before its first entry. Every new segment also begins
+ *                    with this record, with `keepLog` set, so that older segments can be deleted. Replay ignores `commit` here:
+ *                    it belongs to the write in the next record, whose entries may be missing after a crash.
  */
 import { CorruptionError } from '../lib/errors.ts';
 import { type Schema, createCodec, flag, integer, struct } from '../lib/codec/schema.ts';
@@ -98,7 +98,7 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
 export function replayRecord(
   replay: ReplayedLog,
   record: LogRecord,
-  computeLogEnd: (writtenIndex: LogIndex, previousLastIndex: LogIndex) => LogIndex = (appended) => appended,
+  computeLogEnd: (writtenIndex: LogIndex, previousLastIndex: LogIndex) => LogIndex = (writtenIndex) => writtenIndex,
 ): string | undefined {
   if (record.kind === 'restart') {
     replay.hardState = { ...record.hardState, commit: replay.hardState.commit };
@@ -108,8 +108,9 @@ export function replayRecord(
   replay.hardState = record.hardState;
   const { after, entries } = record;
   if (entries === undefined) return undefined;
-  // If older segments were removed, the rest of the log begins here, or further back when this record replaces entries that were
-  // in those segments. The term of such a base is unknown, and the newest snapshot must cover everything before it.
+  // If older segments were removed, the remaining log begins at this record. A later record can move the beginning further back,
+  // if it replaces entries that were in the removed segments. In both cases the term of the new base is unknown, and the newest
+  // snapshot must cover everything up to the base.
   const isLogStartKnown = replay.entries.length > 0 || after <= replay.base.index;
   if (!isLogStartKnown || (replay.base.term === 0 && after < replay.base.index)) {
     replay.base = { index: after, term: 0 };
@@ -117,7 +118,7 @@ export function replayRecord(
   }
   if (after > getLastIndex(replay)) return `entries are missing before ${after + 1}`;
   if (after < replay.base.index) {
-    // This write had to wait for disk space, and a checkpoint covered its beginning meanwhile.
+    // This write had to wait for disk space, and meanwhile a checkpoint covered its first entries.
     replay.entries = entries.filter(({ index }) => index > replay.base.index);
     return undefined;
   }
@@ -132,7 +133,7 @@ export function replayRecord(
  * Replays all records of a log.
  *
  * @param directory the node's directory, for error messages
- * @returns the log, and for each segment the highest index at which the log ended after one of its records
+ * @returns the log, and for each segment the highest last index that the log had while that segment was replayed
  * @throws CorruptionError if a record is malformed or does not fit those before it
  */
 export function replayAll(

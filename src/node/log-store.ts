@@ -28,16 +28,19 @@ export interface RecoveredLog {
   readonly entries: readonly Entry[];
   /** The torn write at the end of the log, which recovery has removed. */
   readonly tornWrite: WalTruncation | undefined;
-  /** The lost part of the log, which this node may have acknowledged. It makes the core abstain from elections. */
+  /** The lost part of the log, which this node may have acknowledged. While it is set, the Raft core abstains from elections. */
   readonly lostLog: LostLog | undefined;
   /** The reason why recovery truncated a damaged log, or undefined if it did not. */
   readonly damage: string | undefined;
 }
 
 export interface LogStoreOptions extends LogOptions {
-  /** The checkpoints, which cover the log up to their position. */
+  /** The checkpoints of the state machine. The newest one covers the log up to `position`. */
   readonly checkpoints: Pick<Checkpoints, 'position'>;
-  /** Whether a failed checksum may have hidden a newer checkpoint. A gap before the log then proves disk damage. */
+  /**
+   * Whether a newer checkpoint may have been skipped because its checksum failed. A gap between the loaded checkpoint and the
+   * start of the log is then reported as disk damage.
+   */
   readonly mayHaveLostCheckpoint?: boolean;
   readonly safetyHooks: Pick<SafetyHooks, 'getLastIndexAfterReplay'>;
 }
@@ -53,7 +56,10 @@ export class LogStore {
   readonly #directory: string;
   readonly #wal: Readonly<Wal>;
   readonly #checkpoints: Pick<Checkpoints, 'position'>;
-  /** The highest index in each segment that has a record. A segment may be deleted once that index is compacted. */
+  /**
+   * The highest log index in each segment. Segments without a record are absent. A segment may be deleted once its highest index
+   * is compacted.
+   */
   readonly #lastIndexBySegment: Map<number, LogIndex>;
   #hardState: HardState;
   /** Segments below this number may be deleted. */
@@ -76,7 +82,7 @@ export class LogStore {
   /**
    * Opens the log below `directory`.
    *
-   * @throws CorruptionError when durable records are damaged and may not be lost, or when the log does not continue the checkpoint
+   * @throws CorruptionError when durable records are damaged and peers cannot restore them, or when the log does not continue the checkpoint
    */
   static open(options: LogStoreOptions): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const openedLog = openLog(options);
@@ -133,8 +139,9 @@ export class LogStore {
   }
 
   /**
-   * Appends one write of the core, whose snapshot must already be installed. The write is durable after {@link sync}. If it fails
-   * because a resource is exhausted ({@link hasFailed} is false), the same write may be retried.
+   * Appends one write of the Raft core. If the write contains a snapshot, the snapshot must already be installed. The write is
+   * durable after {@link sync}. If the call fails because a resource is exhausted ({@link hasFailed} is false), the same write
+   * may be retried.
    *
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
@@ -143,7 +150,8 @@ export class LogStore {
     if (write.lostLog !== undefined)
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
-    // The current segment may have no record yet, because it is new, or because a failed write or a crash followed its header.
+    // Every segment but the first must begin with a restart record. The current segment may have no record yet, because it is
+    // new, or because a write failed or the node crashed right after the segment's header was written.
     const { segment, firstSegment } = this.#wal;
     if (segment > firstSegment && !this.#lastIndexBySegment.has(segment))
       this.#appendRestart(write.snapshot?.position ?? this.#checkpoints.position, true);
@@ -157,12 +165,13 @@ export class LogStore {
   }
 
   /**
-   * Deletes the segments that have no entry after `index`, which a checkpoint must cover. One segment is deleted now, and
+   * Deletes the segments that have no entry after `index`. A checkpoint must cover `index`. One segment is deleted now, and
    * {@link removeNextSegment} deletes the rest.
    */
   compact(index: LogIndex): void {
     assert(index <= this.#checkpoints.position.index, 'A checkpoint must cover the compacted entries');
-    // Every record contains the term and the vote. If the current segment has no record yet, only the previous segment has them.
+    // The newest segment that has a record is always kept, because its last record holds the current term and vote. That is the
+    // previous segment if the current one is still empty.
     this.#firstKeptSegment = Math.max(0, ...this.#lastIndexBySegment.keys());
     for (const [segment, lastIndex] of this.#lastIndexBySegment)
       if (lastIndex > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
@@ -215,8 +224,8 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
 /**
  * Drops the entries that the snapshot covers.
  *
- * @param options.isIncomplete whether records were lost, so that entries which they had replaced may have reappeared
- * @returns false if the log does not continue the snapshot, in which case it restarts after the snapshot
+ * @param options.isIncomplete whether records were lost. Entries that the lost records had overwritten may then have reappeared.
+ * @returns false if the log does not continue the snapshot, in which case the log restarts after the snapshot
  */
 function trimToCheckpoint(
   replay: ReplayedLog,
@@ -230,8 +239,8 @@ function trimToCheckpoint(
     );
   }
   const entryAtSnapshot = replay.entries[snapshot.index - replay.base.index - 1];
-  // The term of the base is unknown if its segment was deleted. An incomplete log is then sure to continue the snapshot only if
-  // its base was committed, because there is only one committed entry at each index (State Machine Safety, Figure 3).
+  // The term of the base is unknown if the base's segment was deleted. An incomplete log is then known to continue the snapshot
+  // only if the base was committed, because there is only one committed entry at each index (State Machine Safety, Figure 3).
   const isBaseTrusted =
     !isIncomplete || replay.base.term === snapshot.term || replay.hardState.commit >= snapshot.index;
   const continuesSnapshot =

@@ -1,6 +1,6 @@
 /**
- * Validates a node that is added as a member, so that a mistyped address is reported at once and not when the node fails to take
- * part.
+ * Validates a request to add a member, so that a mistyped address is reported at once, rather than later when the new member
+ * cannot be reached.
  */
 import { tryParseAddress, formatAddress } from '../net/address.ts';
 import { type MemberChange, listMembers } from '../raft/membership.ts';
@@ -19,7 +19,10 @@ export interface AdditionContext {
   readonly peers: Pick<Peers, 'getClientAddress'>;
 }
 
-/** Returns the reason why an addition is invalid, with the correct command if that is known, or undefined if all are valid. */
+/**
+ * Returns the reason why an addition is invalid, or undefined if all additions are valid. The reason includes the corrected
+ * command line if that is known.
+ */
 export function validateAdditions(node: AdditionContext, changes: readonly MemberChange[]): string | undefined {
   const additions = changes.filter((change) => 'address' in change);
   for (const addition of additions) {
@@ -38,7 +41,7 @@ function validateAddressFormat({ options }: AdditionContext, { address }: Additi
   return undefined;
 }
 
-/** Compares an addition with the members, and with the node's own hello if it has connected already. */
+/** Checks an addition against the existing members, and against the new node's hello if that node has already connected. */
 function findAdditionConflict(
   { options, raft, peers, handshakes }: AdditionContext,
   { node, address }: Addition,

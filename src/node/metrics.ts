@@ -20,7 +20,7 @@ export class Metrics implements NodeMetrics {
   leaderChangeCount = 0;
   readonly #transport: Pick<Transport, 'traffic'>;
   #leader: NodeId = 0;
-  /** The unanswered heartbeat to each peer whose round trip is measured. */
+  /** For each peer, the unanswered heartbeat whose round trip is being measured. */
   readonly #pendingHeartbeats: Map<NodeId, Heartbeat> = new Map();
 
   constructor(transport: Pick<Transport, 'traffic'> = {}) {

@@ -1,6 +1,6 @@
 /**
  * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
- * each member, it also records the id of the data directory with which the member first connected, and the member's newest boot
+ * each member, the file also records the id of the data directory with which the member first connected, and the member's newest boot
  * id.
  *
  *   {"format":3,"founders":[1,2,3],"peers":[{"id":2,"since":0,"incarnation":"…","generation":3,"age":0,"run":7}],"crc32":"…"}
@@ -24,6 +24,7 @@ export interface PeerDirectory extends BootId {
 }
 
 export const PEERS_FILE_VALIDATOR: Validator<{
+  /** The initial members. The property names here are the keys in `peers.json`. */
   readonly founders: readonly NodeId[];
   readonly peers: readonly (PeerDirectory & { readonly id: NodeId })[];
 }> = expectFields({
@@ -64,10 +65,13 @@ export class PeerStore {
     if (fileContents === undefined) this.#write();
   }
 
-  /** Returns the directory of the member that was added at `since`, or undefined if that member has not connected yet. */
-  getDirectory(id: NodeId, since: LogIndex): PeerDirectory | undefined {
+  /**
+   * Returns the directory of the member that was added at index `addedAtIndex`, or undefined if that member has not connected
+   * yet.
+   */
+  getDirectory(id: NodeId, addedAtIndex: LogIndex): PeerDirectory | undefined {
     const peerDirectory = this.#peerDirectories.get(id);
-    return peerDirectory?.since === since ? peerDirectory : undefined;
+    return peerDirectory?.since === addedAtIndex ? peerDirectory : undefined;
   }
 
   /** The members whose directory is known. */
@@ -75,7 +79,7 @@ export class PeerStore {
     return [...this.#peerDirectories.keys()];
   }
 
-  /** Records a member's directory durably. If it throws StorageError, nothing is recorded. */
+  /** Records a member's directory durably. If the write throws StorageError, nothing is recorded. */
   record(id: NodeId, peerDirectory: PeerDirectory): void {
     const previousDirectory = this.#peerDirectories.get(id);
     this.#peerDirectories.set(id, peerDirectory);

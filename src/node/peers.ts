@@ -24,7 +24,7 @@ export interface PeersContext extends EventSink {
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
   readonly quota: Pick<DiskQuota, 'ignoreExhaustion'>;
-  /** The time of the current turn. */
+  /** The time of the current turn (one iteration of the node's main loop). */
   readonly nowMs: number;
 }
 
@@ -32,13 +32,14 @@ export class Peers {
   readonly #node: PeersContext;
   readonly corruptionCheck: CorruptionCheck;
   /**
-   * The peers whose connection broke or is new, so that messages in flight are lost. They have not been reported to the core yet.
+   * The peers whose connection was lost or replaced, so that messages in flight may be lost. These peers have not been reported
+   * to the Raft core yet.
    */
   readonly #unreachablePeers: Set<NodeId> = new Set();
   #clientAddress = '';
   /** The reason why this node has stopped permanently. It is empty while the node works. */
   #alarmReason = '';
-  /** A description of the last connection that lacked the cluster's secret. */
+  /** A description of the last connection that was rejected because it did not present the cluster's secret. */
   #rejectedConnection = { text: '', atMs: -Infinity };
   /** The configuration as of the last {@link adoptConfig}. */
   config: Config;
@@ -121,7 +122,10 @@ export class Peers {
     this.#sendHello(this.#node.handshakes.members);
   }
 
-  /** Sends the hellos that are due, and increments the age of the boot id when that is due. Call it every turn. */
+  /**
+   * Sends the hellos that are due. Also periodically increments the `age` counter in this node's boot id, which lets peers detect
+   * an old copy of the data directory. Call it in every turn.
+   */
   advance(nowMs: number): void {
     const { handshakes, raft, quota } = this.#node;
     this.#sendHello(handshakes.takeDuePeers(nowMs));
@@ -142,6 +146,7 @@ export class Peers {
     const { rejection, isAccepted, isNew } = this.#node.handshakes.handleHello(from, hello);
     if (rejection !== undefined) this.#node.outbox.add(from, rejection);
     if (rejection !== undefined && isNew) this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.reason}`);
+    // The peer knows of a membership change that concerns this node, so this node has been added or removed at some time.
     if (isAccepted && hello.receiverMembershipIndex > 0)
       this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
     if (isAccepted && !hello.isConfirmed) this.#sendHello([from]);
@@ -173,7 +178,7 @@ export class Peers {
       this.#node.logEvent(1, 'alarm', `hears that n${from} has stopped: ${reason}`);
   }
 
-  /** Returns the rejection for a duplicate process that connects as a live peer. */
+  /** Returns the rejection for a second process that connects with the id of a peer that is still running. */
   createDuplicateRejection(peer: NodeId, runId: number, nowMs: number): Envelope {
     const { rejection, isNew } = this.#node.handshakes.rejectDuplicate(peer, runId, nowMs);
     if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses a second n${peer}: ${rejection.reason}`);

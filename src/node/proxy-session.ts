@@ -17,11 +17,12 @@ import { TIMED_OUT } from '../net/request-kinds.ts';
 import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
 
 /**
- * The maximum number of writes that wait for the session, or for capacity in it. Further writes are rejected with `overloaded`.
+ * The maximum number of writes that wait for the session to open, or for a free sequence number. Further writes are rejected with
+ * `overloaded`.
  */
 const WAITING_WRITES_MAX = 65_536;
 
-/** The reply to a client that writes in the session of a node. */
+/** The reply to a client that uses a session id from the range that is reserved for nodes. */
 export const RESERVED_SESSION_REPLY: ErrorReply = createErrorReply(
   'session_expired',
   'This session id is reserved for nodes: open a session, and use its id',
@@ -32,7 +33,9 @@ const OPEN_NODE_SESSION: WriteRequest = {
   command: encodeCommand({ kind: 'openSession', id: NODE_SESSION_ID_MIN }),
 };
 
-/** Returns whether a command opens the session of a node. The id in the command is only a marker, which the leader replaces. */
+/**
+ * Returns whether a command opens a node's proxy session. The id in the command is only a placeholder, which the leader replaces.
+ */
 export function opensNodeSession(bytes: Uint8Array): boolean {
   const command = decodeCommand(bytes);
   return command.kind === 'openSession' && command.id === NODE_SESSION_ID_MIN;
@@ -51,7 +54,7 @@ interface WaitingWrite {
 
 type Submit = (request: WriteRequest, options: SubmitOptions, onReply: (reply: Reply) => void) => void;
 
-/** The session is opened with the first write, and replaced after it has expired in the store. */
+/** The session is opened on the first write. If the session expires in the store, a new one is opened. */
 export class ProxySession {
   readonly #submitToNode: Submit;
   readonly #openRequest: WriteRequest;
@@ -96,8 +99,8 @@ export class ProxySession {
     this.#submitToNode({ kind: 'write', command }, write.options, (reply) => {
       session.end(seq);
       if (reply.kind === 'error' && reply.code === 'session_expired') {
-        // If any attempt might have taken effect, the outcome would have been `unknown`. So it is safe to retry the write in a
-        // new session.
+        // If any attempt might have taken effect, the error code would be `unknown` instead of `session_expired`. So it is safe
+        // to retry the write in a new session.
         if (this.#session === session) this.#session = undefined;
         this.submit(write.request, write.options, write.onReply);
       } else write.onReply(reply);

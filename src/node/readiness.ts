@@ -8,7 +8,10 @@ import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
-/** The leader must respond, and this node catch up, within this time, so that a 600 ms health check still gets the reason. */
+/**
+ * The time within which the leader must respond and this node must catch up. It is short enough that a health check with a 600 ms
+ * timeout still receives the reason why the node is not ready.
+ */
 const READY_TIMEOUT_MS = 500;
 
 export interface ExclusionContext {
@@ -29,7 +32,7 @@ export interface ReadyCheckContext extends ReadinessContext {
 
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies `unavailable` with
- * the reason if that takes too long, or if the node is not a member or is rejected by one.
+ * the reason if that takes too long, if this node is not a member, or if a member rejects this node.
  */
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
   const notReadyReason = findNotReadyReason(node);
@@ -61,7 +64,8 @@ function findNotReadyReason(node: ReadinessContext): string | undefined {
 }
 
 /**
- * Returns the reason why a node is not a member of the cluster or is rejected as one, or undefined if it is an accepted member.
+ * Returns the reason why a node is excluded from the cluster: it is not a member, or its peers reject it. Returns undefined for
+ * an accepted member.
  */
 export function findExclusionReason({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;

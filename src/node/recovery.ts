@@ -1,6 +1,6 @@
 /**
- * Recovers a node from its directory: the newest checkpoint, the log after it, and the state machine. If the data are damaged and
- * peers can restore them, the node quarantines them and starts without data.
+ * Recovers a node from its directory: the newest checkpoint, the log after that checkpoint, and the state machine. If the data
+ * are damaged and peers can restore them, the node quarantines the damaged files and starts without data.
  */
 import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';
@@ -32,7 +32,7 @@ export interface OpenedDirectory {
 /**
  * Opens the directory of a node, which the caller has locked.
  *
- * @throws CorruptionError when it is inconsistent, or damaged and peers cannot restore it; StorageError when it cannot be read;
+ * @throws CorruptionError when the directory is inconsistent, or damaged and peers cannot restore it; StorageError when it cannot be read;
  *   CorruptionAlarmError when its data contradict those of other nodes
  */
 export function openDirectory(options: RecoveryOptions): OpenedDirectory {

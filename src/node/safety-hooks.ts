@@ -15,20 +15,20 @@ export interface SafetyHooks {
   selectSnapshotState(lines: readonly string[]): readonly string[];
 
   /**
-   * Returns the file system that the node uses. It must really sync files, and the directories that contain them (Pillai et al.,
-   * 2014).
+   * Returns the file system that the node uses. That file system must really sync files, and the directories that contain them
+   * (Pillai et al., 2014).
    */
   wrapFileSystem(fs: FileSystem): FileSystem;
 
   /**
-   * Returns whether the node stops permanently after this error. It must after a failed write or sync, because the contents of
-   * the disk are then unknown (Rebello et al., 2020).
+   * Returns whether the node stops permanently after this error. The node must stop after a failed write or sync, because the
+   * contents of the disk are then unknown (Rebello et al., 2020).
    */
   shouldStopAfter(error: unknown): boolean;
 
   /**
-   * Returns whether the node waits after this error and later continues by itself. It does when space, file descriptors or memory
-   * run out.
+   * Returns whether the node waits after this error and later continues by itself. That is correct when disk space, file
+   * descriptors or memory have run out.
    */
   shouldWaitAfter(error: StorageError): boolean;
 
@@ -39,14 +39,15 @@ export interface SafetyHooks {
   getLastIndexAfterReplay(writtenIndex: LogIndex, previousLastIndex: LogIndex): LogIndex;
 
   /**
-   * Returns whether a member presents the directory id that was recorded for it. With a new directory it has lost its votes and
-   * acknowledgements (§5.2, §5.4).
+   * Returns whether a member presents the directory id that was recorded for it. A member with a new directory has lost its votes
+   * and acknowledgements (§5.2, §5.4).
    */
   isSameDirectory(recorded: string, presented: string): boolean;
 
   /**
-   * Returns whether a member's directory contains the last boot id that this node has recorded for it. Otherwise it is an old copy, which lacks votes
-   * and acknowledgements, or two processes run on copies of one directory and may vote differently (§5.2, §5.4).
+   * Returns whether a member's directory contains the last boot id that this node has recorded for that member. If not, there are
+   * two possible causes. The directory may be an old copy, which lacks votes and acknowledgements. Or two processes run on copies
+   * of one directory, and may vote differently (§5.2, §5.4).
    *
    * @param bootIds the most recent boot ids of the directory, oldest first
    */

@@ -53,7 +53,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
   };
 }
 
-/** Builds the status with its `local` part. `timerTotalMs` is the duration for which the node's timer was set. */
+/** Builds the status including its `local` part. `timerTotalMs` is the full duration of the node's current timer. */
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number): Required<NodeStatus> {
   // The keys are read first, because an unreadable key stops the node, and the status must report that.
   const recentKeys = readRecentKeys(node);

@@ -1,6 +1,6 @@
 /**
- * The checkpoints of a replica. Each holds the state up to a position of the log, and the configuration there. The engine's
- * {@link CheckpointStore} decides how they are stored.
+ * The checkpoints of a replica. Each holds the state up to a log position, and the cluster configuration at that position. The
+ * engine's {@link CheckpointStore} decides how checkpoints are stored.
  */
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
@@ -75,7 +75,10 @@ export class Checkpoints {
     return (bytes + historyBytes) * BASE64_FACTOR + count * LINE_OVERHEAD_BYTES;
   }
 
-  /** Returns the most that the engine's next compaction can write: its two upper levels, but never more than all data. */
+  /**
+   * Returns the maximum number of bytes that the next LSM compaction can write: the size of levels 0 and 1, but never more than
+   * the size of all data.
+   */
   estimateMergeBytes({ bytes, historyBytes }: StoreReader): number {
     const { stats } = this.engine;
     if (stats.kind === 'memory') return 0;

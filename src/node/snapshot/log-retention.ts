@@ -1,7 +1,7 @@
 /**
  * Chooses how much of the log a leader keeps after it has saved a snapshot. A follower that installs an earlier snapshot needs
- * the entries after that snapshot. If they were compacted in the meantime, the follower would need one snapshot after another
- * forever. So compaction waits for such followers, within limits.
+ * the entries after that snapshot. If those entries were compacted in the meantime, the follower would need another snapshot, and
+ * this could repeat forever. So compaction waits for such followers, within limits.
  */
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
@@ -9,12 +9,12 @@ import type { PeerProgress } from '../../raft/messages.ts';
 
 /** Compaction does not wait for a follower that has made no progress for this long. */
 const CATCH_UP_TIMEOUT_MS = 60_000;
-/** The log reaches back at most this many snapshots. Several may be saved while one is being sent. */
+/** The retained log reaches back at most this many snapshots. The leader may save several snapshots while it sends one. */
 const SNAPSHOTS_MAX = 4;
 /** A log that is kept for followers is also in memory, so its size is limited, both in bytes and as a multiple of the data. */
 const KEPT_BYTES_MAX = 2 ** 31;
 const KEPT_RATIO_MAX = 4;
-/** The size limit of that log is never lower than this, however small the store is. */
+/** The size limit of the retained log is never lower than this, however small the store is. */
 const KEPT_BYTES_MIN = 2 ** 28;
 
 interface CatchUpProgress {
@@ -39,18 +39,18 @@ export interface RetentionView extends SavedSnapshot {
   readonly spareBytes: number;
   /** The progress of the followers. The list is empty unless this node leads. */
   readonly peers: readonly PeerProgress[];
-  /** For each follower that is being sent a snapshot, the index at which its log will begin. */
+  /** For each follower that is being sent a snapshot, the last index of that snapshot. */
   readonly indexesBeingSent: ReadonlyMap<NodeId, LogIndex>;
 }
 
 export class LogRetention {
   /** The last indexes of the newest snapshots since the node started. */
   readonly #snapshotIndexes: LogIndex[] = [];
-  readonly #catchingUp: Map<NodeId, CatchUpProgress> = new Map();
+  readonly #catchingUpPeers: Map<NodeId, CatchUpProgress> = new Map();
 
   /** Records that a follower has installed a snapshot that ends at `index`. */
   recordDelivery(peer: NodeId, index: LogIndex, nowMs: number): void {
-    this.#catchingUp.set(peer, { match: index, lastProgressMs: nowMs });
+    this.#catchingUpPeers.set(peer, { match: index, lastProgressMs: nowMs });
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot was saved. */
@@ -58,19 +58,22 @@ export class LogRetention {
     const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = view;
     const defaultIndex = Math.max(0, snapshotIndex - trailingEntries);
     this.#updateCatchingUp(view);
-    const neededIndexes = [...indexesBeingSent.values(), ...[...this.#catchingUp.values()].map(({ match }) => match)];
+    const neededIndexes = [
+      ...indexesBeingSent.values(),
+      ...[...this.#catchingUpPeers.values()].map(({ match }) => match),
+    ];
     const earliestIndex = Math.min(
       this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),
     );
-    const usualBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
-    const isWithinSizeLimit = view.walBytes <= Math.min(usualBytesMax, spareBytes);
+    const retainedBytesMax = Math.min(KEPT_BYTES_MAX, Math.max(KEPT_BYTES_MIN, dataBytes * KEPT_RATIO_MAX));
+    const isWithinSizeLimit = view.walBytes <= Math.min(retainedBytesMax, spareBytes);
     return Math.min(defaultIndex, ...neededIndexes.filter((index) => isWithinSizeLimit && index >= earliestIndex));
   }
 
   /**
-   * Records a snapshot, and returns the index of the one {@link SNAPSHOTS_MAX} before it, or 0 until there are that many. Large
-   * stores save their snapshots farther apart.
+   * Records a snapshot. Returns the index of the snapshot that was saved {@link SNAPSHOTS_MAX} snapshots earlier, or 0 if there
+   * are not that many yet. The indexes must be recorded because the distance between snapshots grows with the store.
    */
   #recordSnapshot(snapshotIndex: LogIndex): LogIndex {
     this.#snapshotIndexes.push(snapshotIndex);
@@ -82,11 +85,11 @@ export class LogRetention {
   /** Drops followers that were removed, have caught up, or make no progress. */
   #updateCatchingUp(view: RetentionView): void {
     const defaultIndex = Math.max(0, view.snapshotIndex - view.trailingEntries);
-    for (const [id, state] of this.#catchingUp) {
+    for (const [id, state] of this.#catchingUpPeers) {
       const match = view.peers.find((peer) => peer.id === id)?.match;
       if (match !== undefined && match > state.match) Object.assign(state, { match, lastProgressMs: view.nowMs });
       const isStuck = view.nowMs - state.lastProgressMs > CATCH_UP_TIMEOUT_MS;
-      if (match === undefined || state.match >= defaultIndex || isStuck) this.#catchingUp.delete(id);
+      if (match === undefined || state.match >= defaultIndex || isStuck) this.#catchingUpPeers.delete(id);
     }
   }
 }

@@ -29,7 +29,7 @@ export interface TransferEnd {
 }
 
 interface IncomingSnapshot extends ArrivedSnapshot {
-  /** The number that the leader gave to the latest transfer of which a part was received. */
+  /** The id that the leader assigned to the transfer. It is taken from the most recently received part. */
   readonly transfer: number;
   /** Whether the snapshot is complete, verified, and passed to the core. */
   readonly hasArrived: boolean;
@@ -48,8 +48,8 @@ export class SnapshotReceiver {
   /** The snapshot that is arriving or has arrived, until {@link endTransfer} is called. */
   incoming: IncomingSnapshot | undefined;
 
-  constructor(storage: Pick<Checkpoints, 'receive'>) {
-    this.#checkpoints = storage;
+  constructor(checkpoints: Pick<Checkpoints, 'receive'>) {
+    this.#checkpoints = checkpoints;
   }
 
   /** The snapshot that has fully arrived, until {@link endTransfer} is called. */
@@ -132,7 +132,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Returns the file that a part belongs to, or undefined if a newer snapshot is arriving or a snapshot waits to be installed.
+   * Returns the file that a part belongs to. Returns undefined if a newer snapshot is arriving, or if a snapshot is waiting to be
+   * installed.
    */
   #selectFile(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transfer, position, totalBytes } = part;

@@ -2,7 +2,7 @@
  * Sends snapshots to followers (§7), with at most one transfer per follower. Parts are sent in order, each in its own frame, and
  * only a few at a time, so that heartbeats pass between them. Parts that the receiver already has are skipped.
  *
- *   verify ──► offer ──► send ──► wait for the end, which comes when the snapshot is installed
+ *   verify ──► offer ──► send ──► wait for `snapshotEnd`, which the receiver sends after installing
  *                ▲         │
  *                └─────────┘   after a loss, a timeout or a new connection: request the receiver's offset
  *
@@ -22,8 +22,8 @@ type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 /** The window of bytes in flight to one follower is limited, because heartbeats wait behind those bytes on a slow link. */
 const IN_FLIGHT_BYTES_MAX = 2 ** 20;
 /**
- * The window shrinks to this size after a loss, since the parts after a lost one are wasted. It then grows by the number of bytes
- * that are acknowledged.
+ * The window shrinks to this size after a part is lost, since the receiver discards all parts that follow a lost one. The window
+ * then grows by the number of bytes that are acknowledged.
  */
 const IN_FLIGHT_BYTES_MIN = 2 ** 17;
 /** If no response arrives within this timeout, the sender requests the follower's offset. The timeout doubles each time. */
@@ -33,10 +33,16 @@ const PROBE_MS_MAX = 1000;
 const IDLE_TIMEOUT_MS = 10_000;
 /** The transfer is aborted if the follower responds, but makes no progress for this long. */
 const PROGRESS_TIMEOUT_MS = 60_000;
-/** The time limit of the installation, during which the follower need not respond. It grows with the size of the snapshot. */
+/**
+ * The time limit for installing the snapshot, during which the follower need not respond. The limit grows with the size of the
+ * snapshot.
+ */
 const INSTALL_MS_MIN = 30_000;
 const INSTALL_MS_PER_MIB = 100;
-/** After a rejection, the sender waits this long before it ends the transfer. */
+/**
+ * After the follower rejects a snapshot, the sender waits this long before it ends the transfer, so that the core does not retry
+ * at once.
+ */
 const REJECTION_DELAY_MS = 10_000;
 /** A snapshot that arrives damaged this many times counts as rejected. */
 const DAMAGED_TRANSFERS_MAX = 3;
@@ -51,7 +57,10 @@ interface OpenSnapshot {
 interface OutgoingTransfer {
   readonly term: Term;
   readonly source: OpenSnapshot;
-  /** The transfer number changes after each loss, so that late responses are recognized. */
+  /**
+   * The id of the current attempt. It changes whenever the transfer restarts, so that late responses to an earlier attempt are
+   * ignored.
+   */
   transfer: number;
   /** The number of bytes that the follower has acknowledged. */
   ackedBytes: number;
@@ -89,12 +98,13 @@ export class SnapshotSender {
   #nextTransferNumber = 1;
 
   /**
-   * Begins a transfer. If a transfer to this peer is in progress, it continues instead, as long as the log still has the entries
-   * after its snapshot. A slow transfer would never end if it restarted for each newer snapshot.
+   * Begins a transfer. If a transfer to this peer is already in progress, and the log still has the entries after its snapshot,
+   * that transfer continues instead. A slow transfer would never end if it restarted for each newer snapshot.
    *
-   * @param snapshot the snapshot to send. The sender opens it, unless another transfer already has, and closes it later
+   * @param snapshot the snapshot to send. The sender opens it, unless it is already open for another transfer, and closes it
+   * later
    * @param snapshot.logBase the index just before the first entry of the log
-   * @returns whether a transfer began
+   * @returns whether a new transfer began
    */
   start(
     to: NodeId,
@@ -153,7 +163,7 @@ export class SnapshotSender {
     if (outgoing === undefined || offset > outgoing.source.reader.totalBytes) return;
     const { ackedBytes, nextOffset, isProbing } = outgoing;
     if (!isProbing && offset <= ackedBytes) {
-      // The receiver skipped a part, because one before it was lost.
+      // The same offset was acknowledged twice: the receiver discarded a part, because an earlier part was lost.
       if (offset === ackedBytes && nextOffset > ackedBytes) this.#restart(outgoing, nowMs);
       return;
     }
@@ -224,7 +234,7 @@ export class SnapshotSender {
     return deadlineMs;
   }
 
-  /** The index at which the log of each follower will begin after its transfer. */
+  /** For each follower that is being sent a snapshot, the last index of that snapshot. */
   get indexesBeingSent(): ReadonlyMap<NodeId, LogIndex> {
     return new Map([...this.#transfers].map(([peer, { source }]) => [peer, source.position.index]));
   }

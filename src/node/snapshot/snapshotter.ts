@@ -19,12 +19,15 @@ import type { SnapshotTransfer } from './transfer.ts';
 
 /** This many entries before a snapshot stay in the log, so that a follower that is slightly behind needs no snapshot. */
 const TRAILING_ENTRIES = 10_000;
-/** The trailing entries are limited to this size, or to this fraction of a snapshot if that is more. */
+/**
+ * The trailing entries are limited to `TRAILING_BYTES`, or to the fraction `TRAILING_RATIO` of the snapshot's size if that is
+ * more.
+ */
 const TRAILING_BYTES = 4 * 2 ** 20;
 const TRAILING_RATIO = 1 / 8;
 /**
- * A snapshot is due when the log reaches this size, however few entries it has, or the size of the snapshot if that is larger.
- * Until then, the whole log is kept in memory.
+ * A snapshot is due when the log is larger than both this limit and the snapshot itself, however few entries the log has. Until
+ * then, the whole log is kept in memory.
  */
 const LOG_BYTES_MAX = 16 * 2 ** 20;
 /** On a small disk a snapshot is due earlier, but not before the log has reached this fraction of the snapshot's size. */
@@ -35,8 +38,8 @@ const FULL_DISK_INTERVAL_MS = 1000;
 const REQUESTS_MAX = 64;
 
 /**
- * After each slice of a snapshot that is not urgent, the snapshot pauses for this multiple of the slice's duration, so that the
- * thread can serve clients.
+ * After writing a slice of a snapshot that is not urgent, the snapshotter pauses for this multiple of the slice's duration, so
+ * that the thread can serve clients.
  */
 const PAUSE_FACTOR = 2;
 /** The time limit for the slices of one turn, when the log grows so fast that one slice is not enough. */
@@ -64,7 +67,7 @@ export interface SnapshotterContext extends EventSink {
     DiskQuota,
     'spareBytes' | 'failureReason' | 'isPaused' | 'isInstalling' | 'tryInBackground' | 'markResumed'
   >;
-  readonly snapshots: Pick<SnapshotTransfer, 'computeLogFloor'>;
+  readonly snapshots: Pick<SnapshotTransfer, 'computeCompactionIndex'>;
   readonly busyHeartbeat: Pick<BusyHeartbeat, 'finishWork'>;
   /** The time of the current turn. */
   readonly nowMs: number;
@@ -79,7 +82,7 @@ export class Snapshotter {
   #pauseUntilMs: number | undefined;
   /** The size of the entries that were applied since the last snapshot began. */
   #loggedBytes = 0;
-  #lastBeganMs = -Infinity;
+  #lastStartMs = -Infinity;
 
   constructor(node: SnapshotterContext) {
     this.#node = node;
@@ -128,14 +131,14 @@ export class Snapshotter {
     return this.#pauseUntilMs ?? Infinity;
   }
 
-  /** Requests a snapshot of the current state, and compaction of the whole log before it. `done` is called once. */
-  request(done: (reply: Reply) => void): void {
+  /** Requests a snapshot of the current state, and compaction of the whole log before it. `onReply` is called once. */
+  request(onReply: (reply: Reply) => void): void {
     if (this.#requests.length >= REQUESTS_MAX)
-      return done(createErrorReply('unavailable', 'Too many compaction requests are waiting'));
-    this.#requests.push(done);
+      return onReply(createErrorReply('unavailable', 'Too many compaction requests are waiting'));
+    this.#requests.push(onReply);
   }
 
-  /** Does a slice of the snapshot and of the engine's background work. */
+  /** Writes the next slice of the snapshot, and does some of the engine's background work. */
   work(): void {
     const { quota, checkpoints, env, nowMs } = this.#node;
     const startMs = env.nowMs();
@@ -184,7 +187,7 @@ export class Snapshotter {
     const requests = [...(this.#currentSnapshot?.requests ?? []), ...this.#requests];
     this.#currentSnapshot = undefined;
     this.#requests = [];
-    for (const done of requests) done(rejection);
+    for (const onReply of requests) onReply(rejection);
   }
 
   #beginIfDue(nowMs: number): void {
@@ -195,7 +198,7 @@ export class Snapshotter {
     const term = raft.log.term(applied);
     const requests = this.#requests;
     if (applied <= newestIndex || term === undefined) {
-      // Nothing was applied since the newest snapshot, so that one satisfies the requests.
+      // Nothing was applied since the newest snapshot, so the existing snapshot satisfies the requests.
       this.#loggedBytes = 0;
       this.#requests = [];
       if (requests.length > 0) this.#onSaved(newestIndex, requests, nowMs);
@@ -214,7 +217,7 @@ export class Snapshotter {
       requests,
     };
     this.#loggedBytes = 0;
-    this.#lastBeganMs = nowMs;
+    this.#lastStartMs = nowMs;
     this.#requests = [];
   }
 
@@ -225,20 +228,20 @@ export class Snapshotter {
       return true;
     const estimatedBytes = this.#estimatedBytes;
     if (this.#loggedBytes >= Math.max(LOG_BYTES_MAX, estimatedBytes)) return true;
-    if (quota.spareBytes <= 0 && nowMs < this.#lastBeganMs + FULL_DISK_INTERVAL_MS) return false;
+    if (quota.spareBytes <= 0 && nowMs < this.#lastStartMs + FULL_DISK_INTERVAL_MS) return false;
     return this.#loggedBytes >= Math.max(quota.spareBytes / 4, estimatedBytes * LOG_RATIO_MIN);
   }
 
   /** Replies to the requests for a snapshot that has become durable, and compacts the log. */
   #onSaved(snapshotIndex: LogIndex, requests: SnapshotInProgress['requests'], nowMs: number): void {
     const { raft, logStore, snapshots, options, quota } = this.#node;
-    for (const done of requests) done({ kind: 'ok', index: snapshotIndex });
+    for (const onReply of requests) onReply({ kind: 'ok', index: snapshotIndex });
     const { snapshotEntries } = options;
     const entriesMax = Math.min(options.trailingEntries ?? TRAILING_ENTRIES, snapshotEntries);
-    const usualBytesMax = Math.max(TRAILING_BYTES, this.#estimatedBytes * TRAILING_RATIO);
-    const bytesMax = Math.min(usualBytesMax, quota.spareBytes / 8);
+    const preferredBytesMax = Math.max(TRAILING_BYTES, this.#estimatedBytes * TRAILING_RATIO);
+    const bytesMax = Math.min(preferredBytesMax, quota.spareBytes / 8);
     const trailingEntries = requests.length > 0 ? 0 : raft.log.countBefore(snapshotIndex, entriesMax, bytesMax);
-    const index = snapshots.computeLogFloor({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
+    const index = snapshots.computeCompactionIndex({ nowMs, snapshotIndex, trailingEntries, snapshotEntries });
     raft.step(nowMs, { kind: 'compact', index });
     logStore.compact(index);
   }

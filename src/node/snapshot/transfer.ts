@@ -85,7 +85,7 @@ export class SnapshotTransfer {
     const { checkpoints, snapshotter, raft, machine } = this.#node;
     // An earlier attempt has already installed the snapshot.
     if (checkpoints.position.index >= index) return;
-    // An older snapshot in progress would otherwise be finished after this one.
+    // Otherwise an older snapshot that is still being saved would be completed after the received one.
     snapshotter.abort();
     checkpoints.install(defined(this.receiver.arrived, 'the snapshot that the core has accepted').file, machine);
     raft.step(this.#node.nowMs, { kind: 'applied', index });
@@ -127,8 +127,8 @@ export class SnapshotTransfer {
   #send(nowMs: number): void {
     const { raft, env, checkpoints } = this.#node;
     const { term, peers } = raft.status;
-    // The core may probe a follower again during a long transfer, which continues meanwhile. Once the follower accepts entries of the
-    // log, it needs no snapshot.
+    // During a long transfer, the core may put the follower back into probe mode, and the transfer still continues. A follower
+    // needs no snapshot only once it accepts log entries (replicate mode).
     const laggingPeers = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
     // A follower's first acknowledgement of an entry may arrive before its acknowledgement of the snapshot.
     for (const [peer, index] of this.sender.indexesBeingSent)
@@ -142,7 +142,7 @@ export class SnapshotTransfer {
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot. */
-  computeLogFloor(saved: SavedSnapshot): LogIndex {
+  computeCompactionIndex(saved: SavedSnapshot): LogIndex {
     const { raft, logStore, machine, quota } = this.#node;
     this.sender.closeUnused(saved.snapshotIndex);
     const { peers } = raft.status;
