@@ -148,7 +148,7 @@ export class Peers {
     if (rejection !== undefined && isNew) this.#node.logEvent(1, 'rejectPeer', `refuses n${from}: ${rejection.reason}`);
     // The peer knows of a membership change that concerns this node, so this node has been added or removed at some time.
     if (isAccepted && hello.receiverMembershipIndex > 0)
-      this.#node.raft.step(this.#node.nowMs, { kind: 'removedBefore' });
+      this.#node.raft.step(this.#node.nowMs, { kind: 'previouslyRemoved' });
     if (isAccepted && !hello.isConfirmed) this.#sendHello([from]);
     this.#reportRejection();
   }

@@ -30,8 +30,8 @@ export class Candidate implements RoleState {
     this.#core = core;
     this.#transitions = transitions;
     this.#term = isPreVote ? core.term + 1 : core.term;
-    // A request for real votes is sent only once the term and the log that it names are durable. A candidate that forgot its term
-    // in a crash could win the same term twice, with two different logs. A pre-vote depends on no write.
+    // A real vote request is sent only once the candidate's term and log are durable. A candidate that forgot its term in a crash
+    // could win the same term twice, with two different logs. A pre-vote request does not have to wait for a write.
     const { last } = core.log;
     const body: MessageBody =
       transfer === undefined ? { kind: 'vote', isPreVote, last } : { kind: 'vote', isPreVote, last, transfer };

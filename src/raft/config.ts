@@ -18,7 +18,10 @@ export interface RaftOptions {
   readonly baseConfig?: Config;
   /** The log entries after `base`. */
   readonly entries: readonly Entry[];
-  /** The lost entries that this node may have acknowledged. It abstains from elections until they are restored. */
+  /**
+   * Describes entries that the disk has lost and that this node may have acknowledged. The node abstains from elections until
+   * they are restored.
+   */
   readonly lostLog?: LostLog | undefined;
   /** The source of election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
   readonly random: DelaySource;
@@ -62,8 +65,9 @@ export interface RaftConfig {
   readonly timeoutOffset: number;
   readonly timeoutSpread: number;
   /**
-   * Pre-vote (thesis §9.6): a node increments its term only after a majority has confirmed that it could win. Like the next two
-   * settings, it improves availability, and is switched off only to teach the algorithm of the paper. Lease reads need all three.
+   * Pre-vote (thesis §9.6): a node increments its term only after a majority has confirmed that it could win. Pre-vote,
+   * `checkQuorum` and `stickiness` improve availability, and are switched off only to teach the algorithm of the paper. Lease
+   * reads need all three.
    */
   readonly preVote: boolean;
   /** Check-quorum (thesis §6.2): a leader steps down when no majority has replied to it for an election timeout. */

@@ -28,7 +28,7 @@ import type {
 import type { RoleCause } from './role-cause.ts';
 import { RULES, type Rules } from './rules.ts';
 
-/** For this many election timeouts, a node with a slow disk lets other nodes campaign first. */
+/** A node with a slow disk lets other nodes campaign first. This backoff lasts this many election timeouts. */
 const BACKOFF_ELECTIONS = 10;
 /** While a node lets others campaign first, its election timeout is longer by this multiple of `electionMs`. */
 const BACKOFF_TIMEOUT_OFFSET = 2;
@@ -86,7 +86,7 @@ export class Core {
   readonly stickiness: LeaderStickiness;
   /**
    * The pending request to transfer leadership. It outlives the leader role, because this node learns whether the target has won
-   * only after it has stepped down, at `steppedDownMs`.
+   * only after stepping down. `steppedDownMs` is the time of that step-down.
    */
   pendingTransfer: { readonly id: number; readonly to: NodeId; steppedDownMs: number | undefined } | undefined;
   readonly #random: DelaySource;
@@ -104,7 +104,7 @@ export class Core {
   isQuiesced = false;
   /** Whether this node cannot write because it has run out of disk space, file descriptors or memory. */
   isExhausted = false;
-  /** Whether a request at this node waits for entries to be applied. */
+  /** Whether a client request on this node is waiting for entries to be applied. */
   hasWaitingRequest = false;
   /** When the host last reported {@link isExhausted}. */
   #exhaustionReportedMs = -Infinity;
@@ -176,9 +176,9 @@ export class Core {
   }
 
   /**
-   * Whether this node is the only voter, and that configuration is committed. Then no other node can be elected without its vote.
-   * False while the node abstains (rule `mustAbstain`): it may be replaying an old part of the log, in which it was the only
-   * voter.
+   * Whether this node is the only voter, and that configuration is committed. Then no other node can be elected without this
+   * node's vote. It is false while the node abstains (rule `mustAbstain`), because the node may be replaying an old part of the
+   * log, in which it was the only voter.
    */
   get isOnlyVoter(): boolean {
     const { last, commit, configIndex } = this.log;
@@ -208,7 +208,10 @@ export class Core {
     this.#hasHardStateChanged = true;
   }
 
-  /** Why this replica abstains from elections, if it may have lost votes or acknowledged entries. */
+  /**
+   * The reason why this replica abstains from elections: it may have lost votes or acknowledged entries. It is undefined if the
+   * replica does not abstain.
+   */
   get abstainReason(): string | undefined {
     const lostLog = this.#lostLog;
     const { last } = this.log;
@@ -250,7 +253,7 @@ export class Core {
     return true;
   }
 
-  /** Lets this node vote again once its log is as up to date as the lost one. */
+  /** Lets this node vote again once its log is at least as up to date as the log that it lost. */
   #clearRestoredLoss(): void {
     if (this.abstainReason !== undefined) return;
     this.#lostLog = undefined;
@@ -275,7 +278,9 @@ export class Core {
     return this.#ids.uint32();
   }
 
-  /** Records whether the host has run out of a resource. Waiting for the resource does not count as disk latency. */
+  /**
+   * Records whether the host has run out of a resource. The time spent waiting for the resource does not count as disk latency.
+   */
   setExhausted(isExhausted: boolean): void {
     this.isExhausted = isExhausted;
     this.#exhaustionReportedMs = this.nowMs;
@@ -313,9 +318,10 @@ export class Core {
   }
 
   /**
-   * Replies to a leader, whose lease may depend on the reply. With lease reads, a node that has never run before holds the reply
-   * until its first write is durable. Otherwise it could crash, restart as if it had never run, and break its promise not to
-   * vote.
+   * Replies to a leader, whose lease may depend on the reply: by replying, this node promises not to vote for an election
+   * timeout. A restarted node keeps that promise, but a node that has never run before votes at once. So with lease reads, a new
+   * node holds the reply until its first write is durable. Otherwise it could crash, restart as if it had never run, and break
+   * the promise.
    */
   replyToLeader(to: NodeId, body: MessageBody): void {
     if (this.config.leaseReads && this.#isFresh && this.#persistedSeq === 0) this.sendWhenDurable(to, body);
@@ -353,9 +359,9 @@ export class Core {
 
   /** Replaces the beginning of the log with a snapshot. The next write passes the snapshot to the host. */
   installSnapshot(position: LogPosition, config: Config, keepLog: boolean): void {
-    // The log on disk may differ from the log in memory: the entries that match the snapshot may not have been given to the host
-    // yet, or the next write may already contain a snapshot that discards the log. In both cases the log on disk must be
-    // discarded.
+    // The log on disk may differ from the log in memory in two ways. The entries that match the snapshot may not have been given
+    // to the host yet. Or the next write may already contain a snapshot that discards the log. In both cases the log on disk must
+    // be discarded.
     const keepsLogOnDisk =
       keepLog && this.log.isWriteIssued(position.index + 1) && this.#pendingSnapshot?.keepLog !== false;
     this.log.reset(position, config, keepLog, this.#term);

@@ -1,5 +1,5 @@
 /**
- * The entries of a log in memory. The list stores the chunk and offset of each entry, and creates {@link Entry} objects on
+ * The entries of a log in memory. The list stores the chunk (byte buffer) and offset of each entry, and creates {@link Entry} objects on
  * demand. A node keeps hundreds of thousands of entries, and if each were a long-lived object, V8's garbage collector would copy
  * it twice before promoting it to the old generation.
  */

@@ -31,8 +31,8 @@ export class FollowerReads {
   #leader: NodeId = 0;
   #term: Term = 0;
   /**
-   * The ids start at a random value. An id from before a restart must not be reused, because a late reply to the old request
-   * would give too low a read index.
+   * The next request id. The ids start at a random value. An id from before a restart must not be reused, because a late reply to
+   * the old request would give a read index that is too low.
    */
   #nextId: number | undefined;
 
@@ -40,7 +40,7 @@ export class FollowerReads {
     this.#core = core;
   }
 
-  /** The leader must be known when reads are added. */
+  /** Adds reads. It must be called only while the leader is known. */
   addReads(ids: readonly number[]): void {
     const { leader, term } = this.#core;
     this.#rejectIfLeaderChanged();

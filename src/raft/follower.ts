@@ -138,8 +138,8 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Starts an election because the leader transfers leadership to this node (thesis §3.10). It skips the pre-vote, which voters
-   * that still hear from the leader would reject.
+   * Starts an election because the leader transfers leadership to this node (thesis §3.10). The pre-vote is skipped, because
+   * voters that still hear from the leader would reject it.
    */
   #handleTimeoutNow(message: MessageOf<'timeoutNow'>): void {
     const core = this.#core;
@@ -155,19 +155,20 @@ export class Follower implements RoleState {
   #handleAppend(message: MessageOf<'append'>): void {
     const { log, rules } = this.#core;
     const { prev, entries, from, round } = message;
-    // A leader's log has no gaps, and its terms never decrease. Anything else is a bug in the sender, and must not reach the
-    // disk.
+    // A leader's log has no gaps, and its terms never decrease. An append that violates this comes from a bug in the sender, and
+    // must not reach the disk.
     const problem = this.#validateAppend(message);
     if (problem !== undefined) return this.#core.drop(message, problem);
-    // Committed entries never change (§5.4.3). If the leader has different ones, some node has lost data, so this node stops and
-    // keeps its own.
+    // Committed entries never change (§5.4.3). If the leader has different entries, some node has lost data, so this node stops
+    // and leaves its own log untouched.
     const conflictingEntry = this.#findCommittedConflict(entries);
     if (conflictingEntry !== undefined) return this.#stopOnConflict(from, conflictingEntry);
     this.#core.recordJoin(prev);
-    // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries before
-    // our base are committed, so the leader has the same ones (Leader Completeness, §5.4.3).
-    const isBehindBase = prev.index < log.base.index;
-    if (!isBehindBase && !rules.matchesPrevious(log.term(prev.index), prev.term)) {
+    // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries
+    // before the base of the log (its last compacted entry) are committed, so the leader has the same ones (Leader Completeness,
+    // §5.4.3).
+    const isPrevCompacted = prev.index < log.base.index;
+    if (!isPrevCompacted && !rules.matchesPrevious(log.term(prev.index), prev.term)) {
       const hint = log.findConflictHint(Math.min(prev.index, log.last.index), prev.term);
       const ownTerm = log.term(prev.index);
       const reason =
@@ -175,16 +176,16 @@ export class Follower implements RoleState {
           ? `entry ${prev.index} is missing, the log ends at ${log.last.index}`
           : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
       this.#core.emitEvent({ kind: 'reject', peer: from, reason });
-      const reject = { kind: 'appendReject', rejectedIndex: prev.index, hint, round } as const;
+      const rejection = { kind: 'appendReject', rejectedIndex: prev.index, hint, round } as const;
       // After this reply the leader no longer counts the lost entries as acknowledged, so the loss must be durable first.
-      if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, reject);
-      return this.#core.sendWhenDurable(from, { ...reject, hasLostEntries: true });
+      if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, rejection);
+      return this.#core.sendWhenDurable(from, { ...rejection, hasLostEntries: true });
     }
     // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends have added.
     const ownLastIndex = log.last.index;
     const configIndex = log.configIndex;
     log.markVerified(message.term, Math.max(prev.index, log.base.index));
-    this.#mergeEntries(isBehindBase ? entries.filter((entry) => entry.index > log.base.index) : entries);
+    this.#mergeEntries(isPrevCompacted ? entries.filter((entry) => entry.index > log.base.index) : entries);
     if (log.configIndex !== configIndex) this.#reportConfigChange(from, configIndex);
     // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old leader.
     const verifiedIndex = rules.verifiedIndex({
@@ -204,7 +205,7 @@ export class Follower implements RoleState {
 
   /**
    * Handles the leader's notice that this node's disk has lost acknowledged entries up to `index`. The node then abstains from
-   * elections (rule `mustAbstain`), and its next rejection makes the leader send the entries again.
+   * elections (rule `mustAbstain`). Its next `appendReject` confirms the loss, which makes the leader send the entries again.
    */
   #handleLossNotice(message: MessageOf<'lossNotice'>): void {
     const core = this.#core;
@@ -221,7 +222,10 @@ export class Follower implements RoleState {
       });
   }
 
-  /** Returns why an append is malformed, regardless of the log, or undefined if it is well-formed. */
+  /**
+   * Returns the reason why an append is malformed, or undefined if it is well-formed. The check does not depend on this node's
+   * log.
+   */
   #validateAppend({ prev, entries, term }: MessageOf<'append'>): string | undefined {
     let last = prev;
     for (const entry of entries) {
@@ -252,7 +256,8 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Reports a new configuration or a rollback. A configuration is in effect from when it is appended until it is truncated (§6).
+   * Reports a new configuration or a rollback. A configuration takes effect when its entry is appended, and is rolled back if
+   * that entry is truncated (§6).
    */
   #reportConfigChange(leader: NodeId, previousIndex: LogIndex): void {
     const { log } = this.#core;

@@ -1,13 +1,16 @@
 /**
- * Messages that wait until a write is durable (Figure 2, "persistent state"), and are then sent in order. Of several messages with
- * the same purpose that wait for the same write, only the newest is kept, so that their number is bounded however slow the disk is.
+ * Messages that wait until a write is durable (Figure 2, "persistent state"), and are then sent in order. If several messages
+ * with the same purpose wait for the same write, only the newest is kept. This bounds the number of held messages, however slow
+ * the disk is.
  */
 import type { NodeId, Term } from './entry.ts';
 import type { Message } from './messages.ts';
 
 interface HeldMessage {
   readonly message: Message;
-  /** The sequence number of the write that must be durable first. It is undefined until the next drain assigns it. */
+  /**
+   * The sequence number of the write that must be durable first. It is undefined until the host next drains the core's output.
+   */
   readonly seq: number | undefined;
 }
 
@@ -36,8 +39,8 @@ export class HeldMessages {
   }
 
   /**
-   * Makes the messages held since the last call wait for write `seq`. If that write is not durable yet, each of them replaces an
-   * earlier message with the same purpose.
+   * Assigns write `seq` to the messages that were held since the last call. If that write is not durable yet, each of these
+   * messages replaces an earlier message with the same purpose.
    */
   assignWrite(seq: number, isDurable: boolean): void {
     const first = this.#queue.findIndex((held) => held.seq === undefined);

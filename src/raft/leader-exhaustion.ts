@@ -32,8 +32,8 @@ export class ExhaustionTracker {
 
   /**
    * Returns how long this node has been unable to write while a majority of other nodes can, or 0 if that is not the case. It
-   * must be called at each heartbeat. The duration matters because nodes that share a disk notice at slightly different times
-   * that it has space again, which is no reason to step down.
+   * must be called at each heartbeat. Nodes that share a disk notice freed space at slightly different times, so a short duration
+   * is no reason to step down.
    */
   measureLoneExhaustionMs(): number {
     const { isExhausted, nowMs } = this.#core;

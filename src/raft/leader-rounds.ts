@@ -9,7 +9,10 @@ import { READS_MAX } from './follower-reads.ts';
 import type { ReadMode, Round } from './messages.ts';
 import { type Progress, getProgress } from './progress.ts';
 
-/** The maximum number of rounds that no majority has acknowledged yet. Above it, reads wait for the next heartbeat. */
+/**
+ * The maximum number of open rounds, which no majority has acknowledged yet. At this limit, reads do not begin a new round, but
+ * wait for the next heartbeat.
+ */
 const OPEN_ROUNDS_MAX = 64;
 /** The maximum number of pending read requests from followers. Further requests are ignored, and the followers repeat them. */
 const REQUESTS_MAX = 4_096;
@@ -67,7 +70,7 @@ export class LeaderRounds {
     return Math.max(this.quorumSentMs, sentMs, this.#graceUntilMs);
   }
 
-  /** Tells check-quorum not to expect replies before `untilMs`. See the input `busy`. */
+  /** Tells check-quorum not to expect replies before `untilMs`. See the `busy` input in messages.ts. */
   extendGracePeriod(untilMs: number): void {
     this.#graceUntilMs = untilMs;
   }
@@ -81,7 +84,8 @@ export class LeaderRounds {
     const { stickiness, term, nowMs, config } = this.#core;
     this.newestRound += 1;
     stickiness.recordRound(term, this.newestRound);
-    // Without check-quorum, an isolated leader begins rounds forever. Reads do not need the old rounds, and there is no lease.
+    // Without check-quorum, an isolated leader begins rounds forever, so the oldest round is dropped. That is safe: reads do not
+    // need old rounds, and leases are disabled without check-quorum.
     if (!config.checkQuorum && this.#openRounds.length >= OPEN_ROUNDS_MAX) this.#openRounds.shift();
     this.#openRounds.push({ round: this.newestRound, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
@@ -140,8 +144,8 @@ export class LeaderRounds {
   }
 
   /**
-   * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link unfreeze}, since voters that heard a
-   * later round would reject the target. The rounds so far no longer support a lease, for the reason given in
+   * Called when `timeoutNow` is sent to the target of a transfer. No round begins until {@link unfreeze}, since voters that heard
+   * a later round would reject the target. A lease may no longer be based on any round so far, for the reason given in
    * leader-stickiness.ts.
    */
   freeze(): void {
@@ -150,7 +154,10 @@ export class LeaderRounds {
     if (!this.#core.rules.canBaseLeaseOnRound(this.newestRound, this.#transferRound)) this.leaseUntilMs = -Infinity;
   }
 
-  /** Resumes rounds after an aborted transfer or quiescence. No round was sent meanwhile, so missing replies do not count. */
+  /**
+   * Resumes rounds after an aborted transfer or after quiescence. No round began meanwhile, so check-quorum must not count the
+   * missing replies.
+   */
   unfreeze(): void {
     const { nowMs, config } = this.#core;
     this.isFrozen = false;
@@ -169,7 +176,10 @@ export class LeaderRounds {
     if (this.#openRounds.length < OPEN_ROUNDS_MAX) this.startRound();
   }
 
-  /** Rejects this node's own reads when leadership ends. Followers reject theirs when they notice the change. */
+  /**
+   * Rejects this node's own reads when leadership ends. Each follower rejects its waiting reads when it notices the leader
+   * change.
+   */
   rejectOwnReads(): void {
     const ownReadIds = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
     this.#core.reject(ownReadIds, { kind: 'lostLeadership', mayCommit: false });

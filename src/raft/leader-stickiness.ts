@@ -8,8 +8,8 @@
  *
  * Suppose that `timeoutNow`, or the target's RequestVote, arrives late. The target needs a majority, which shares a voter v with
  * Q.
- * - If v heard the later round first, it rejects the request, which names the lower round R. This includes L itself, which
- *   counts the rounds that it has begun, and the target, whose own vote obeys the same rule.
+ * - If v heard the later round first, it rejects the request, which names the lower round R. The voter v may be L itself, which
+ *   counts the rounds that it has begun, or the target, whose own vote obeys the same rule.
  * - If v voted first, it is in term T + 1. It never acknowledges the round of term T, so it is not a member of Q.
  * - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
  *
@@ -53,7 +53,10 @@ export class LeaderStickiness {
     this.#lastContactMs = nowMs;
   }
 
-  /** Records that this replica, as the leader of `term`, has begun `round`. This is not a promise to withhold its vote. */
+  /**
+   * Records that this replica has begun `round` as the leader of `term`, or has heard of it. This alone is not a promise not to
+   * vote.
+   */
   recordRound(term: Term, round: Round): void {
     if (term < this.#term) return;
     this.#round = term > this.#term ? round : Math.max(this.#round, round);

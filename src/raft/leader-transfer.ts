@@ -1,7 +1,7 @@
 /**
- * Leadership transfer (thesis §3.10). The leader lets the target catch up and then sends it `timeoutNow`, which makes it start an
- * election immediately. The leader gives up after an election timeout. leader-stickiness.ts explains why a late `timeoutNow` does
- * no harm.
+ * Leadership transfer (thesis §3.10). The leader lets the target catch up and then sends `timeoutNow`, which makes the target
+ * start an election immediately. The leader gives up after an election timeout. leader-stickiness.ts explains why a late
+ * `timeoutNow` does no harm.
  */
 import { assert } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -108,7 +108,10 @@ export class LeaderTransfer {
     return listMembers(log.config).includes(target) ? 'not_voter' : 'not_member';
   }
 
-  /** Returns the other voter with the highest match index, preferably one that is reachable and can write, or 0. */
+  /**
+   * Returns the other voter with the highest match index, or 0 if there is no other voter. Voters that are reachable and can
+   * write are preferred.
+   */
   #chooseSuccessor(): NodeId {
     const { log, id, nowMs, config } = this.#core;
     const isHealthy = (candidate: Progress): boolean =>

@@ -30,8 +30,8 @@ export interface Config {
   /** The network addresses, which are opaque to Raft. An address is missing if the host knows it from elsewhere. */
   readonly addresses: ReadonlyMap<NodeId, string>;
   /**
-   * The index of the entry that added each member, except the initial members. If a node is removed and added again, the index
-   * distinguishes the new membership from the old one.
+   * Maps each member to the index of the entry that added it. Initial members are omitted. If a node is removed and added again,
+   * the index distinguishes the new membership from the old one. The name `since` is part of the format on disk.
    */
   readonly since: ReadonlyMap<NodeId, LogIndex>;
 }
@@ -114,7 +114,8 @@ export function applyMemberChanges(
   for (const change of changes) {
     const { node } = change;
     const isMember = voters.has(node) || learners.has(node);
-    // A node removed and added in one step may have lost its data, and would still count among the old voters.
+    // A node may be named only once. If it were removed and added in one step, it might have lost its data, but would still count
+    // among the old voters.
     if (changedNodes.has(node)) return { ok: false, problem: 'named_twice', node };
     changedNodes.add(node);
     const isNew = isAddition(change);
@@ -150,7 +151,7 @@ export function applyMemberChanges(
   return { ok: true, config: dropNonMembers(next) };
 }
 
-/** Returns the configuration that leaves joint consensus, which has only the new voters. */
+/** Returns the configuration that follows a joint configuration. It has only the new voters. */
 export function leaveJointConfig(joint: Config): Config {
   return dropNonMembers({ ...joint, outgoing: [] });
 }
@@ -182,13 +183,14 @@ export function encodeConfig(config: Config): Uint8Array {
   return encodeUtf8(JSON.stringify(toPlainConfig(config)));
 }
 
-/** The inverse of {@link encodeConfig}. @returns undefined for an invalid payload */
+/** The inverse of {@link encodeConfig}. Returns undefined for an invalid payload. */
 export function decodeConfig(payload: Uint8Array): Config | undefined {
   return tryValidate(CONFIG_VALIDATOR, parseJson(decodeUtf8(payload)));
 }
 
-const SORTED_IDS: Validator<readonly NodeId[]> = mapValidator(expectList(expectNatural(1), 2 * MEMBERS_MAX), (ids) =>
-  ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined,
+const SORTED_IDS_VALIDATOR: Validator<readonly NodeId[]> = mapValidator(
+  expectList(expectNatural(1), 2 * MEMBERS_MAX),
+  (ids) => (ids.every((id, i) => i === 0 || (ids[i - 1] ?? 0) < id) ? ids : undefined),
 );
 
 function expectNodeMap<T>(validator: Validator<T>): Validator<ReadonlyMap<NodeId, T>> {
@@ -198,13 +200,13 @@ function expectNodeMap<T>(validator: Validator<T>): Validator<ReadonlyMap<NodeId
 /** Validates and reads the result of {@link toPlainConfig}. */
 export const CONFIG_VALIDATOR: Validator<Config> = mapValidator(
   expectFields({
-    voters: SORTED_IDS,
-    outgoing: SORTED_IDS,
-    learners: SORTED_IDS,
-    promoting: SORTED_IDS,
+    voters: SORTED_IDS_VALIDATOR,
+    outgoing: SORTED_IDS_VALIDATOR,
+    learners: SORTED_IDS_VALIDATOR,
+    promoting: SORTED_IDS_VALIDATOR,
     // Old logs may have this field, from before the cluster's last witness member was removed (see cluster/witness-check.ts). It
     // is accepted and ignored.
-    witnesses: allowMissing(SORTED_IDS),
+    witnesses: allowMissing(SORTED_IDS_VALIDATOR),
     addresses: expectNodeMap(expectText(ADDRESS_PATTERN)),
     since: expectNodeMap(expectNatural(1)),
   }),

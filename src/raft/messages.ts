@@ -13,8 +13,10 @@ export interface LogPosition {
 }
 
 /**
- * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `acceptedTerm`, which is the last
- * term in which this node accepted entries. Of two marks with the same `acceptedTerm`, the shorter is a prefix of the longer.
+ * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `acceptedTerm`. `acceptedTerm` is
+ * the last term in which this node accepted entries. If two marks have the same `acceptedTerm`, the one with the lower index is a
+ * prefix of the other.
+ *
  * Without the term, a late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So reports for
  * an older `acceptedTerm` are ignored. The design follows CockroachDB's `LogMark`, which prevents this ABA race in etcd's Raft
  * library.
@@ -78,8 +80,8 @@ export type Message = Header &
         readonly round: Round;
       }
     /**
-     * The follower's log matches the leader's and is durable up to `match`. `hasWaitingRequest` means that a request at the
-     * follower waits for these entries (see the {@link Input} `waitingRequest`).
+     * The follower's log matches the leader's and is durable up to `match`. `hasWaitingRequest` means that a client request on
+     * the follower is waiting for these entries to commit (see the {@link Input} `waitingRequest`).
      */
     | {
         readonly kind: 'appendReply';
@@ -101,7 +103,7 @@ export type Message = Header &
       }
     /**
      * A heartbeat with `round` 0 only carries the commit index, and gets no reply. `quiesce` marks the last heartbeat before
-     * quiescence, on which an up-to-date follower stops its timer and does not reply.
+     * quiescence. An up-to-date follower that receives that heartbeat stops its timer and does not reply.
      */
     | {
         readonly kind: 'heartbeat';
@@ -163,22 +165,24 @@ export type Input =
   | { readonly kind: 'persisted'; readonly seq: number }
   /**
    * Reports whether this node cannot write because it has run out of disk space, file descriptors or memory. Writes that wait for
-   * the resource do not count as slow, provided that the host reports the recovery before it reports them as `persisted`.
+   * the resource do not count as slow, provided that the host reports `isExhausted: false` before it reports those writes as
+   * `persisted`.
    */
   | { readonly kind: 'exhaustion'; readonly isExhausted: boolean }
   /**
-   * Reports whether a request at this node waits for entries to be applied. If so, the leader sends this node each new commit
-   * index immediately, and not only with the next message.
+   * Reports whether a client request on this node is waiting for entries to be applied. If so, the leader sends this node each
+   * new commit index immediately, instead of with the next append or heartbeat.
    */
   | { readonly kind: 'waitingRequest'; readonly hasWaitingRequest: boolean }
   /**
-   * A peer reports that this node was once removed from the cluster. If its log is empty, the node has lost its disk. It then no
-   * longer counts as an initial member, and waits for a leader like a node that is added.
+   * A peer reports that this node was once removed from the cluster. If this node's log is empty, it has lost its disk. It then
+   * no longer counts as an initial member, and waits for a leader like a newly added node.
    */
-  | { readonly kind: 'removedBefore' }
+  | { readonly kind: 'previouslyRemoved' }
   /**
-   * Other members reject this node, because it has lost its data or is no longer a member. If it leads and its log names it as
-   * the only voter, it steps down. If there are other voters, nothing needs to be done, since it can lead only if they elect it.
+   * Other members reject this node, because it has lost its data or is no longer a member. If this node is the leader and the
+   * only voter in its own configuration, it steps down. If there are other voters, nothing needs to be done, since this node can
+   * lead only if they elect it.
    */
   | { readonly kind: 'rejectedByPeers'; readonly reason: string }
   /** A write failed. This core never votes, acknowledges or leads again. */
@@ -186,13 +190,16 @@ export type Input =
   /** Every entry up to `index` is applied. */
   | { readonly kind: 'applied'; readonly index: LogIndex }
   /**
-   * The host has done slow work that every replica does at the same position of the log. The other replicas may be busy with it
-   * until `untilMs`, so a leader does not step down if they do not reply before then.
+   * The host has done slow work that every replica does at the same position of the log. The other replicas may be busy with that
+   * work until `untilMs`, so a leader does not step down if they do not reply before then.
    */
   | { readonly kind: 'busy'; readonly untilMs: number }
   /** The host has a snapshot up to `index`, so the core drops those entries. */
   | { readonly kind: 'compact'; readonly index: LogIndex }
-  /** The leader of `term` has sent a part of a snapshot. It counts as a heartbeat, since heartbeats may be queued behind it (§7). */
+  /**
+   * The leader of `term` has sent a part of a snapshot. The part counts as a heartbeat, since heartbeats may be queued behind it
+   * (§7).
+   */
   | { readonly kind: 'snapshotPart'; readonly from: NodeId; readonly term: Term }
   /** A whole snapshot has arrived from the leader. If the core accepts it, the next {@link Write} contains it. */
   | { readonly kind: 'snapshotArrived'; readonly snapshot: ReceivedSnapshot }
@@ -257,7 +264,10 @@ export type Rejection =
   | { readonly kind: 'storageFailed' }
   /** No majority can write, because nodes have run out of a resource. `mayCommit` is set if the proposal was already appended. */
   | { readonly kind: 'exhaustion'; readonly mayCommit: boolean }
-  /** The configuration at `index` is not committed or still joint, or a learner to be promoted has not received it yet. */
+  /**
+   * The configuration at `index` is uncommitted or still joint. This rejection is also used if a learner is to be promoted before
+   * it has received enough of the log.
+   */
   | { readonly kind: 'configPending'; readonly index: LogIndex }
   /** A new leader may not change members before it has committed an entry of its own term. */
   | { readonly kind: 'noopUncommitted' }
@@ -339,9 +349,9 @@ export type Event =
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
   | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly reason: string }
   /**
-   * The leader's log conflicts with entries that are committed on this node, or that leader cannot have won its election. In both
-   * cases acknowledged writes are lost, either on this node or in the leader's log. This node stops permanently, and keeps its
-   * data for a repair.
+   * The leader's log conflicts with entries that are committed on this node, or the leader cannot have won its election
+   * legitimately. In both cases acknowledged writes are lost, either on this node or in the leader's log. This node stops
+   * permanently, and keeps its data for a repair.
    */
   | { readonly kind: 'corruption'; readonly leader: NodeId; readonly reason: string }
   /** This node has restored the part of its log that it had lost, and votes again. */

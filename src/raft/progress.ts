@@ -13,7 +13,7 @@ import type { PeerProgress, ProgressMode, Round } from './messages.ts';
 type InflightLimits = Pick<RaftConfig, 'inflightMessagesMax' | 'inflightBytesMax'>;
 
 interface InflightAppend {
-  readonly last: LogIndex;
+  readonly lastIndex: LogIndex;
   readonly bytes: number;
 }
 
@@ -23,7 +23,10 @@ export class Progress {
   mode: ProgressMode = 'probe';
   /** The last index that the follower has acknowledged (`matchIndex` in the paper). */
   match: LogIndex = 0;
-  /** The leader's newest round when `match` was acknowledged. A follower that rejects that entry in a later round has lost it. */
+  /**
+   * The leader's heartbeat round at the time `match` was acknowledged. (The leader numbers its broadcasts of heartbeats, and
+   * calls each one a round.) If the follower rejects the entry at `match` in a later round, it has lost that entry.
+   */
   matchRound: Round = 0;
   /** The next index to send (`nextIndex` in the paper). It is always above `match`. */
   next: LogIndex;
@@ -35,12 +38,12 @@ export class Progress {
   isPaused = false;
   /** In probe mode, the number of appends that got no reply. Only the first of them carries entries. */
   pendingProbeCount = 0;
-  /** When the follower last acknowledged something new, or streaming began. */
-  advancedMs: number;
+  /** When the follower last acknowledged a new entry, or when the leader began to stream appends to it. */
+  lastProgressMs: number;
   lastReplyMs: number = -Infinity;
   /** The last commit index that was sent to the follower. */
   sentCommit: LogIndex = 0;
-  /** Whether a request at the follower waits for the entries that it acknowledged last. */
+  /** Whether a client request on the follower is waiting for the follower's last acknowledged entries to commit. */
   hasWaitingRequest = false;
   /** Whether the follower last reported that it cannot write because it has run out of a resource. */
   isExhausted = false;
@@ -50,7 +53,7 @@ export class Progress {
   constructor(id: NodeId, next: LogIndex, nowMs: number, limits: InflightLimits) {
     this.id = id;
     this.next = next;
-    this.advancedMs = nowMs;
+    this.lastProgressMs = nowMs;
     this.#limits = limits;
   }
 
@@ -73,36 +76,41 @@ export class Progress {
     return nowMs - this.lastReplyMs < windowMs;
   }
 
-  /** Records an append in flight that ends at `last`. */
-  recordSent(last: LogIndex, bytes: number, nowMs: number): void {
+  /** Records an append in flight that ends at `lastIndex`. */
+  recordSent(lastIndex: LogIndex, bytes: number, nowMs: number): void {
     assert(this.mode === 'replicate', 'Expected a follower in replicate mode');
-    if (this.#inflight.length === 0) this.advancedMs = nowMs;
-    this.#inflight.push({ last, bytes });
+    if (this.#inflight.length === 0) this.lastProgressMs = nowMs;
+    this.#inflight.push({ lastIndex, bytes });
     this.#inflightBytes += bytes;
-    this.next = last + 1;
+    this.next = lastIndex + 1;
   }
 
   /**
    * Records an acknowledgement up to `match`, which never decreases.
    *
-   * @param leader the base of the leader's log, and the leader's newest round
+   * @param leader the last compacted index of the leader's log, and the leader's latest heartbeat round
    * @returns whether `match` has grown
    */
-  recordAck(match: LogIndex, leader: { readonly base: LogIndex; readonly round: Round }, nowMs: number): boolean {
+  recordAck(
+    match: LogIndex,
+    leader: { readonly compactedIndex: LogIndex; readonly round: Round },
+    nowMs: number,
+  ): boolean {
     const hasAdvanced = match > this.match;
     if (hasAdvanced) this.matchRound = leader.round;
     this.match = match;
     this.next = Math.max(this.next, match + 1);
     let ackedCount = 0;
-    for (const { last, bytes } of this.#inflight) {
-      if (last > match) break;
+    for (const { lastIndex, bytes } of this.#inflight) {
+      if (lastIndex > match) break;
       this.#inflightBytes -= bytes;
       ackedCount += 1;
     }
     if (ackedCount > 0) this.#inflight.splice(0, ackedCount);
-    if (hasAdvanced) this.advancedMs = nowMs;
-    // Replication can continue after any snapshot at or after the base of the leader's log (etcd-io/raft #84, #110).
-    if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.base)) {
+    if (hasAdvanced) this.lastProgressMs = nowMs;
+    // Leave snapshot mode once `match` reaches the leader's last compacted index, whichever snapshot the follower installed
+    // (etcd-io/raft #84, #110).
+    if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.compactedIndex)) {
       // The last common entry is known now. Until now `next` may have been a guess, for example after a snapshot.
       this.next = match + 1;
       this.#enterMode('replicate', nowMs);
@@ -111,8 +119,8 @@ export class Progress {
   }
 
   /**
-   * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries committed with its help
-   * stay committed, because it abstains from elections until it has them again.
+   * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries that were committed with
+   * the follower's acknowledgement stay committed, because the follower abstains from elections until it has those entries again.
    */
   lowerMatch(match: LogIndex): void {
     this.hasUnconfirmedLoss = false;
@@ -133,7 +141,7 @@ export class Progress {
     this.mode = mode;
     this.isPaused = false;
     this.pendingProbeCount = 0;
-    this.advancedMs = nowMs;
+    this.lastProgressMs = nowMs;
     this.#inflight = [];
     this.#inflightBytes = 0;
   }

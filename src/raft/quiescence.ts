@@ -1,7 +1,7 @@
 /**
  * Quiescence stops heartbeats and election timers when the cluster is idle and all followers are up to date. This file decides
- * when it begins, and which inputs end it. If a follower misses the last heartbeat, it starts an election when its timer fires,
- * which wakes the other nodes.
+ * when quiescence begins, and which inputs end it. A follower that misses the last heartbeat starts an election when its timer
+ * fires, and that election wakes the other nodes.
  */
 import { unreachable } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -14,8 +14,8 @@ export class Quiescence {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   /**
-   * The current idle period. Since `round` began, the whole log, which ends at `lastIndex`, has been committed and stored on
-   * every member.
+   * The current idle period. Since the heartbeat round `round` began, the whole log has been committed and stored on every
+   * member. The log ends at `lastIndex`.
    */
   #idlePeriod: { readonly lastIndex: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
 
@@ -29,8 +29,11 @@ export class Quiescence {
     this.#idlePeriod = undefined;
   }
 
-  /** Returns whether the cluster may quiesce after `nextRound`. It is called before the heartbeat that begins that round. */
-  isDue(nextRound: Round): boolean {
+  /**
+   * Returns whether the cluster may quiesce after the heartbeat round `nextRound`. The leader calls this method before it begins
+   * that round.
+   */
+  canQuiesce(nextRound: Round): boolean {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
     const { last } = log;
@@ -39,7 +42,8 @@ export class Quiescence {
       this.#idlePeriod = { lastIndex: last.index, round: nextRound, sinceMs: nowMs };
     const idlePeriod = this.#idlePeriod;
     if (idlePeriod === undefined || nowMs - idlePeriod.sinceMs < config.quiesceAfterMs) return false;
-    // Heartbeats carry the commit index, so a follower that has replied to one since then knows that the whole log is committed.
+    // Heartbeats carry the commit index, so a follower that has replied to a heartbeat of the idle period knows that the whole
+    // log is committed.
     for (const progress of this.#progress.values()) if (progress.ackedRound < idlePeriod.round) return false;
     return true;
   }
@@ -48,7 +52,8 @@ export class Quiescence {
     const { log } = this.#core;
     if (log.commit < lastIndex || log.durable < lastIndex || isJoint(log.config) || log.config.promoting.length > 0)
       return false;
-    // Only replies to heartbeats report that a node can write again, so heartbeats must continue while any node cannot.
+    // A node that has run out of a resource reports its recovery only in replies to heartbeats, so heartbeats must continue while
+    // any node cannot write.
     if (this.#core.isExhausted) return false;
     for (const progress of this.#progress.values())
       if (progress.match < lastIndex || progress.isExhausted) return false;
@@ -77,7 +82,7 @@ export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId
     case 'persistFailed':
     case 'exhaustion':
     case 'waitingRequest':
-    case 'removedBefore':
+    case 'previouslyRemoved':
     case 'rejectedByPeers':
     case 'applied':
     case 'busy':

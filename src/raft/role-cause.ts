@@ -27,7 +27,8 @@ export type RoleCause =
   | { readonly kind: 'removed' }
   | { readonly kind: 'diskFailed' }
   /**
-   * With `slowDisk`, the leader cannot write in time. With `refused`, other members reject it. `why` explains the cause to users.
+   * With `slowDisk`, the leader cannot write in time. With `refused`, other members reject the leader. `why` is the explanation
+   * that users see.
    */
   | { readonly kind: 'slowDisk' | 'refused'; readonly why: string };
 

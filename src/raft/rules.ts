@@ -78,25 +78,29 @@ export interface Rules {
   matchAfter(match: LogIndex, acknowledged: LogIndex): LogIndex;
 
   /**
-   * Returns the match index of a follower that reports lost entries. What is left of its log may end with entries of an earlier
-   * leader, which the lost ones had replaced. So the log counts only if the leader has the same entry at `hint` (Log Matching,
-   * §5.3).
+   * Returns the match index of a follower that reports lost entries. `hint` is the last entry that the follower still has. The
+   * lost entries may have overwritten entries of an earlier leader, which have now reappeared. So the follower's log counts only
+   * if the leader has the same entry at `hint` (Log Matching, §5.3).
    *
-   * @param ownTerm the term of the leader's entry at `hint.index`; undefined if that entry is compacted. A match index below the
-   *   leader's snapshot commits nothing, and that follower is sent the snapshot in any case.
+   * @param ownTerm the term of the leader's entry at `hint.index`, or undefined if that entry is compacted. In that case `hint`
+   * is accepted unchecked: a match index below the leader's snapshot commits nothing, and the follower is sent the snapshot
+   * anyway.
    */
   matchAfterLoss(match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex;
 
   /** An entry is replicated once a majority stores it. Returns the last such index (§5.3). */
   replicatedIndex(quorums: Quorums, getMatch: (voter: NodeId) => LogIndex): LogIndex;
 
-  /** Only entries of the leader's own term are committed by counting copies, and older ones with them (§5.4.2, Figure 8). */
+  /**
+   * Only entries of the leader's own term are committed by counting copies. Older entries are committed indirectly, together with
+   * those entries (§5.4.2, Figure 8).
+   */
   canCommitByCounting(entryTerm: Term, currentTerm: Term): boolean;
 
   /**
-   * A heartbeat does not compare logs, so it commits only entries that the follower itself knows to be those of the leader of
-   * `term`. The leader's match index is no proof, because overwritten entries reappear if the disk loses the record that
-   * overwrote them.
+   * A heartbeat does not compare logs, so it commits only the entries that the follower has itself verified against the leader of
+   * `term`. The leader's match index is no proof, because overwritten entries reappear if the follower's disk loses the record
+   * that overwrote them.
    */
   heartbeatCommit(leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex;
 
@@ -106,7 +110,10 @@ export interface Rules {
    */
   readIndex(commit: LogIndex, noopIndex: LogIndex): LogIndex;
 
-  /** A read at the leader or at a follower is confirmed only by a round that begins after the read arrived (thesis §6.4). */
+  /**
+   * A read at the leader or at a follower is confirmed only by a heartbeat round that begins after the read arrived (thesis
+   * §6.4).
+   */
   readRound(lastSent: Round, origin: 'leader' | 'follower'): Round;
 
   /** A round is confirmed once a majority has acknowledged it. Returns the newest such round (thesis §6.4). */
@@ -128,9 +135,10 @@ export interface Rules {
   canOthersFormWriteQuorum(quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean;
 
   /**
-   * A voter that hears from a live leader may still vote for the target of that leader's transfer, unless it has heard a later
-   * round from the leader. A later round means that the transfer was aborted, and a lease may be based on that round (thesis
-   * §3.10, §6.4.1; raft-rs #234 lacks this check). The exception applies only to the election of the next term.
+   * A voter that hears from a live leader may still vote for the target of that leader's leadership transfer, but only for the
+   * term right after the leader's. The voter must not do so if it has heard a heartbeat round that began after the transfer. Such
+   * a round means that the transfer was aborted, and the leader may have based a lease on that round (thesis §3.10, §6.4.1;
+   * raft-rs #234 lacks this check).
    *
    * @param state `term` is the term of the election
    */
@@ -151,8 +159,8 @@ export interface Rules {
   canBaseLeaseOnRound(round: Round, transferRound: Round): boolean;
 
   /**
-   * Returns when a lease expires. Each voter withholds its vote for an election timeout by its own clock, starting when it heard
-   * the round. So the leader counts from when it sent the round, and allows for clock drift (thesis §6.4.1).
+   * Returns when a lease expires. Each voter withholds its vote for an election timeout by its own clock, starting when it
+   * received the heartbeat round. So the leader counts from when it sent the round, and allows for clock drift (thesis §6.4.1).
    *
    * @param state `confirmedMs` is when a majority had replied, and `drift` is `RaftConfig.leaseDrift`
    */
@@ -178,31 +186,34 @@ export interface Rules {
   voteAfterRestart(vote: NodeId): NodeId;
 
   /**
-   * A node whose disk lost entries that it may have acknowledged neither votes nor campaigns. With its shorter log it could help
-   * to elect a leader that lacks entries which were committed with its acknowledgement (Alagappan et al., "Protocol-Aware
-   * Recovery for Consensus-Based Storage", FAST 2018).
+   * A node neither votes nor campaigns if its disk has lost entries that it may have acknowledged. With its shorter log, the node
+   * could help to elect a leader that lacks committed entries (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
+   * Storage", FAST 2018).
    *
-   * The node votes again once its log is as up to date as the lost one (§5.4.1). If its last entry is of the same term, the
-   * leader of that term has resent all lost entries. If the entry is of a later term, that term's leader was elected without this
-   * node, and so has all of the lost entries that were ever committed.
+   * The node votes again once its log is as up to date as the lost log (§5.4.1). If both logs end in the same term, the leader of
+   * that term has resent all lost entries. If the new log ends in a later term, that term's leader was elected without this node,
+   * and so has every lost entry that was ever committed.
    */
   mustAbstain(lost: LostLog, last: LogPosition): boolean;
 
   /**
    * A node that is added with an empty log may be a former member that has lost its disk, and with it the votes and
-   * acknowledgements that it gave under the same id. In the old part of the log it will find configurations that count on them.
-   * So it abstains like a node that has lost the log up to `joinPosition`. Why that is enough:
+   * acknowledgements that it gave under the same id. The old part of the log contains configurations that rely on those votes and
+   * acknowledgements. So the node abstains as if it had lost the log up to `joinPosition`. This is enough for the following
+   * reasons.
    *
-   *   A member is added only after its removal is committed, so every leader that added it has the removal in its log. Such a
-   *   leader first probes this node right before the addition, or at the end of a longer log, so `joinPosition` is at or after the
-   *   removal. A log that is as up to date as `joinPosition` has the removal too (Leader Completeness, §5.4.3). Once this node has such
-   *   a log, it votes only for candidates that have one, and in their configurations its id stands for the new member. For
-   *   leaders and candidates from before the removal, the id stands for the former member: they reject this node's handshake
-   *   (node/handshakes.ts). One of their appends may still arrive, but no entries follow it. That is why `joinPosition` is the latest
-   *   position received before the first entry.
+   * A member is added again only after its removal is committed, so every leader that added this node has the removal in its log.
+   * Such a leader sends its first probe for the entry right before the addition, or for a later entry, so `joinPosition` is at or
+   * after the removal. A log that is as up to date as `joinPosition` has the removal too (Leader Completeness, §5.4.3). Once this
+   * node has such a log, it votes only for candidates whose logs also have the removal. In their configurations, this node's id
+   * stands for the new member.
    *
-   * @param joinPosition the entry before an append, or the end of a snapshot: the latest that the node has received while its log is
-   *   empty. Until it has received one, a position beyond every log
+   * For leaders and candidates from before the removal, the id stands for the former member, so they reject this node's handshake
+   * (node/handshakes.ts). A delayed append from one of them may still arrive, but no entries follow that append. That is why
+   * `joinPosition` is the latest position received before the first entry.
+   *
+   * @param joinPosition the latest position that the node has received while its log was empty: either the entry before an
+   * append, or the end of a snapshot. Until the node has received a position, this is a position beyond every log.
    */
   lostBeforeJoining(joinPosition: LogPosition): LostLog;
 

@@ -6,7 +6,7 @@ import { RaftNetwork } from '../support/raft-network.ts';
 import type { Packet } from '../support/raft-trace.ts';
 
 /** The state of a leader that has not compacted its log and is in its first heartbeat round. */
-const LEADER = { base: 0, round: 1 };
+const LEADER = { compactedIndex: 0, round: 1 };
 
 const LARGE_WINDOW = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
 
@@ -80,9 +80,9 @@ describe('Progress', () => {
     const progress = createStreamingProgress(LARGE_WINDOW);
     progress.recordAck(2, LEADER, 0);
     progress.awaitSnapshot(0);
-    expect(progress.recordAck(4, { base: 5, round: 1 }, 0)).toBe(true);
+    expect(progress.recordAck(4, { compactedIndex: 5, round: 1 }, 0)).toBe(true);
     expect(progress.view).toMatchObject({ mode: 'snapshot', match: 4 });
-    progress.recordAck(5, { base: 5, round: 1 }, 0);
+    progress.recordAck(5, { compactedIndex: 5, round: 1 }, 0);
     expect(progress.view).toMatchObject({ mode: 'replicate', next: 6 });
   });
 
