@@ -1,8 +1,8 @@
 /**
- * Admission control (back-pressure) for one connection of any protocol. Memory is reserved before each step of a response is
- * encoded. A step is one result from the node, one page of a list, or one batch of changes. A step that does not fit is dropped,
- * and is read again when memory is available. The result of a write cannot be read again, so a result that does not fit is kept
- * unencoded until then.
+ * Admission control (back-pressure) for one connection of any protocol. A response is encoded in steps, and memory is reserved
+ * before each step. A step is one result from the node, one page of a list, or one batch of changes. If a step does not fit in
+ * memory, it is dropped and is read from the node again when memory is available. The result of a write cannot be read again, so
+ * it is kept unencoded until it fits.
  */
 import { type HistoryPosition, type Operation, RANGE_BYTES_MAX } from '../kv/operation.ts';
 import { Deque } from '../lib/deque.ts';
@@ -25,7 +25,9 @@ import { estimateMaxResultBytes, measureReply } from './response-bytes.ts';
 
 /** The overhead of each chunk of a request or response, which is a separate buffer. */
 const CHUNK_OVERHEAD_BYTES = 256;
-/** The factor by which a connection's reservation per write shrinks after a smaller result. */
+/**
+ * The factor by which a connection's memory reservation per write shrinks when a write's result is smaller than the reservation.
+ */
 const RESERVATION_DECAY = 7 / 8;
 /** The error code is `unknown`, because clients do not retry after it, and this write must not be repeated. */
 const RESULT_DROPPED = createErrorReply(
@@ -60,7 +62,7 @@ export class Permit {
   }
 }
 
-/** A watch of the node that frees its memory when it is canceled. */
+/** Wraps a watch of the node, and releases the memory that was reserved for the watch when it is canceled. */
 class CountedWatch implements Watch {
   readonly #source: Watch;
   readonly #release: () => void;
@@ -90,8 +92,8 @@ export interface AdmissionOwner {
   readonly unsentBytes: () => number;
   /** Closes the connection at once. */
   readonly destroy: () => void;
-  /** The number of encoded bytes per byte of a key or value. Default: 1. */
-  readonly expansion?: number;
+  /** The number of bytes that one byte of a key or value can take in an encoded response. Default: 1. */
+  readonly encodedBytesPerByte?: number;
 }
 
 /** Holds the two admission controllers of one connection, and accounts for the memory of its requests. */
@@ -100,7 +102,10 @@ export class ConnectionAdmission {
   /** All clients of the server share this budget. */
   readonly budget: MemoryBudget;
   readonly requests: AdmissionController;
-  /** Admits open-ended calls, such as watches. Their unread responses count only here, so that they delay no other request. */
+  /**
+   * Admits open-ended calls, such as watches. Their unread responses count only in this controller, so that a slow watch does not
+   * delay ordinary requests.
+   */
   readonly streams: AdmissionController;
   readonly #openStreams: Set<OpenStream> = new Set();
   #reservedBytes = 0;
@@ -133,7 +138,7 @@ export class ConnectionAdmission {
     );
   }
 
-  /** Registers an open-ended call, until {@link closeStream}. */
+  /** Registers an open-ended call. Its unsent bytes count against `streams` until {@link closeStream} is called. */
   openStream(stream: OpenStream): void {
     this.#openStreams.add(stream);
   }
@@ -177,16 +182,16 @@ interface Submission {
   readonly service: Pick<NodeService, 'submit'>;
   readonly request: Request;
   readonly options: SubmitOptions;
-  readonly done: (reply: Reply) => void;
+  readonly onReply: (reply: Reply) => void;
   bytes: number;
 }
 
-/** The reply to a write, with the bytes of its keys and values. */
-interface DeferredResult extends Pick<Submission, 'done' | 'bytes'> {
+/** The reply to a write, kept until there is memory to encode it. `bytes` is the size of its keys and values. */
+interface DeferredResult extends Pick<Submission, 'onReply' | 'bytes'> {
   readonly reply: Reply;
 }
 
-/** Reserves the memory of a connection's responses in one pool, and holds back work for which there is none. */
+/** Reserves memory for a connection's responses from one pool, and delays work until memory is available for it. */
 export class AdmissionController implements PoolMember {
   readonly #limits: ServerLimits;
   readonly #owner: AdmissionOwner;
@@ -194,29 +199,31 @@ export class AdmissionController implements PoolMember {
   readonly #pool: ResponsePool;
   readonly #waitingPermits: Set<Permit> = new Set();
   /**
-   * The oldest waiting permit, and the iterator that found it. The iterator is kept because in V8 a new one would have to skip
-   * all deleted entries again.
+   * The oldest waiting permit, and the iterator that found it. The iterator is kept because in V8 a new iterator would have to
+   * skip all deleted entries of the set again.
    */
   #oldestPermit: Permit | undefined;
   #cursor: Iterator<Permit, undefined> | undefined;
   #grantedCount = 0;
-  /** Reads whose results did not fit. They are repeated one at a time, which keeps their order. */
+  /** Reads whose results did not fit in memory. They are repeated one at a time, which keeps their order. */
   readonly #rereads: Deque<Submission> = new Deque(Infinity);
   #isRereading = false;
-  /** Writes whose results may not fit, and all writes queued behind them. */
-  readonly #writes: Deque<Submission> = new Deque(Infinity);
+  /** Writes that wait for a reservation because their results may be large, and all writes queued behind them. */
+  readonly #waitingWrites: Deque<Submission> = new Deque(Infinity);
   /**
-   * The most bytes that a write reserves. The value falls while results are small, and rises with a large result. It only
-   * throttles writes so that few results must be deferred. The memory limit does not depend on it.
+   * The upper limit on the reservation for one write's result. The value falls while results are small, and rises with a large
+   * result. Its only purpose is to throttle writes, so that few results have to be deferred. The memory limit holds whatever this
+   * value is.
    */
-  #writeBytesMax: number = RANGE_BYTES_MAX;
+  #writeReservationBytesMax: number = RANGE_BYTES_MAX;
   /** Results of writes that wait for memory to be encoded. No further write begins until they are sent. */
   readonly #deferredResults: Deque<DeferredResult> = new Deque(Infinity);
   /**
-   * The size of `#deferredResults`. It counts as request memory, so that the results never occupy the pool that they wait for.
+   * The size of `#deferredResults`. These bytes count against the budget for requests, not against the response pool. Otherwise
+   * the results would occupy the pool in which they are waiting for free space.
    */
   #deferredBytes = 0;
-  /** The unread bytes at the last measurement, plus all steps reserved since then. */
+  /** The bytes of responses that the client had not read at the last `poll`, plus all response steps reserved since then. */
   #unreadBytes = 0;
   /** The reservations for results that the node has not delivered yet. */
   #reservedBytes = 0;
@@ -294,8 +301,8 @@ export class AdmissionController implements PoolMember {
   }
 
   /**
-   * Submits a request to the node, and calls `done` with memory reserved for the reply. Writes keep their order. After
-   * {@link close}, `done` may never be called.
+   * Submits a request to the node, and calls `onReply` once memory is reserved for the reply. Writes keep their order. After
+   * {@link close}, `onReply` may never be called.
    *
    * @param operation the operation of a write, if the caller has it: this saves decoding the request
    */
@@ -303,7 +310,7 @@ export class AdmissionController implements PoolMember {
     service: Submission['service'],
     request: Request,
     options: SubmitOptions,
-    done: (reply: Reply) => void,
+    onReply: (reply: Reply) => void,
     operation: Operation | undefined = decodeWriteOperation(request)?.operation,
   ): void {
     if (request.kind === 'query') {
@@ -314,15 +321,15 @@ export class AdmissionController implements PoolMember {
         const bytes = measureReply(reply);
         const canDeliver =
           reply.kind === 'read' ? this.#rereads.length === 0 && this.reserve(bytes) : reply !== NO_MEMORY;
-        if (canDeliver) done(reply);
-        else this.#enqueue(this.#rereads, { service, request, options, done, bytes });
+        if (canDeliver) onReply(reply);
+        else this.#enqueue(this.#rereads, { service, request, options, onReply, bytes });
       });
     }
     const bytes = operation === undefined ? 0 : estimateMaxResultBytes(operation);
-    if (request.kind === 'write' && (bytes > 0 || this.#writes.length > 0))
-      return this.#enqueue(this.#writes, { service, request, options, done, bytes });
+    if (request.kind === 'write' && (bytes > 0 || this.#waitingWrites.length > 0))
+      return this.#enqueue(this.#waitingWrites, { service, request, options, onReply, bytes });
     this.#adjustUsage(CHUNK_OVERHEAD_BYTES, 0);
-    service.submit(request, options, done);
+    service.submit(request, options, onReply);
   }
 
   /** Opens a watch that counts against the budget until it ends. If memory is exhausted, the watch fails with `overloaded`. */
@@ -374,7 +381,7 @@ export class AdmissionController implements PoolMember {
     this.#isClosed = true;
     for (const permit of this.#waitingPermits) this.#stopWaiting(permit);
     this.#rereads.clear();
-    this.#writes.clear();
+    this.#waitingWrites.clear();
     this.#deferredResults.clear();
     this.#releaseDeferred(this.#deferredBytes);
     this.#pool.remove(this);
@@ -383,24 +390,24 @@ export class AdmissionController implements PoolMember {
   readonly #canRead = (): boolean => this.#rereads.length === 0 && this.#fits(0, 0);
 
   get #hasWaitingWrites(): boolean {
-    return this.#writes.length > 0 || this.#deferredResults.length > 0;
+    return this.#waitingWrites.length > 0 || this.#deferredResults.length > 0;
   }
 
   /** The reservation that the first waiting write needs. */
   get #nextWriteBytes(): number | undefined {
-    const write = this.#writes.peek();
-    return write && Math.min(write.bytes, this.#writeBytesMax);
+    const write = this.#waitingWrites.peek();
+    return write && Math.min(write.bytes, this.#writeReservationBytesMax);
   }
 
   #estimateEncodedBytes(bytes: number): number {
-    return this.#pool.clamp(bytes * (this.#owner.expansion ?? 1));
+    return this.#pool.clamp(bytes * (this.#owner.encodedBytesPerByte ?? 1));
   }
 
   /**
    * Whether `bytes` more fit into the pool.
    *
-   * @param reservedBytes the connection's existing reservations, which count against its share. Callers pass 0 for a result that
-   * has already arrived, which gives it priority over new work.
+   * @param reservedBytes the connection's existing reservations, which count against its share of the pool. For a result that has
+   * already arrived, callers pass 0, so that the result has priority over new work.
    */
   #fits(bytes: number, reservedBytes: number): boolean {
     if (this.#isClosed || this.#unreadBytes >= this.#limits.writeBufferBytesMax) return false;
@@ -412,7 +419,7 @@ export class AdmissionController implements PoolMember {
     this.#unreadBytes += unreadBytes;
     this.#reservedBytes += reservedBytes;
     this.#pool.usedBytes += unreadBytes + reservedBytes;
-    // Small responses are measured only occasionally, which keeps them cheap.
+    // While few bytes are unread, no poll is scheduled, so that small responses stay cheap.
     if (unreadBytes <= 0 || this.#isPollScheduled || this.#unreadBytes < GUARANTEED_RESPONSE_BYTES / 4) return;
     this.#isPollScheduled = true;
     setImmediate(() => {
@@ -422,7 +429,8 @@ export class AdmissionController implements PoolMember {
   }
 
   /**
-   * Reserves memory for a result that the node has yet to deliver. Returns the reserved bytes, or undefined if they do not fit.
+   * Reserves memory for a result that the node has yet to deliver. Returns the reserved bytes, or undefined if the result would
+   * not fit.
    */
   #reserveForResult(bytes: number): number | undefined {
     const reservedBytes = this.#estimateEncodedBytes(bytes);
@@ -462,7 +470,7 @@ export class AdmissionController implements PoolMember {
       if (stepBytes <= reservedBytes || this.#fits(stepBytes, 0)) {
         this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
         this.#rereads.shift();
-        read.done(reply);
+        read.onReply(reply);
       }
       this.#admit();
     });
@@ -470,21 +478,24 @@ export class AdmissionController implements PoolMember {
   }
 
   #beginWrite(): boolean {
-    const write = this.#writes.peek();
+    const write = this.#waitingWrites.peek();
     if (write === undefined || this.#deferredResults.length > 0) return false;
     const reservedBytes = this.#reserveForResult(this.#nextWriteBytes ?? 0);
     if (reservedBytes === undefined) return false;
-    this.#writes.shift();
+    this.#waitingWrites.shift();
     write.service.submit(write.request, write.options, (reply) => {
       const bytes = measureReply(reply);
       const stepBytes = this.#estimateEncodedBytes(bytes);
       if (write.bytes > 0 && reply.kind === 'done')
-        this.#writeBytesMax = Math.max(bytes, Math.floor(this.#writeBytesMax * RESERVATION_DECAY));
+        this.#writeReservationBytesMax = Math.max(
+          bytes,
+          Math.floor(this.#writeReservationBytesMax * RESERVATION_DECAY),
+        );
       this.#adjustUsage(0, -reservedBytes);
       if (stepBytes <= reservedBytes || this.#fits(stepBytes, 0)) {
         this.#adjustUsage(stepBytes + CHUNK_OVERHEAD_BYTES, 0);
-        write.done(reply);
-      } else this.#deferResult({ reply, bytes, done: write.done });
+        write.onReply(reply);
+      } else this.#deferResult({ reply, bytes, onReply: write.onReply });
       this.#admit();
     });
     return true;
@@ -495,7 +506,8 @@ export class AdmissionController implements PoolMember {
    * its strings with a local in-memory store.
    */
   #deferResult(result: DeferredResult): void {
-    if (this.#isClosed || !this.#budget.reserve(result.bytes, this.#deferredBytes)) return result.done(RESULT_DROPPED);
+    if (this.#isClosed || !this.#budget.reserve(result.bytes, this.#deferredBytes))
+      return result.onReply(RESULT_DROPPED);
     this.#deferredBytes += result.bytes;
     this.#deferredResults.push(result);
   }
@@ -506,7 +518,7 @@ export class AdmissionController implements PoolMember {
     this.#deferredResults.shift();
     this.#releaseDeferred(result.bytes);
     this.#pool.markServed(this);
-    result.done(result.reply);
+    result.onReply(result.reply);
     return true;
   }
 

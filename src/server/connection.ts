@@ -7,7 +7,10 @@ import type { MemoryBudget } from './memory-budget.ts';
 
 /** Limits for untrusted clients. Times are in milliseconds, on a clock that stops while the thread is paused. */
 export const SERVER_LIMITS = {
-  /** The maximum number of connections served at once. A further connection gets an `overloaded` line and is closed. */
+  /**
+   * The maximum number of connections served at once. A further connection gets an `overloaded` error as a JSON line, and is
+   * closed.
+   */
   connectionsMax: 1024,
   /**
    * The maximum number of connections from one remote address, so that one machine cannot lock out the others. A Kubernetes API server opens
@@ -23,21 +26,26 @@ export const SERVER_LIMITS = {
   /** The maximum total size of the incomplete or queued HTTP requests of one connection. Further requests are rejected. */
   readBufferBytesMax: 67_108_864,
   /**
-   * The maximum total size of the unread responses of one connection. Above this limit, further requests wait. The limit exceeds the largest
-   * result, so that one slow response holds back no other. The messages of watches are counted separately.
+   * The maximum total size of the unread responses of one connection. Above this limit, further requests wait. The limit exceeds
+   * the largest result, so that a single unread response never blocks other requests. The messages of watches are counted
+   * separately.
    */
   writeBufferBytesMax: 16_777_216,
-  /** How long a client may leave one write (at most 256 KiB) unread before its connection is reset. */
+  /** How long a client may leave one socket write (at most 256 KiB) unread before its connection is reset. */
   writeStallMs: 30_000,
   /** How long a connection may have no traffic and no pending request before it is closed. */
   idleMs: 300_000,
-  /** The timeout for the rest of a line, for a TLS handshake, for the headers of an HTTP request, and for a pause in its body. */
+  /**
+   * How long the server waits for the rest of partly received input: a JSON line, a TLS handshake, an HTTP/2 frame or the headers
+   * of an HTTP request. It also limits a pause in the body of a request. Despite its name, this timeout applies to every
+   * protocol.
+   */
   lineMs: 10_000,
   /** The maximum total size of the pending requests and unread responses of all clients. See memory-budget.ts. */
   clientsBytesMax: 268_435_456,
   /**
-   * If a request has waited this long for memory, the server closes connections that have left their responses unread for equally
-   * long.
+   * If a request has waited this long for memory, the server closes the connections that have left their responses unread for at
+   * least this long.
    */
   evictionMs: 2_000,
   /** How long the client of a closing connection has to read its last response. */
@@ -46,6 +54,7 @@ export const SERVER_LIMITS = {
 
 export type ServerLimits = Readonly<Record<keyof typeof SERVER_LIMITS, number>>;
 
+/** What a server provides to each of its connections. */
 export interface ConnectionHost {
   /** The node's service, wrapped so that it counts requests in `metrics`. */
   readonly service: NodeService;
@@ -67,7 +76,10 @@ export const MEMORY_EXHAUSTED: ErrorReply = createErrorReply(
   'Node is at its memory limit for the requests of all clients',
 );
 
-/** Whether a request is served even under overload, so that operators can see why the node rejects others. */
+/**
+ * Whether a request is a status or readiness probe. Probes are served even under overload, so that operators can see why the node
+ * rejects other requests.
+ */
 export function isProbeRequest({ kind }: Request): boolean {
   return kind === 'status' || kind === 'ready';
 }

@@ -5,12 +5,12 @@ import { Histogram } from '../lib/histogram.ts';
 import type { ErrorReply, NodeService, Request } from '../net/protocol.ts';
 import { CALL_OUTCOMES, type CallOutcome } from './etcd/errors.ts';
 
-/** The number of known clients above which the disconnected ones are forgotten. */
+/** Once more than this many client addresses are tracked, the disconnected ones are forgotten. */
 const CLIENTS_REMEMBERED_MAX = 1024;
 
 /**
- * Counts started requests or calls, and finished ones by outcome. Every outcome starts at 0, which monitoring needs to compute
- * rates.
+ * Counts started requests or calls, and finished ones by outcome. Every outcome has a counter from the start, because a
+ * monitoring system needs the initial 0 to compute rates.
  */
 export class OutcomeCounters<Label extends string> {
   startedCount = 0;
@@ -98,7 +98,7 @@ export class ServerMetrics {
 
 /** The traffic of one client address, or of all clients. */
 export interface Traffic {
-  readonly connections: number;
+  readonly connectionCount: number;
   readonly receivedBytes: number;
   readonly sentBytes: number;
 }
@@ -141,13 +141,13 @@ export class ClientTraffic {
 
   /** The traffic of all clients since the server was opened. */
   get total(): Traffic {
-    let [connections, receivedBytes, sentBytes] = [0, this.#receivedBytes, this.#sentBytes];
+    let [connectionCount, receivedBytes, sentBytes] = [0, this.#receivedBytes, this.#sentBytes];
     for (const client of this.clients.values()) {
-      connections += client.connections;
+      connectionCount += client.connectionCount;
       receivedBytes += client.receivedBytes;
       sentBytes += client.sentBytes;
     }
-    return { connections, receivedBytes, sentBytes };
+    return { connectionCount, receivedBytes, sentBytes };
   }
 
   #forgetDisconnected(): void {
@@ -164,7 +164,7 @@ function measureTraffic({ sockets, receivedBytes, sentBytes }: Client): Traffic 
   const sum = (count: (socket: Socket) => number): number =>
     [...sockets].reduce((total, socket) => total + count(socket), 0);
   return {
-    connections: sockets.size,
+    connectionCount: sockets.size,
     receivedBytes: receivedBytes + sum(({ bytesRead }) => bytesRead),
     sentBytes: sentBytes + sum(({ bytesWritten }) => bytesWritten),
   };

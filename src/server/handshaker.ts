@@ -25,22 +25,22 @@ export class Handshaker {
   }
 
   /**
-   * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `done` is not
+   * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `onSecure` is not
    * called.
    */
-  begin(socket: Socket, done: (tlsSocket: Socket) => void): void {
+  begin(socket: Socket, onSecure: (tlsSocket: Socket) => void): void {
     const socketKey = getSocketKey(socket);
-    this.#pendingHandshakes.set(socketKey, done);
+    this.#pendingHandshakes.set(socketKey, onSecure);
     socket.once('close', () => this.#pendingHandshakes.delete(socketKey));
     this.#server.emit('connection', socket);
   }
 
   #completeHandshake(tlsSocket: TLSSocket): void {
     const socketKey = getSocketKey(tlsSocket);
-    const done = this.#pendingHandshakes.get(socketKey);
+    const onSecure = this.#pendingHandshakes.get(socketKey);
     this.#pendingHandshakes.delete(socketKey);
-    if (done === undefined) tlsSocket.destroy();
-    else done(tlsSocket);
+    if (onSecure === undefined) tlsSocket.destroy();
+    else onSecure(tlsSocket);
   }
 }
 

@@ -15,7 +15,7 @@ import type { FairSocket } from './turns.ts';
 const CHUNK_BYTES = 262_144;
 /** The measured memory that Node.js uses for a request, besides its headers and body. */
 const REQUEST_BYTES = 2048;
-/** Base64 adds a third to the size. The remainder allows for field names. */
+/** Base64 adds a third to the size of keys and values. The rest of this factor allows for JSON field names. */
 const BASE64_EXPANSION = 1.5;
 
 /** One request and its response. */
@@ -34,8 +34,8 @@ export class Http1Connection implements Connection {
   readonly #idleTimeout: IdleTimeout;
   readonly #route: typeof serveHttp;
   /**
-   * The requests without a complete response. Each begins only after the earlier ones, and so sees their effects (RFC 9112,
-   * §9.3.2).
+   * The requests without a complete response. Each request begins only after the earlier ones have finished, and so sees their
+   * effects (RFC 9112, §9.3.2).
    */
   readonly #exchanges: Deque<Exchange> = new Deque(Infinity);
   /** The newest exchange, which is the only one whose request may be incomplete. */
@@ -57,7 +57,7 @@ export class Http1Connection implements Connection {
     const unsentBytes = (): number => this.#exchanges.peek()?.output.unsentBytes ?? socket.writableLength;
     const admission = new ConnectionAdmission(
       host.limits,
-      { unsentBytes, destroy: () => this.destroy(), expansion: BASE64_EXPANSION },
+      { unsentBytes, destroy: () => this.destroy(), encodedBytesPerByte: BASE64_EXPANSION },
       host.budget,
     );
     const nowMs = (): number => socket.readInputClock(host.nowMs());
@@ -67,7 +67,7 @@ export class Http1Connection implements Connection {
       // Node.js reports the close only for the response that was in progress.
       while (this.#exchanges.length > 0) this.#endOldestExchange();
     });
-    // The server times out slow clients itself, and requires no Host header.
+    // Node.js's own timeouts are turned off, because `check` times out slow clients. No Host header is required.
     const timeouts = { keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 };
     const server = createServer({ ...timeouts, requireHostHeader: false, maxHeaderSize: FIELDS_BYTES_MAX });
     server.on('request', (request, response) => this.#serve(request, response));
@@ -82,11 +82,11 @@ export class Http1Connection implements Connection {
     const idleState = this.#idleTimeout.check();
     const isReceivingHeaders = this.#exchanges.length === 0 && this.#socket.bytesRead > this.#bytesReadAtLastEnd;
     this.#headersStartedAtMs = isReceivingHeaders ? (this.#headersStartedAtMs ?? inputClockMs) : undefined;
-    const isLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
-    // Node.js stops reading when too many requests queue behind a response that never ends. It then misses the client's
-    // disconnect, so such a connection is closed once it is idle.
+    const areHeadersLate = inputClockMs - (this.#headersStartedAtMs ?? Infinity) > limits.lineMs;
+    // Node.js stops reading when too many requests queue behind a response that never ends. Node.js would then not notice that
+    // the client has disconnected, so such a connection is closed once it is idle.
     const isBlockedAndIdle = idleState === 'idle' && this.#socket.isBlocked;
-    if (idleState === 'stalled' || isLate || isBlockedAndIdle) this.destroy();
+    if (idleState === 'stalled' || areHeadersLate || isBlockedAndIdle) this.destroy();
     else if (idleState === 'idle' && this.#exchanges.length === 0) this.finish();
   }
 

@@ -36,11 +36,11 @@ export class Http2ClientConnection implements Connection {
   #openStreamCount = 0;
   #leaderSeenAtMs: number;
   /**
-   * Identifies the partly received input at the last check (see {@link Http2Connection}), and records since when it has been
-   * incomplete.
+   * The id of the frame that was partly received at the last check (see {@link Http2Connection}), and the time since which that
+   * frame has been incomplete.
    */
-  #partialInput: Http2Connection['partialFrameId'];
-  #partialInputSinceMs = 0;
+  #lastPartialFrameId: Http2Connection['partialFrameId'];
+  #partialFrameSinceMs = 0;
   #finishBeganAtMs: number | undefined;
 
   /** @param socket a socket that has not been read yet */
@@ -66,18 +66,24 @@ export class Http2ClientConnection implements Connection {
     const idleState = this.#idleTimeout.check();
     const { summary, testControls } = this.#client.context.service;
     if (summary.leader !== 0) this.#leaderSeenAtMs = nowMs();
-    // The test server has already waited for an election on its own clock when it reports no leader.
+    // The test server has its own clock. By the time it reports no leader, it has already waited for an election, so no further
+    // timeout applies.
     const isLeaderless =
       nowMs() - this.#leaderSeenAtMs > NO_LEADER_TIMEOUT_MS || (summary.leader === 0 && testControls !== undefined);
     for (const call of this.#calls) call.check(isLeaderless);
     for (const request of this.#httpRequests) if (request.isLate) request.fail(READ_TIMED_OUT);
     this.#client.admission.poll();
     const { partialFrameId } = this.#http2;
-    if (partialFrameId === undefined || partialFrameId !== this.#partialInput) this.#partialInputSinceMs = inputClockMs;
-    this.#partialInput = partialFrameId;
-    const isLate = inputClockMs - this.#partialInputSinceMs > limits.lineMs;
+    if (partialFrameId === undefined || partialFrameId !== this.#lastPartialFrameId)
+      this.#partialFrameSinceMs = inputClockMs;
+    this.#lastPartialFrameId = partialFrameId;
+    const isFrameLate = inputClockMs - this.#partialFrameSinceMs > limits.lineMs;
     const isDrained = this.#finishBeganAtMs !== undefined && this.#openStreamCount === 0;
-    if (idleState === 'stalled' || isLate || (isDrained && nowMs() - (this.#finishBeganAtMs ?? 0) > limits.lingerMs))
+    if (
+      idleState === 'stalled' ||
+      isFrameLate ||
+      (isDrained && nowMs() - (this.#finishBeganAtMs ?? 0) > limits.lingerMs)
+    )
       this.destroy();
     else if (idleState === 'idle' && this.#isIdle) this.finish();
   }
@@ -102,14 +108,15 @@ export class Http2ClientConnection implements Connection {
     const bytes = fields.reduce((sum, { value }) => sum + value.length, STREAM_BYTES);
     const reservedBytes = admission.reserve(bytes);
     if (reservedBytes === undefined) {
-      // An error response could wait for the client's flow-control window, and would keep the stream open.
+      // Reset the stream rather than send an error response, which might have to wait for the client's flow-control window and so
+      // keep the stream open.
       stream.reset(Http2Code.refusedStream);
       return IGNORE_STREAM;
     }
     const getHeader = (headerName: string): string | undefined => fields.find(({ name }) => name === headerName)?.value;
     const origin = getHeader('origin');
     this.#client.context.authority = getHeader(':authority');
-    // The gateway rejects requests from web pages, whatever content type they claim.
+    // A request with an Origin header comes from a web page. Whatever its content type, it goes to the gateway, which rejects it.
     const isGrpc = origin === undefined && getHeader('content-type')?.startsWith('application/grpc') === true;
     if (isGrpc && getHeader(':path') === CLIENT_STREAM_PATH)
       return this.#trackListener(this.#calls, this.#openNativeCall(stream, getHeader), reservedBytes);

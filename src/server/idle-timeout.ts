@@ -1,8 +1,9 @@
 /**
  * Detects stalled and idle clients by comparing the counters of their sockets at intervals.
  *
- * Data held back by the client's HTTP/2 flow-control windows is not in the socket. It may wait without a time limit, because the
- * client may be paused in a debugger. Admission control limits its size, and TCP keep-alive detects a dead machine.
+ * Data that the client's HTTP/2 flow-control windows hold back never reaches the socket, so it does not count as a stall. This is
+ * intended, because the client may be paused in a debugger. Admission control limits the size of that data, and TCP keep-alive
+ * detects a dead machine.
  */
 import type { Socket } from 'node:net';
 import type { ConnectionHost } from './connection.ts';

@@ -1,6 +1,6 @@
 /**
- * The memory that all clients of a server may use together. It is divided among requests, responses and streams, so that clients
- * that exhaust one part do not block the others. admission.ts reserves from it for one connection.
+ * The memory that all clients of a server may use together. The budget is divided among requests, responses and streams, so that
+ * clients that exhaust one part do not block the other parts. admission.ts makes the reservations for each connection.
  */
 
 /** The limits of a server that the budget enforces. `SERVER_LIMITS` in connection.ts describes them. */
@@ -11,13 +11,19 @@ interface BudgetLimits {
 
 /** A connection may have this many bytes of unread responses even while others have exhausted the pool. */
 export const GUARANTEED_RESPONSE_BYTES = 65_536;
-/** The guaranteed share for pending requests. It is enough for the largest request in base64. */
+/**
+ * A connection may have this many bytes of pending requests even while others have used up the part of the budget for requests.
+ * It is enough for the largest request in base64.
+ */
 const GUARANTEED_REQUEST_BYTES = 4_194_304;
 /** The interval at which waiting connections are checked. Sockets emit no event when a client reads in small steps. */
 const POLL_MS_MIN = 10;
 /** The interval doubles up to this limit while nothing changes, so that stalled clients cost little CPU. */
 const POLL_MS_MAX = 160;
-/** A watch loses nothing by waiting, so it waits this many times longer than a request before another client is evicted for it. */
+/**
+ * A watch loses nothing by waiting. So before another client is evicted to free memory, a watch waits this many times longer than
+ * a request does.
+ */
 const STREAM_EVICTION_FACTOR = 5;
 
 /** Counts the bytes of pending requests, and holds the pools for responses. */
@@ -31,7 +37,8 @@ export class MemoryBudget {
 
   constructor({ clientsBytesMax, evictionMs }: BudgetLimits) {
     this.#bytesMax = clientsBytesMax;
-    // Requests get a quarter of the budget. The 3/16 that remain after these two pools are for the guaranteed shares.
+    // The budget is divided as follows: 1/4 for requests, 3/8 for responses, 3/16 for streams, and the remaining 3/16 for the
+    // shares that are guaranteed to each connection.
     this.responses = new ResponsePool((clientsBytesMax * 3) / 8, evictionMs);
     this.streams = new ResponsePool((clientsBytesMax * 3) / 16, STREAM_EVICTION_FACTOR * evictionMs);
   }
@@ -41,8 +48,8 @@ export class MemoryBudget {
   }
 
   /**
-   * Whether new requests of all clients are rejected. That begins when requests take three quarters of the whole budget, so that
-   * the requests that have begun to arrive can complete.
+   * Whether the server rejects new requests of all clients. It does so as soon as requests take three quarters of the whole
+   * budget, which leaves memory for partly received requests to complete.
    */
   get isFull(): boolean {
     return this.#requestBytes >= 0.75 * this.#bytesMax || this.usedBytes >= this.#bytesMax;
@@ -89,7 +96,7 @@ export interface PoolMember {
   readonly unreadBytes: number;
   /** Whether the connection has work that waits for memory or for the client. */
   readonly isWaiting: boolean;
-  /** Whether that work waits only because of other connections. */
+  /** Whether the waiting work is blocked only because other connections have used up the pool. */
   readonly isStarved: boolean;
   /** Measures the unread bytes, and begins the waiting work that fits. */
   poll(): void;
@@ -97,7 +104,10 @@ export interface PoolMember {
   evict(): void;
 }
 
-/** The times of the periodic checks at which a member was first seen in each state; Infinity while it is not in that state. */
+/**
+ * For each of two states, the time of the periodic check that first saw the member in that state. The time is Infinity while the
+ * member is not in the state.
+ */
 interface MemberTimes {
   /** A member is behind while its unread responses exceed the guaranteed share. */
   behindSinceMs: number;
@@ -105,8 +115,8 @@ interface MemberTimes {
 }
 
 /**
- * Memory for responses. A connection may use as much as it leaves free for the others: a dynamic threshold, as in the shared buffer
- * of a switch (Choudhury and Hahne, 1998).
+ * Memory for responses. A connection may use at most as many bytes as remain free in the pool. This is the dynamic threshold
+ * scheme that network switches use for their shared buffers (Choudhury and Hahne, 1998).
  */
 export class ResponsePool {
   usedBytes = 0;
@@ -132,7 +142,7 @@ export class ResponsePool {
     return ownBytes + bytes <= Math.max(GUARANTEED_RESPONSE_BYTES, this.#bytesMax - this.usedBytes);
   }
 
-  /** Registers a member until {@link remove}. While a member waits, the pool polls all of them. */
+  /** Registers a member until {@link remove}. While any member is waiting, the pool polls all members. */
   add(member: PoolMember): void {
     if (!this.#members.has(member)) this.#members.set(member, { behindSinceMs: Infinity, starvedSinceMs: Infinity });
     if (!member.isWaiting || this.#isPollScheduled) return;

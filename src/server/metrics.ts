@@ -151,7 +151,7 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
     clients.map(([client, each]) => [{ client }, getValue(each)]);
   const receivedSamples = collectPerClient(({ receivedBytes }) => receivedBytes);
   const sentSamples = collectPerClient(({ sentBytes }) => sentBytes);
-  const connectionSamples = collectPerClient(({ connections }) => connections);
+  const connectionSamples = collectPerClient(({ connectionCount }) => connectionCount);
   return [
     ...formatCounter(
       'etcd_network_client_grpc_received_bytes_total',

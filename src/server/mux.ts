@@ -35,7 +35,7 @@ export function detectProtocol(text: string): Protocol | undefined {
 export class MuxConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;
-  /** When the connection was opened, or its first byte arrived. */
+  /** When the first byte arrived. Until then, this is when the connection was opened. */
   #waitingSinceMs: number;
   readonly #onReadable = (): void => this.#readFirstBytes();
   #firstBytes: Buffer = Buffer.alloc(0);
@@ -58,6 +58,8 @@ export class MuxConnection implements Connection {
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, lineMs } = this.#host.limits;
+    // A client that has sent nothing is merely idle. Once it has begun to send, or if it must begin with a TLS handshake, the
+    // shorter timeout for partly received input (`lineMs`) applies.
     const timeoutMs = this.#firstBytes.length === 0 && !this.#needsTls ? idleMs : lineMs;
     if (this.#host.nowMs() - this.#waitingSinceMs > timeoutMs) this.finish();
   }

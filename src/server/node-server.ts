@@ -1,6 +1,6 @@
 /**
- * The server of a node listens on one TCP port, in the node's thread, for clients of every protocol. It limits the number of
- * connections and their idle time, and mux.ts serves them.
+ * The server of a node listens on one TCP port, in the node's thread, for clients of every protocol. The server limits the number
+ * of connections and their idle time. mux.ts serves each connection.
  */
 import { type Server, type Socket, createServer } from 'node:net';
 import { type Address, ListenError } from '../net/address.ts';
@@ -23,7 +23,7 @@ export interface ServerSettings {
   readonly service: NodeService;
   /** Whether to forward requests to the leader. Otherwise the server responds "Not a leader" with the leader's address. */
   readonly forward: boolean;
-  /** How long to wait for a port that is about to be released. Default 0. */
+  /** How long to keep retrying while the port is in use. Default: 0. */
   readonly portWaitMs?: number;
   /** The limit on connections from one remote address. It overrides {@link SERVER_LIMITS}. */
   readonly connectionsPerAddress?: number;
@@ -117,7 +117,10 @@ export class NodeServer {
     return this.#connections.size;
   }
 
-  /** Closes the port. Pending requests have `lingerMs` for their replies, then connections are reset. Idempotent. */
+  /**
+   * Closes the port. Pending requests get `lingerMs` to complete, and then the connections are reset. Calling this method again
+   * has no further effect.
+   */
   close(lingerMs: number = this.#host.limits.lingerMs): Promise<void> {
     this.#closePromise ??= this.#close(lingerMs);
     return this.#closePromise;
@@ -136,7 +139,10 @@ export class NodeServer {
     clearInterval(this.#sweepTimer);
   }
 
-  /** Returns why the server rejects all new clients, and so is not ready; undefined if it accepts them. */
+  /**
+   * Returns the error with which a readiness check fails while the server rejects all new clients. Returns undefined if the
+   * server accepts new clients.
+   */
   #findOverload(): ErrorReply | undefined {
     const { budget, limits } = this.#host;
     if (budget.isFull)

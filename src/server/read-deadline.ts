@@ -6,10 +6,11 @@ export class ReadDeadline {
   readonly #admission: ConnectionAdmission;
   readonly #nowMs: () => number;
   /**
-   * When the incomplete request began. It is undefined between the requests of a stream, and Infinity once no more are expected.
+   * When the incomplete request began. The value is undefined between the requests of a stream, and Infinity once no more
+   * requests are expected.
    */
   #startedAtMs: number | undefined;
-  /** The bytes received of the incomplete request, and the time of its last chunk. */
+  /** The number of bytes of the incomplete request that have arrived. */
   #receivedBytes = 0;
   #lastChunkAtMs = 0;
   /** The memory that was reserved with {@link ConnectionAdmission.reserve}. */
@@ -40,12 +41,15 @@ export class ReadDeadline {
     return true;
   }
 
-  /** Restarts the deadline of an incomplete request, because the server keeps the client from sending the rest. */
+  /** Restarts the deadline of an incomplete request. Call it while the server itself keeps the client from sending the rest. */
   postpone(): void {
     if (this.#startedAtMs !== undefined) this.#startedAtMs = Math.max(this.#startedAtMs, this.#nowMs());
   }
 
-  /** Clears the deadline once the only request is complete. The request holds its memory until {@link release}. */
+  /**
+   * Clears the deadline when the request is complete and no other will follow. The request holds its memory until
+   * {@link release}.
+   */
   complete(): void {
     this.#startedAtMs = Infinity;
   }

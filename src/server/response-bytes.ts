@@ -14,7 +14,10 @@ import { LIMITS, type Reply } from '../net/protocol.ts';
 
 /** The overhead of a change besides its key and values. */
 const CHANGE_BYTES = 64;
-/** The maximum size of the changes that the watches of one call read again at a time, after their client was slow. */
+/**
+ * A watch whose client is slow drops changes, and later reads them from the node again. This is the maximum size of the changes
+ * that the watches of one call read again at a time.
+ */
 const BATCH_BYTES_MAX = 1_048_576;
 
 export function measureChanges(changes: readonly Change[]): number {

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Connection, ConnectionHost } from './connection.ts';
 
-/** The handshake times out after `lineMs`. */
+/** The handshake must finish within `lineMs`, the server's timeout for partly received input. */
 export class SecureConnection implements Connection {
   readonly #socket: Socket;
   readonly #host: ConnectionHost;

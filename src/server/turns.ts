@@ -1,7 +1,7 @@
 /**
  * Shares the time of the node's thread among its clients. One read from a socket can hold thousands of requests, and while they
- * are served the node sends no heartbeat. So input reaches the protocols in small slices, the connections take turns, and all
- * of them together get a limited time in each turn of the event loop.
+ * are served the node sends no heartbeat. So input reaches the protocols in small slices, and the connections are served
+ * round-robin. All connections together get a limited time in each iteration of the event loop, which is called a turn.
  */
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -28,7 +28,10 @@ export class TurnScheduler {
     this.#nowMs = nowMs;
   }
 
-  /** Runs a task at once if the turn has time left and no other task waits, and otherwise after those that wait. */
+  /**
+   * Runs a task at once if the turn has time left and no other task is waiting. Otherwise the task is queued behind the waiting
+   * tasks.
+   */
   run(task: Task): void {
     if (this.#waitingTasks.length === 0 && this.#hasTime()) task();
     else this.#waitingTasks.push(task);
@@ -69,8 +72,9 @@ export class FairSocket extends Duplex {
   #wantsInput = false;
   #isInputHeld = false;
   #isScheduled = false;
-  /** How long the input has waited for the server, and the server's time at the last call of {@link readInputClock}. */
+  /** The total time for which the input has been blocked or has waited for the scheduler. */
   #waitedMs = 0;
+  /** The server's time at the last call of {@link readInputClock}. */
   #clockReadAtMs: number | undefined;
 
   constructor(socket: Socket, scheduler: TurnScheduler) {
@@ -103,8 +107,9 @@ export class FairSocket extends Duplex {
   }
 
   /**
-   * Returns the time for the deadlines of input. This clock stops while the input is blocked or waits for its turn, so that a
-   * client does not time out because the server is busy. Call it whenever the server's clock, `nowMs`, has advanced.
+   * Returns the current time on the clock that read deadlines use. This clock stops while the input is blocked or waits for the
+   * scheduler, so that a client does not time out because the server is busy. Call this method whenever the server's clock,
+   * `nowMs`, has advanced.
    */
   readInputClock(nowMs: number): number {
     if (this.#isScheduled || this.isBlocked) this.#waitedMs += nowMs - (this.#clockReadAtMs ?? nowMs);
@@ -118,7 +123,7 @@ export class FairSocket extends Duplex {
     this.#schedule();
   }
 
-  /** Runs expensive work in this connection's turn. The work is dropped if the connection closes. */
+  /** Runs expensive work when the scheduler next serves this connection. The work is dropped if the connection closes. */
   runInTurn(task: Task): void {
     this.#tasks.push(task);
     this.#schedule();

@@ -19,11 +19,11 @@ class Client {
   readonly admission: ConnectionAdmission;
   unreadBytes = 0;
 
-  constructor(expansion: number) {
+  constructor(encodedBytesPerByte: number) {
     this.admission = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,
       destroy: () => expect.fail(),
-      expansion,
+      encodedBytesPerByte,
     });
     this.service.apply(createPut('large', 'v'.repeat(VALUE_BYTES)));
     this.service.apply(createPut('small', 'v'));

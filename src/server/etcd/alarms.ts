@@ -1,21 +1,21 @@
 /**
- * Implements etcd's `Alarm`. A node raises no alarms, because `Status` and `/readyz` report its problems, and it accepts writes
- * again by itself when its disk has free space. The test server lets clients raise `NOSPACE`, so that they can test how they
- * handle a full store.
+ * Implements etcd's `Alarm`. A node raises no alarms: `Status` and `/readyz` report its problems, and it accepts writes again by
+ * itself when its disk has free space. The test server lets clients raise `NOSPACE`, so that they can test how they handle a full
+ * store.
  */
 import { EtcdError } from '../../net/etcd-errors.ts';
 import * as m from '../../net/etcd-messages.ts';
 import { respond, unary } from './context.ts';
 import { TOO_MANY_REQUESTS } from './errors.ts';
 
-/** As in etcd, an alarm may name any member id, so their number needs a limit. */
+/** As in etcd, an alarm may name any member id, so the number of alarms needs a limit. */
 const ALARMS_MAX = 1024;
 const CANNOT_RAISE = new EtcdError(
   'unimplemented',
   'only the alarm NOSPACE can be raised, and only in the test server: start "oxide-etcd"',
 );
 
-/** Lists the alarms, or raises or clears one and returns it. */
+/** Lists the alarms, or raises or clears one alarm. The response contains the listed, raised or cleared alarms. */
 export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, memberID, alarm }, output) => {
   const raisedAlarms = context.service.testControls?.noSpaceAlarms;
   let memberIds: readonly bigint[] = [];

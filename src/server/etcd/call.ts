@@ -21,7 +21,7 @@ export interface Client {
   readonly admission: ConnectionAdmission;
   /** See `FairSocket.runInTurn`. */
   readonly runInTurn: (task: () => void) => void;
-  /** The clock for the deadlines of input. See `FairSocket.readInputClock`. */
+  /** The clock that read deadlines use. See `FairSocket.readInputClock`. */
   readonly nowMs: () => number;
 }
 
@@ -30,7 +30,9 @@ export function getOverloadError({ budget }: ConnectionAdmission): EtcdError {
   return budget.isFull ? TOO_MANY_CLIENTS : TOO_MANY_REQUESTS;
 }
 
-/** Runs the work for the messages of a stream in their order, a limited amount in each turn of its connection. */
+/**
+ * Processes the messages of a stream in order, at most {@link MESSAGES_PER_STEP} each time the scheduler serves the connection.
+ */
 class StepRunner {
   readonly #runInTurn: Client['runInTurn'];
   /** The connection hands over no further input while work waits, which bounds this queue. */
@@ -60,7 +62,10 @@ class StepRunner {
   }
 }
 
-/** Opens a call. The returned input never throws. Call its `close` once the response is handed to the connection. */
+/**
+ * Opens a call, and returns the `Input` that receives its requests. The methods of that `Input` never throw. Call its `close`
+ * once the response is handed to the connection.
+ */
 export function openCall(
   method: Method<unknown, unknown>,
   { context, admission, runInTurn }: Client,

@@ -44,8 +44,8 @@ export interface Output<Res> extends Caller {
   readonly isEnded: boolean;
   send(message: Sparse<Res>): void;
   /**
-   * Adds a part to the total length of the message. Only transports that prefix a message with its length have this method. All
-   * parts must then be measured before any is sent.
+   * Adds the size of a part to the total length of the response. Only transports that prefix a message with its length have this
+   * method. On such a transport, all parts must be measured before any is sent.
    */
   measurePart?(part: Sparse<Res>): void;
   /** Sends a part of a unary call's response, which {@link finish} completes. A list may continue in the following parts. */
@@ -69,7 +69,8 @@ export interface Method<Req, Res> {
   /** Whether the method may send any number of responses. Otherwise it is unary. */
   readonly isStream: boolean;
   /**
-   * Set if the response may wait indefinitely for other clients, as for a lock. Other requests must not queue behind such a call.
+   * Set if the response may wait indefinitely for other clients, as a request for a lock does. Other requests must not queue
+   * behind such a call.
    */
   readonly mayWait?: true;
   open(context: Context, output: Output<Res>): Input<Req>;
@@ -137,7 +138,7 @@ export class Context {
     this.#clusterId = fnv64(encodeUtf8(service.summary.cluster));
   }
 
-  /** The revision defaults to the newest that this node has. */
+  /** Creates a response header. The revision defaults to the newest revision that this node has. */
   createHeader(revision?: number): TypeOf<typeof Header> {
     const { id, term, revision: newestRevision } = this.service.summary;
     return {
@@ -163,19 +164,19 @@ export class Context {
     return { forward: this.forward, timeoutMs, isInternal };
   }
 
-  /** Submits a write operation to the Raft log. Calls `done` with the result, or fails the caller. */
+  /** Submits a write operation to the Raft log. Calls `onResult` with the result, or `caller.fail` with an error. */
   write<O extends Operation>(
     operation: O,
     caller: Caller,
-    done: (result: OfKind<OperationResult, O['kind']>) => void,
+    onResult: (result: OfKind<OperationResult, O['kind']>) => void,
   ): void {
-    // Clients of etcd have no sessions, so they cannot retry a write safely. With `repeat`, the node retries it for them;
-    // otherwise its outcome would be unknown after a leader change.
+    // Clients of etcd have no sessions, so they cannot retry a write safely. With `repeat`, the node retries the write for them.
+    // Otherwise the outcome of the write would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
     const options = { forward: this.forward, timeoutMs, repeat: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done')
-        this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, done);
+        this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, onResult);
       else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
     };
     if (caller.admission === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
@@ -187,11 +188,12 @@ export class Context {
     query: Q,
     isLocal: boolean,
     caller: Caller,
-    done: (result: OfKind<QueryResult, Q['kind']>) => void,
+    onResult: (result: OfKind<QueryResult, Q['kind']>) => void,
   ): void {
     const request: Request = isLocal ? { kind: 'query', query, serializable: true } : { kind: 'query', query };
     const onReply = (reply: Reply): void => {
-      if (reply.kind === 'read') this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, done);
+      if (reply.kind === 'read')
+        this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, onResult);
       else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
     };
     if (caller.admission === undefined) this.service.submit(request, this.getSubmitOptions(caller), onReply);
@@ -202,10 +204,10 @@ export class Context {
     kind: K,
     result: R,
     caller: Caller,
-    done: (result: OfKind<R, K>) => void,
+    onResult: (result: OfKind<R, K>) => void,
   ): void {
     if (result.kind === 'rejected') caller.fail(REJECTIONS[result.reason]);
-    else if (hasKind(result, kind)) done(result);
+    else if (hasKind(result, kind)) onResult(result);
     else caller.fail(UNEXPECTED_REPLY);
   }
 }

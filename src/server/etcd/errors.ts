@@ -41,16 +41,19 @@ export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
 export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected answer of the store');
 
 /**
- * Converts an error to the one that etcd's lock and election services would return. Those services are themselves clients of
- * etcd's other services, and pass on only the text of an error. The code is kept only if a retry may succeed, later or at another
- * node.
+ * Converts an error to the one that etcd's lock and election services would return. In etcd, those services are themselves
+ * clients of the other services, and pass on only the text of an error, with the code `unknown`. This function keeps the original
+ * code only if a retry may succeed, either later or on another node.
  */
 export function toLockServiceError(error: EtcdError): EtcdError {
-  const isRejection = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
-  return isRejection ? new EtcdError('unknown', error.message) : error;
+  const isPermanent = CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
+  return isPermanent ? new EtcdError('unknown', error.message) : error;
 }
 
-/** The messages that etcd would report as a timeout, with or without a leader. */
+/**
+ * The node's error messages that correspond to etcd's "request timed out". etcd reports that error whether or not there is a
+ * leader.
+ */
 const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEADER_REPLY.message]);
 
 /** Converts a node's error to etcd's. After `unavailable`, clients retry reads, but not writes that may have taken effect. */

@@ -16,7 +16,8 @@ const UNKNOWN_SERVICE = new EtcdError('notFound', 'unknown service');
 
 /**
  * Maps each service name to the request that checks it. etcd supports only the empty name. `liveness` checks only the node
- * itself, because Kubernetes restarts a pod that is not live, which does not help a node that waits for its peers.
+ * itself, not the cluster. Kubernetes restarts a pod that is not live, and a restart would not help a node that is waiting for
+ * its peers.
  */
 const SERVICES: ReadonlyMap<string, ProbeKind> = new Map([
   ['', 'ready'],
@@ -65,7 +66,7 @@ export function findHealthProblem(reply: Reply): string | undefined {
   return reply.status.problems[0] ?? 'It has stopped';
 }
 
-/** Checks a node at intervals while there are listeners, once for all of them, and notifies them of changes. */
+/** Checks a node at intervals while there are listeners, and notifies them of changes. All listeners share each check. */
 class HealthMonitor {
   readonly #service: NodeService;
   readonly #probe: ProbeKind;

@@ -51,9 +51,9 @@ export const Cluster = {
     const address = parsePeerUrls(peerURLs);
     readStatus(context, output, (status) => {
       if (status.members.some((member) => member.address === address)) return output.fail(URL_TAKEN);
-      const node = Math.max(...status.members.map(({ id }) => id)) + 1;
-      changeMembers(context, output, { kind: asLearner ? 'addLearner' : 'add', node, address }, (members) => {
-        const member = members.find(({ ID }) => ID === BigInt(node));
+      const nodeId = Math.max(...status.members.map(({ id }) => id)) + 1;
+      changeMembers(context, output, { kind: asLearner ? 'addLearner' : 'add', node: nodeId, address }, (members) => {
+        const member = members.find(({ ID }) => ID === BigInt(nodeId));
         respond(output, { header: context.createHeader(0), member, members });
       });
     });
@@ -83,27 +83,27 @@ export const Cluster = {
   ),
 };
 
-export function readStatus(context: Context, caller: Caller, done: (status: NodeStatus) => void): void {
+export function readStatus(context: Context, caller: Caller, onStatus: (status: NodeStatus) => void): void {
   context.service.submit({ kind: 'status' }, context.getSubmitOptions(caller), (reply) => {
-    if (reply.kind === 'status') done(reply.status);
+    if (reply.kind === 'status') onStatus(reply.status);
     else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
   });
 }
 
-function listMembers(context: Context, caller: Caller, done: (members: readonly Member[]) => void): void {
-  readStatus(context, caller, ({ members }) => done(members.map((member) => toEtcdMember(context, member))));
+function listMembers(context: Context, caller: Caller, onMembers: (members: readonly Member[]) => void): void {
+  readStatus(context, caller, ({ members }) => onMembers(members.map((member) => toEtcdMember(context, member))));
 }
 
 function toEtcdMember(context: Context, { id, role, address, client }: MemberStatus): Member {
   // All nodes of the test server share the server's address. The exception is a member that a client has added with a peer URL,
   // for which the test server runs no node.
-  const tests = address === '' ? context.service.testControls : undefined;
+  const testControls = address === '' ? context.service.testControls : undefined;
   const ownUrls = client === '' ? [] : [context.buildUrl(client)];
   // A wildcard address is of no use to a client.
-  const sharedUrls = tests?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));
+  const sharedUrls = testControls?.advertisedUrls.filter((url) => !/\/\/(?:0\.0\.0\.0|\[::\]):/.test(url));
   return {
     ID: BigInt(id),
-    name: tests?.name === undefined ? `n${id}` : `${tests.name}${id === 1 ? '' : `-${id}`}`,
+    name: testControls?.name === undefined ? `n${id}` : `${testControls.name}${id === 1 ? '' : `-${id}`}`,
     // Nodes in the threads of one process have no peer address, but clients expect one.
     peerURLs: [`http://${address === '' ? `n${id}` : address}`],
     clientURLs: sharedUrls?.length === 0 ? [context.dialledUrl] : (sharedUrls ?? ownUrls),
@@ -111,19 +111,19 @@ function toEtcdMember(context: Context, { id, role, address, client }: MemberSta
   };
 }
 
-/** Changes the membership after any pending change, and calls `done` with the resulting members. */
+/** Changes the membership after any pending change, and calls `onMembers` with the resulting members. */
 function changeMembers(
   context: Context,
   output: Output<never>,
   change: MemberChange,
-  done: (members: readonly Member[]) => void,
+  onMembers: (members: readonly Member[]) => void,
 ): void {
   const untilMs = performance.now() + Math.min(CHANGE_WAIT_MS, (output.timeoutMs ?? Infinity) / 2);
   const attempt = (): void => {
     if (output.isEnded) return;
     const request = { kind: 'changeMembers', changes: [change] } as const;
     context.service.submit(request, context.getSubmitOptions(output), (reply) => {
-      if (reply.kind === 'ok') listMembers(context, output, done);
+      if (reply.kind === 'ok') listMembers(context, output, onMembers);
       else if (reply.kind !== 'error') output.fail(UNEXPECTED_REPLY);
       else if (reply.code === 'change_pending' && performance.now() < untilMs) setTimeout(attempt, RETRY_MS);
       else output.fail(toMemberChangeError(reply, change));

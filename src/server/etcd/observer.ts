@@ -30,7 +30,7 @@ export function createLeaderQuery(name: string): RangeQuery {
 export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
   readonly #context: Context;
   readonly #output: Output<TypeOf<typeof LeaderResponse>>;
-  #name: string | undefined;
+  #electionName: string | undefined;
   /** The key-value that was sent last. */
   #lastSent: Pick<KeyValue, 'key' | 'modRevision'> | undefined;
   #watch = ENDED_WATCH;
@@ -42,10 +42,10 @@ export class Observer implements Input<TypeOf<typeof LeaderRequest>> {
     this.#output = output;
   }
 
-  /** Only the first request of a call counts. */
+  /** Only the first request of a call is used. Further requests are ignored. */
   receive({ name }: TypeOf<typeof LeaderRequest>): void {
-    if (this.#name !== undefined) return;
-    this.#name = name;
+    if (this.#electionName !== undefined) return;
+    this.#electionName = name;
     this.#readLeader(name);
   }
 

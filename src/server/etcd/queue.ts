@@ -18,7 +18,10 @@ import type { Caller, Context, Input, Output } from './context.ts';
 import { EtcdError, REJECTIONS } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
-/** The TTL of the lease for a client that supplies none. The client does not know this lease, so it cannot renew it. */
+/**
+ * The TTL of the lease that the server grants for a client that supplies no lease. The client does not know this lease, so it
+ * cannot renew it.
+ */
 const DEFAULT_TTL_SECONDS = 60;
 const SESSION_EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The caller for the cleanup after a canceled call, whose errors are ignored. */
@@ -48,8 +51,8 @@ export interface QueueEntry {
 }
 
 /**
- * One call that waits for its turn. The call watches its own key and the preceding key, which costs nothing until either is
- * deleted.
+ * One lock or campaign call that waits to reach the front of the queue. The call watches its own key and the preceding key, so
+ * waiting costs nothing until one of the two is deleted.
  */
 export class QueueWaiter implements Input<JoinRequest> {
   readonly #context: Context;
@@ -79,7 +82,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     });
   }
 
-  /** Ends the wait, and leaves the queue if the client disconnected before its turn. */
+  /** Ends the wait. If the client disconnected before it reached the front of the queue, its key is deleted. */
   close(): void {
     this.#endWait();
     const entry = this.#entry;
@@ -92,7 +95,8 @@ export class QueueWaiter implements Input<JoinRequest> {
   }
 
   /**
-   * Puts the client's key into the queue. A lease has only one key there, which keeps its position when the client asks again.
+   * Puts the client's key into the queue. Each lease has at most one key in the queue. If the client asks again with the same
+   * lease, the key keeps its position.
    */
   #enqueue(name: string, lease: bigint, value: string): void {
     if (lease < KEY_LEASE_IDS_END) return this.#caller.fail(REJECTIONS.leaseNotFound);
@@ -104,7 +108,8 @@ export class QueueWaiter implements Input<JoinRequest> {
       const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.keyValues[0] : undefined;
       const createRevision = keyValue?.createRevision ?? revision;
       const entry = { name, key, lease, createRevision, enteredRevision: revision };
-      // An existing key may already hold the lock from an earlier call, so this call must not delete it.
+      // Only a key that this call has created is deleted on cancellation. A key that already existed may hold the lock from an
+      // earlier call.
       if (createRevision === revision) this.#entry = entry;
       if (this.#output.isEnded) this.close();
       else if (isFirst) this.#finish(entry, revision);
@@ -145,7 +150,7 @@ export class QueueWaiter implements Input<JoinRequest> {
     this.#onFront(entry, revision);
   }
 
-  /** Calls `onDeleted` once one of the keys is deleted after a revision. */
+  /** Calls `onDeleted` once one of the keys is deleted in a revision later than `after`. */
   #waitForDeletion(keys: readonly string[], after: number, onDeleted: () => void): void {
     const watches: Watch[] = [];
     let isEnded = false;
@@ -171,8 +176,8 @@ export class QueueWaiter implements Input<JoinRequest> {
 }
 
 /**
- * Generates a random lease id. The id is a safe integer, because gateway clients write ids as plain numbers, which are rounded
- * from 2^53 on. The highest of its 53 bits is set, so that all ids have the same length in hexadecimal.
+ * Generates a random lease id. The id is a safe integer, because gateway clients write ids as JSON numbers, which lose precision
+ * from 2^53 on. The highest of the id's 53 bits is set, so that all ids have the same length in hexadecimal.
  */
 export function generateLeaseId(): bigint {
   const [id = 0n] = crypto.getRandomValues(new BigUint64Array(1));

@@ -45,7 +45,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
     const revision = query.revision > 0 ? query.revision : newestRevision;
     const keyCount = query.limit > 0 ? Math.min(query.limit, count) : count;
     const firstPart = { header: context.createHeader(newestRevision), count, more: keyCount < count };
-    const readParts = (onPart: (part: Sparse<Response>) => void, done: () => void): void => {
+    const readParts = (onPart: (part: Sparse<Response>) => void, onDone: () => void): void => {
       const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
         const limit = Math.min(keysLeft, PAGE_KEYS_MAX);
@@ -57,13 +57,13 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
           });
           const lastKey = keyValues.at(-1)?.key;
           const remainingCount = keysLeft - keyValues.length;
-          if (lastKey === undefined || remainingCount === 0) done();
+          if (lastKey === undefined || remainingCount === 0) onDone();
           // This uses `bind`, because a closure would retain the key-values of this page until the client has read them.
           else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));
         });
       };
       onPart(firstPart);
-      if (keyCount === 0) done();
+      if (keyCount === 0) onDone();
       else readFrom(query.range.start, keyCount);
     };
     const send = (): void =>
@@ -71,7 +71,8 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
         (part) => output.sendPart(part),
         () => output.finish(),
       );
-    // gRPC needs the length of a message first, so the pages are read twice instead of being kept.
+    // gRPC sends the length of a message before the message. So the pages are read twice, first to measure them and then to send
+    // them, which avoids keeping them all in memory.
     if (output.measurePart === undefined) send();
     else readParts((part) => output.measurePart?.(part), send);
   });

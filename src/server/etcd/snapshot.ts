@@ -1,6 +1,6 @@
 /**
- * Implements etcd's `SnapshotStream`, which sends the state of this node as a file for `snapshot restore`, followed by its SHA-256. The
- * node pauses while the client leaves too many parts unread, so a slow client costs little memory.
+ * Implements etcd's `Snapshot` method, which sends the state of this node as a file for `snapshot restore`, followed by the
+ * file's SHA-256. The node pauses while the client leaves too many parts unread, so a slow client costs little memory.
  */
 import { createHash } from 'node:crypto';
 import { NEWEST_REVISION_QUERY } from '../../kv/operation.ts';
@@ -33,7 +33,7 @@ export class SnapshotStream implements Input<unknown> {
   #backup: Backup | undefined;
   /** Schedules the next part, or fails the call if the client reads nothing. */
   #timer: NodeJS.Timeout | undefined;
-  /** The permit with which the last part waited for memory. */
+  /** The permit that reserves memory for the most recent part. */
   #permit: Permit | undefined;
 
   constructor(context: Context, output: Output<TypeOf<typeof SnapshotResponse>>) {
@@ -41,7 +41,7 @@ export class SnapshotStream implements Input<unknown> {
     this.#output = output;
   }
 
-  /** Only the first request of a call counts. */
+  /** Only the first request of a call is used. Further requests are ignored. */
   receive(): void {
     if (this.#hasRequest) return;
     this.#hasRequest = true;
@@ -63,7 +63,7 @@ export class SnapshotStream implements Input<unknown> {
     else this.#scheduleNextPart(this.#backup);
   }
 
-  /** @param pauseMs the pause that lets other work use the thread; callers pass the duration of the last slice */
+  /** @param pauseMs the pause that lets other work use the thread; callers pass the time that the last `backup.next()` took */
   #scheduleNextPart(backup: Backup, pauseMs = 0): void {
     clearTimeout(this.#timer);
     if (!this.#output.isEnded) this.#timer = setTimeout(() => this.#readNextPart(backup), pauseMs);
@@ -75,7 +75,8 @@ export class SnapshotStream implements Input<unknown> {
     const elapsedMs = performance.now() - startMs;
     if (step === undefined) return this.#scheduleNextPart(backup, elapsedMs);
     if (step.kind === 'error') return this.#output.fail(toEtcdError(step));
-    // A part cannot be read again, so each backup keeps one part while it waits. A node runs only a few backups at once.
+    // A part cannot be read again, so the call keeps this part while it waits for memory. That is affordable because a node runs
+    // only a few backups at once.
     this.#timer = setTimeout(() => this.#output.fail(STALLED), STALL_TIMEOUT_MS).unref();
     const { admission } = this.#output;
     const permit: Permit = new Permit(() => {

@@ -16,14 +16,14 @@
  *   {"DecideTx":{"tx_id":"t","decision":{"Abort":null}}}   {"status":"ok","index":7}; {"Commit":null} only confirms an earlier commit
  *   {"AbortTx":{"tx_id":"t"}}                              {"status":"ok","tx_id":"t","decision":"abort","decide_index":7}
  *   {"Lock":{"name":"a","ttl_ms":30000,"token":7?}}        {"status":"ok","index":10,"revision":7,"token":7} | compare_failed
- *   {"Unlock":{"name":"a","token":7}}                      the same
+ *   {"Unlock":{"name":"a","token":7}}                      the same replies as for Lock
  *   {"Watch":{"prefix":"a","after":17?}}                   {"status":"ok","revision":20}, then {"revision":21,"key":"a","value":"1"|null,…}… per change
  *                                                          "previous":true adds "previous":"0"|null, the value before
  *   "OpenSession" | {"OpenSession":{}}                     {"status":"ok","session":17}
  *   "Status" | {"Status":{}}                               {"status":"ok","data":{"raft":{"id":1,…},"data_bytes":42,…}}
  *   "Ready" | {"Ready":{}}                                 {"status":"ok","index":14} | unavailable, with the reason
  *
- *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}; "learner":true is not promoted
+ *   {"AddNode":{"server":{"node_id":"4","addr":"127.0.0.1:8004"}}}    {"status":"ok","index":10}; with "learner":true the node stays a learner
  *   {"PromoteNode":{"node_id":"4"}}                        {"status":"ok","index":12}
  *   {"RemoveNode":{"node_id":"4"}}                         {"status":"ok","index":14}
  *   "TransferLeader" | {"TransferLeader":{"node_id":"2"}}  {"status":"ok","leader":2}
@@ -118,7 +118,7 @@ function limitSize<T>(
 }
 
 /** Validates a node id, which is a number or a string of digits. */
-const node: Validator<number> = (value, name) => {
+const nodeId: Validator<number> = (value, name) => {
   const id = typeof value === 'string' && /^[1-9]\d{0,9}$/.test(value) ? Number(value) : value;
   if (isNatural(id) && id >= 1 && id <= LIMITS.nodeIdMax) return id;
   return throwValidationError(value, name, `the number of a node, from 1 to ${LIMITS.nodeIdMax}`);
@@ -164,10 +164,11 @@ const DECISIONS: Readonly<Record<string, Validator<'committed' | 'aborted'>>> = 
 
 type Operations = Readonly<Record<string, Validator<Request | ParsedRequest | ParsedWatch>>>;
 
-/** Builds the validators that convert the body of each operation to a request. `data` decodes keys and values. */
-function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolean): Operations {
-  const key = limitSize(data, ({ length }) => length, 'keyBytesMax');
-  const value = limitSize(data, ({ length }) => length, 'requestBytesMax');
+/** Builds the validators that convert the body of each operation to a request. `decodeData` decodes keys and values. */
+function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: boolean): Operations {
+  const key = limitSize(decodeData, ({ length }) => length, 'keyBytesMax');
+  const value = limitSize(decodeData, ({ length }) => length, 'requestBytesMax');
+  // The error message calls this limit `scanRowsMax`, although its name in `LIMITS` is `scanKeysMax`.
   const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanKeysMax', 'scanRowsMax'));
   return {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }), (body) =>
@@ -193,11 +194,11 @@ function createOperationValidators(data: Validator<Uint8Array>, isBase64: boolea
         ...commonOptions,
       }),
       (body) => {
-        const { key: name, value: newValue, lease } = toPut(body);
+        const { key: putKey, value: newValue, lease } = toPut(body);
         const expected = body.expected === null ? undefined : toLatin1(body.expected);
         // A failed comparison reports the current value.
         return createParsedWrite(
-          { ...createCas(name, expected, newValue, lease), prevKv: true },
+          { ...createCas(putKey, expected, newValue, lease), prevKv: true },
           body.session,
           isBase64,
         );
@@ -312,7 +313,7 @@ function createTxnValidator(
 
 const addNodeValidator: Validator<Request> = mapValidator(
   expectFields({
-    server: expectFields({ node_id: node, addr: address }),
+    server: expectFields({ node_id: nodeId, addr: address }),
     learner: allowMissing(expectBoolean),
   }),
   ({ server, learner = false }) => {
@@ -328,13 +329,13 @@ const CLUSTER_OPERATIONS: Operations = {
   Status: mapValidator(expectFields({}), () => ({ kind: 'status' })),
   Ready: mapValidator(expectFields({}), () => ({ kind: 'ready' })),
   AddNode: addNodeValidator,
-  PromoteNode: mapValidator(expectFields({ node_id: node }), (fields) =>
+  PromoteNode: mapValidator(expectFields({ node_id: nodeId }), (fields) =>
     createMemberChange({ kind: 'promote', node: fields.node_id }),
   ),
-  RemoveNode: mapValidator(expectFields({ node_id: node }), (fields) =>
+  RemoveNode: mapValidator(expectFields({ node_id: nodeId }), (fields) =>
     createMemberChange({ kind: 'remove', node: fields.node_id }),
   ),
-  TransferLeader: mapValidator(expectFields({ node_id: allowMissing(node) }), (fields) => ({
+  TransferLeader: mapValidator(expectFields({ node_id: allowMissing(nodeId) }), (fields) => ({
     kind: 'transferLeader',
     to: fields.node_id ?? 0,
   })),

@@ -3,7 +3,7 @@
  * The connection has no timers. To enforce timeouts, the server periodically calls {@link JsonConnection.check}.
  *
  *   socket ─► LineSplitter ─► decodeRequest ─► NodeService.submit
- *                                   │                 │ done
+ *                                   │                 │ reply
  *                                   ▼                 ▼
  *   socket ◄─ one write at a time ◄─ slots, oldest first
  */
@@ -44,7 +44,7 @@ interface ReplySlot {
  */
 type InputState = 'open' | 'ended' | 'rejected' | 'watching';
 
-/** The node executes requests of the same class in order, so only those may be in flight together. */
+/** The node preserves the order of requests only within a class, so only requests of the same class may be in flight together. */
 type RequestClass = 'write' | 'read' | 'serializableRead';
 
 const WRITE_BYTES_MAX = 262_144;
@@ -67,13 +67,13 @@ export class JsonConnection implements Connection {
   #requestBytes = 0;
   #isAwaitingAdmission = false;
   #inputState: InputState = 'open';
-  #hasPeerEnded = false;
+  #hasClientEnded = false;
   #hasOutputEnded = false;
   #isDestroyed = false;
   /** The length of the replies that are complete but not yet written. */
   #queuedReplyChars = 0;
   #isWriting = false;
-  /** The rest of a batch that is longer than one write. */
+  /** The rest of a batch of replies that is too long for one socket write. */
   #unwrittenRest: Buffer | undefined;
   #watch: Watch | undefined;
   /** Starts the requested watch. It is set while the watch waits for earlier requests to complete. */
@@ -97,11 +97,11 @@ export class JsonConnection implements Connection {
     const owner = {
       unsentBytes: () => this.#unsentBytes,
       destroy: () => this.destroy(),
-      expansion: ESCAPE_EXPANSION,
+      encodedBytesPerByte: ESCAPE_EXPANSION,
     };
     this.#admission = new ConnectionAdmission(host.limits, owner, host.budget);
     this.#lines = new LineSplitter(host.limits.lineBytesMax);
-    // The extra slots hold the rejection of a malformed line, or the changes and the end of a watch.
+    // The two extra slots hold either the rejection of a malformed line, or a watch's batch of changes and its final reply.
     this.#slots = new Deque(host.limits.inFlightMax + 2);
     this.#lastActivityMs = host.nowMs();
     socket.on('data', (chunk) => this.#onData(chunk));
@@ -153,15 +153,15 @@ export class JsonConnection implements Connection {
         this.#rejectAsMalformed(`line not finished within ${limits.lineMs} ms`);
     } else if (this.#inputState === 'watching') {
       // A client that has half-closed may be gone. If so, writing an empty line provokes a reset.
-      if (this.#hasPeerEnded && nowMs - this.#lastActivityMs > limits.writeStallMs) this.#write('\n');
+      if (this.#hasClientEnded && nowMs - this.#lastActivityMs > limits.writeStallMs) this.#write('\n');
     } else if (this.#slots.length === 0 && nowMs - this.#lastActivityMs > limits.idleMs) {
       this.finish();
     }
   }
 
   /**
-   * Returns a time that excludes the periods in which the input waited for other connections. A rejected connection has a plain
-   * socket, which never waits.
+   * Returns the current time on a clock that stops while the input waits for other connections to be served (see
+   * `FairSocket.readInputClock`). A rejected connection has a plain socket, whose input never waits.
    */
   #readInputClock(): number {
     const nowMs = this.#host.nowMs();
@@ -176,7 +176,7 @@ export class JsonConnection implements Connection {
   }
 
   #onEnd(): void {
-    this.#hasPeerEnded = true;
+    this.#hasClientEnded = true;
     this.#processLines();
     this.#endIfDone();
   }
@@ -210,7 +210,7 @@ export class JsonConnection implements Connection {
     const permit: Permit = new Permit(() => {
       this.#isAwaitingAdmission = false;
       admission.release(permit);
-      // The permit may be granted while a line is being handled.
+      // The permit may be granted while a line is being handled, so processing continues in a microtask to avoid re-entry.
       queueMicrotask(() => this.#processLines());
     });
     admission.acquire(permit);
@@ -229,7 +229,7 @@ export class JsonConnection implements Connection {
     if (partialLine.length === 0) this.#lineStartMs = undefined;
     else if (!canBeginLine(partialLine[0])) return this.#rejectAsMalformed(describeUnknownProtocol(partialLine));
     else this.#lineStartMs ??= this.#readInputClock();
-    if (!this.#hasPeerEnded) return;
+    if (!this.#hasClientEnded) return;
     // `printf '"Status"' | nc` sends no newline. Accepting the line is safe, because a truncated request does not parse.
     this.#handleLine(partialLine);
     if (this.#inputState === 'open') this.#inputState = 'ended';
@@ -271,7 +271,8 @@ export class JsonConnection implements Connection {
     let sentPosition: HistoryPosition | undefined = after === undefined ? undefined : { after, skip };
     let permit: Permit | undefined;
     const onEvent = (event: WatchEvent): void => {
-      // The server is closing, so only the first line of the watch is still sent.
+      // The server is closing. The first reply of the watch is still sent, because it has a slot already, but later events are
+      // dropped.
       if (slot === undefined && this.#inputState !== 'watching') return;
       const bytes = event.kind === 'changes' ? measureChanges(event.changes) : 0;
       const isDropped = event.kind === 'changes' && !admission.reserve(bytes, permit);
@@ -313,8 +314,9 @@ export class JsonConnection implements Connection {
   }
 
   /**
-   * Requests take effect in the order in which they were sent: a Get sent right after a Set must read its value.
-   * The node keeps the order of writes, so they may be in flight together, and so may reads.
+   * Submits the waiting requests that may run now. Requests must take effect in the order in which they were sent: a Get sent
+   * right after a Set must read the new value. The node keeps the order of requests within a {@link RequestClass}, so a request
+   * waits only while requests of another class are in flight.
    */
   #submitWaitingRequests(): void {
     const { service, forward } = this.#host;
@@ -393,7 +395,7 @@ export class JsonConnection implements Connection {
       if (slot?.text === undefined) break;
       this.#slots.shift();
       this.#queuedReplyChars -= slot.text.length;
-      // The changes of a watch may be an empty list.
+      // A watch's batch of changes may be empty, in which case no line is written.
       if (slot.text !== '') batch += `${slot.text}\n`;
     }
     if (batch === '') {
@@ -405,7 +407,7 @@ export class JsonConnection implements Connection {
     this.#processLines();
   }
 
-  /** Writes a batch in chunks, so that a slow reader of a long reply still shows progress. */
+  /** Writes a batch in chunks, so that a client that reads a long reply slowly is not mistaken for a stalled client. */
   #write(batch: string | Buffer): void {
     const isLong = typeof batch !== 'string' && batch.length > WRITE_BYTES_MAX;
     this.#unwrittenRest = isLong ? batch.subarray(WRITE_BYTES_MAX) : undefined;

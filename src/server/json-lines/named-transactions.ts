@@ -69,7 +69,10 @@ export function decideTx(id: string, requestedDecision: Decision): ParsedRequest
   );
 }
 
-/** Implements `AbortTx`, which only confirms that a transaction was aborted, because no transaction is ever pending. */
+/**
+ * Implements `AbortTx`. No transaction is ever pending, so this request changes nothing. It only confirms that `DecideTx` has
+ * aborted the transaction.
+ */
 export function abortTx(id: string): ParsedRequest {
   return createDecisionRequest(id, undefined, [], (recorded, revision) =>
     recorded === 'aborted'

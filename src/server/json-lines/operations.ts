@@ -28,7 +28,7 @@ export interface ParsedRequest {
   readonly isConcurrent?: boolean;
 }
 
-/** A watch occupies its connection. Each of its events is encoded as any number of lines. */
+/** A watch takes over its connection. `encode` turns each watch event into one or more lines. */
 export interface ParsedWatch {
   readonly watch: WatchRequest;
   readonly encode: (event: WatchEvent) => string;
@@ -142,7 +142,10 @@ export function createWatchRequest(
   };
 }
 
-/** Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, all of them are in base64. */
+/**
+ * Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, the key and both values are encoded
+ * in base64.
+ */
 function encodeChange(change: Change, isBase64: boolean, includePrevious: boolean): string {
   const { version, previous } = change;
   const { revision, ...metadata } = toKeyMetadata(change);

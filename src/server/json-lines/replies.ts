@@ -1,10 +1,13 @@
-/** Writes replies as JSON lines. Names are in snake_case. */
+/** Encodes replies as JSON lines. Field names are in snake_case. */
 import { unreachable } from '../../lib/assert.ts';
 import { fromLatin1, decodeUtf8, toBase64 } from '../../lib/bytes.ts';
 import { type PageResult, toKeyMetadata } from '../../kv/operation.ts';
 import type { NodeStatus, Reply } from '../../net/protocol.ts';
 
-/** Encodes a reply as one line without its newline. The line omits the result, which each kind of request encodes itself. */
+/**
+ * Encodes a reply as one line without its newline. The result of a read or write is omitted, because each kind of request has its
+ * own encoder for the result.
+ */
 export function encodeReply(reply: Reply): string {
   switch (reply.kind) {
     case 'ok':
@@ -33,19 +36,19 @@ export function encodeValue(value: Uint8Array | undefined, isBase64: boolean): s
   return `{"status":"ok","data":${JSON.stringify(text)}}`;
 }
 
-/** Encodes a page of key-values. If any key or value is not UTF-8, all of them are in base64. */
+/** Encodes a page of key-values. If any key or value is not UTF-8, all keys and values are encoded in base64. */
 export function encodePage(page: PageResult, isBase64: boolean): string {
-  const lines: string[] = [];
+  const encodedKeyValues: string[] = [];
   for (const keyValue of page.keyValues) {
     const bytes = fromLatin1(keyValue.key);
     const [key, value] = isBase64
       ? [toBase64(bytes), toBase64(keyValue.value)]
       : [decodeUtf8(bytes), decodeUtf8(keyValue.value)];
     if (key === undefined || value === undefined) return encodePage(page, true);
-    lines.push(JSON.stringify({ key, value, ...toKeyMetadata(keyValue) }));
+    encodedKeyValues.push(JSON.stringify({ key, value, ...toKeyMetadata(keyValue) }));
   }
   const encoding = isBase64 ? ',"encoding":"base64"' : '';
-  return `{"status":"ok","revision":${page.revision},"data":[${lines.join(',')}],"more":${page.more}${encoding}}`;
+  return `{"status":"ok","revision":${page.revision},"data":[${encodedKeyValues.join(',')}],"more":${page.more}${encoding}}`;
 }
 
 /** Encodes the error of a failed compare-and-set. `actual` is the key's value, or undefined if the key is absent. */

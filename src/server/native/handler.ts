@@ -1,6 +1,7 @@
 /**
- * The node's end of the native protocol with one client, over any transport. It passes the client's requests and watches to the
- * node, and collects the replies and events. client/multiplexer.ts is the other end.
+ * The node's end of the native protocol for one client, over any transport. The handler passes the client's requests and watches
+ * to the node, and collects the replies and events. These four kinds of message are called items. client/multiplexer.ts is the
+ * other end.
  */
 import type { Change, HistoryPosition } from '../../kv/operation.ts';
 import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
@@ -20,8 +21,8 @@ interface OpenWatch {
   /** The watch at the node, which produces the events. */
   source: Watch;
   /**
-   * The client was sent everything before this position. For a watch without a start revision, it is undefined until the watch
-   * begins.
+   * All changes before this position have been sent to the client. For a watch without a start revision, the position is
+   * undefined until the watch has started.
    */
   sentPosition: HistoryPosition | undefined;
 }
@@ -48,8 +49,8 @@ export class NativeHandler {
   /** The watches that dropped their last changes because the client reads too slowly, with the size of those changes. */
   readonly #pausedWatches: Map<OpenWatch, number> = new Map();
   /**
-   * The admission permit that reserves memory for a batch of paused watches. Once it is granted, the batch moves to
-   * `#resumedWatches` and reads its changes again.
+   * The admission permit that reserves memory for a batch of paused watches. Once the permit is granted, these watches move to
+   * `#resumedWatches` and read their changes again.
    */
   #permit: Permit | undefined;
   readonly #resumedWatches: Set<OpenWatch> = new Set();
@@ -105,7 +106,8 @@ export class NativeHandler {
   }
 
   /**
-   * Reserves memory for changes. If they do not fit, they are dropped and the watch is paused. The node reads them again later.
+   * Reserves memory for changes, and returns whether that succeeded. If it failed, the watch is paused and the caller drops the
+   * changes. The node reads them again when the watch is resumed.
    */
   #reserveChanges(watch: OpenWatch, changes: readonly Change[]): boolean {
     const { admission, isOutputFull } = this.#options;
@@ -118,7 +120,7 @@ export class NativeHandler {
     return isReserved;
   }
 
-  /** Records that a watch got its next event or has ended, and releases the permit after the last resumed watch. */
+  /** Called when a watch has received its next event or has ended. Releases the permit once no resumed watch is left waiting. */
   #finishResume(watch: OpenWatch): void {
     if (this.#resumedWatches.delete(watch) && this.#resumedWatches.size === 0) this.#releasePermit();
   }

@@ -1,7 +1,7 @@
 /**
- * Serves a native client in another process over one gRPC call, whose messages each carry many requests and watches. A client
- * that does not read its responses costs a bounded amount of memory. Its further messages are left unread, and its watches drop
- * changes, which they read again later.
+ * Serves a native client in another process over one gRPC call, whose messages each carry many items (requests and watches). A
+ * client that does not read its responses costs only a bounded amount of memory: the node stops reading that client's messages,
+ * and pauses its watches. A paused watch drops its changes and reads them again later.
  */
 import { Deque } from '../../lib/deque.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -49,13 +49,15 @@ export class NativeCall implements StreamListener {
   /** The items of the message that is being processed. */
   #items: readonly ClientItem[] = [];
   #nextItemIndex = 0;
-  /** The queued messages, each with the reservation to pass to `ConnectionAdmission.release`. */
+  /**
+   * The queued messages. `heldBytes` is the memory reserved for a message, which must be passed to `ConnectionAdmission.release`.
+   */
   readonly #waitingMessages: Deque<{ readonly message: Uint8Array; readonly heldBytes: number }> = new Deque(Infinity);
   /** The number of requests whose responses have not been written to the stream yet. */
   #inFlightCount = 0;
   /** An upper bound on how many of the stream's unsent bytes belong to watch events. */
   #eventBytes = 0;
-  /** The permit with which the call waits in admission control. */
+  /** Set while the call waits for admission control to accept more requests. */
   #permit: Permit | undefined;
   #isFlushScheduled = false;
   /** How many more items may be processed before the call yields to other connections. */
@@ -104,7 +106,7 @@ export class NativeCall implements StreamListener {
     return this.#inFlightCount === 0 && this.#handler.watchCount === 0;
   }
 
-  /** The unread bytes that are attributed to watches. The rest count as responses. */
+  /** The number of unsent bytes that are attributed to watch events. The stream's other unsent bytes count as responses. */
   get unsentBytes(): number {
     this.#eventBytes = Math.min(this.#eventBytes, this.#stream.unsentBytes);
     return this.#eventBytes;
@@ -112,7 +114,8 @@ export class NativeCall implements StreamListener {
 
   /** Fails the call if the rest of a message does not arrive in time. */
   check(): void {
-    // While items wait, the stream is paused, and its flow-control window may end in the middle of a message.
+    // While items wait to be processed, the stream is paused, so flow control may stop the client in the middle of a message.
+    // That delay is not the client's fault.
     if (this.#hasUnprocessedItems) this.#readDeadline.postpone();
     if (this.#readDeadline.isLate) this.#fail('Timed out waiting for the rest of a message');
     else this.#resumeProcessing();
@@ -277,7 +280,7 @@ export class NativeCall implements StreamListener {
     if (isDone && (this.#state === 'ended' || this.#state === 'stopping')) this.#finish(createTrailers(0));
   }
 
-  /** Fails the call with an error that the client has caused, and rethrows any other error. */
+  /** Fails the call if the error is an `OxideError`, which means that the client caused it. Rethrows any other error. */
   #failWithError(error: unknown): void {
     if (!(error instanceof OxideError)) throw error;
     this.#fail(error.message);
