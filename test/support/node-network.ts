@@ -285,13 +285,13 @@ export class NodeNetwork {
 
   /** Makes a copy of a node's disk. */
   backUp(id: NodeId): void {
-    this.#scheduler.tamper(id, { kind: 'copy' });
+    this.#scheduler.tamperWithDisk(id, { kind: 'copy' });
   }
 
   /** Replaces the disk of a stopped node by the copy. */
   restoreBackup(id: NodeId): void {
     this.stopChecking();
-    this.#scheduler.tamper(id, { kind: 'swap' });
+    this.#scheduler.tamperWithDisk(id, { kind: 'swap' });
   }
 
   /**

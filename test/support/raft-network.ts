@@ -172,7 +172,7 @@ export class RaftNetwork {
     const limitMs = this.nowMs + withinMs;
     this.deliverAll();
     while (!isDone()) {
-      const running = this.running.filter((node) => !node.isFrozen);
+      const running = this.running.filter((node) => !node.isTimerFrozen);
       const nextMs = Math.min(...running.map((node) => this.getDeadlineMs(node)));
       if (nextMs > limitMs) return false;
       this.advance(Math.max(nextMs, this.nowMs), () => this.deliverAll());
@@ -228,13 +228,13 @@ export class RaftNetwork {
 
   /** Lets the disk of a node fail. */
   failDisk(id: NodeId): void {
-    this.node(id).hasFailed = true;
+    this.node(id).hasDiskFailed = true;
     this.step(id, { kind: 'persistFailed' });
   }
 
   /** Stops the timer of a node, or lets it fire again. */
   freeze(id: NodeId, isFrozen: boolean): void {
-    if (isFrozen) this.node(id).isFrozen = true;
+    if (isFrozen) this.node(id).isTimerFrozen = true;
     else this.#cluster.unfreezeTimer(this.node(id));
   }
 

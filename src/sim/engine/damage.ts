@@ -16,8 +16,8 @@ import type { CrashFileSystem } from './disk.ts';
 const TAIL_SIZES_BYTES: readonly number[] = [100, 400, 1500];
 
 /**
- * Flips one bit in a file below `directory`. The end of the log is spared, because damage looks like a torn write unless a later
- * record proves that the bytes were durable.
+ * Flips one bit in a file below `directory`. The last records of the log are never damaged, because recovery takes damage for a
+ * torn write unless a later record proves that the damaged bytes were durable.
  *
  * @param fs must not inject faults during this call
  * @returns a description of what was done
@@ -93,7 +93,7 @@ function listChecksummedFiles(fs: CrashFileSystem, directory: string): readonly 
   return targets.filter(({ end }) => end > 0);
 }
 
-/** Returns the offset up to which the records of the last segment prove that its bytes were durable. */
+/** Returns the offset up to which the last segment is known to have been synced, according to its own records. */
 function findDurableEnd(bytes: Uint8Array, segmentNumber: number): number {
   if (bytes.length < SEGMENT_HEADER_BYTES || 'reason' in decodeSegmentHeader(bytes, segmentNumber)) return 0;
   return scanSegment(bytes, segmentNumber).durableOffset;

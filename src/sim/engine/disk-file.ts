@@ -126,7 +126,7 @@ function revert(content: FileContent, { size, holeStart, offset, bytes }: UndoRe
   if (bytes.length > 0) content.bytes.set(bytes, offset);
 }
 
-/** Truncates the bytes, or appends a hole. */
+/** Truncates the content, or extends it with a hole. */
 export function resize(content: FileContent, size: number): void {
   if (size > content.bytes.length) {
     const largerBuffer = new Uint8Array(Math.max(size, content.bytes.length * 2));

@@ -76,8 +76,8 @@ export type Fault =
 export type CallInterceptor = (call: Call) => Fault | undefined;
 
 /**
- * A planned fault. It hits call number `atCall`, counted from now. If `kind` is set, it hits the first call of that kind from
- * then on.
+ * A planned fault. It is injected into call number `atCall`, counted from the time when the fault is planned. If `kind` is set,
+ * the fault is injected into the first call of that kind whose number is at least `atCall`.
  */
 export interface DiskFault {
   readonly atCall: number;
@@ -113,9 +113,9 @@ export interface NameChange {
 
 export interface Directory {
   readonly kind: 'directory';
-  /** The names that programs see. */
+  /** The directory entries that programs see, including those that are not yet synced. */
   readonly cached: Map<string, DiskFile | Directory>;
-  /** The names that certainly survive a power cut. */
+  /** The directory entries that certainly survive a power cut. */
   readonly durable: Map<string, DiskFile | Directory>;
 }
 
@@ -306,7 +306,10 @@ export class CrashFileSystem implements FileSystem {
     return this.capacityBytes === Infinity ? Infinity : Math.max(0, this.capacityBytes - this.usedBytes);
   }
 
-  /** Runs the operation, unless an error is injected into the call. If the power is cut, the change is made but stays pending. */
+  /**
+   * Runs the operation, unless an error is injected into the call. If a power cut is injected, the operation runs first, and its
+   * change stays pending.
+   */
   #runCall<T>(kind: CallKind, path: string, operation: () => T): T {
     const fault = this.#interceptCall(kind, path);
     if (fault !== undefined && 'errno' in fault) throw createErrnoError(kind, path, fault.errno);
@@ -354,8 +357,8 @@ export class CrashFileSystem implements FileSystem {
       size: () => this.#runCall(checkAllowed('size'), path, () => inode.content.size),
       truncate: (size) =>
         this.#runCall(checkAllowed('truncate'), path, () => {
-          // The operating system does nothing if the file already has this size, even if a failed sync left that size only in
-          // memory.
+          // The operating system does nothing if the file already has this size in memory. That holds even if the size never
+          // reached the disk, because a sync failed.
           if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
         }),
       sync: () => {
@@ -395,7 +398,10 @@ export class CrashFileSystem implements FileSystem {
     return createFileFromContent(content);
   }
 
-  /** Writes a prefix or some sectors of a torn write, and perhaps zeros in place of the rest. */
+  /**
+   * Simulates a torn write by applying only a prefix of the write, or only some of its sectors. The file may still grow to the
+   * end of the write, with zeros in place of the missing bytes.
+   */
   #applyTornWrite(
     content: FileContent,
     write: { readonly offset: number; readonly bytes: Uint8Array },

@@ -38,7 +38,7 @@ export class EventQueue<T> {
   }
 
   /**
-   * Adds an event that runs before all events that `push` adds for the same time. Events added this way keep their order, and
+   * Adds an event that runs before any event that `push` adds for the same time. Events added this way keep their order, and
    * consume no random numbers.
    */
   pushFirst(atMs: number, event: T): void {

@@ -13,8 +13,8 @@ import type { StorageChoice } from '../../storage/open-store.ts';
 import type { CrashMode, DiskFault } from './disk.ts';
 
 /**
- * Returns the Raft rules and safety hooks, with the named mutant in place of the correct one. If `name` is undefined, all are
- * correct.
+ * Returns the Raft rules and safety hooks, with one of them replaced by the named mutant (a deliberately broken version). If
+ * `name` is undefined, nothing is replaced.
  */
 export type MutantRegistry = (name: string | undefined) => {
   readonly rules: Rules;
@@ -41,7 +41,7 @@ export interface NodePlan {
   readonly segmentBytesMax: number;
   /** Minimum number of revisions that stay readable. */
   readonly historyRevisions: number;
-  /** A fixed size limit of the history. By default the limit follows the size of the data and the free space. */
+  /** A fixed size limit for the history. By default, the limit is derived from the size of the data and the free disk space. */
   readonly historyBytesMax?: number;
   /** With less free space than this, a node rejects clients' writes. */
   readonly reserveBytes: number;
@@ -68,8 +68,8 @@ export type HostCall =
       /** The rate of the node's clock, which applies to the time that passes within the turn. */
       readonly clockRate: number;
       /**
-       * How long the thread was paused after it had read the time. Requests may have arrived during the pause; all frames arrived
-       * before it.
+       * How long the node's thread was paused after it had read the time. Client requests may have arrived during the pause, but
+       * all frames arrived before the pause.
        */
       readonly stalledMs: number;
       /** Whether the turn includes all input that has arrived so far. See `Node.turn`. */
@@ -101,7 +101,7 @@ export type HostCall =
   | { readonly kind: 'damage'; readonly method: 'flip' | 'flipRecent' | 'cut' }
   /** Makes a copy of the disk. */
   | { readonly kind: 'copy' }
-  /** Swaps the disk of a stopped node with the copy. */
+  /** Swaps the disk of a stopped node with the copy that the `copy` call made. */
   | { readonly kind: 'swap' }
   /** Reads the status of a running node. */
   | { readonly kind: 'status' };
@@ -132,8 +132,8 @@ export const HEALTHY_DISK: DiskState = {
 export type DownCause = 'requested' | 'powerCut' | 'storage' | 'corruption' | 'bug';
 
 /**
- * The messages and replies that a call produces. Each is sent when the syncs before it are done, which is `afterMs` after the
- * call began.
+ * The messages and replies that a call produces. Each one is sent only when the syncs that precede it have finished. `afterMs` is
+ * that delay, measured from the start of the call.
  */
 export interface NodeOutput {
   readonly sentFrames: readonly {
@@ -179,12 +179,12 @@ export interface SentVote {
   readonly candidate: NodeId;
 }
 
-/** The state of a node after a turn. It includes only the changes of the log since the last turn. */
+/** The state of a node after a turn. Instead of the whole log, it has only the changes to the log since the last turn. */
 export interface Observation extends ReturnType<Node['observe']> {
   /** The index after which the log was truncated, or undefined if it was not truncated. */
   readonly truncatedAfter: LogIndex | undefined;
   /** Entries appended since the last turn, after any truncation, each with its checksum. */
-  readonly appended: readonly { readonly index: LogIndex; readonly term: Term; readonly crc: number }[];
+  readonly appendedEntries: readonly { readonly index: LogIndex; readonly term: Term; readonly crc: number }[];
   /** The hash of the state machine at `raft.applied`. */
   readonly stateHash: string;
 }

@@ -55,7 +55,7 @@ export class MessageControl<M> {
     this.#holdFilters = [...this.#holdFilters, filter];
   }
 
-  /** Keeps copies of matching messages from now on, until {@link stopHolding}. */
+  /** Holds a copy of each matching message from now on, until {@link stopHolding}. The original is still delivered. */
   startCopying(filter: MessageFilter<M>): void {
     this.#copyFilters = [...this.#copyFilters, filter];
   }

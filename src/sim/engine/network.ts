@@ -1,7 +1,7 @@
 /**
- * The network between simulated nodes, which decides whether, when and how often each frame arrives. A directed link has a
- * latency with a heavy tail. It may be cut, and may lose, duplicate, replay, reorder and delay frames. Like every transport, it
- * never duplicates forwarded requests and handshakes (net/protocol.ts).
+ * The network between simulated nodes, which decides whether, when and how often each frame arrives. The latency of a directed
+ * link has a heavy-tailed distribution. A link may be cut, and may lose, duplicate, replay, reorder and delay frames. Like every
+ * transport, the network never duplicates forwarded requests or handshakes (see net/protocol.ts).
  */
 import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -20,7 +20,7 @@ export interface LinkQuality {
   readonly lossChance: number;
   /** Probability that a frame is duplicated. */
   readonly duplicateChance: number;
-  /** Probability that an earlier frame is delivered again after a frame. */
+  /** Probability that sending a frame also delivers an earlier frame again. */
   readonly replayChance: number;
   /** Probability that a frame may overtake earlier ones. */
   readonly reorderChance: number;
@@ -268,7 +268,7 @@ export function generatePartition(
       return allPairs.filter(([from, to]) => from !== center && to !== center && half.has(from) !== half.has(to));
     }
     case 'ring': {
-      // Each node reaches a majority, but no two nodes reach the same one. This needs more than three nodes.
+      // Each node reaches a majority, but no two nodes reach the same majority. This needs more than three nodes.
       const distanceMax = Math.ceil(Math.floor(nodes.length / 2) / 2);
       return allPairs.filter(([from, to]) => {
         const distance = Math.abs(order.indexOf(from) - order.indexOf(to));

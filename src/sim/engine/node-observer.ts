@@ -34,7 +34,7 @@ export class NodeObserver {
       isAbstaining,
       base,
       truncatedAfter,
-      appended: appended.map((entry) => ({
+      appendedEntries: appended.map((entry) => ({
         index: entry.index,
         term: entry.term,
         crc: crc32(entry.encoded),
@@ -70,8 +70,8 @@ export class NodeObserver {
   }
 
   /**
-   * Finds the last index up to which the log is unchanged. An entry that the Raft core has not replaced keeps its address in
-   * memory, and the core only ever replaces a suffix of the log.
+   * Finds the last index up to which the log is unchanged. Entries are compared by their location in memory, which changes only
+   * when the Raft core replaces the entry. The search runs backwards, because the core only ever replaces a suffix of the log.
    */
   #findLastUnchanged(first: LogIndex, last: LogIndex, lastSharedIndex: LogIndex): LogIndex {
     let lastUnchangedIndex = lastSharedIndex;

@@ -64,5 +64,5 @@ export function hashResult(hash: RunHash, result: HostResult): void {
   hash.addNumber(raft.commit);
   hash.addNumber(raft.last.index);
   hash.addNumber(result.deadlineMs);
-  if (result.observation.appended.length > 0 || result.replies.length > 0) hash.addText(stateHash);
+  if (result.observation.appendedEntries.length > 0 || result.replies.length > 0) hash.addText(stateHash);
 }

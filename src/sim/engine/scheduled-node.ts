@@ -26,7 +26,7 @@ export interface TurnInput {
 export interface OutputBatch {
   /** Delay from the beginning of the call. */
   readonly afterMs: number;
-  /** If a connection breaks before the batch is sent, its frames are removed. */
+  /** If a connection breaks before the batch is sent, the frames for that connection are removed. */
   sentFrames: NodeOutput['sentFrames'];
   readonly replies: NodeOutput['replies'];
 }
@@ -163,7 +163,6 @@ export class ScheduledNodes {
   add(id: NodeId): void {
     assert(!this.currentNodes.some((node) => node.id === id), `n${id} has already been added`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
-    // The word "seat" is part of the seed. Changing it would change the run of every known seed.
     const node = this.#nodesById.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
     node.bootId = Math.max(node.bootId, this.#earlierBoots);
     this.#nodesById.set(id, node);
@@ -188,8 +187,8 @@ export class ScheduledNodes {
   }
 
   /**
-   * The leader's configuration. Without a leader, it is the newest configuration of any running node, or undefined if no node has
-   * one.
+   * The leader's configuration. Without a leader, this is the newest configuration among the running nodes, or undefined if no
+   * running node has a configuration.
    */
   get config(): Config | undefined {
     const { leader } = this;

@@ -1,7 +1,7 @@
 /**
- * The scheduler of a simulation: one queue of events in virtual time. It delivers frames between nodes and requests of clients, runs
- * the nodes' turns, and injects faults. All randomness comes from one seed. It checks nothing itself, but reports everything to an
- * observer.
+ * The scheduler of a simulation: one queue of events in virtual time. The scheduler delivers frames between nodes and requests
+ * from clients, runs the nodes' turns, and injects faults. All randomness comes from one seed. The scheduler checks nothing
+ * itself, but reports everything to an observer.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
@@ -42,7 +42,7 @@ import {
 import type { SchedulerObserver } from './scheduler-observer.ts';
 import { formatFrame, formatMessage, describeResult, formatTraceLine } from './trace.ts';
 
-/** What a client receives, which is a reply, or `lostMessages` if the node crashed first. */
+/** What a client receives: a reply, or `'lost'` if the node crashed before it replied. */
 export type ClientResponse = Reply | 'lost';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
@@ -82,14 +82,14 @@ export class Scheduler {
   /** The number of events so far that had an effect. */
   eventCount = 0;
   /**
-   * The number of events taken from the queue so far, including those without an effect. Alarms do not count, because two runs
-   * that are otherwise identical may have different alarms.
+   * The number of events taken from the queue so far, including those without an effect. Timers set with {@link setAlarm} do not
+   * count, because two runs that are otherwise identical may set different ones.
    */
   stepCount = 0;
   /** Lets scripts, tests and the demo hold, drop and duplicate single messages. */
   readonly messages: MessageControl<InFlightMessage> = new MessageControl({
-    extract: (filter, which) => {
-      const extractedMessages = removeMessages(this.#framesInFlight, filter, which);
+    extract: (filter, selection) => {
+      const extractedMessages = removeMessages(this.#framesInFlight, filter, selection);
       for (const { from, to } of extractedMessages) this.hash.addText(`seize ${from}>${to}`);
       return extractedMessages;
     },
@@ -164,7 +164,10 @@ export class Scheduler {
     return this.#nodes.config;
   }
 
-  /** Adds a node with an empty disk, without starting it. The node is not an initial member, so the cluster must add it. */
+  /**
+   * Adds a node with an empty disk, without starting it. The node is not an initial member, so it joins the cluster only through
+   * a membership change.
+   */
   add(id: NodeId): void {
     if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
     else this.network.add(id);
@@ -190,8 +193,8 @@ export class Scheduler {
   }
 
   /**
-   * Schedules code that is not part of the run, such as a client's timer. An alarm fires before all other events at the same
-   * time, and does not change the run.
+   * Sets an alarm, which is a timer for code that is not part of the run, such as a client. It has nothing to do with the alarms
+   * of etcd. An alarm fires before all other events at the same time, and does not change the run.
    */
   setAlarm(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
     if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
@@ -307,7 +310,7 @@ export class Scheduler {
   }
 
   /** Copies, swaps or damages a node's disk, and returns a description of what was done. */
-  tamper(id: NodeId, call: Extract<HostCall, { readonly kind: 'damage' | 'copy' | 'swap' }>): string {
+  tamperWithDisk(id: NodeId, call: Extract<HostCall, { readonly kind: 'damage' | 'copy' | 'swap' }>): string {
     const result = this.#host.call(id, call);
     assert(result.kind === 'done', 'Expected the result of a disk call');
     this.hash.addText(result.description);
@@ -328,7 +331,7 @@ export class Scheduler {
     if (node.isUp) this.#scheduleTurn(node);
   }
 
-  /** Pauses a node, but not its clock. Its input is queued. */
+  /** Pauses a node. Its clock keeps running, and its input is queued until the pause ends. */
   pause(id: NodeId, durationMs: number): void {
     const node = this.node(id);
     node.pausedUntilMs = Math.max(node.pausedUntilMs, this.nowMs + durationMs);
@@ -460,7 +463,8 @@ export class Scheduler {
 
   #scheduleTurn(node: ScheduledNode): void {
     const turnMs = node.computeNextTurnMs(this.nowMs);
-    // The queued turn is kept if the next one is due later, because most timers are reset before they fire.
+    // If the next turn is now due later than the queued one, the queued turn is kept, and reschedules itself when it comes up.
+    // This saves queue operations, because most timers are reset before they fire.
     if (turnMs >= node.queuedTurnMs) return;
     node.queuedTurnMs = turnMs;
     this.#queue.push(turnMs, { kind: 'turn', node, turnSeq: (node.turnSeq += 1) });
@@ -536,7 +540,7 @@ export class Scheduler {
   }
 
   #send(from: NodeId, to: NodeId, originalBytes: Uint8Array): void {
-    // A client may add any id as a member, without a node for it.
+    // A client may add a member with an id for which no simulated node exists.
     if (!this.network.has(to)) return;
     const bytes = this.messages.isIdle ? originalBytes : this.#filterFrame(from, to, originalBytes);
     if (bytes.length === 0) return;

@@ -71,10 +71,10 @@ export function getEnvelopeKindName(envelope: Envelope): string {
 }
 
 /**
- * Parses `append n1>n2`, `vote 1>`, `next votes from n2`, `2nd append n1>n2`. A plural includes the replies: `votes` are
- * `vote`, `preVote`, and the replies to both.
+ * Parses a selector such as `append n1>n2`, `vote 1>`, `next votes from n2` or `2nd append n1>n2`. A plural selects all related
+ * kinds: `votes` matches `vote`, `preVote`, and the replies to both.
  *
- * @returns undefined if the text contains a token that is neither a link nor a kind of message
+ * @returns undefined if the text contains a token that is not a link, a kind of message, or a position such as `next`
  */
 export function parseSelector(text: string): Selector | undefined {
   const links: Selector['links'][number][] = [];
@@ -114,7 +114,7 @@ export function formatSelector({ links, kinds, selection }: Selector): string {
   ].join(' ');
 }
 
-/** Whether a selector matches a message on this link. */
+/** Whether a selector matches a message with this sender, receiver and kind. */
 export function matchesSelector({ links, kinds }: Selector, from: NodeId, to: NodeId, kind: string): boolean {
   const isOnLink = links.some((link) => (link.from === 0 || link.from === from) && (link.to === 0 || link.to === to));
   const isOfKind = kinds.some(

@@ -115,7 +115,7 @@ export class SimDisk {
       this.fs.intercept = undefined;
       return;
     }
-    // Without free descriptors, a file can be opened only after another one was closed.
+    // While the process is out of file descriptors, a file can be opened only after another file has been closed.
     const filesMax = this.fs.openFileCount;
     this.fs.intercept = ({ kind }): Fault | undefined => {
       this.#callCount += 1;

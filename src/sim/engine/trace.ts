@@ -17,7 +17,7 @@ export function describeResult(result: RunResult): readonly string[] {
   const { events, observation } = result;
   const { role, term, commit, last } = observation.raft;
   const log = `${role} of term ${term} has its log up to ${last.index}@${last.term}, committed ${commit}`;
-  const hasLogChanged = observation.truncatedAfter !== undefined || observation.appended.length > 0;
+  const hasLogChanged = observation.truncatedAfter !== undefined || observation.appendedEntries.length > 0;
   return [...events.map(({ text }) => text), ...(hasLogChanged ? [log] : []), ...responses];
 }
 

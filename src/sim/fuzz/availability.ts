@@ -56,8 +56,8 @@ export class TrafficMeter {
     if (this.#messageCount <= TRAFFIC_FACTOR * neededMessages) return;
     fail(
       'bounded traffic',
-      `${this.#messageCount} messages for ${this.#appendedEntries} entries in logs, ${this.#readCount} reads and ` +
-        `${Math.round(durationMs)} ms of ${this.#memberCount} members, where ${neededMessages} are needed`,
+      `${this.#messageCount} messages were sent for ${this.#appendedEntries} appended entries, ${this.#readCount} reads and ` +
+        `${Math.round(durationMs)} ms of heartbeats among ${this.#memberCount} members, but only ${neededMessages} are needed`,
     );
   }
 }

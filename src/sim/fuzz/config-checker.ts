@@ -11,7 +11,10 @@ import { fail } from './violation.ts';
 export type VoterConfig = Pick<Config, 'voters' | 'outgoing'>;
 
 export class ConfigChecker {
-  /** The configuration at each observed position, as text. */
+  /**
+   * The configuration at each observed log position, as text. A position is an index together with the hash of the log up to that
+   * index.
+   */
   readonly #configsByPosition: Map<string, string> = new Map();
   /** The newest committed configuration. */
   committedConfig: { readonly index: LogIndex; readonly config: VoterConfig };
@@ -49,8 +52,8 @@ export class ConfigChecker {
     }
     if (raft.role === 'leader' && raft.term >= this.leaderConfig.term)
       this.leaderConfig = { term: raft.term, config: raft.config };
-    // A node may commit one configuration and append the next in the same turn. A configuration that a snapshot replaced may
-    // never have been committed.
+    // A node may commit one configuration and append the next in the same turn, so the previous configuration is considered too.
+    // It is skipped if a snapshot has replaced its entry, because that entry may never have been committed.
     const isInLog =
       previous !== undefined &&
       isConfigStillInLog(previous, observation) &&
@@ -67,7 +70,10 @@ export class ConfigChecker {
     const knownText = this.#configsByPosition.get(position);
     if (knownText === undefined) this.#configsByPosition.set(position, text);
     else if (knownText !== text)
-      fail('configuration safety', `n${id} has the members ${text} at ${configIndex}, another has ${knownText}`);
+      fail(
+        'configuration safety',
+        `n${id} has the members ${text} at index ${configIndex}, but another node with the same log has ${knownText}`,
+      );
   }
 
   #compareWithPrevious(observation: Observation, previous: Observation, commit: LogIndex): void {
@@ -77,7 +83,7 @@ export class ConfigChecker {
     if (before.configIndex > commit)
       fail(
         'configuration safety',
-        `n${current.id} has the configurations ${before.configIndex} and ${current.configIndex} uncommitted at once`,
+        `n${current.id} has two uncommitted configurations, at indexes ${before.configIndex} and ${current.configIndex}`,
       );
     // The transition is checked only on a leader, and only if there can be no other configuration between the two.
     const isDirectSuccessor = current.configIndex === before.last.index + 1 || current.commit <= before.last.index;
@@ -90,14 +96,14 @@ export class ConfigChecker {
   }
 }
 
-/** Whether the last configuration that was observed is still in the log. */
+/** Whether the entry of the previously observed configuration is still in the log, that is, has not been truncated. */
 function isConfigStillInLog(previous: Observation, { truncatedAfter = Infinity }: Observation): boolean {
   return truncatedAfter >= previous.raft.configIndex;
 }
 
 /**
- * Whether `after` may directly follow `before`. Voters change only through a joint configuration, and a joint configuration is
- * followed by its new voters alone.
+ * Whether `after` may directly follow `before`. Voters change only through a joint configuration (C_old,new), and a joint
+ * configuration must be followed by C_new.
  */
 function canFollow(before: VoterConfig, after: VoterConfig): boolean {
   if (before.outgoing.length > 0) return after.outgoing.length === 0 && haveSameNodes(after.voters, before.voters);

@@ -1,10 +1,13 @@
 /**
  * Injects disk faults: failed calls, full and slow disks, disks that do not sync, bit rot, and lost disks.
  *
- * Faults that destroy data affect at most a minority of the disks, and a run has only one kind of them, because no cluster
- * survives more. One such fault is a disk that acknowledges syncs without writing, and then loses power. Its node has lost votes
- * and acknowledged entries without noticing, so it could be part of a majority that lacks an acknowledged write. Therefore that
- * node runs partitioned from the others, to check that it starts or refuses to start cleanly. Then its disk is wiped.
+ * Faults that destroy data affect at most a minority of the disks, and a run has either lost data or corrupt data, but not both,
+ * because no cluster can survive more.
+ *
+ * One such fault is a lying disk, which acknowledges syncs without writing, and then loses power. Its node has lost votes and
+ * acknowledged entries without noticing, so the node could be part of a majority that lacks an acknowledged write. Therefore the
+ * node is restarted in isolation from the others, only to check that it either starts or cleanly refuses to start. Then its disk
+ * is wiped.
  */
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -33,7 +36,10 @@ interface FaultOptions {
 export class DiskFaults {
   /** Nodes with damaged data. Such a node may refuse to start, and its peers may reject it. */
   readonly damagedNodes: Set<NodeId> = new Set();
-  /** Nodes that have lost votes and acknowledged entries. They no longer count as members, and are not checked. */
+  /**
+   * Nodes that have lost their votes and the entries that they had acknowledged. They no longer count as members, and are not
+   * checked.
+   */
   readonly wipedNodes: Set<NodeId> = new Set();
   readonly injectors: Readonly<Record<DataLossFault | TransientFault, InjectFault>>;
   readonly #target: FaultTarget;
@@ -61,13 +67,13 @@ export class DiskFaults {
     this.#isolatedNodes.clear();
   }
 
-  /** Must be called after each turn of a node, in which the node may have completed the repair of its log. */
+  /** Must be called after each turn of a node, to detect when the node has finished repairing its log. */
   onTurnFinished(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
     const isRepaired = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
     if (isRepaired && this.#repairableNodes.delete(id)) this.damagedNodes.delete(id);
   }
 
-  /** Cuts the power of a running node. A disk that did not sync loses its data now. */
+  /** Cuts the power of a running node. If its disk has been ignoring syncs, the unwritten data is lost now. */
   cutPower(id: NodeId, mode: CrashMode): void {
     const random = this.#lyingDisks.get(id);
     if (random === undefined) this.#target.scheduler.cutPower(id, mode);
@@ -88,7 +94,7 @@ export class DiskFaults {
       bitRot: (id) => {
         if (!this.#tryMarkDamaged(id, 'corrupt')) return undefined;
         scheduler.crash(id);
-        return `corrupt a file of n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flip' })}`;
+        return `corrupt a file of n${id}: ${scheduler.tamperWithDisk(id, { kind: 'damage', method: 'flip' })}`;
       },
       corruptLog: (id) => {
         // A log may be damaged again while it is being repaired.
@@ -96,7 +102,7 @@ export class DiskFaults {
           return undefined;
         this.#repairableNodes.add(id);
         scheduler.crash(id);
-        return `corrupt the log of n${id}: ${scheduler.tamper(id, { kind: 'damage', method: 'flipRecent' })}`;
+        return `corrupt the log of n${id}: ${scheduler.tamperWithDisk(id, { kind: 'damage', method: 'flipRecent' })}`;
       },
       ignoredSyncs: (id, random) => {
         const durationMs = generateDuration(plan, random);

@@ -34,7 +34,8 @@ export function checkResourceExhaustion(run: RunState): void {
     getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, plan.node.reserveBytes - 1) }),
     keepsLeader: true,
   });
-  // The leader may change, because the nodes reach the point where they need a new file, and so stop writing, at different times.
+  // The leader may change here. A node can keep writing until it needs a new file, and the nodes reach that point at different
+  // times.
   const disk = { ...HEALTHY_DISK, isOutOfDescriptors: true };
   checkExhaustion(run, random, {
     description: 'let no node open a file',
@@ -54,7 +55,8 @@ function checkExhaustion(
 ): void {
   const { scheduler, plan, intactNodes } = run;
   const nodes = intactNodes.map((id) => scheduler.node(id));
-  // A snapshot that is being written would free space later, and its node would have an advantage over the others.
+  // Let snapshots in progress finish first. Otherwise a node could free space during the exhaustion, and would then be able to
+  // write while the others cannot.
   scheduler.run(scheduler.nowMs + plan.electionMs);
   const monitor = new ExhaustionMonitor(run, nodes, exhaustion.keepsLeader);
   scheduler.annotate(exhaustion.description);
@@ -131,8 +133,9 @@ class ExhaustionMonitor {
   }
 
   /**
-   * Whether a node has freed space. A node that reports healthy storage may simply not have noticed the exhaustion yet. That is
-   * ruled out if all nodes had noticed it, or if the node has saved a snapshot since.
+   * Whether a node has freed space. Healthy storage alone does not prove that, because the node may simply not have noticed the
+   * exhaustion yet. So either all nodes must have noticed the exhaustion earlier, or this node must have saved a snapshot since
+   * the exhaustion began.
    */
   #hasFreedSpace({ id, observation }: ScheduledNode): boolean {
     return (

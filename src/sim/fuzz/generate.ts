@@ -1,7 +1,7 @@
 /**
- * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. It uses
- * swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Such runs reach more states than runs
- * with a little of every kind.
+ * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. The
+ * generator uses swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Such runs reach more states
+ * than runs that mix all kinds.
  */
 import { Random } from '../../lib/random.ts';
 import { type RaftConfig, WITHOUT_EXTENSIONS } from '../../raft/config.ts';
@@ -14,7 +14,10 @@ import { FAULTLESS_LINK, type LinkQuality } from '../engine/network.ts';
 import type { NodeProfile } from './report.ts';
 import type { NodeTiming } from '../engine/node-timing.ts';
 
-/** The kinds of faults, which nemesis.ts and disk-faults.ts implement. Their order determines the run of every seed. */
+/**
+ * The kinds of faults, which nemesis.ts and disk-faults.ts implement. Changing their order would change the run of every known
+ * seed.
+ */
 export const FAULT_KINDS = [
   'partition',
   'flappingPartition',
@@ -65,8 +68,8 @@ export interface RunPlan {
   readonly healthyLinks: LinkQuality;
   readonly faultyLinks: LinkQuality;
   /**
-   * Whether a leader is elected before the first fault. Otherwise the nodes have not completed their handshakes, so no node may
-   * be wiped.
+   * Whether a leader is elected before the first fault. Without this warm-up, the nodes may not have completed their handshakes
+   * and would not notice a peer's lost data directory, so no node may be wiped.
    */
   readonly hasWarmUp: boolean;
   readonly faultPhaseMs: number;
@@ -135,8 +138,8 @@ const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>>
   ],
 };
 /**
- * The minimum number of operations that clients would complete in a run without faults. With faults, they complete at least about
- * half as many.
+ * The minimum number of operations that the clients complete in a run without faults. In a run with faults, the minimum is
+ * roughly half of this.
  */
 const OPERATIONS_MIN = 100;
 const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];

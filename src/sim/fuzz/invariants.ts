@@ -31,8 +31,8 @@ interface TrackedNode {
    * Whether the checker must assume that the node has all committed entries. This is so in two cases:
    *
    * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more than was observed.
-   * - The disk may have lost entries. The node then abstains, so it cannot help to elect a candidate that lacks them. This lasts
-   * until the restored entries are durable, because the node would abstain again if it crashed before that.
+   * - The disk may have lost entries, so the node abstains from voting and cannot help to elect a candidate that lacks them. The
+   * flag stays set until the restored entries are durable, because a crash before then would make the node abstain again.
    */
   isAssumedComplete: boolean;
   readonly log: LogHashes;
@@ -124,7 +124,8 @@ export class InvariantChecker {
     this.#checkCommit(tracked, previous, observation);
     this.#checkState(tracked, previous, observation);
     tracked.observation = observation;
-    // During resource exhaustion, the term and vote may not be durable yet. No vote has left the node, and a crash undoes both.
+    // During resource exhaustion, the new term and vote may not be durable yet, so a crash may undo them. That is safe, because
+    // the node has not sent the vote.
     if (!isExhausted(observation)) {
       tracked.durableTerm = observation.raft.term;
       tracked.durableVote = observation.raft.vote;
@@ -159,8 +160,9 @@ export class InvariantChecker {
   }
 
   /**
-   * Checks the order of the node's indexes, each of which is a bound for the next. During resource exhaustion, an accepted
-   * snapshot may not be written yet.
+   * Checks that compacted index <= snapshot index <= applied index <= commit index <= last index, and that the durable index and
+   * the last term are within their bounds. The first comparison is skipped if resource exhaustion may have kept the node from
+   * writing a snapshot that it has accepted.
    */
   #checkIndexOrder(tracked: TrackedNode, observation: Observation): void {
     const { raft, snapshotIndex, base } = observation;
@@ -193,8 +195,8 @@ export class InvariantChecker {
   }
 
   /**
-   * Checks the first observation after a start, which contains the whole log. No committed entry that was durable on this disk
-   * may be missing.
+   * Checks the first observation after a start, which contains the whole log. Every committed entry that was durable on this disk
+   * must still be there.
    */
   #checkRecoveredLog(tracked: TrackedNode, observation: Observation): void {
     const { log } = tracked;
@@ -242,18 +244,19 @@ export class InvariantChecker {
   }
 
   /** Records new entries and checks Log Matching: two logs with the same term at an index are equal up to that index. */
-  #recordAppended({ id, log }: TrackedNode, { appended, raft }: Observation): void {
-    for (const { index, term, crc } of appended) {
+  #recordAppended({ id, log }: TrackedNode, { appendedEntries, raft }: Observation): void {
+    for (const { index, term, crc } of appendedEntries) {
       const hash = extendHash(log.lastHash, term, crc);
       log.push(hash);
       const position = encodePosition(term, index);
       const knownHash = this.#hashesByPosition.get(position);
       if (knownHash === undefined) this.#hashesByPosition.set(position, hash);
-      else if (knownHash !== hash) fail('log matching', `the logs up to ${index}@${term} differ, as n${id} shows`);
+      else if (knownHash !== hash)
+        fail('log matching', `n${id} and another log both have entry ${index}@${term}, but differ up to that entry`);
     }
     assert(
-      log.lastIndex === raft.last.index && (appended.at(-1)?.term ?? raft.last.term) === raft.last.term,
-      `n${id} reports a log up to ${log.lastIndex} and claims ${raft.last.index}@${raft.last.term}`,
+      log.lastIndex === raft.last.index && (appendedEntries.at(-1)?.term ?? raft.last.term) === raft.last.term,
+      `n${id} has an observed log up to index ${log.lastIndex}, but reports ${raft.last.index}@${raft.last.term} as its last entry`,
     );
   }
 
@@ -272,7 +275,8 @@ export class InvariantChecker {
       term,
       previous === undefined ? [raft.config] : [raft.config, previous.raft.config],
     );
-    // A node that wins late may lack entries that later terms have committed already.
+    // A candidate may receive its votes so late that later terms have already committed entries. It need not have those entries,
+    // so only the entries committed in earlier terms are checked.
     let index = this.#commitIndex;
     while (index > 0 && (this.#committedEntries.get(index)?.term ?? Infinity) >= term) index -= 1;
     const committedEntry = this.#committedEntries.get(index);
@@ -281,7 +285,10 @@ export class InvariantChecker {
       fail('leader completeness', `n${id} leads term ${term} without entry ${index}`);
   }
 
-  /** Checks that the entries that a follower has acknowledged are on its disk, unless a later leader has changed its log. */
+  /**
+   * Checks that each follower has the leader's entries on its disk up to its match index. The check is skipped for a follower in
+   * a later term, because a later leader may have changed its log.
+   */
   #checkMatchIndexes({ log }: TrackedNode, previous: Observation | undefined, { id, term, peers }: RaftStatus): void {
     for (const [i, { id: peer, match }] of peers.entries()) {
       const before = previous?.raft.peers[i];
@@ -292,7 +299,7 @@ export class InvariantChecker {
       if (follower.durableIndex >= match && follower.log.at(match) === log.at(match)) continue;
       fail(
         'durable before reply',
-        `n${id} believes that n${peer} has its entry ${match} on disk, which has ${follower.durableIndex} entries`,
+        `leader n${id} has match index ${match} for n${peer}, whose log differs there or is durable only up to ${follower.durableIndex}`,
       );
     }
   }
@@ -321,7 +328,8 @@ export class InvariantChecker {
   #checkDurable(): void {
     const holders = this.#findHolders(this.#commitIndex);
     if (holders === undefined) return;
-    // A new configuration takes effect before it is committed, and other nodes may still use the one before.
+    // A new configuration takes effect before it is committed, while other nodes may still use the previous one. So a majority of
+    // either configuration is enough.
     const isHolder = (id: NodeId): boolean => holders.has(id);
     const { committedConfig: committed, leaderConfig } = this.#configs;
     // A leader that has committed a joint configuration switches to the new voters in the same turn. It may crash in that turn,
@@ -335,7 +343,7 @@ export class InvariantChecker {
     );
   }
 
-  /** Checks that the entries that a leader has just committed are on a majority of its own configuration. */
+  /** Checks that the entries that a leader has just committed are on the disks of a majority of that leader's configuration. */
   #checkCommitQuorum(previous: Observation, { raft }: Observation): void {
     const holders = this.#findHolders(raft.commit);
     if (holders === undefined) return;
@@ -366,7 +374,10 @@ export class InvariantChecker {
     const knownHash = this.#stateHashes.get(applied);
     if (knownHash === undefined) this.#stateHashes.set(applied, observation.stateHash);
     else if (knownHash !== observation.stateHash)
-      fail('equal states', `n${tracked.id} at ${applied} has state ${observation.stateHash}, another had ${knownHash}`);
+      fail(
+        'equal states',
+        `n${tracked.id} has state hash ${observation.stateHash} at applied index ${applied}, but ${knownHash} was observed there before`,
+      );
   }
 }
 
@@ -418,7 +429,7 @@ function isUnchanged(previous: Observation, observation: Observation): boolean {
     a.configIndex === b.configIndex &&
     a.last.index === b.last.index &&
     a.last.term === b.last.term &&
-    observation.appended.length === 0 &&
+    observation.appendedEntries.length === 0 &&
     observation.truncatedAfter === undefined &&
     previous.base.index === observation.base.index &&
     previous.snapshotIndex === observation.snapshotIndex &&

@@ -38,8 +38,8 @@ export class LeaderChecker {
   }
 
   /**
-   * Checks a node that was leader before this turn and still is. After a write that took too long, it must have stepped down,
-   * unless it is the only voter.
+   * Checks that a leader steps down after a disk write that took too long, unless it is the only voter. Called for a node that
+   * was leader before this turn and still is.
    */
   #checkDisk(
     { id, syncMs, clock, observation }: ScheduledNode,

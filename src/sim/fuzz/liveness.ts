@@ -25,7 +25,7 @@ const WRITER_COUNT = 4;
 const GAP_TIMEOUTS_MAX = 5;
 /** Messages in flight arrive within this time. */
 const IN_FLIGHT_MS_MAX = 2000;
-/** Every healthy node has started after this delay. */
+/** Every healthy node is running this long after the recovery has begun. */
 const START_MS = 25;
 /** The time that a majority may take to elect a leader, in units of the longest election timeout. */
 const ELECTION_TIMEOUTS_MAX = 10;
@@ -54,7 +54,9 @@ interface HealthyNodes {
   readonly slowIds: readonly NodeId[];
 }
 
-/** Lets all nodes complete pending membership changes. Until then, it is unknown which majority counts. */
+/**
+ * Lets all nodes complete pending membership changes. While a change is pending, it is not known which nodes can form a majority.
+ */
 function finishMemberChanges(run: RunState): void {
   const { scheduler, plan } = run;
   scheduler.annotate('let membership changes finish');
@@ -70,8 +72,8 @@ function finishMemberChanges(run: RunState): void {
 }
 
 /**
- * Picks a random majority of the voters. During a membership change several configurations may count, so it returns all undamaged
- * nodes.
+ * Picks a random majority of the voters. During a membership change, a majority of more than one configuration may be needed, so
+ * the function then returns all undamaged nodes.
  */
 function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
@@ -139,7 +141,8 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
       }
       return;
     case 'slow':
-      // A leader that sends one entry at a time must still keep up with its clients.
+      // The delay is kept short, so that this node can keep up with the clients even if it becomes leader and sends one entry at
+      // a time.
       return scheduler.setDisk(id, { ...HEALTHY_DISK, syncMs: (random.ratio() * plan.electionMs) / 5 });
     default:
       return unreachable(fault);
@@ -147,8 +150,8 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
 }
 
 /**
- * Returns the leader among these nodes, followed by the members of its configuration that are in `healthyIds`. Returns undefined
- * if there is no leader.
+ * Returns the leader among the healthy and slow nodes, followed by the healthy members of the leader's configuration. Returns
+ * undefined if there is no leader.
  */
 function findLeaderAndMembers(
   run: RunState,
@@ -223,7 +226,8 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: HealthyNodes, rando
     ...healthyIds.concat(slowIds).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
   );
   let highestCommit = 0;
-  // Meanwhile, requests time out and are retried. So it also counts as progress if the leader commits faster than its log grows.
+  // While the leader works through those entries, requests time out and their retries add more entries. So it also counts as
+  // progress if the backlog of uncommitted entries shrinks.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
     const raft = findLeaderAndMembers(run, healthyIds, slowIds)?.[0]?.observation?.raft;

@@ -1,4 +1,4 @@
-/** Generates random membership changes. Some are invalid by the time they arrive. */
+/** Generates random membership changes. Some of them are no longer valid by the time they reach the leader. */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';

@@ -19,8 +19,8 @@ import { PARTITIONS, type NodePair, generatePartition } from '../engine/network.
 import type { FaultTarget, InjectFault } from './target.ts';
 
 /**
- * To replace a machine, the nemesis polls until the old member is removed, and then requests that the new one be added. These
- * constants are the interval (in election timeouts) and the maximum number of attempts of each step.
+ * To replace a machine, the nemesis polls until the old member is removed, and then requests that the new one be added. For each
+ * of these two steps, the constants give the interval (in election timeouts) and the maximum number of attempts.
  */
 const REMOVAL_POLL_INTERVAL = 0.5;
 const REMOVAL_POLLS_MAX = 24;
@@ -73,7 +73,10 @@ export class Nemesis {
     if (observation.truncatedAfter !== undefined && !this.schedule.hasEnded) this.#truncationCallbacks.pop()?.(id);
   }
 
-  /** Damages the log of a node that has just replaced entries. If that record is lost, the replaced entries come back. */
+  /**
+   * Damages the log of a node that has just replaced conflicting entries. If the damage destroys the log record of that
+   * replacement, the old entries reappear at recovery.
+   */
   #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
     this.schedule.after(random.ratio() * random.ratio() * plan.electionMs, () => {
@@ -193,8 +196,8 @@ export class Nemesis {
   }
 
   /**
-   * Partitions or crashes one leader after another, and lets each recover in between. As a result, logs end in entries of many
-   * terms that only a few nodes have (Figure 8 of the paper).
+   * Partitions or crashes one leader after another, and lets each recover in between. As a result, the logs end in uncommitted
+   * entries from many different terms, each of which is on only a few nodes (Figure 8 of the paper).
    */
   #failSuccessiveLeaders(count: number, random: Random): void {
     const { plan, scheduler } = this.#target;
@@ -289,8 +292,8 @@ export class Nemesis {
   }
 
   /**
-   * Replaces a machine like an operator: removes the member, deletes its directory once all nodes know of the removal, and adds a new
-   * machine with an empty directory and the same id.
+   * Finishes replacing a machine, as an operator would. Waits until all nodes know that the member is removed, deletes its data
+   * directory, and then adds a new machine with the same id.
    */
   #awaitRemoval(id: NodeId, random: Random, pollsLeft: number): void {
     const { plan, scheduler, supervisor, onNodeReplaced } = this.#target;
@@ -304,13 +307,16 @@ export class Nemesis {
     });
   }
 
-  /** Whether the removal of a node is committed, and no node, running or not, still has it in its configuration. */
+  /**
+   * Whether the removal of a node is committed, and the node is gone from the configurations of all other nodes, running or not.
+   */
   #isRemoved(id: NodeId): boolean {
     const { scheduler } = this.#target;
     const { leader } = scheduler;
     const raft = leader === 0 ? undefined : scheduler.node(leader).observation?.raft;
     if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
-    // The node may itself be the leader, while the others are too new to have a configuration.
+    // The leader needs a separate check, because the check below skips the node itself. That node may be the leader, while the
+    // other nodes have joined too recently to have a configuration.
     if (listMembers(raft.config).includes(id)) return false;
     return scheduler.nodes.every(
       ({ id: other, config }) => other === id || config === undefined || !listMembers(config).includes(id),

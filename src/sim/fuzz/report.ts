@@ -56,7 +56,10 @@ export interface RunReport {
   readonly faults: Readonly<Record<string, number>>;
   /** The code paths that the run has covered. See {@link PathCoverage}. */
   readonly paths: readonly string[];
-  /** Whether the run proves nothing, because too few operations succeeded or its history could not be checked. */
+  /**
+   * Whether the run proves nothing, because too few operations succeeded or the linearizability of its history could not be
+   * decided.
+   */
   readonly isVacuous: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Checks the responses to clients: each request has at most one, errors have a known code, no two writes have the same index, and
- * a retried command of a session gets the same response.
+ * Checks the responses to clients: each request gets at most one response, errors have a known code, no two writes have the same
+ * index, and a retried command of a session gets the same response as before.
  */
 import { isErrorCode } from '../../lib/errors.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -26,7 +26,7 @@ export class ResponseChecker {
   readonly #requests: Map<number, Request> = new Map();
   /** The response to each (session, seq), as text, until the client has acknowledged it. */
   readonly #responsesBySession: Map<number, Map<number, string>> = new Map();
-  /** The write that was acknowledged with each index. */
+  /** Maps each log index to a description of the write that was acknowledged with that index. */
   readonly #writesByIndex: Map<LogIndex, string> = new Map();
 
   /** Records that a node received a request. Each `id` must be unique within the run. */

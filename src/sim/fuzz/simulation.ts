@@ -1,7 +1,7 @@
 /**
- * Runs one seed with whole nodes, not only Raft cores. At first clients work under all kinds of faults. Then a majority is
- * healthy, and must elect a leader and serve. Then all nodes are healthy, and must converge. Invariants are checked after every
- * turn, and the history of the clients at the end.
+ * Runs one seed with whole nodes, not only Raft cores. First, clients send requests while all kinds of faults are injected. Next,
+ * a majority is healed, and must elect a leader and serve requests. Finally, all nodes are healed, and must converge. Invariants
+ * are checked after every turn, and the clients' history is checked for linearizability at the end.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -30,7 +30,7 @@ import type { RunState } from './run-state.ts';
 
 const IDLE_POLL_MS = 1;
 
-/** Maps the kinds of node events that prove a violation to the violated invariant. */
+/** Some kinds of node events prove that an invariant was violated. This map gives the invariant for each such kind. */
 const VIOLATION_EVENTS: ReadonlyMap<string, InvariantName> = new Map([
   ['logLoss', 'durable before reply'],
   ['corruption', 'committed is immutable'],
@@ -176,7 +176,7 @@ class Simulation implements RunState, SchedulerObserver {
     });
   }
 
-  /** Whether clients may use this node, which they may only while it is a member. */
+  /** Whether the node is currently a member. Clients send requests only to members. */
   #isMember(id: NodeId): boolean {
     if (this.plan.nodes.length === this.plan.node.voters.length) return true;
     const { config } = this.scheduler;
@@ -189,7 +189,7 @@ class Simulation implements RunState, SchedulerObserver {
   }
 
   onTurnFinished(node: NodeId, result: UpResult): void {
-    this.traffic.recordTurn(node, result.messageCount, result.observation.appended.length);
+    this.traffic.recordTurn(node, result.messageCount, result.observation.appendedEntries.length);
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
     if (result.observation.storage === 'failed') this.supervisor.scheduleKill(node);
@@ -205,7 +205,7 @@ class Simulation implements RunState, SchedulerObserver {
     }
     const { scheduler, nemesis } = this;
     const others = scheduler.nodes.filter(({ id }) => !nemesis.disks.wipedNodes.has(id));
-    const turn = { diskMs: result.diskMs, appendedCount: result.observation.appended.length };
+    const turn = { diskMs: result.diskMs, appendedCount: result.observation.appendedEntries.length };
     this.#leadership.checkNode(scheduler.node(node), turn, others, scheduler.nowMs);
   }
 

@@ -1,6 +1,4 @@
-/**
- * Restarts crashed nodes after a while, and kills those whose disk has failed, like a service manager.
- */
+/** Acts like a service manager: restarts crashed nodes after a while, and kills nodes whose disk has failed. */
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';

@@ -1,8 +1,13 @@
 /**
- * Checks two disk faults that no checksum detects: an old copy of a data directory is restored, or a log loses its end. In a
- * cluster without other faults, the result is certain. Peers reject the old copy, and the same leader replicates lost entries
- * again before there is a second failure. This file also checks that a leader repairs a follower's corrupt log by itself, because
- * later elections would hide a failure to do so.
+ * Checks two disk faults that no checksum detects. They are injected into a cluster without other faults, so the outcome is
+ * predictable:
+ *
+ * - An old copy of a data directory is restored. The peers must reject that node.
+ * - A log loses its last entries. The leader must replicate them again without a new election, so that the cluster can survive
+ * another failure.
+ *
+ * This file also checks that the current leader repairs a follower's corrupt log. That needs a check of its own, because in other
+ * runs a later election would repair the log and hide the bug.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -30,7 +35,10 @@ export function checkTampering(run: RunState): void {
   else truncateLog(run, id, random);
 }
 
-/** Deposes the leader, and damages its log after it has replaced its last entries. Throws if an invariant is violated. */
+/**
+ * Deposes the leader, waits until the new leader has overwritten the old leader's uncommitted entries, and then damages the old
+ * leader's log. Throws if an invariant is violated.
+ */
 export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
   if (nemesis.disks.damagedNodes.size > 0) return;
@@ -66,14 +74,14 @@ export function corruptDeposedLeader(run: RunState): void {
 function restoreOldCopy(run: RunState, id: NodeId): void {
   const { scheduler } = run;
   scheduler.annotate(`put an old copy of the disk of n${id} back`);
-  scheduler.tamper(id, { kind: 'copy' });
+  scheduler.tamperWithDisk(id, { kind: 'copy' });
   scheduler.crash(id);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has started again`);
   performWrites(run);
   const matchIndex = getMatchIndex(run, id);
   scheduler.crash(id);
-  scheduler.tamper(id, { kind: 'swap' });
+  scheduler.tamperWithDisk(id, { kind: 'swap' });
   run.uncheckedNodes.add(id);
   scheduler.start(id);
   performWrites(run);
@@ -84,7 +92,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   if (getMatchIndex(run, id) !== matchIndex)
     fail('durability', `an old copy of the disk of n${id} is accepted as if it had lost nothing`);
   scheduler.crash(id);
-  scheduler.tamper(id, { kind: 'swap' });
+  scheduler.tamperWithDisk(id, { kind: 'swap' });
   run.uncheckedNodes.delete(id);
   scheduler.start(id);
   awaitConvergence(run, `n${id} is on its own disk again`);
@@ -95,7 +103,7 @@ function truncateLog(run: RunState, id: NodeId, random: Random): void {
   const leader = observeLeader(run);
   scheduler.crash(id);
   run.recordDataLoss(id);
-  scheduler.annotate(`${scheduler.tamper(id, { kind: 'damage', method: 'cut' })} of n${id}`);
+  scheduler.annotate(`${scheduler.tamperWithDisk(id, { kind: 'damage', method: 'cut' })} of n${id}`);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
   if (observeLeader(run).raft.term !== leader.raft.term)

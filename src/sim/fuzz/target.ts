@@ -10,7 +10,7 @@ export interface FaultTarget {
   readonly scheduler: Scheduler;
   readonly supervisor: Supervisor;
   readonly plan: RunPlan;
-  /** Called when a node is replaced by a new one, without its log and votes. */
+  /** Called when a node is replaced by a new node, which has neither the log nor the votes of the old one. */
   readonly onNodeReplaced: (id: NodeId) => void;
 }
 

@@ -1,13 +1,16 @@
-/** Adds up the reports of many runs. Totals are plain data, so that those of several threads can be added too. */
+/** Adds up the reports of many runs. Totals are plain data, so that worker threads can send their totals to be added up too. */
 import type { RunFailure, RunResult } from './report.ts';
 
-/** `vacuous` counts the seeds that proved nothing, and `doubled` counts the seeds that were run twice and compared. */
+/**
+ * `ok`, `failed` and `unknown` count client operations by outcome. `vacuous` counts the seeds whose run made too little progress
+ * to test anything. `doubled` counts the seeds that were run twice to check determinism.
+ */
 const COUNTER_NAMES = ['seeds', 'simulatedMs', 'events', 'ok', 'failed', 'unknown', 'vacuous', 'doubled'] as const;
 
 export interface Totals extends Readonly<Record<(typeof COUNTER_NAMES)[number], number>> {
   /** How often each kind of fault happened. */
   readonly faults: ReadonlyMap<string, number>;
-  /** How many seeds reached each rare path. */
+  /** For each rarely executed code path, the number of seeds that reached it. */
   readonly paths: ReadonlyMap<string, number>;
   readonly failures: readonly SeedFailure[];
 }

@@ -1,6 +1,6 @@
 /**
- * A simulated client. It sends one operation at a time, retries it where that is safe, and records the outcome: done, certainly
- * not done, or unknown.
+ * A simulated client. It sends one operation at a time, retries the operation when that is safe, and records the outcome:
+ * succeeded, definitely failed, or unknown.
  */
 import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -46,14 +46,15 @@ const BACKOFF_MS_MAX = 40;
 const SCAN_QUERY: Query = { kind: 'page', range: createPrefixRange('k'), revision: 0, limit: 1000 };
 const SCAN_REQUEST: Request = { kind: 'query', query: SCAN_QUERY };
 
-/** An operation without its response. The only transaction is a scan of all keys. */
+/** An operation whose result is not yet known. A `txn` action is always a scan of all keys. */
 type PlannedAction = Action | { readonly kind: 'openSession' };
 
+/** An operation in progress, across all attempts to send it. */
 interface Task {
   readonly action: PlannedAction;
   readonly request: Request;
   readonly start: bigint;
-  readonly isFinal: boolean;
+  readonly isFinalRead: boolean;
   attempts: number;
   mayHaveApplied: boolean;
 }
@@ -98,7 +99,7 @@ export class WorkloadClient {
     else this.#handleResponse(task, 'lost');
   }
 
-  /** Reads one key, and retries until it succeeds. The client must be idle. */
+  /** Begins one of the reads at the end of a run, which are retried until they succeed. The client must be idle. */
   beginFinalRead(key: string): void {
     this.#beginTask({ kind: 'get', key, value: undefined }, true);
     this.wakeMs = this.#workload.nowMs;
@@ -118,10 +119,10 @@ export class WorkloadClient {
     return { kind: 'set', key, value };
   }
 
-  #beginTask(action: PlannedAction, isFinal: boolean): Task {
+  #beginTask(action: PlannedAction, isFinalRead: boolean): Task {
     const request = this.#buildRequest(action);
     const start = this.#workload.nextTimestamp();
-    this.#task = { action, request, start, isFinal, attempts: 0, mayHaveApplied: false };
+    this.#task = { action, request, start, isFinalRead, attempts: 0, mayHaveApplied: false };
     return this.#task;
   }
 
@@ -200,7 +201,7 @@ export class WorkloadClient {
   #retry(task: Task): void {
     const isRetrySafe =
       !isWrite(task.action) || !task.mayHaveApplied || decodeWriteOperation(task.request)?.session !== undefined;
-    if (isRetrySafe && (task.isFinal || task.attempts < ATTEMPTS_MAX))
+    if (isRetrySafe && (task.isFinalRead || task.attempts < ATTEMPTS_MAX))
       this.wakeMs = this.#workload.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
     else this.#giveUp(task);
   }
@@ -228,7 +229,7 @@ export class WorkloadClient {
       if (this.#lastSeenValues.get(action.key) !== action.expected) return;
       fail(
         'state machine safety',
-        `a compare-and-set of ${action.key} was refused, although the key had the expected value`,
+        `a compare-and-set of ${action.key} failed its comparison, although the key had the expected value`,
       );
     }
     if (action.kind === 'delete' && result?.kind === 'deleteRange') {
@@ -263,7 +264,8 @@ export class WorkloadClient {
       const end = outcome === 'fail' ? this.#workload.nextTimestamp() : undefined;
       this.#workload.record({ process: this.#processId, action: action, start, end, outcome });
     }
-    // The operation may still take effect, so the old process never continues in the history.
+    // The operation may still take effect. A process in the history has at most one open operation, so the client continues under
+    // a new process id.
     if (mayHaveApplied) this.#processId = this.#workload.nextProcessId();
     this.#startThinkTime();
   }

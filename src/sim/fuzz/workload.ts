@@ -31,7 +31,7 @@ export interface WorkloadOptions extends Pick<
 export class Workload implements ClientContext {
   readonly options: WorkloadOptions;
   readonly keys: readonly string[];
-  /** Operations that have ended, in the order of their ends. */
+  /** The operations that have ended, in the order in which they ended. */
   readonly history: Operation[] = [];
   /** The number of operations with each outcome. Reads without a response count as failed. */
   readonly counts: { ok: number; failed: number; unknown: number } = { ok: 0, failed: 0, unknown: 0 };
@@ -65,7 +65,7 @@ export class Workload implements ClientContext {
   }
 
   /**
-   * Lets every client continue.
+   * Lets every client send a request or handle a timeout, if one is due.
    *
    * @param runningNodes the nodes that clients may use
    * @param mayBegin whether clients may begin new operations
@@ -79,7 +79,7 @@ export class Workload implements ClientContext {
     }
   }
 
-  /** Begins no new operations, and reads every key once more, so that lost writes are found. */
+  /** Stops the random operations, and makes the clients read every key once more, so that lost writes are found. */
   beginFinalReads(): void {
     this.#finalKeys ??= this.keys.toReversed();
   }

@@ -4,13 +4,13 @@ import type { RemoteClient } from '../../client/connect.ts';
 export interface SimulateOptions {
   /**
    * The number of runs, regardless of how long they take. The first runs have no faults. Each of the following runs has a single
-   * fault: a process is paused, is killed or loses a response at one of the points where it waits. Later runs have several random
-   * faults, which are generated from the run's seed. By default, there are enough runs to try all such points, and more if time
-   * remains.
+   * fault at one fault point, which is a place where a process waits: the process is paused, is killed or loses a response there.
+   * Later runs have several random faults, which are generated from the run's seed. By default, there are enough runs to try all
+   * fault points, and more if time remains.
    */
   readonly seeds?: number;
   /**
-   * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some points have not been tried shortly
+   * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some fault points have not been tried shortly
    * before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is 5000, as in test runners.
    */
   readonly timeoutMs?: number;
@@ -80,8 +80,9 @@ export interface SimulatedNode extends FaultControls {
 /** The argument of the test body, which is the function passed to `simulate()`. No faults are injected into the body itself. */
 export interface Simulation extends ProcessContext {
   /**
-   * Starts a process with its own timers, clock and random numbers. The run fails if the process throws, or if it calls
-   * `process.exit()` with a code other than 0, unless the process restarts. Processes share all global state of the program.
+   * Starts a process with its own timers, clock and random numbers. The run fails if the process throws. It also fails if a
+   * process without the `restarts` option calls `process.exit()` with a code other than 0. Processes share all global state of
+   * the program.
    *
    * @throws OxideError `bad_request` if the name is `test` or is already in use
    */

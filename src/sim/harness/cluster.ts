@@ -1,5 +1,6 @@
 /**
- * A simulated cluster for ordinary tests. Its virtual clock advances only on request, and while a client waits for a response.
+ * A simulated cluster for ordinary tests. Its virtual clock advances only when `advance()` is called or while a client waits for
+ * a response.
  */
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster/api.ts';

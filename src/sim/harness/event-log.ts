@@ -82,7 +82,7 @@ export class EventLog {
 
   /**
    * Returns the fault injection point of each step of a process. A point is identified by the request that has just completed and
-   * the request before it, so all iterations of a loop share the same points.
+   * the request before it. Numbers in the requests are ignored, so all iterations of a loop share the same points.
    */
   listInjectionPoints(processName: string): readonly string[] {
     let previousLabel = '';

@@ -73,7 +73,10 @@ async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']
   return new Set(neededFaults);
 }
 
-/** Identifies an error by the line that threw it, because its message may contain other numbers in another run. */
+/**
+ * Identifies an error by the source line that threw it. The message is only a fallback, because numbers in it may differ between
+ * runs.
+ */
 function findErrorOrigin(error: unknown): string {
   const lines = types.isNativeError(error) ? (error.stack ?? '').split('\n') : [];
   return lines.find(isUserFrame) ?? getErrorMessage(error);
@@ -114,7 +117,10 @@ function saveReplayFile(name: string, text: string): string {
   return path;
 }
 
-/** Appends text to an error's message. The error is changed in place, so that a test runner still shows its line and its diff. */
+/**
+ * Appends text to an error's message. The error is changed in place, so that a test runner still shows the error's source line
+ * and assertion diff.
+ */
 function appendToError(error: unknown, text: string): unknown {
   if (!types.isNativeError(error)) return new Error(`${getErrorMessage(error)}\n\n${text}`, { cause: error });
   const { message, stack = '' } = error;

@@ -55,9 +55,9 @@ export class FailureTrace {
 }
 
 /**
- * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that is
- * moved to an earlier position gets the time of the line that it is inserted before, which is the best known bound on when it was
- * executed.
+ * Sorts requests into the order in which the store executed them, because responses can overtake each other. A request that moves
+ * to an earlier position takes the time of the line that then follows it. That time is the best known upper bound on when the
+ * request was executed.
  */
 function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
   const lines: Line[] = [];

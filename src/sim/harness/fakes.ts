@@ -35,8 +35,8 @@ export type Fake = (
 export type Fakes = Readonly<Record<string, Fake>>;
 
 /**
- * A request for at least this many random elements and bytes is assumed to be for an id. A shorter request is assumed to be for a
- * decision.
+ * A request for random data is assumed to be for an id if it asks for at least `ID_LENGTH_MIN` array elements and `ID_BYTES_MIN`
+ * bytes. A shorter request is assumed to be for a decision (see `ProcessEnvironment`).
  */
 const ID_LENGTH_MIN = 3;
 const ID_BYTES_MIN = 4;
@@ -61,7 +61,7 @@ function fillRandom(env: ProcessEnvironment, buffer: unknown, offset: unknown = 
   return buffer;
 }
 
-/** Passes a result to the callback in the last argument, if there is one. */
+/** Passes `result` asynchronously to the last argument if that is a callback, and otherwise returns `result`. */
 function returnOrCallBack(env: ProcessEnvironment, args: readonly unknown[], result: unknown): unknown {
   const callback = args.at(-1);
   if (typeof callback !== 'function') return result;

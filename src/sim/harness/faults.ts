@@ -1,8 +1,10 @@
 /**
- * Injects the faults of a run. A process fault begins at one of the process's steps rather than at a point in time, so it hits
- * the gap between a read and a write as often as it hits a long sleep. Each fault ends by itself and has its own random number
- * generator, so omitting one fault does not change the others. At most one node has a fault at a time, so that correct code can
- * always make progress.
+ * Injects the faults of a run. A process fault begins at a step of the process, that is, when its code resumes after a timer or a
+ * response. Because faults are chosen by step and not by time, the short gap between a read and a write is hit as often as a long
+ * sleep.
+ *
+ * Each fault ends by itself and has its own random number generator, so omitting one fault does not change the others. At most
+ * one node has a fault at a time, so that correct code can always make progress.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -35,15 +37,15 @@ export interface SingleFault {
 /** A fault that outlasts the longest lock that the process holds at that step. */
 export interface LongFault extends SingleFault {
   /**
-   * Shorter durations to try if the test ends before the fault does, longest first. There is one for each lock with a shorter
-   * TTL, and a last one that ignores locks.
+   * Shorter durations to try if the test ends before the fault does, longest first. The list has one duration for each lock with
+   * a shorter TTL, and a final duration that ignores locks.
    */
   readonly fallbackDurationsMs: readonly number[];
 }
 
 /**
- * A run has no faults, one fault, or random faults generated from its seed. If `faultNames` is set, only those faults are
- * injected.
+ * A run has no faults, one fault, or random faults generated from its seed. If `faultNames` is set, only the random faults with
+ * those names are injected.
  */
 export type FaultPlan =
   | { readonly kind: 'none' }
@@ -190,14 +192,14 @@ export class FaultInjector {
 }
 
 /**
- * The time by which a fault outlasts the locks that its process holds. It is also the duration of a single fault if no lock is
- * known, because the process may hold a short lock in another service.
+ * The time by which a fault outlasts the locks that its process holds. If the process holds no known lock, a single fault still
+ * lasts this long, because the process may hold a short lock in another service.
  */
 const LOCK_EXPIRY_MARGIN_MS = 2000;
 
 /**
- * Lists all single faults of a program, in a fixed order. At each point where a process waits, it is paused once, killed once,
- * and loses a response once. The faults last until the locks of the process have expired.
+ * Lists all single faults of a program, in a fixed order. For each point where a process waits, there are up to three faults: the
+ * process is paused, is killed, or loses a response. The faults last until the locks of the process have expired.
  *
  * @param log the events of a run without faults
  */

@@ -55,7 +55,8 @@ function replaceValue(owner: object, name: string, value: object): void {
 function replaceFunction(owner: object, name: string, implementation: Fake): void {
   const real: unknown = Reflect.get(owner, name);
   if (typeof real !== 'function' || installedFakes.has(real)) return;
-  // A property that cannot be replaced is skipped. Node.js implements it by calling another function, which is replaced.
+  // A non-configurable function cannot be replaced, and need not be: Node.js implements it by calling another function that is
+  // replaced.
   if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
   const fake = function (this: unknown, ...args: unknown[]): unknown {
     const env = CURRENT_ENV.getStore();
@@ -69,7 +70,7 @@ function replaceFunction(owner: object, name: string, implementation: Fake): voi
 }
 
 function replaceAll(owner: unknown, fakes: Fakes): void {
-  // Not every realm has all of these objects.
+  // Not every JavaScript realm has all of the globals, so `owner` may be undefined.
   if (typeof owner !== 'object' && typeof owner !== 'function') return;
   for (const [name, implementation] of Object.entries(fakes)) replaceFunction(owner ?? {}, name, implementation);
 }

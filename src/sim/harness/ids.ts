@@ -6,7 +6,10 @@ export type IdMask = Uint8Array;
 
 /** The mask for runs that may repeat the ids of other runs. */
 const NO_MASK: IdMask = new Uint8Array(16);
-/** The run counter starts at a random value, because earlier programs may have left files that are named after their ids. */
+/**
+ * The run counter starts at a random value, because an earlier test process may have left files that are named after the ids that
+ * it generated.
+ */
 let runNumber = Math.floor(Math.random() * 4096 ** 4);
 
 /**

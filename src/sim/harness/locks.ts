@@ -83,7 +83,10 @@ export class LockTracker {
     this.#heldLocks.set(key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
   }
 
-  /** Handles a write to an existing lock. Its holder may renew it, or set its time to live after creating it. */
+  /**
+   * Handles an unconditional write to a key that may be a lock. A write by the holder renews the lock or sets its time to live.
+   * After a write by another process, the key no longer counts as a lock.
+   */
   #recordRewrite({ key, lease, ignoreLease }: Put, { holder, atMs }: Caller): void {
     const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;

@@ -14,8 +14,8 @@ import type { SimulatedStore } from './simulated-store.ts';
 const EPOCH_MS = Date.UTC(2026, 0, 1);
 const CLOCK_OFFSET_MS_MAX = 5000;
 /**
- * Code that reads a clock this many times in a row is assumed to be busy-waiting. From then on, each read advances its clocks a
- * little.
+ * A process that reads a clock this many times in a row is assumed to be busy-waiting. From then on, each read advances the
+ * process's clocks by `CLOCK_READ_COST_MS`.
  */
 const CLOCK_READS_MAX = 2000;
 const CLOCK_READ_COST_MS = 0.01;
@@ -66,11 +66,9 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** The number of active timers of the user's code. The timers of clients are not counted. */
   timerCount = 0;
   #isFrozen = false;
-  /**
-   * The number of times that the process has read a clock, or set a timer without a delay, since it last waited. `#busyWaitMs` is
-   * the time by which such busy-waiting has advanced its clocks.
-   */
+  /** The number of times that the process has read a clock, or set a timer without a delay, since it last waited. */
   #clockReadCount = 0;
+  /** The time by which busy-waiting has advanced the clocks of the process. */
   #busyWaitMs = 0;
   /** The callbacks that became due while the process was frozen. */
   #deferredCallbacks: { readonly run: () => void; readonly isTimer: boolean }[] = [];
@@ -134,7 +132,10 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     };
   }
 
-  /** This method and `runEvery` implement the `Clock` of the process's clients. Their timers do not count as steps. */
+  /**
+   * This method and `runEvery` implement the `Clock` of the process's clients. The timers that these methods set do not count as
+   * steps.
+   */
   runSoon(run: () => void): void {
     this.#startTimer(0, run, false, false);
   }
@@ -202,7 +203,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     this.#wallOffsetMs = this.random.int(-CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX);
   }
 
-  adjust(): void {
+  resetClock(): void {
     this.#wallOffsetMs = 0;
   }
 
@@ -222,7 +223,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     };
     const fire = (): void => {
       if (!isActive) return;
-      if (isRepeating) arm();
+      if (isRepeating) scheduleFire();
       else if (stop() && isStep) this.timerCount -= 1;
       if (isStep) {
         this.hasWaited = true;
@@ -230,12 +231,12 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
       }
       run();
     };
-    const arm = (): void =>
+    const scheduleFire = (): void =>
       this.store.setAlarm(ms, () => {
         if (ms >= 1) this.#clockReadCount = 0;
         if (isActive) this.#resume(fire, { isStep, isTimer: true });
       });
-    arm();
+    scheduleFire();
     return stop;
   }
 

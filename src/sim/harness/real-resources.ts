@@ -38,11 +38,14 @@ interface Resource {
   readonly handle: WeakRef<object>;
 }
 
-/** The state of simulated code. */
+/** The state of the simulated code, which determines whether virtual time waits for a resource. */
 interface CodeState {
   /** Whether the code is waiting for neither a timer nor a response. */
   readonly isIdle: boolean;
-  /** Whether a process has started and has not done anything yet. It may be loading a module, which cannot be detected. */
+  /**
+   * Whether a process has started and has not done anything yet. Such a process may be loading a module, which cannot be detected
+   * reliably.
+   */
   readonly isLoading: boolean;
   readonly isAborted: boolean;
 }
@@ -54,8 +57,8 @@ export class RealResources {
   readonly locations: Set<string> = new Set();
   hasUsedResources = false;
   /**
-   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time does not wait for that
-   * again.
+   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time no longer waits for modules
+   * to load.
    */
   #hasLoadTimedOut = false;
   /** The work in progress and the open resources, by async id. */
@@ -148,13 +151,15 @@ export class RealResources {
 }
 
 /**
- * Returns how long virtual time may wait for a resource, in real time, or 0 if it does not wait in the current state of the code.
+ * Returns how many real milliseconds virtual time may wait for a resource. Returns 0 if there is no need to wait for the resource
+ * while the code is in this state.
  */
 function getWaitLimitMs({ type, handle }: Resource, code: CodeState): number {
   const resource = handle.deref();
   if (resource === undefined) return 0;
   if (type === 'ZLIB') return isCompressing(resource) ? Infinity : 0;
-  // A job of node:crypto that has a callback is certain to call it. Synchronous jobs have none.
+  // An asynchronous job of node:crypto always calls its `ondone` callback, so the wait needs no limit. Synchronous jobs have no
+  // callback.
   if (typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
   if (!FINITE_WORK_TYPES.test(type) && !(code.isIdle && keepsProcessAlive(resource))) return 0;
   return SLOW_TYPES.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;

@@ -139,8 +139,9 @@ class Run {
   }
 
   /**
-   * A test may end while its servers are still running. A process counts as abandoned only if it has never resumed, or if the
-   * test has waited for nothing but the responses to its own requests.
+   * Returns the names of the unfinished processes that had no chance to do any work. Being unfinished is not enough, because a
+   * test may end while its servers are still running. A process counts as abandoned only if it has never resumed, or if the test
+   * has waited for nothing but the responses to the test's own requests.
    */
   #findAbandoned(): readonly string[] {
     const test = this.#testProcess;
@@ -219,7 +220,10 @@ class Run {
     if (event.kind === 'text') this.#addToFailureTrace(source, event);
   }
 
-  /** A request is added to the failure trace when the store responds, even if its process is paused or dead. */
+  /**
+   * Adds an event to the failure trace. A request is added when the store responds, even if the requesting process is paused or
+   * dead.
+   */
   #addToFailureTrace(source: string, event: ProcessEvent, storeOrder?: number): void {
     this.#failureTrace.add({ atMs: this.#store.time.nowMs(), source, event, storeOrder });
     const text = this.#options.shouldRecordEvents === true ? formatEvent(event) : '';

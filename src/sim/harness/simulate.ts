@@ -39,7 +39,7 @@ const RANDOM_RUNS_DEADLINE_MS = 3000;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
 const DEFAULT_HANG_TIMEOUT_MS = 600_000;
-/** How often the first run may be retried until two runs in a row are identical. */
+/** How many times seed 1 may be rerun in order to get two identical runs in a row. */
 const BASELINE_RETRIES_MAX = 2;
 
 /**
@@ -68,8 +68,8 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
   } = checkOptions('simulate()', options, OPTION_VALIDATORS);
   if (CURRENT_ENV.getStore() !== undefined)
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
-  // Jest gives each test file its own global object. The `Function` constructor of the body is the only way to reach it from
-  // here.
+  // Jest gives each test file its own global object. The only way to reach that object from here is through the `Function`
+  // constructor of `body`.
   const realm: unknown = await body.constructor('return globalThis')();
   const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis);
   const search = new SeedSearch(searchOptions, body);
@@ -103,8 +103,8 @@ class SeedSearch {
   /** A run without faults that passed. */
   #faultlessRun: RunResult | undefined;
   /**
-   * The fault of each seed from 2 on, indexed by seed - 2. Seed 2 has no fault, and each later seed has one single fault. The
-   * list is empty until a run without faults has passed.
+   * The fault for each seed, indexed by seed - 2. Seed 2 has no fault, and each later seed has exactly one. The list is empty
+   * until a run without faults has passed.
    */
   #plannedFaults: (LongFault | undefined)[] = [];
   /** The number of nodes in runs that inject no faults into nodes. */
@@ -204,17 +204,18 @@ class SeedSearch {
     for (let retriesLeft = BASELINE_RETRIES_MAX; ; retriesLeft--) {
       this.#resetResourceTracking();
       const baseline = await this.#trySeed(1);
-      const places = new Set(this.#resources?.locations);
+      const resourceLocations = new Set(this.#resources?.locations);
       this.#planFaults(baseline);
       if (baseline.log.structureHash === previousRun.log.structureHash) {
         if (baseline.log.hash !== previousRun.log.hash)
           process.emitWarning(describeChangingValues(previousRun, baseline));
         this.#resetResourceTracking();
-        if (places.size > 0) process.emitWarning(`A simulation uses something real:\n${formatList(places)}`);
+        if (resourceLocations.size > 0)
+          process.emitWarning(`A simulation uses something real:\n${formatList(resourceLocations)}`);
         if (baseline.abandonedNames.length > 0) process.emitWarning(describeAbandoned(baseline.abandonedNames));
         return baseline;
       }
-      if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, places));
+      if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, resourceLocations));
       previousRun = baseline;
     }
   }
@@ -235,6 +236,7 @@ class SeedSearch {
     this.#resources = undefined;
   }
 
+  /** Runs a seed and returns its result if it passes. If it fails, throws the error with an explanation. */
   async #trySeed(seed: number): Promise<RunResult> {
     const result = await this.#runSeed(seed);
     if (!result.hasFailed) return this.#tryShortenFault(seed, result) ? this.#trySeed(seed) : result;
@@ -265,8 +267,8 @@ class SeedSearch {
   }
 
   /**
-   * Shortens a fault that outlasted the test, and returns whether it did so. Otherwise the process would never resume, and what
-   * it does after the fault would not be tested.
+   * Shortens a fault that outlasted the test, and returns whether it did so. With the longer fault, the process never resumes, so
+   * the code that it runs after the fault is not tested.
    */
   #tryShortenFault(seed: number, { hasActiveFault }: RunResult): boolean {
     const single = this.#getSingleFault(seed);
@@ -280,6 +282,7 @@ class SeedSearch {
     return this.#isPlanned(seed) ? this.#plannedFaults[seed - 2] : undefined;
   }
 
+  /** Whether the seed's run has no fault or a planned single fault, as opposed to random faults. */
   #isPlanned(seed: number): boolean {
     return seed === 1 || seed - 2 < this.#plannedFaults.length;
   }
@@ -289,7 +292,7 @@ class SeedSearch {
     const { signal } = this.#abortController;
     signal.throwIfAborted();
     const faults = this.#getFaultPlan(seed, faultNames);
-    // A single fault needs the seed of the run in which its injection point was found.
+    // A run with a single fault uses seed 1, because the fault's injection point was found in a run with that seed.
     const runSeed = faults.kind === 'seed' ? seed : 1;
     const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } = this.#options;
     this.#failureTrace = new FailureTrace();

@@ -1,4 +1,4 @@
-/** A simulated cluster. It shares its time with simulated processes, and with other clusters. */
+/** A simulated cluster. It runs on the same virtual time as the simulated processes and the other clusters of the run. */
 import { at } from '../../lib/assert.ts';
 import { VERSION } from '../../lib/version.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
@@ -11,7 +11,10 @@ import type { VirtualAction } from '../time-travel/api.ts';
 import { VirtualTime } from '../time-travel/virtual-time.ts';
 import { deriveRunSeed } from '../time-travel/run-settings.ts';
 
-/** Idle nodes quiesce at once, because heartbeats would take most of the time of a run, and no program can observe them. */
+/**
+ * Idle nodes quiesce at once, because simulating their heartbeats would take up most of a run, and the program under test cannot
+ * observe heartbeats.
+ */
 const QUIESCE_AFTER_MS = 1;
 /**
  * Processes start when the store has had a leader for a while, as in production. A newly elected leader would be atypical,
@@ -26,14 +29,17 @@ export class SimulatedStore {
   readonly time: VirtualTime;
   readonly clients: VirtualClients;
   readonly nodes: readonly StoreNode[];
-  /** Whether a program has seen how many nodes there are. */
+  /** Whether the program under test has accessed the list of nodes, so that its behaviour may depend on the number of nodes. */
   hasExposedNodes = false;
   readonly seed: number;
   readonly #run: VirtualRun;
   readonly #startingNodes: Set<number> = new Set();
   /** All clusters of the run. The first one drives the clock. */
   readonly clusters: SimulatedStore[];
-  /** The time of this cluster's next event. The first cluster does not use it. */
+  /**
+   * The time of this cluster's next event, for which an alarm is set in the first cluster. The first cluster itself does not use
+   * this field.
+   */
   #nextEventMs = Infinity;
 
   /** @param clusters the clusters that the run already has */
@@ -83,7 +89,7 @@ export class SimulatedStore {
     this.#catchUp();
   }
 
-  /** Returns the cluster at this index, and creates it if it is the next one. */
+  /** Returns the cluster at this index, or creates a new cluster if the index is one past the last. */
   cluster(index: number): SimulatedStore {
     return this.clusters[index] ?? new SimulatedStore(this.seed + index, this.nodes.length, this.clusters);
   }
@@ -93,9 +99,9 @@ export class SimulatedStore {
     await this.time.runFor(WARM_UP_MS, () => false);
   }
 
-  /** Calls `run` after `ms`, before all other events at that virtual time. */
-  setAlarm(ms: number, run: () => void): void {
-    this.scheduler.setAlarm(ms, run);
+  /** Calls `callback` after `ms`, before all other events at that virtual time. */
+  setAlarm(ms: number, callback: () => void): void {
+    this.scheduler.setAlarm(ms, callback);
   }
 
   /** Runs this cluster's events up to now, and sets an alarm in the first cluster for the next event. */
@@ -110,7 +116,7 @@ export class SimulatedStore {
     firstCluster.setAlarm(nextMs - this.time.nowMs(), () => {
       if (this.#nextEventMs !== nextMs) return;
       this.#nextEventMs = Infinity;
-      // Only one event runs, so that the promises of clients can continue before the next.
+      // Only one event runs, so that clients can handle their resolved promises before the next event.
       scheduler.run(nextMs, () => true);
       this.#catchUp();
     });

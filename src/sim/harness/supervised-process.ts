@@ -15,7 +15,7 @@ interface SupervisedProcessOptions {
 
 export class SupervisedProcess implements FaultTarget {
   readonly name: string;
-  /** Whether the process is restarted after it ends. The simulation kills only such processes. */
+  /** Whether the process is restarted after it exits or is killed. The simulation kills only processes that are restarted. */
   readonly restarts: boolean;
   readonly done: Promise<void>;
   readonly #options: SupervisedProcessOptions;
@@ -45,7 +45,7 @@ export class SupervisedProcess implements FaultTarget {
     this.#process.kill();
   }
 
-  /** Must be called when the process has called `process.handleExit()`. */
+  /** Must be called when the simulated code has called `process.exit()`. */
   handleExit(): void {
     this.crash();
     if (!this.restarts) return this.#markDone();
@@ -83,7 +83,7 @@ export class SupervisedProcess implements FaultTarget {
   }
 
   resetClock(): void {
-    this.#process.adjust();
+    this.#process.resetClock();
   }
 
   #start(): SimProcess {

@@ -1,4 +1,4 @@
-/** The interface through which faults act on the processes and nodes of a run. */
+/** The interface through which faults are injected into the processes and nodes of a run. */
 import type { FaultControls } from './api.ts';
 
 export interface FaultTarget extends FaultControls {

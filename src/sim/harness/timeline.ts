@@ -1,4 +1,4 @@
-/** Fakes `performance` for simulated processes, so that marks and measures use their own clocks. */
+/** Fakes `performance` for simulated processes, so that marks and measures use the clock of the calling process. */
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 
@@ -31,9 +31,12 @@ function resolveMarkTime(env: ProcessEnvironment, nameOrTime: unknown): unknown 
   if (typeof nameOrTime !== 'string') return nameOrTime;
   const ownMark = getTimeline(env).findLast(({ name, entryType }) => entryType === 'mark' && name === nameOrTime);
   if (ownMark !== undefined) return ownMark.startTime;
-  // A mark that a module set before the simulation counts as time 0. The real function throws for any other unknown name.
-  const real: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
-  const realMarks: unknown = typeof real === 'function' && Reflect.apply(real, performance, [nameOrTime, 'mark']);
+  // A mark that a module set before the simulation counts as time 0. Any other unknown name is returned unchanged, so that the
+  // real `performance.measure()` throws its usual error.
+  const realGetEntriesByName: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
+  const realMarks: unknown =
+    typeof realGetEntriesByName === 'function' &&
+    Reflect.apply(realGetEntriesByName, performance, [nameOrTime, 'mark']);
   return Array.isArray(realMarks) && realMarks.length > 0 ? 0 : nameOrTime;
 }
 

@@ -21,10 +21,10 @@ export class Timer {
   #numericId: number | undefined;
 
   /** @param ms the delay, which is 0 only for `setImmediate` */
-  constructor(env: ProcessEnvironment, ms: number, run: (this: Timer) => void, isRepeating = false) {
+  constructor(env: ProcessEnvironment, ms: number, handler: (this: Timer) => void, isRepeating = false) {
     this.#env = env;
     // As in Node.js, the callback has the asynchronous context of the code that set the timer.
-    const callback = AsyncLocalStorage.bind(() => run.call(this));
+    const callback = AsyncLocalStorage.bind(() => handler.call(this));
     this.#arm = () => env.setTimer(ms, callback, isRepeating);
     this.#disarm = this.#arm();
   }
@@ -88,13 +88,13 @@ function normalizeDelay(ms: unknown): number {
 }
 
 /** Wraps a callback so that it is called as in Node.js, with the timer as `this`. */
-function wrapCallback(run: unknown, args: readonly unknown[]): (this: unknown) => void {
-  if (typeof run !== 'function')
+function wrapCallback(callback: unknown, args: readonly unknown[]): (this: unknown) => void {
+  if (typeof callback !== 'function')
     throw Object.assign(new TypeError('The "callback" argument must be of type function'), {
       code: 'ERR_INVALID_ARG_TYPE',
     });
   return function () {
-    Reflect.apply(run, this, args);
+    Reflect.apply(callback, this, args);
   };
 }
 
@@ -103,7 +103,7 @@ function createAbortError(signal: unknown): Error {
   return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }
 
-/** Resolves after `ms`, unless the signal in its options is aborted before. */
+/** Resolves with `value` after `ms`. Rejects if `options.signal` is aborted first. */
 function sleep(env: ProcessEnvironment, ms: number, value: unknown, options: unknown): Promise<unknown> {
   const signal = getValueAtPath(options, 'signal');
   return new Promise((resolve, reject) => {

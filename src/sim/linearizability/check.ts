@@ -28,12 +28,12 @@ export type CheckResult =
   /** The search gave up on `keys` after `steps` steps. The other keys are linearizable. */
   | { readonly kind: 'undecided'; readonly keys: readonly string[]; readonly steps: number };
 
-/** The default limit of a check, which amounts to a few seconds of work. */
+/** The default limit on the search steps of a check, which amounts to a few seconds of work. */
 export const STEPS_MAX = 10_000_000;
 
 /**
- * The number of search steps that each group of keys gets in the first round. Each further round gets ten times as many, so that
- * a group that is hard to decide cannot hide a violation in another.
+ * The number of search steps that each group of keys gets in the first round. Each further round allows ten times as many. The
+ * groups take turns in this way so that one hard group cannot use up all steps before a violation in another group is found.
  */
 const FIRST_ROUND_STEPS = 20_000;
 

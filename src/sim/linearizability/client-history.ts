@@ -3,7 +3,8 @@
  * recorded when it is sent, because it may take effect while it is still pending.
  *
  * To bound memory, only the latest operations of each key are kept, and the key's initial value is treated as unknown. Older
- * operations are dropped only up to an operation that alone determines the value, so a linearizable history stays linearizable.
+ * operations are dropped only up to an operation that determines the key's value regardless of what came before. Trimming
+ * therefore never makes a linearizable history look like a violation.
  */
 import type { Clock } from '../../client/clock.ts';
 import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
@@ -18,15 +19,18 @@ import { RewindableCounter } from './rewindable-counter.ts';
 /** At least this many ended operations of a key are kept. */
 const KEPT_OPERATIONS_MIN = 32;
 /**
- * The maximum number of ended operations that are kept for a key. It is high because a write with an unknown outcome may take
- * effect at any time.
+ * The maximum number of ended operations that are kept for a key. The limit is high because writes with an unknown outcome may
+ * take effect at any later time, and so should be kept.
  */
 const KEPT_OPERATIONS_MAX = 500;
 /** Beyond this number of keys, the least recently used are forgotten. */
 export const KEYS_MAX = 1000;
 /** Longer keys and values are truncated, and a checksum is appended. */
 const CHARACTERS_MAX = 200;
-/** A rewind keeps operations that are up to this much later than its target time, because they count as simultaneous with it. */
+/**
+ * A rewind keeps operations up to this long after its target time, because `HistoryClock` gives simultaneous events slightly
+ * increasing timestamps.
+ */
 const REWIND_TOLERANCE_MS = 0.001;
 /** The step limit of one check, which amounts to a few milliseconds. */
 const STEPS_MAX = 20_000;
@@ -41,10 +45,13 @@ export interface HistoryStatus {
   readonly uncheckableKeys: readonly string[];
 }
 
-/** The source of a request. Each source is one process in the history. */
-export type RequestSource = 'screen' | 'load' | 'others';
+/**
+ * Where a request came from: the user's commands, the generated load, or external clients. Each source is one process in the
+ * history.
+ */
+export type RequestSource = 'user' | 'load' | 'external';
 
-export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { screen: 1, load: 2, others: 3 };
+export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { user: 1, load: 2, external: 3 };
 
 /**
  * A step with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is the revision of
@@ -76,8 +83,9 @@ interface KeyHistory {
   /** When `endedOperations` grows beyond this length, old operations are dropped. */
   trimThreshold: number;
   readonly pendingOperations: Set<Operation>;
-  /** Whether writes that may still take effect were dropped. */
+  /** Whether trimming had to drop operations that may still matter, so that an apparent violation proves nothing. */
   hasGaps: boolean;
+  /** Whether the history has been checked since it last changed. */
   isChecked: boolean;
 }
 
@@ -208,7 +216,7 @@ export class ClientHistory implements History {
     else if (this.#uncheckableKeys.size < KEYS_MAX) this.#uncheckableKeys.add(key);
   }
 
-  /** Drops all operations before the last response that alone determines the value of the key. */
+  /** Drops the operations that started before the trim point (see `findTrimPoint`), except writes with an unknown outcome. */
   #trimHistory(key: string, history: KeyHistory): void {
     this.#check(key, history);
     const cutoffTime = findTrimPoint(history)?.start ?? 0n;
@@ -237,8 +245,8 @@ function createHistory(): KeyHistory {
 }
 
 /**
- * Finds the last operation after which the value of the key was certain, because it overlapped with no other operation. The
- * latest `KEPT_OPERATIONS_MIN` operations are excluded.
+ * Finds the last operation that determines the value of the key and overlaps with no other operation. Operations before it cannot
+ * affect later responses. The latest `KEPT_OPERATIONS_MIN` operations are not considered.
  */
 function findTrimPoint({ endedOperations, pendingOperations }: KeyHistory): Operation | undefined {
   const okOperations = endedOperations.filter(({ outcome }) => outcome === 'ok');
@@ -261,7 +269,7 @@ function pickEarlier(a: bigint | undefined, b: bigint): bigint {
   return a === undefined || b < a ? b : a;
 }
 
-/** Whether the value of the key is known after this action, whatever it was before. */
+/** Whether the value of the key is known after this action, regardless of the previous value. */
 function isValueDetermining(action: Action): boolean {
   return action.kind !== 'txn' && (action.kind !== 'cas' || action.swapped === true);
 }

@@ -6,13 +6,13 @@ import { unreachable } from '../../lib/assert.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
 import { type InitialState, compileHistory, type CompiledHistory } from './moves.ts';
 import { findDeadEnd } from './search.ts';
-import { shrink, type Suspect, type ShrunkHistory } from './shrink.ts';
+import { shrink, type CandidateOperation, type ShrunkHistory } from './shrink.ts';
 
 /** Why a history is not linearizable. */
 export interface Explanation {
   /** The operations that show the violation, in the order of their starts. */
   readonly lines: readonly ExplanationLine[];
-  /** One or more sentences without the final period, in which `#1` refers to the first line. */
+  /** One or more sentences without the final period. They refer to the elements of `lines` as `#1`, `#2` and so on. */
   readonly reason: string;
 }
 
@@ -31,18 +31,21 @@ interface Violation {
   readonly initialState: InitialState;
   /** The number of steps that the check took to find the violation. */
   readonly steps: number;
-  /** The whole history, including failed operations, in which the origin of a value is looked up. */
+  /** The whole history, including failed operations. It is searched for the operation that wrote a given value. */
   readonly history: readonly Operation[];
 }
 
 export function explainViolation({ operations, initialState, steps, history }: Violation): Explanation {
-  const suspects = shrink(operations, steps, initialState);
+  const shrunkHistory = shrink(operations, steps, initialState);
   // A read of a value that no operation wrote is a violation only if the keys were initially absent.
-  const simpleExplanation = initialState === 'empty' ? findUnexplainedValue(suspects.suspects, history) : undefined;
-  return simpleExplanation ?? { lines: suspects.suspects.map(createLine), reason: describeDeadEnd(suspects) };
+  const simpleExplanation =
+    initialState === 'empty' ? findUnexplainedValue(shrunkHistory.candidates, history) : undefined;
+  return (
+    simpleExplanation ?? { lines: shrunkHistory.candidates.map(createLine), reason: describeDeadEnd(shrunkHistory) }
+  );
 }
 
-function createLine({ original, weakened }: Suspect): ExplanationLine {
+function createLine({ original, weakened }: CandidateOperation): ExplanationLine {
   const hasResponse = original.outcome === 'ok';
   const steps = listSteps(weakened.action);
   const texts = steps.map((step) => formatStep(step, hasResponse));
@@ -84,10 +87,13 @@ function quote(value: string | undefined): string {
   return JSON.stringify(isLong ? `${value.slice(0, SHOWN_CHARACTERS_MAX)}…` : value);
 }
 
-/** Looks for the simplest explanation: an operation saw a value that no other operation can have written before it. */
-function findUnexplainedValue(suspects: readonly Suspect[], history: readonly Operation[]): Explanation | undefined {
-  for (const suspect of suspects) {
-    const { original, weakened } = suspect;
+/** Looks for the simplest explanation: an operation read a value that no other operation can have written by then. */
+function findUnexplainedValue(
+  candidates: readonly CandidateOperation[],
+  history: readonly Operation[],
+): Explanation | undefined {
+  for (const candidate of candidates) {
+    const { original, weakened } = candidate;
     if (original.outcome !== 'ok') continue;
     for (const [index, step] of listSteps(weakened.action).entries()) {
       const value = getRequiredValue(step);
@@ -97,15 +103,15 @@ function findUnexplainedValue(suspects: readonly Suspect[], history: readonly Op
       const effectiveWriters = writers.filter(hasEffect);
       if (effectiveWriters.some(({ start }) => start <= (original.end ?? start))) continue;
       const [origin] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
-      const writerSuspects = origin === undefined ? [] : [{ original: origin, weakened: origin }];
-      const shownSuspects = [suspect, ...writerSuspects].toSorted((a, b) => byStart(a.original, b.original));
+      const writerCandidates = origin === undefined ? [] : [{ original: origin, weakened: origin }];
+      const shownCandidates = [candidate, ...writerCandidates].toSorted((a, b) => byStart(a.original, b.original));
       const [readerNumber, writerNumber] = [
-        shownSuspects.indexOf(suspect) + 1,
-        shownSuspects.length - shownSuspects.indexOf(suspect),
+        shownCandidates.indexOf(candidate) + 1,
+        shownCandidates.length - shownCandidates.indexOf(candidate),
       ];
       const readText = `#${readerNumber} found ${quote(value)} in ${quote(step.key)}`;
       return {
-        lines: shownSuspects.map(createLine),
+        lines: shownCandidates.map(createLine),
         reason: `${readText}, ${describeOrigin(origin, writerNumber)}`,
       };
     }
@@ -144,27 +150,27 @@ function canWrite({ action }: Operation, key: string, value: string): boolean {
 const DEAD_END_STEPS_MAX = 500_000;
 
 /** Describes the longest valid order, and why no operation can come next. */
-function describeDeadEnd({ suspects, initialState }: ShrunkHistory): string {
-  const operations = suspects.map(({ weakened }) => weakened);
-  const moves = compileHistory(operations, initialState);
-  const deadEnd = findDeadEnd(moves, { stepsMax: DEAD_END_STEPS_MAX });
-  if (deadEnd === undefined) return `No order of these ${suspects.length} operations fits their responses`;
-  const formatNumber = (index: number): string => {
-    const operation = moves.moves[index]?.operation;
-    return `#${suspects.findIndex(({ weakened }) => weakened === operation) + 1}`;
+function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
+  const operations = candidates.map(({ weakened }) => weakened);
+  const compiled = compileHistory(operations, initialState);
+  const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_STEPS_MAX });
+  if (deadEnd === undefined) return `No order of these ${candidates.length} operations fits their responses`;
+  const formatLineNumber = (index: number): string => {
+    const operation = compiled.moves[index]?.operation;
+    return `#${candidates.findIndex(({ weakened }) => weakened === operation) + 1}`;
   };
-  const formatNumbers = (indexes: readonly number[]): string => indexes.map(formatNumber).join(', ');
-  const currentValues = decodeCurrentValues(moves, deadEnd.currentPairs);
-  const orderText = deadEnd.order.length === 0 ? 'First' : `The longest is ${formatNumbers(deadEnd.order)}. Next`;
+  const formatLineNumbers = (indexes: readonly number[]): string => indexes.map(formatLineNumber).join(', ');
+  const currentValues = decodeCurrentValues(compiled, deadEnd.currentPairs);
+  const orderText = deadEnd.order.length === 0 ? 'First' : `The longest is ${formatLineNumbers(deadEnd.order)}. Next`;
   const [firstPending, ...otherPending] = deadEnd.pendingMoves;
   const obstacles = deadEnd.pendingMoves.map((index) => {
-    const subject = otherPending.length === 0 ? 'it' : formatNumber(index);
-    return `${subject} ${describeObstacle(moves, index, currentValues)}`;
+    const subject = otherPending.length === 0 ? 'it' : formatLineNumber(index);
+    return `${subject} ${describeObstacle(compiled, index, currentValues)}`;
   });
   const nextText =
     firstPending !== undefined && otherPending.length === 0
-      ? formatNumber(firstPending)
-      : `one of ${formatNumbers(deadEnd.pendingMoves)}`;
+      ? formatLineNumber(firstPending)
+      : `one of ${formatLineNumbers(deadEnd.pendingMoves)}`;
   const initialStateText = initialState === 'unknown' ? '. It makes no difference what was there before' : '';
   return `No order fits. ${orderText} must be ${nextText}, but ${obstacles.join('; ')}${initialStateText}`;
 }
@@ -176,7 +182,7 @@ function decodeCurrentValues(
   return new Map(currentPairs.map((pair, key) => [keys[key] ?? '', values[pair]]));
 }
 
-/** Describes the response of a move that contradicts the current values of the keys. */
+/** Describes how the response of a compiled operation (a move) contradicts the current values of the keys. */
 function describeObstacle(
   { moves }: CompiledHistory,
   index: number,
@@ -195,7 +201,7 @@ function describeObstacle(
   return 'does not fit';
 }
 
-/** Describes the response of the step if it contradicts this value of its key. */
+/** Describes the step's response if the response is impossible while the key has this value. Otherwise returns undefined. */
 function describeMismatch(step: Step, value: string | undefined): string | undefined {
   switch (step.kind) {
     case 'get':

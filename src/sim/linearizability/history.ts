@@ -1,5 +1,5 @@
 /**
- * The history of a run is the requests of its clients with their responses. This file represents it in memory and as JSON lines, for our
+ * The history of a run is the requests of its clients with their responses. This file represents a history in memory and as JSON lines, for our
  * own checker (check.ts) and for external ones.
  *
  * Each line holds one object. Times are nanoseconds as decimal strings, and `null` is an absent value:
@@ -34,7 +34,8 @@ export type Step =
   | { readonly kind: 'delete'; readonly key: string; readonly existed?: boolean | undefined }
   /**
    * Sets `value` if the key has the value `expected`. An undefined `expected` requires the key to be absent. `swapped` is
-   * undefined only if the outcome is not `ok`. The parser rejects an `ok` cas without it, because that would weaken the check.
+   * undefined only if the outcome is not `ok`. The parser rejects an `ok` cas without `swapped`, because the check could not
+   * verify its comparison.
    */
   | {
       readonly kind: 'cas';

@@ -1,7 +1,10 @@
 /**
- * Compiles a history into the input of the search for a linearization, which this code also calls an order. Each relevant
- * operation becomes a *move*, a list of instructions that test and write numbered keys and values. The start and end times of the
- * operations become positions in a single sequence.
+ * Compiles a history into the input of the search for a linearization. A linearization, or *order* for short, is a sequence in
+ * which the operations could have taken effect.
+ *
+ * Each relevant operation becomes a *move*: a list of instructions that test and write keys. Keys and values are replaced by
+ * numbers. The start and end times of all operations are sorted into one sequence, and each time is replaced by its *position* in
+ * that sequence.
  */
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
@@ -27,7 +30,7 @@ export interface Move {
   readonly operation: Operation;
   readonly instructions: readonly Instruction[];
   readonly isCertain: boolean;
-  /** Whether the move is certain and never changes anything. */
+  /** Whether the move is certain and has no instruction that writes. */
   readonly isReadOnly: boolean;
   /** The position of the move's start in the sequence of starts and ends, counted from 1. */
   readonly start: number;
@@ -50,26 +53,28 @@ export interface CompiledHistory {
 }
 
 /**
- * The initial state of the keys. `empty` means that all keys are absent, and `unknown` that they may have any values. `unknown`
- * is allowed only if every cas that has no response and depends on the initial state is an operation of its own, with an unknown
- * outcome.
+ * The initial state of the keys. `empty` means that all keys are absent, and `unknown` that they may have any values.
+ *
+ * `unknown` has a restriction. If a cas has no response and depends on the initial state, then it must not be part of a
+ * transaction, and its outcome must be `unknown`.
  */
 export type InitialState = 'empty' | 'unknown';
 
 /**
- * Used in place of a pair while a key's initial value is unknown. The first instruction that requires a value then determines it.
+ * Used in place of a pair while a key's initial value is unknown. The first `require` instruction on the key then determines the
+ * initial value.
  */
 export const UNKNOWN_PAIR = -1;
 
-/** Whether the operation can restrict an order. It can if it succeeded, or if it is a write with an unknown outcome. */
+/** Whether the operation matters for linearizability, which is the case if it succeeded or is a write with an unknown outcome. */
 export function isRelevant({ action, outcome }: Operation): boolean {
   if (outcome === 'fail') return false;
   return outcome === 'ok' || listSteps(action).some(({ kind }) => kind !== 'get');
 }
 
 /**
- * Compiles the operations of some keys. An operation that ends at the moment at which another starts counts as concurrent with it: the
- * clock cannot tell which came first, and a correct history must never be reported as a violation.
+ * Compiles the operations of a group of keys. If one operation ends at the same time as another starts, the two count as
+ * concurrent. The clock cannot tell which came first, and a correct history must never be reported as a violation.
  */
 export function compileHistory(
   operations: readonly Operation[],
@@ -122,7 +127,9 @@ function replaceTimes(moves: readonly DraftMove[]): number {
   return position;
 }
 
-/** Maps times to numbers in the same order, which are much faster to sort than bigints. */
+/**
+ * Returns a function that maps bigint times to numbers and preserves their order. Numbers are much faster to sort than bigints.
+ */
 function createTimeMapper(operations: readonly Operation[]): (time: bigint) => number {
   let minTime = operations[0]?.start ?? 0n;
   let maxTime = minTime;
@@ -180,7 +187,10 @@ class PairTable {
   }
 }
 
-/** Compiles a step. A response becomes a test, and a step without a response contributes only its possible writes. */
+/**
+ * Compiles a step. Its response becomes a `require` or `forbid` instruction. A step without a response contributes only its
+ * possible writes.
+ */
 function compileStep(step: Step, isCertain: boolean, pairs: PairTable): readonly Instruction[] {
   const key = pairs.internKey(step.key);
   switch (step.kind) {
@@ -211,7 +221,10 @@ function compileStep(step: Step, isCertain: boolean, pairs: PairTable): readonly
   }
 }
 
-/** Counts how the remaining moves depend on the values of keys. */
+/**
+ * Counts how many of the moves that are not linearized yet require, forbid or write each value. The search prunes with these
+ * counts.
+ */
 export class ValueDemand {
   /** For each pair, the number of moves that are possible only while the key has this value. */
   readonly #requireCounts: Int32Array;
@@ -234,8 +247,8 @@ export class ValueDemand {
     for (const instruction of instructions) {
       switch (instruction.kind) {
         case 'require':
-          // This counts even if the operation has written the value itself. The value is then also in `#writeCounts`, which at worst
-          // keeps a useless move.
+          // The requirement is counted even if an earlier step of the same transaction writes the value. That is harmless: the
+          // value is then also in `#writeCounts`, so at worst the search tries a useless move.
           addToCount(this.#requireCounts, instruction.pair, delta);
           addToCount(this.#dependentCounts, instruction.pair, delta);
           break;
@@ -272,8 +285,8 @@ export class ValueDemand {
   }
 
   /**
-   * Whether a remaining move requires this pair, and no remaining move can write it. The caller must check that the key does not
-   * already have it.
+   * Whether a remaining move requires this pair, and no remaining move can write it. The caller must check that the pair is not
+   * already the key's current value.
    */
   isUnsatisfiable(pair: number): boolean {
     return getCount(this.#requireCounts, pair) > 0 && getCount(this.#writeCounts, pair) === 0;
@@ -289,12 +302,12 @@ function getCount(table: Int32Array, index: number): number {
 }
 
 /**
- * Swaps with unknown outcomes may depend on each other's values. After this many rounds of removal, the remaining moves are kept,
- * which only costs time.
+ * Swaps with unknown outcomes may depend on each other's values, so removing one move can make another useless. Removal is
+ * repeated for at most this many rounds. Any useless moves that remain only slow down the search.
  */
 const REMOVAL_ROUNDS_MAX = 8;
 
-/** Removes uncertain moves that make no other one possible, so that the search never tries them. */
+/** Removes the uncertain moves whose writes no other move depends on, so that the search never tries them. */
 function removeUselessMoves(drafts: readonly DraftMove[]): readonly DraftMove[] {
   if (drafts.every(({ isCertain }) => isCertain)) return drafts;
   let keptMoves = drafts;

@@ -4,7 +4,7 @@
  *
  * A write and the reads that saw it form a group, which the paper calls a cluster. Let f be the first end and s the last start in
  * a group. If f < s, the group is *fixed*: the key must have had this value throughout the interval [f, s]. Otherwise the group
- * can be placed anywhere within [s, f]. An unread write with an unknown outcome has an infinite f, and conflicts with nothing.
+ * can be linearized anywhere within [s, f]. An unread write with an unknown outcome has an infinite f, and conflicts with nothing.
  * The history is linearizable if and only if no two fixed intervals overlap, and no fixed interval contains the [s, f] of another
  * group.
  */
@@ -12,10 +12,10 @@ import { at } from '../../lib/assert.ts';
 import { type Move, type CompiledHistory, UNKNOWN_PAIR } from './moves.ts';
 
 export type RegisterResult =
-  /** The check does not apply, because there are several keys, conditions or deletions, or a value was set twice. */
+  /** The check does not apply, because the history has several keys, a cas or a deletion, or writes a value twice. */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
-  /** The moves with these indexes are enough to prove the violation. */
+  /** The compiled operations (moves) with these indexes are enough to prove the violation. */
   | { readonly kind: 'violation'; readonly conflictingMoves: readonly number[] };
 
 export function checkRegister({ keys, moves, initialPairs }: CompiledHistory): RegisterResult {
@@ -43,6 +43,7 @@ export function checkRegister({ keys, moves, initialPairs }: CompiledHistory): R
   return conflictingMoves === undefined ? { kind: 'linearizable' } : { kind: 'violation', conflictingMoves };
 }
 
+/** A write and the reads that saw its value. */
 interface ValueGroup {
   readonly writeIndex: number | undefined;
   firstEnd: number;
@@ -83,7 +84,7 @@ function findConflict(groups: readonly ValueGroup[]): readonly number[] | undefi
   return undefined;
 }
 
-/** Finds the last of these disjoint intervals that begins before this position. */
+/** Finds the last fixed group whose interval begins before this position. The intervals must be sorted and disjoint. */
 function findLastBefore(fixedGroups: readonly ValueGroup[], position: number): ValueGroup | undefined {
   let low = 0;
   let high = fixedGroups.length;

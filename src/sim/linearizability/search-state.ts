@@ -1,12 +1,14 @@
 /**
- * The state of a search for a linearization: the moves that have not been placed yet, and the configurations that have failed.
+ * The state of a search for a linearization: the moves (compiled operations, see moves.ts) that have not been linearized yet, and
+ * the configurations (nodes of the search tree) that have failed.
  */
 import { at } from '../../lib/assert.ts';
 import type { Move } from './moves.ts';
 
 /**
- * The remaining starts and ends, as linked lists over the positions of the sequence, so that a move is removed and restored with a few
- * assignments (Knuth's dancing links). Uncertain moves are in a list of their own.
+ * The starts and ends of the moves that are not linearized yet, in the order of time. They are kept in doubly linked lists, so
+ * that a move is removed and restored with a few assignments (Knuth's dancing links). Certain and uncertain moves are in separate
+ * lists.
  */
 export class RemainingMoves {
   readonly #moves: readonly Move[];
@@ -81,7 +83,8 @@ export class RemainingMoves {
 
   remove(index: number): void {
     const { start, end, isCertain } = at(this.#moves, index);
-    // The end is removed first, so that an iteration that is at the start continues correctly from there.
+    // The end is unlinked first. Otherwise the start could still point to the removed end, and a loop that is currently at the
+    // start would continue there.
     if (isCertain) this.#link(at(this.#previous, end), at(this.#next, end));
     this.#link(at(this.#previous, start), at(this.#next, start));
   }
@@ -116,7 +119,7 @@ const ENTRY_OVERHEAD_WORDS = 24;
  */
 export class FailedConfigurations {
   readonly #currentPairs: Int32Array;
-  readonly #placedFlags: Uint8Array;
+  readonly #linearizedFlags: Uint8Array;
   readonly #entries = new Map<number, Int32Array[]>();
   #wordCount = 0;
   #pairsHash = 0;
@@ -124,7 +127,7 @@ export class FailedConfigurations {
   /** @param currentPairs the current pairs of the keys, shared with the search */
   constructor(currentPairs: Int32Array, moveCount: number) {
     this.#currentPairs = currentPairs;
-    this.#placedFlags = new Uint8Array(moveCount);
+    this.#linearizedFlags = new Uint8Array(moveCount);
   }
 
   /** Must be called when a key changes from one pair to another. */
@@ -132,26 +135,29 @@ export class FailedConfigurations {
     this.#pairsHash ^= mixBits(oldPair) ^ mixBits(newPair);
   }
 
-  /** Must be called when an uncertain move is placed, or is removed again. */
-  setPlaced(index: number, isPlaced: boolean): void {
-    this.#placedFlags[index] = isPlaced ? 1 : 0;
+  /** Must be called when an uncertain move is linearized, and when that is undone. */
+  setLinearized(index: number, isLinearized: boolean): void {
+    this.#linearizedFlags[index] = isLinearized ? 1 : 0;
   }
 
-  /** Whether the current configuration has failed before, possibly with more uncertain moves left. */
+  /**
+   * Whether the current configuration is known to fail. That is the case if it has failed before with the same uncertain moves
+   * available, or with additional ones.
+   */
   has(firstEnd: number, pendingMoves: readonly number[]): boolean {
     const entries = this.#entries.get(this.#hash(firstEnd, pendingMoves));
     return entries?.some((entry) => this.#covers(entry, firstEnd, pendingMoves)) === true;
   }
 
-  /** Stores the current configuration as failed. `placedMoves` lists the uncertain moves that have been placed. */
-  add(firstEnd: number, pendingMoves: readonly number[], placedMoves: readonly number[]): void {
+  /** Stores the current configuration as failed. `linearizedMoves` lists the uncertain moves that have been linearized. */
+  add(firstEnd: number, pendingMoves: readonly number[], linearizedMoves: readonly number[]): void {
     if (this.#wordCount > CACHE_WORDS_MAX) return;
     const entry = Int32Array.from([
       firstEnd,
       pendingMoves.length,
       ...pendingMoves,
       ...this.#currentPairs,
-      ...placedMoves,
+      ...linearizedMoves,
     ]);
     this.#wordCount += entry.length + ENTRY_OVERHEAD_WORDS;
     const hash = this.#hash(firstEnd, pendingMoves);
@@ -171,7 +177,7 @@ export class FailedConfigurations {
     let offset = 2;
     for (const index of pendingMoves) if (entry[offset++] !== index) return false;
     for (const pair of this.#currentPairs) if (entry[offset++] !== pair) return false;
-    for (; offset < entry.length; offset++) if (this.#placedFlags[at(entry, offset)] === 0) return false;
+    for (; offset < entry.length; offset++) if (this.#linearizedFlags[at(entry, offset)] === 0) return false;
     return true;
   }
 }

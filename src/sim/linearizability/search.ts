@@ -1,17 +1,21 @@
 /**
  * Searches for an order in which operations could have taken effect one after the other. This is the algorithm of Wing and Gong
  * ("Testing and Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability", 2017), as in
- * Porcupine.
+ * Porcupine. The search works on compiled operations, which are called moves; moves.ts defines that term, as well as "pair",
+ * "certain" and "uncertain".
  *
- * The next operation of an order can be any remaining operation that started before the first of them ended. There are three
- * optimizations:
+ * The next operation of an order can be any remaining operation that started before the earliest end of a remaining operation.
+ * There are three optimizations.
  *
- * - A read-only operation is placed as soon as it is possible, and never tried later. It does not affect the others, so an order
- * that has it later can also have it now.
- * - A move is skipped if it overwrites a value that a remaining operation needs and that none can write again.
- * - Only failed configurations are cached, so a history with an obvious order needs no memory. A configuration consists of the
- * values of the keys and the remaining operations. It is also known to fail if it has failed before with more uncertain moves
- * left.
+ * First, a read-only operation is linearized as soon as its response matches the current values, and is never tried later. It
+ * does not affect other operations, so linearizing it early never rules out a valid order.
+ *
+ * Second, a write is not linearized while a remaining operation still needs the old value, unless a remaining operation can write
+ * that value again.
+ *
+ * Third, only failed configurations are cached, so a history with an obvious order needs no memory. A configuration consists of
+ * the values of the keys and the remaining operations. A cached failure also covers the same configuration with fewer uncertain
+ * moves left.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Operation } from './history.ts';
@@ -59,21 +63,21 @@ export function checkOperations(
   limits: SearchLimits,
   initialState: InitialState = 'empty',
 ): SearchResult {
-  const moves = compileHistory(operations, initialState);
-  const registerResult = checkRegister(moves);
-  return registerResult.kind === 'inapplicable' ? search(moves, limits) : { kind: registerResult.kind, steps: 1 };
+  const compiled = compileHistory(operations, initialState);
+  const registerResult = checkRegister(compiled);
+  return registerResult.kind === 'inapplicable' ? search(compiled, limits) : { kind: registerResult.kind, steps: 1 };
 }
 
-export function search(moves: CompiledHistory, limits: SearchLimits): SearchResult {
-  return new Search(moves, limits, false).run();
+export function search(compiled: CompiledHistory, limits: SearchLimits): SearchResult {
+  return new Search(compiled, limits, false).run();
 }
 
 /**
  * Finds the longest valid prefix of an order for moves that are not linearizable. Returns undefined if the limits are too low to
  * find it.
  */
-export function findDeadEnd(moves: CompiledHistory, limits: SearchLimits): DeadEnd | undefined {
-  const exhaustiveSearch = new Search(moves, limits, true);
+export function findDeadEnd(compiled: CompiledHistory, limits: SearchLimits): DeadEnd | undefined {
+  const exhaustiveSearch = new Search(compiled, limits, true);
   return exhaustiveSearch.run().kind === 'violation' ? exhaustiveSearch.deepestDeadEnd : undefined;
 }
 
@@ -91,9 +95,9 @@ class Search {
   readonly #currentPairs: Int32Array;
   /** Alternating keys and their previous pairs, with which writes are undone. */
   readonly #undoLog: number[] = [];
-  /** Moves placed so far, in their order. */
+  /** The indexes of the moves that have been linearized so far, in that order. */
   readonly #order: number[] = [];
-  readonly #placedUncertainMoves: number[] = [];
+  readonly #linearizedUncertainMoves: number[] = [];
   #steps = 0;
   #nextPollStep = 0;
   deepestDeadEnd: DeadEnd = { order: [], pendingMoves: [], currentPairs: [] };
@@ -123,7 +127,11 @@ class Search {
       }
       if (this.#isExhaustive) this.#recordDeadEnd(configuration);
       if (!configuration.isKnownToFail)
-        this.#failedConfigurations.add(configuration.firstEnd, configuration.pendingMoves, this.#placedUncertainMoves);
+        this.#failedConfigurations.add(
+          configuration.firstEnd,
+          configuration.pendingMoves,
+          this.#linearizedUncertainMoves,
+        );
       this.#leaveConfiguration(configuration);
       configuration = configurations.pop();
       if (configuration === undefined) return { kind: 'violation', steps: this.#steps };
@@ -144,8 +152,8 @@ class Search {
   }
 
   /**
-   * Places all read-only moves that are possible, and lists the moves that may come next. Returns undefined when no certain move
-   * remains.
+   * Linearizes all read-only moves whose responses match the current values, and lists the moves that may come next. Returns
+   * undefined when no certain move remains.
    */
   #enterConfiguration(): Configuration | undefined {
     const orderStart = this.#order.length;
@@ -155,7 +163,7 @@ class Search {
     for (; !remaining.isEnd(position); position = remaining.getNext(position)) {
       const index = remaining.getMoveAt(position);
       const move = at(this.#moves, index);
-      if (move.isReadOnly && this.#isPossible(move.instructions)) this.#place(index, move);
+      if (move.isReadOnly && this.#isPossible(move.instructions)) this.#linearize(index, move);
       else pendingMoves.push(index);
     }
     if (remaining.isEmpty) return undefined;
@@ -182,7 +190,8 @@ class Search {
   }
 
   /**
-   * Places the next possible candidate of this configuration, and returns its index. Returns undefined when no candidate is left.
+   * Linearizes the next possible candidate of this configuration, and returns its index. Returns undefined when no candidate is
+   * left.
    */
   #tryNextCandidate(configuration: Configuration): number | undefined | 'stopped' {
     this.#steps += 1;
@@ -206,7 +215,8 @@ class Search {
   }
 
   /**
-   * Executes and places a move. Returns false, and changes nothing, if the move is impossible or cannot lead to a complete order.
+   * Executes and linearizes a move. Returns false, and changes nothing, if the move is impossible or cannot lead to a complete
+   * order.
    */
   #tryMove(index: number): boolean {
     const move = at(this.#moves, index);
@@ -215,16 +225,16 @@ class Search {
       this.#revert(undoStart);
       return false;
     }
-    this.#place(index, move);
+    this.#linearize(index, move);
     if (this.#isExhaustive || !this.#hasLostNeededValue(undoStart)) return true;
-    this.#unplace();
+    this.#undoLinearize();
     this.#revert(undoStart);
     return false;
   }
 
   /**
-   * Whether a move is worth trying. A read-only move that is not placed yet is impossible now, unless it can determine the
-   * unknown initial value of a key.
+   * Whether a move is worth trying. Read-only moves that match the current values have already been linearized. A remaining
+   * read-only move is therefore worth trying only if it reads a key whose initial value is still unknown.
    */
   #isCandidate({ isReadOnly, instructions }: Move): boolean {
     return !isReadOnly || instructions.some(({ key }) => this.#currentPairs[key] === UNKNOWN_PAIR);
@@ -257,6 +267,7 @@ class Search {
     return true;
   }
 
+  /** Whether all instructions of a read-only move hold for the current values. */
   #isPossible(instructions: readonly Instruction[]): boolean {
     for (const { kind, key, pair } of instructions) {
       if ((this.#currentPairs[key] === pair) !== (kind === 'require')) return false;
@@ -289,6 +300,7 @@ class Search {
     return false;
   }
 
+  /** Whether a write since `undoStart` overwrote a value that a remaining move requires and that cannot be written again. */
   #hasLostNeededValue(undoStart: number): boolean {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const oldPair = at(this.#undoLog, i + 1);
@@ -297,34 +309,34 @@ class Search {
     return false;
   }
 
-  #place(index: number, move: Move): void {
+  #linearize(index: number, move: Move): void {
     this.#order.push(index);
     this.#remainingMoves.remove(index);
     this.#demand.updateCounts(move.instructions, -1);
     if (move.isCertain) return;
-    this.#placedUncertainMoves.push(index);
-    this.#failedConfigurations.setPlaced(index, true);
+    this.#linearizedUncertainMoves.push(index);
+    this.#failedConfigurations.setLinearized(index, true);
   }
 
-  #unplace(): void {
+  #undoLinearize(): void {
     const index = this.#order.pop() ?? 0;
     const { instructions, isCertain } = at(this.#moves, index);
     if (!isCertain) {
-      this.#placedUncertainMoves.pop();
-      this.#failedConfigurations.setPlaced(index, false);
+      this.#linearizedUncertainMoves.pop();
+      this.#failedConfigurations.setLinearized(index, false);
     }
     this.#demand.updateCounts(instructions, 1);
     this.#remainingMoves.restore(index);
   }
 
-  /** Removes the moves that were placed when the configuration was entered. */
+  /** Undoes the read-only moves that were linearized when the configuration was entered. */
   #leaveConfiguration({ orderStart }: Configuration): void {
-    while (this.#order.length > orderStart) this.#unplace();
+    while (this.#order.length > orderStart) this.#undoLinearize();
   }
 
   /** Undoes the last move with its writes. */
   #undoMove(undoStart: number): void {
-    this.#unplace();
+    this.#undoLinearize();
     this.#revert(undoStart);
   }
 

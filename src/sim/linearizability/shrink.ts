@@ -11,8 +11,10 @@ import { checkOperations } from './search.ts';
 import { type InitialState, compileHistory, isRelevant, type CompiledHistory } from './moves.ts';
 import { checkRegister } from './register.ts';
 
-/** An operation that contributes to the violation, together with the weakest version of it that still does. */
-export interface Suspect {
+/**
+ * An operation that may be needed to show the violation, together with the weakest version of it that has been found to suffice.
+ */
+export interface CandidateOperation {
   readonly original: Operation;
   readonly weakened: Operation;
 }
@@ -28,8 +30,8 @@ const CHECK_STEPS_MIN = 10_000;
 /** Operations that are not linearizable. */
 export interface ShrunkHistory {
   /** The operations, in the order of their starts. */
-  readonly suspects: readonly Suspect[];
-  /** `unknown` means that the operations are not linearizable for any initial values. */
+  readonly candidates: readonly CandidateOperation[];
+  /** `unknown` means that the operations are not linearizable, whatever the initial values are. */
   readonly initialState: InitialState;
 }
 
@@ -39,21 +41,21 @@ export interface ShrunkHistory {
  * @param steps the number of steps of the check that found the violation
  */
 export function shrink(operations: readonly Operation[], steps: number, initialState: InitialState): ShrunkHistory {
-  const suspects = operations.map((original) => ({ original, weakened: original }));
-  const shrinker = new Shrinker(suspects, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps));
+  const candidates = operations.map((original) => ({ original, weakened: original }));
+  const shrinker = new Shrinker(candidates, initialState, Math.max(CHECK_STEPS_MIN, 2 * steps));
   shrinker.run();
-  const sortedSuspects = shrinker.suspects.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
-  return { suspects: sortedSuspects, initialState: shrinker.initialState };
+  const sortedCandidates = shrinker.candidates.toSorted((a, b) => compareTimes(a.original.start, b.original.start));
+  return { candidates: sortedCandidates, initialState: shrinker.initialState };
 }
 
 class Shrinker {
-  suspects: readonly Suspect[];
+  candidates: readonly CandidateOperation[];
   initialState: InitialState;
   readonly #stepsMax: number;
   #workDone = 0;
 
-  constructor(suspects: readonly Suspect[], initialState: InitialState, stepsMax: number) {
-    this.suspects = suspects;
+  constructor(candidates: readonly CandidateOperation[], initialState: InitialState, stepsMax: number) {
+    this.candidates = candidates;
     this.initialState = initialState;
     this.#stepsMax = stepsMax;
   }
@@ -61,54 +63,56 @@ class Shrinker {
   run(): void {
     if (!this.#tryRegisterCheck()) {
       this.#trimEnd();
-      if (this.suspects.every(supportsUnknownState)) this.#trimBeginning();
+      if (this.candidates.every(supportsUnknownState)) this.#trimBeginning();
     }
-    // Reads are removed first. Without them, many writes of unknown outcome make no other move possible, and can be removed, too.
+    // Reads are removed first. Once they are gone, nothing depends on many of the writes with an unknown outcome, so those writes
+    // can be removed too.
     for (const isWriter of [false, true]) {
       this.#weakenInChunks(
         () =>
-          this.suspects.filter(
+          this.candidates.filter(
             ({ weakened }) => weakened.outcome === 'ok' && listSteps(weakened.action).some(isWrite) === isWriter,
           ),
-        (suspect, chunk) => (chunk.has(suspect) ? dropResponse(suspect) : suspect),
+        (candidate, chunk) => (chunk.has(candidate) ? dropResponse(candidate) : candidate),
       );
     }
-    this.#weakenInChunks(() => this.suspects.flatMap(({ weakened }) => listReadSteps(weakened)), withoutSteps);
+    this.#weakenInChunks(() => this.candidates.flatMap(({ weakened }) => listReadSteps(weakened)), withoutSteps);
   }
 
   /** Keeps only the conflicting operations that the fast register check finds, and returns whether that check applied. */
   #tryRegisterCheck(): boolean {
-    const moves = compileSuspects(this.suspects, this.initialState);
-    const registerResult = checkRegister(moves);
+    const compiled = compileCandidates(this.candidates, this.initialState);
+    const registerResult = checkRegister(compiled);
     if (registerResult.kind !== 'violation') return false;
     const conflictingOperations = new Set(
-      registerResult.conflictingMoves.map((index) => at(moves.moves, index).operation),
+      registerResult.conflictingMoves.map((index) => at(compiled.moves, index).operation),
     );
-    return this.#acceptIfViolation(this.suspects.filter(({ weakened }) => conflictingOperations.has(weakened)));
+    return this.#acceptIfViolation(this.candidates.filter(({ weakened }) => conflictingOperations.has(weakened)));
   }
 
   /** Finds the shortest prefix of the history that is not linearizable, and drops the operations after it. */
   #trimEnd(): void {
-    const ends = this.suspects.flatMap(({ weakened }) => (weakened.outcome === 'ok' ? [getEnd(weakened)] : []));
+    const ends = this.candidates.flatMap(({ weakened }) => (weakened.outcome === 'ok' ? [getEnd(weakened)] : []));
     ends.sort(compareTimes);
     let low = 0;
     let high = ends.length - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#isViolation(takePrefix(this.suspects, at(ends, middle)))) high = middle;
+      if (this.#isViolation(takePrefix(this.candidates, at(ends, middle)))) high = middle;
       else low = middle + 1;
     }
     const end = ends[high];
-    if (end !== undefined) this.#acceptIfViolation(takePrefix(this.suspects, end));
+    if (end !== undefined) this.#acceptIfViolation(takePrefix(this.candidates, end));
   }
 
   /**
-   * Finds the shortest suffix of the history that is not linearizable for any initial values, and drops the operations that ended
-   * before it. The dropped operations precede all that start in the suffix, so they only determine the initial values. Operations
-   * that were pending when the suffix began may have taken effect before it, so they become optional.
+   * Finds the shortest suffix of the history that is not linearizable, whatever the initial values, and drops the operations that
+   * ended before the suffix. The dropped operations precede all operations that start in the suffix, so they only determine the
+   * initial values. Operations that were pending when the suffix began may have taken effect earlier, so their outcome becomes
+   * unknown.
    */
   #trimBeginning(): void {
-    const starts = this.suspects.map(({ weakened }) => weakened.start).toSorted(compareTimes);
+    const starts = this.candidates.map(({ weakened }) => weakened.start).toSorted(compareTimes);
     // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then bisected.
     let length = 1;
     while (length < starts.length && !this.#isViolationInSuffix(starts, length)) length *= 2;
@@ -120,14 +124,14 @@ class Shrinker {
       else low = middle;
     }
     if (!this.#isViolationInSuffix(starts, high)) return;
-    const suffix = takeSuffix(this.suspects, at(starts, starts.length - high));
+    const suffix = takeSuffix(this.candidates, at(starts, starts.length - high));
     this.initialState = 'unknown';
     this.#acceptIfViolation(suffix);
   }
 
   /** Whether the suffix that begins with the last `length` operations is not linearizable. */
   #isViolationInSuffix(starts: readonly bigint[], length: number): boolean {
-    return this.#isViolation(takeSuffix(this.suspects, at(starts, starts.length - length)), 'unknown');
+    return this.#isViolation(takeSuffix(this.candidates, at(starts, starts.length - length)), 'unknown');
   }
 
   /**
@@ -136,38 +140,39 @@ class Shrinker {
    */
   #weakenInChunks<T>(
     listItems: () => readonly T[],
-    weaken: (suspect: Suspect, chunk: ReadonlySet<T>) => Suspect,
+    weaken: (candidate: CandidateOperation, chunk: ReadonlySet<T>) => CandidateOperation,
   ): void {
     for (let chunkSize = listItems().length; chunkSize >= 1; chunkSize = Math.floor(chunkSize / 2)) {
       const items = listItems();
       for (let end = items.length; end > 0; end -= chunkSize) {
         const chunk = new Set(items.slice(Math.max(0, end - chunkSize), end));
-        const candidates = this.suspects.map((suspect) => weaken(suspect, chunk));
-        if (candidates.some((suspect, index) => suspect !== this.suspects[index])) this.#acceptIfViolation(candidates);
+        const weakenedCandidates = this.candidates.map((candidate) => weaken(candidate, chunk));
+        if (weakenedCandidates.some((candidate, index) => candidate !== this.candidates[index]))
+          this.#acceptIfViolation(weakenedCandidates);
       }
     }
   }
 
-  #acceptIfViolation(suspects: readonly Suspect[]): boolean {
-    if (!this.#isViolation(suspects)) return false;
-    const { moves } = compileSuspects(suspects, this.initialState);
+  #acceptIfViolation(candidates: readonly CandidateOperation[]): boolean {
+    if (!this.#isViolation(candidates)) return false;
+    const { moves } = compileCandidates(candidates, this.initialState);
     const neededOperations = new Set(moves.map(({ operation }) => operation));
-    this.suspects = suspects.filter(({ weakened }) => neededOperations.has(weakened));
+    this.candidates = candidates.filter(({ weakened }) => neededOperations.has(weakened));
     return true;
   }
 
-  #isViolation(suspects: readonly Suspect[], initialState: InitialState = this.initialState): boolean {
+  #isViolation(candidates: readonly CandidateOperation[], initialState: InitialState = this.initialState): boolean {
     if (this.#workDone > WORK_MAX) return false;
-    const operations = suspects.map(({ weakened }) => weakened);
+    const operations = candidates.map(({ weakened }) => weakened);
     const result = checkOperations(operations, { stepsMax: this.#stepsMax }, initialState);
-    this.#workDone += suspects.length + result.steps;
+    this.#workDone += candidates.length + result.steps;
     return result.kind === 'violation';
   }
 }
 
-function compileSuspects(suspects: readonly Suspect[], initialState: InitialState): CompiledHistory {
+function compileCandidates(candidates: readonly CandidateOperation[], initialState: InitialState): CompiledHistory {
   return compileHistory(
-    suspects.map(({ weakened }) => weakened),
+    candidates.map(({ weakened }) => weakened),
     initialState,
   );
 }
@@ -176,12 +181,12 @@ function compileSuspects(suspects: readonly Suspect[], initialState: InitialStat
  * Returns the history as it was known at time `end`. Later operations are dropped, and pending operations lose their responses.
  * Every such prefix of a linearizable history is linearizable.
  */
-export function takePrefix(suspects: readonly Suspect[], end: bigint): readonly Suspect[] {
-  return suspects
+export function takePrefix(candidates: readonly CandidateOperation[], end: bigint): readonly CandidateOperation[] {
+  return candidates
     .filter(({ weakened }) => weakened.start <= end)
-    .map((suspect) => {
-      const { weakened } = suspect;
-      return weakened.outcome === 'ok' && getEnd(weakened) > end ? dropResponse(suspect) : suspect;
+    .map((candidate) => {
+      const { weakened } = candidate;
+      return weakened.outcome === 'ok' && getEnd(weakened) > end ? dropResponse(candidate) : candidate;
     })
     .filter(({ weakened }) => isRelevant(weakened));
 }
@@ -190,28 +195,28 @@ export function takePrefix(suspects: readonly Suspect[], end: bigint): readonly 
  * Returns the history from time `start` on. Operations that ended earlier are dropped, and those that were pending lose their
  * responses. Every such suffix of a linearizable history is linearizable for some initial values.
  */
-export function takeSuffix(suspects: readonly Suspect[], start: bigint): readonly Suspect[] {
-  return suspects
+export function takeSuffix(candidates: readonly CandidateOperation[], start: bigint): readonly CandidateOperation[] {
+  return candidates
     .filter(({ weakened }) => weakened.outcome === 'unknown' || getEnd(weakened) >= start)
-    .map((suspect) => (suspect.weakened.start < start ? dropResponse(suspect) : suspect))
+    .map((candidate) => (candidate.weakened.start < start ? dropResponse(candidate) : candidate))
     .filter(({ weakened }) => isRelevant(weakened));
 }
 
 /** Whether the search supports this operation with unknown initial values; see {@link InitialState}. */
-function supportsUnknownState({ weakened: { action, outcome } }: Suspect): boolean {
+function supportsUnknownState({ weakened: { action, outcome } }: CandidateOperation): boolean {
   if (action.kind === 'txn') return action.steps.every(({ kind }) => kind !== 'cas');
   return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
 }
 
 /** Drops the response of an operation. Its writes may then have happened at any time or never, and its reads are removed. */
-function dropResponse({ original, weakened }: Suspect): Suspect {
+function dropResponse({ original, weakened }: CandidateOperation): CandidateOperation {
   const steps = listSteps(weakened.action).filter(isWrite);
   if (steps.length === 0) return { original, weakened: { ...weakened, outcome: 'fail' } };
   const action = weakened.action.kind === 'txn' ? { ...weakened.action, steps } : weakened.action;
   return { original, weakened: { ...weakened, action, end: undefined, outcome: 'unknown' } };
 }
 
-/** Whether a step with a response may have changed something. */
+/** Whether the step may have changed its key, according to its response. */
 function isWrite(step: Step): boolean {
   switch (step.kind) {
     case 'get':
@@ -233,10 +238,10 @@ function listReadSteps({ action, outcome }: Operation): readonly Step[] {
   return action.steps.filter((step) => step.kind === 'get' || (step.kind === 'cas' && step.swapped === false));
 }
 
-function withoutSteps(suspect: Suspect, droppedSteps: ReadonlySet<Step>): Suspect {
-  const { original, weakened } = suspect;
-  if (weakened.outcome !== 'ok' || weakened.action.kind !== 'txn') return suspect;
-  if (!weakened.action.steps.some((step) => droppedSteps.has(step))) return suspect;
+function withoutSteps(candidate: CandidateOperation, droppedSteps: ReadonlySet<Step>): CandidateOperation {
+  const { original, weakened } = candidate;
+  if (weakened.outcome !== 'ok' || weakened.action.kind !== 'txn') return candidate;
+  if (!weakened.action.steps.some((step) => droppedSteps.has(step))) return candidate;
   const steps = listSteps(weakened.action).filter((step) => !droppedSteps.has(step));
   return { original, weakened: { ...weakened, action: { kind: 'txn', steps } } };
 }

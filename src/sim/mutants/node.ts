@@ -1,6 +1,7 @@
 /**
- * Mutants of the safety hooks in node/safety-hooks.ts. Most of them reproduce bugs of real systems, which the comments cite. Like
- * the mutants of the Raft rules, they are used in lessons and prove that the simulator finds such bugs.
+ * Mutants of the safety hooks in node/safety-hooks.ts. Most of them reproduce bugs of real systems, which the comments cite.
+ * "oxide-kv (Rust)" is a separate Raft store of the same name, written in Rust. Like the mutants of the Raft rules, these mutants
+ * are used in lessons and prove that the simulator finds such bugs.
  */
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';

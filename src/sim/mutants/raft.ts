@@ -1,6 +1,7 @@
 /**
  * Mutants of the Raft rules in raft/rules.ts. Each mutant breaks one rule, and most reproduce bugs of real systems, which the
- * comments cite. Lessons use mutants to show the purpose of a rule, and tests prove that the simulator finds each one.
+ * comments cite. "oxide-kv (Rust)" is a separate Raft store of the same name, written in Rust. Lessons use mutants to show the
+ * purpose of a rule, and tests prove that the simulator finds each mutant.
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
 
@@ -69,7 +70,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant('never-truncates', 'A follower keeps entries that conflict with those of the leader.', {
     mustTruncate: () => false,
   }),
-  // CCF #6016, raft-core: the acknowledgement has the last index of the follower's own log.
+  // CCF #6016, raft-core: the acknowledgement reports the last index of the follower's own log.
   defineMutant(
     'acknowledges-unverified-entries',
     'A follower acknowledges its whole log, not only the entries that the append has verified.',
@@ -110,7 +111,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader commits an entry of an earlier term because a majority holds it.',
     { canCommitByCounting: () => true },
   ),
-  // This store had this bug when a flipped bit brought back entries that had been replaced. See also etcd #13509 and #16220.
+  // This store once had this bug: a flipped bit brought back entries that had been overwritten. See also etcd #13509 and #16220.
   defineMutant(
     'commits-by-heartbeat',
     'A follower commits whatever a heartbeat says, although its damaged log may differ from what it acknowledged.',
@@ -120,7 +121,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant('reads-before-its-no-op', 'A new leader serves reads at the commit index that it knew as a follower.', {
     readIndex: (commit) => commit,
   }),
-  // oxide-kv (Rust), node.rs:1152; etcd #20418 has the same effect by a replayed request.
+  // oxide-kv (Rust), node.rs:1152. In etcd #20418, a replayed request has the same effect.
   defineMutant(
     'reads-by-an-old-heartbeat',
     'A read is confirmed by replies to a heartbeat that was sent before the read.',
@@ -171,13 +172,15 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader whose disk hangs does not step down, and its heartbeats prevent an election.',
     { isDiskTooSlow: () => false },
   ),
-  // This store once treated a full disk as a slow one, so that nodes on one machine had no leader and served no reads.
+  // This store once treated a full disk as a slow one. When all nodes shared one full disk, the cluster had no leader and served
+  // no reads.
   defineMutant(
     'steps-down-when-all-disks-are-full',
     'A leader with a full disk steps down although all disks are full, and no other node can win.',
     { canOthersFormWriteQuorum: () => true },
   ),
-  // raft-rs #234, etcd #12704: the vote request says that it is part of a transfer, but not of which one.
+  // raft-rs #234, etcd #12704: the vote request says that it is part of a leadership transfer, but does not identify the
+  // transfer.
   defineMutant(
     'obeys-a-late-transfer',
     'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
@@ -194,7 +197,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
       leaseExpiry: ({ confirmedMs, electionMs, drift }) => confirmedMs + electionMs * (1 - drift),
     },
   ),
-  // etcd-io/raft #166: the quorum is checked once per election timeout, so that it may be outdated by up to two.
+  // etcd-io/raft #166: the quorum is checked only once per election timeout, so the result may be up to two timeouts old.
   defineMutant(
     'leases-for-two-timeouts',
     'A lease lasts until the next check of the quorum, longer than any voter withholds its vote.',
@@ -224,7 +227,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant('forgets-its-vote', 'A restarted node has forgotten its vote.', {
     voteAfterRestart: () => 0,
   }),
-  // Alagappan et al., FAST 2018, found it in LogCabin and ZooKeeper: a damaged log is truncated, and nothing else is done.
+  // Alagappan et al., FAST 2018, found this bug in LogCabin and ZooKeeper: a node truncates its damaged log and continues as if
+  // nothing had been lost.
   defineMutant(
     'votes-after-losing-entries',
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',
@@ -236,7 +240,7 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader assumes that all entries left in the damaged log of a follower match its own.',
     { matchAfterLoss: (match, hint) => Math.min(match, hint.index) },
   ),
-  // This store had the bug when its README allowed adding a wiped node again under its old id.
+  // This store once had this bug, while its README allowed a wiped node to be added again under its old id.
   defineMutant(
     'votes-with-an-empty-disk',
     'A node that was removed, wiped and added again votes with the old configuration in its log, as if it had never voted.',

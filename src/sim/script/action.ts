@@ -56,10 +56,10 @@ interface ActionFields {
   /** `via` is the node that receives the request, or 0 for the current leader. */
   readonly request: { readonly request: ClientRequest; readonly via: number };
   readonly change: { readonly change: ClusterChange };
-  /** `rate` is in writes per second. Without it, the workload of the lessons is used. */
+  /** `rate` is in writes per second. If it is omitted, the workload of the lessons is used. */
   readonly workload: { readonly isOn: boolean; readonly rate?: number };
   readonly time: { readonly action: TimeAction };
-  /** Runs time at full speed for `ms`, or until the condition holds. */
+  /** Advances virtual time at full speed by `ms`, or until the condition holds. */
   readonly runFor: { readonly ms: number; readonly until?: Condition };
   /** Expires a lease immediately. The lease is identified by its id or by one of its keys. */
   readonly expire: { readonly keyOrLeaseId: string };
@@ -129,7 +129,7 @@ interface ActionDefinition<K extends ActionKind> {
   readonly format: (action: Action<K>) => string;
   /** Starts the action at once. Throws or rejects with the reason if the action is impossible. */
   readonly perform: (action: Action<K>, executor: ActionContext) => Promise<ActionResult | void> | ActionResult | void;
-  /** Set for an action that does not change the run, so that there is nothing to undo. */
+  /** Set if the action is not recorded as a change to the run, so that `undo` skips it. */
   readonly isReadOnly?: true;
 }
 
@@ -284,7 +284,7 @@ export function applyLoad({ isOn, rate }: Action<'workload'>, workload: ActionCo
   else workload.setRate(rate);
 }
 
-/** Returns whether an action leaves the run unchanged. All other actions can be undone. */
+/** Returns whether `undo` skips this action, because it is not a change to the run. */
 export function isReadOnly({ kind }: Action): boolean {
   return ACTIONS[kind].isReadOnly === true;
 }

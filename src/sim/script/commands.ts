@@ -122,8 +122,8 @@ export const COMMANDS: readonly CommandDefinition[] = [
 ];
 
 /**
- * The commands that the test server lacks. They either need the demo's screen, or would desynchronize the server's clock from its
- * clients.
+ * The commands that the test server lacks. They either need the demo's screen, or would desynchronize the server's clock from the
+ * clocks of its clients.
  */
 const DEMO_ONLY_COMMANDS: ReadonlySet<string> = new Set([
   ...Object.values(TIME_COMMANDS).filter((syntax) => syntax !== 'run' && syntax !== 'stop'),
@@ -276,7 +276,7 @@ function defineHardwareCommand(
   return { syntax, description, parse };
 }
 
-/** @param parseFaults parses the amount, and returns undefined if it is invalid */
+/** @param parseFaults parses the argument after the link, such as `40ms` or `50%`, and returns undefined if it is invalid */
 function defineLinkCommand(
   syntax: string,
   description: string,
@@ -314,7 +314,7 @@ function defineMemberCommand(
   };
 }
 
-/** Defines a command without arguments. */
+/** Defines a command that must be typed exactly as in `syntax`, without variable arguments. */
 function defineCommand(syntax: string, description: string, action: Action): CommandDefinition {
   const [, expectedArgs] = splitFirstWord(syntax);
   const parse = (args: string): Action | undefined => (args === expectedArgs ? action : undefined);

@@ -19,11 +19,14 @@ export interface Condition {
   readonly text: string;
   /** The condition in plain words, such as `n1 is the leader`. */
   readonly description: string;
-  /** Describes the actual state in a few words, or returns undefined if the condition holds. */
+  /**
+   * Returns undefined if the condition holds. Otherwise returns a few words about the actual state, which complete the message
+   * "Expected …, found …".
+   */
   readonly findMismatch: (context: ConditionContext) => string | undefined;
   /**
-   * Returns a text that shows why the condition holds, which by default is the condition's own text. Returns undefined if it does
-   * not hold.
+   * Returns a text that shows why the condition holds, or undefined if the condition does not hold. By default the text is the
+   * condition as it is typed.
    */
   readonly findEvidence: (context: ConditionContext) => string | undefined;
 }
@@ -35,15 +38,15 @@ export interface ConditionContext {
   readonly requestStatus?: RequestStatus | undefined;
   /** The last write, and its outcome according to the nodes' logs. */
   readonly lastWrite?: TrackedWrite | undefined;
-  /** The trace of the run, which only lessons record. */
-  readonly time?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
+  /** Provides the trace of the run and the safety violations in it. Only lessons record a trace. */
+  readonly tracer?: Pick<TimeControl, 'trace' | 'violation'> | undefined;
   /** Checks all responses so far for linearizability. */
   readonly getHistoryStatus: () => HistoryStatus;
 }
 
 /**
- * Describes the mismatch, or returns undefined if the condition holds. `a`, `b` and `c` are the numbers in the typed condition,
- * in order.
+ * Describes the mismatch (see {@link Condition.findMismatch}), or returns undefined if the condition holds. `a`, `b` and `c` are
+ * the numbers in the condition as the user typed it, in order.
  */
 type Check = (context: ConditionContext, a: number, b: number, c: number) => string | undefined;
 
@@ -63,12 +66,12 @@ interface ConditionDefinition {
   readonly description: string;
   readonly check: Check;
   /** See {@link Condition.findEvidence}. By default the evidence is the text of the condition. */
-  readonly findFact?: (context: ConditionContext) => string | undefined;
+  readonly findEvidence?: (context: ConditionContext) => string | undefined;
 }
 
 /**
- * Matches the example numbers in the syntax of a condition. The numbers of one condition must differ from each other, so that
- * each can also be replaced in `description`.
+ * Matches the example numbers in the syntax of a condition. Within one condition the example numbers must all differ, so that
+ * each can be replaced in `description` by the number that the user typed.
  */
 const NUMBER_PATTERN = /[1-9]\d{0,14}/g;
 
@@ -103,7 +106,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
       return leaders.length === 0 ? 'no leader' : `only n${leaders.join(' ')}`;
     },
   },
-  defineFactCondition(
+  defineEvidenceCondition(
     'two candidates in one term',
     'two nodes ask for votes in one term',
     'no such term',
@@ -152,7 +155,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   ...SAFETY_PROPERTIES.map((property) =>
     defineViolationCondition(`violated ${property}`, `${property} is violated`, property),
   ),
-  defineFactCondition('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
+  defineEvidenceCondition('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
   defineNodeCondition(
     'leader n1 in term 4',
     'n1 is the leader of term 4',
@@ -184,13 +187,13 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
         ? undefined
         : actualTerm === undefined
           ? `no entry ${index} on n${id}`
-          : `one of term ${actualTerm}`;
+          : `an entry of term ${actualTerm}`;
     },
   },
   {
     syntax: 'n3 lacks entry 2 of term 4',
     description: 'the log of n3 has no entry of term 4 at index 2',
-    check: ({ view }, id, index, term) => (findTermAt(view, id, index) === term ? `it on n${id}` : undefined),
+    check: ({ view }, id, index, term) => (findTermAt(view, id, index) === term ? `that entry on n${id}` : undefined),
   },
   {
     syntax: '3 copies of entry 2 of term 4',
@@ -216,7 +219,7 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
     description: 'a server has reached term 4',
     check: ({ view }, term) => (findHighestTerm(view) >= term ? undefined : `term ${findHighestTerm(view)}`),
   },
-  defineFactCondition(
+  defineEvidenceCondition(
     'split vote',
     'all running servers have voted, and nobody has a majority',
     'no split vote',
@@ -243,18 +246,18 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   defineResultCondition('waiting', 'the last request has no answer yet'),
 ];
 
-/** Defines a condition that holds whenever `findFact` returns a text. Otherwise `mismatchText` describes the actual state. */
-function defineFactCondition(
+/** Defines a condition that holds whenever `findEvidence` returns a text. Otherwise `mismatchText` describes the actual state. */
+function defineEvidenceCondition(
   syntax: string,
   description: string,
   mismatchText: string,
-  findFact: NonNullable<ConditionDefinition['findFact']>,
+  findEvidence: NonNullable<ConditionDefinition['findEvidence']>,
 ): ConditionDefinition {
   return {
     syntax,
     description,
-    findFact,
-    check: (context) => (findFact(context) === undefined ? mismatchText : undefined),
+    findEvidence,
+    check: (context) => (findEvidence(context) === undefined ? mismatchText : undefined),
   };
 }
 
@@ -264,19 +267,22 @@ function defineViolationCondition(
   description: string,
   property: SafetyProperty | undefined,
 ): ConditionDefinition {
-  const findFact: ConditionDefinition['findFact'] = ({ time, view }) => {
-    const violation = time?.violation(property);
-    const atMs = violation && time?.trace()[violation.frameIndex]?.atMs;
+  const findEvidence: ConditionDefinition['findEvidence'] = ({ tracer, view }) => {
+    const violation = tracer?.violation(property);
+    const atMs = violation && tracer?.trace()[violation.frameIndex]?.atMs;
     return atMs !== undefined && atMs <= view.atMs ? violation?.text : undefined;
   };
   const check: Check = (context) => {
-    if ((context.time?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
-    return findFact(context) === undefined ? 'no such violation' : undefined;
+    if ((context.tracer?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
+    return findEvidence(context) === undefined ? 'no such violation' : undefined;
   };
-  return { syntax, description, findFact, check };
+  return { syntax, description, findEvidence, check };
 }
 
-/** Defines a condition on the node whose id is the first number. It never holds while that node is down. */
+/**
+ * Defines a condition on the node whose id is the first number in the condition. The condition never holds while that node is
+ * down.
+ */
 function defineNodeCondition(
   syntax: string,
   description: string,
@@ -312,8 +318,9 @@ function defineMessageCondition(
   description: string,
   matches: (message: Message, id: number) => boolean,
 ): ConditionDefinition {
-  const check: Check = ({ time, view }, id) =>
-    time?.trace().some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) === true
+  const check: Check = ({ tracer, view }, id) =>
+    tracer?.trace().some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) ===
+    true
       ? undefined
       : 'no such message';
   return { syntax, description, check };
@@ -346,8 +353,8 @@ function findTermAt({ nodes }: ShownView, id: number, index: number): number | u
 }
 
 /** Describes the first log entry in the trace that was overwritten by another entry. */
-function findOverwritten({ time, view }: ConditionContext): string | undefined {
-  const trace = time?.trace() ?? [];
+function findOverwritten({ tracer, view }: ConditionContext): string | undefined {
+  const trace = tracer?.trace() ?? [];
   for (const [i, { atMs, servers }] of trace.entries()) {
     if (atMs > view.atMs) break;
     for (const [k, server] of servers.entries()) {
@@ -410,16 +417,17 @@ export function parseCondition(text: string): Condition | undefined {
   return createCondition(
     { text: normalizedText, description },
     (context) => definition.check(context, a, b, c),
-    definition.findFact,
+    definition.findEvidence,
   );
 }
 
 function createCondition(
   texts: Pick<Condition, 'text' | 'description'>,
   findMismatch: Condition['findMismatch'],
-  findFact?: ConditionDefinition['findFact'],
+  findCustomEvidence?: ConditionDefinition['findEvidence'],
 ): Condition {
-  const findEvidence = findFact ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
+  const findEvidence =
+    findCustomEvidence ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
   return { ...texts, findMismatch, findEvidence };
 }
 

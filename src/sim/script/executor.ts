@@ -44,7 +44,8 @@ export interface HistorySummary {
   readonly acknowledgedCount: number;
   /**
    * `unchecked` means that no violation was found, but that some response cannot be checked, for example because another program
-   * may have deleted a key. On a real cluster this lasts until the executor writes that key again. In a replay it is permanent.
+   * may have deleted a key. On a real cluster the verdict stays `unchecked` until the executor writes that key again. In a replay
+   * it stays `unchecked` permanently.
    */
   readonly verdict: 'linearizable' | 'violated' | 'unchecked';
 }
@@ -164,7 +165,7 @@ export class Executor implements ActionContext {
     return time;
   }
 
-  /** Only the test server parses the commands that use this context, so it is always set when it is needed. */
+  /** Only the test server accepts the commands that read this property, so the context is always set when it is needed. */
   get testServer(): TestServerContext {
     return defined(this.#testServer, 'test server');
   }
@@ -245,8 +246,8 @@ export class Executor implements ActionContext {
   /** Returns the evidence for each condition, or undefined if any of them does not hold. */
   findEvidence(conditions: readonly Condition[]): readonly string[] | undefined {
     const context = this.#buildConditionContext();
-    const facts = conditions.flatMap((condition) => condition.findEvidence(context) ?? []);
-    return facts.length === conditions.length ? facts : undefined;
+    const evidence = conditions.flatMap((condition) => condition.findEvidence(context) ?? []);
+    return evidence.length === conditions.length ? evidence : undefined;
   }
 
   #buildConditionContext(): ConditionContext {
@@ -256,7 +257,7 @@ export class Executor implements ActionContext {
       view,
       requestStatus: this.#lastRequest?.status,
       lastWrite: this.#lastRequest?.write,
-      time: this.cluster.time,
+      tracer: this.cluster.time,
       getHistoryStatus: () => this.history.status,
     };
   }
@@ -272,8 +273,9 @@ export class Executor implements ActionContext {
    * Returns the client for a request. A request to a specific node is sent only once, so that the user sees its outcome. A
    * request to the leader (`node` 0) is retried until it gets a response.
    *
-   * Retrying a write safely needs a session, but the logs in the Raft paper have no session entries. A traced run therefore opens
-   * no session for a `set`, and retries it only if it certainly had no effect.
+   * Retrying a write safely needs a session. But traced runs (lessons) should show logs like those in the Raft paper, which have
+   * no session entries. A traced run therefore opens no session for a `set`, and retries the `set` only if it certainly had no
+   * effect.
    */
   #getClient(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
     const atMostOnce = node !== 0 || (kind === 'set' && isTraced(this.cluster));
@@ -307,7 +309,7 @@ export function classifyRequestError(error: unknown): 'refused' | 'unknown' {
 async function sendRequest(request: ClientRequest, client: LogClient, history: History): Promise<string> {
   const { kind, key } = request;
   const record = <T>(send: () => Promise<T>, withResponse: (response: T) => ObservedStep): Promise<T> =>
-    history.record('screen', request, send, withResponse);
+    history.record('user', request, send, withResponse);
   switch (kind) {
     case 'set': {
       const { index } = await record(

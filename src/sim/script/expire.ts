@@ -29,8 +29,8 @@ export async function expireLease(keyOrLeaseId: string, client: StoreClient): Pr
 }
 
 /**
- * Returns the lease ids that a text may denote, the decimal one first. A text with `0x`, a letter or a leading zero (as etcdctl
- * prints ids) is hexadecimal.
+ * Returns the lease ids that a text may denote. A text is hexadecimal if it has `0x`, a letter, or a leading zero (as etcdctl
+ * prints ids). A long text of decimal digits may be either, and then the decimal id comes first.
  */
 function parseLeaseIds(text: string): readonly bigint[] {
   const [, minus, prefix, digits] = /^(-)?(0x)?([\da-f]{1,19})$/i.exec(text) ?? [];

@@ -23,7 +23,7 @@ export type RequestFault = { readonly count: number; readonly prefix: string } &
 );
 
 export class RequestFaults {
-  /** See `TestControls.noSpaceAlarms`. */
+  /** The ids of the members for which etcd's `NOSPACE` alarm is raised. See `TestControls.noSpaceAlarms`. */
   readonly noSpaceAlarms: Set<bigint> = new Set();
   readonly #clock: Clock;
   /** The pending faults, oldest first, each with the number of requests that it will still affect. */
@@ -36,7 +36,7 @@ export class RequestFaults {
     this.#clock = clock;
   }
 
-  /** Whether a client waits for the response to a write. */
+  /** Whether a client is waiting for the response to a write. */
   get hasPendingWrites(): boolean {
     return this.#pendingWriteCount > 0;
   }
@@ -91,7 +91,8 @@ export class RequestFaults {
     const call = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
     if (call === undefined || call.kind === 'leaseKeepAlive') return undefined;
     const ranges = listRanges(call);
-    // Only writes to keys lose their response, because etcd's Go client silently retries lease calls.
+    // `loseResponse` applies only to writes to keys. etcd's Go client silently retries lease calls, so a test would not notice
+    // their lost responses.
     const writesKeys = request.kind === 'write' && ranges.length > 0;
     return [...this.#pendingFaults.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;

@@ -1,8 +1,8 @@
 /**
- * Checks the responses of a real cluster, whose other clients are invisible. Values prove nothing there, because another program
- * may have written any of them. Revisions, however, order all writes of all clients. A linearizable store therefore never
- * responds with a revision older than one that it returned before the request was sent. Jepsen's tests of etcd check the same
- * property.
+ * Checks the responses of a real cluster, where the requests of other clients cannot be recorded. The values that reads return
+ * prove nothing there, because another program may have written any of them. Revisions, however, order all writes of all clients.
+ * So if a linearizable store has returned some revision, it never returns an older revision to a request that is sent later.
+ * Jepsen's tests of etcd check the same property.
  *
  * Each response is checked once, in bounded time and memory.
  */
@@ -25,7 +25,7 @@ import {
 /** How many of the latest puts are remembered with their revisions. */
 const PUTS_MAX = 1000;
 
-/** A response, and the revision that it proves the store has reached. */
+/** A response, and the revision that the store must have reached to give that response. */
 interface RevisionEvidence {
   readonly revision: number;
   readonly line: ExplanationLine;
@@ -37,11 +37,11 @@ interface KeyState {
   /** The value of the key at the revision `lowerBound`. It is undefined if the key may be absent, and after a compare-and-set. */
   value: string | undefined;
   /**
-   * The number of deletions and compare-and-sets that were sent, and the number that have certainly ended. They are called
-   * unversioned because their responses carry no revision.
+   * The number of deletions and compare-and-sets of the key that were sent, and the number that have certainly ended. These
+   * requests are called unversioned because their responses carry no revision.
    */
-  unversionedSent: number;
-  unversionedEnded: number;
+  unversionedSentCount: number;
+  unversionedEndedCount: number;
   /** Whether a response since the last acknowledged put can only be explained by another program's write. */
   isUncheckable: boolean;
 }
@@ -88,19 +88,19 @@ export class RevisionHistory implements History {
     const stateAtSend: StateAtSend = { ...state, highestRevision: this.#highestRevision };
     const start = this.#historyClock.createTimestamp(this.#clock.nowMs());
     const unversionedCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
-    state.unversionedSent += unversionedCount;
+    state.unversionedSentCount += unversionedCount;
     let response: T;
     try {
       response = await send();
     } catch (error) {
       if (hadNoEffect(error)) {
         this.#responseCount += 1;
-        state.unversionedEnded += unversionedCount;
+        state.unversionedEndedCount += unversionedCount;
       }
       throw error;
     }
     this.#responseCount += 1;
-    state.unversionedEnded += unversionedCount;
+    state.unversionedEndedCount += unversionedCount;
     const action = shortenStep(withResponse(response));
     const end = this.#historyClock.createTimestamp(this.#clock.nowMs());
     const operation = { process: PROCESS_IDS[source], action, start, end, outcome: 'ok' } as const;
@@ -195,8 +195,8 @@ export class RevisionHistory implements History {
     const state = this.#keyStates.get(key) ?? {
       lowerBound: undefined,
       value: undefined,
-      unversionedSent: 0,
-      unversionedEnded: 0,
+      unversionedSentCount: 0,
+      unversionedEndedCount: 0,
       isUncheckable: false,
     };
     this.#keyStates.delete(key);
@@ -213,12 +213,13 @@ function updateKeyState(state: KeyState, evidence: RevisionEvidence, value: stri
 }
 
 /**
- * Returns whether a request must find the known value, unless another program interferes.
+ * Whether a request must find the value that the key had when the request was sent, assuming that no other program wrote the key.
+ * That is the case if the value was known, and no other deletion or compare-and-set overlapped with the request.
  *
  * @param ownCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
  */
 function isValueKnown(stateAtSend: StateAtSend, state: KeyState, ownCount: number): boolean {
-  return stateAtSend.value !== undefined && state.unversionedSent === stateAtSend.unversionedEnded + ownCount;
+  return stateAtSend.value !== undefined && state.unversionedSentCount === stateAtSend.unversionedEndedCount + ownCount;
 }
 
 /** Compares texts by their UTF-8 bytes, as the store holds them, because UTF-8 cannot represent lone surrogates. */

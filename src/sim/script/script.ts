@@ -125,7 +125,7 @@ export async function describeOutcome(result: Promise<ActionResult>): Promise<st
   }
 }
 
-/** Resolves after the microtask queue has drained, by which time an action that fails at once has failed. */
+/** Resolves after the microtask queue has drained. By then, an action that fails immediately has rejected its promise. */
 function waitForImmediate(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

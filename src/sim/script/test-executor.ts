@@ -12,10 +12,10 @@ import { TEST_SERVER_COMMANDS } from './commands.ts';
 import { Executor } from './executor.ts';
 import { RequestFaults } from './request-faults.ts';
 
-/** How long `reset` waits for requests that a fault has delayed. */
+/** How long `reset` waits for requests that are still pending because of a fault. */
 const DRAIN_TIMEOUT_MS = 2000;
 const POLL_MS = 20;
-/** The number of writes that are sent together to raise the revision of a rebuilt cluster. */
+/** The number of writes that are sent together to raise the revision of a rebuilt cluster; see `#rebuildCluster`. */
 const BATCH_WRITES = 2000;
 
 /** The steps of `reset`, in their order. */
@@ -23,8 +23,8 @@ const RESET_STEPS = ['requests', 'watches', 'executor', 'messages', 'cluster', '
 type ResetStep = (typeof RESET_STEPS)[number];
 
 /**
- * The step of `reset` that undoes each kind of action. A new kind does not compile until it is listed here. Revisions and the
- * clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
+ * The step of `reset` that undoes each kind of action. A new kind of action does not compile until it is listed here. Revisions
+ * and the clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
  */
 const RESET_STEP_BY_ACTION: Readonly<Record<Action['kind'], ResetStep | 'nothing to undo'>> = {
   requestFault: 'requests',
@@ -74,7 +74,10 @@ export class TestExecutor implements TestServerContext {
   readonly #initialState: InitialState;
   readonly #client: StoreClient;
   #executor: Executor;
-  /** The highest revision seen before any command. It survives a `wipe` of all nodes. */
+  /**
+   * The highest revision so far, which is updated before each command. It is kept here because a `wipe` of all nodes would lose
+   * it.
+   */
   #highestRevision = 0;
   #rebuildCount = 0;
 
@@ -127,7 +130,7 @@ export class TestExecutor implements TestServerContext {
 
   async reset(): Promise<void> {
     const neededSteps = Object.values(RESET_STEP_BY_ACTION);
-    // While time is stopped, an election takes no real time.
+    // With the clock stopped, virtual time jumps ahead whenever a request waits, so an election takes no real time.
     this.#cluster.time.control('stop');
     try {
       for (const step of RESET_STEPS) if (neededSteps.includes(step)) await this.#resetSteps[step]();
@@ -146,7 +149,8 @@ export class TestExecutor implements TestServerContext {
     const wasBusy = isBusy();
     if (!(await this.#repairNodes())) await this.#rebuildCluster();
     if (!wasBusy) return;
-    // A write that has waited for a leader may be applied after the keys were deleted.
+    // A write that was waiting for a leader may be applied after the keys were deleted. So wait for pending requests, and then
+    // delete the keys again.
     for (let waitedMs = 0; waitedMs < DRAIN_TIMEOUT_MS && isBusy(); waitedMs += POLL_MS) await sleepFor(time, POLL_MS);
     await this.#cluster.reset();
   }
@@ -184,8 +188,9 @@ export class TestExecutor implements TestServerContext {
   }
 
   /**
-   * Restarts the initial nodes on empty disks. Clients remember revisions, and a watch that resumed at a future revision would
-   * silently miss changes. The revision is therefore raised beyond the old one, and all open watches get the compaction error.
+   * Restarts the initial nodes on empty disks. Clients remember revisions, and a watch that resumed at a revision that the new
+   * cluster has not reached would silently miss changes. The new cluster's revision is therefore raised beyond that of the old
+   * cluster, and the history is compacted, so that all open watches fail with the compaction error.
    */
   async #rebuildCluster(): Promise<void> {
     const { nodes, seed } = this.#initialState;

@@ -110,7 +110,7 @@ export class TestStore {
         advertisedUrls,
         noSpaceAlarms: this.#executor.requestFaults.noSpaceAlarms,
         progressIntervalMs,
-        runScript: (script, done) => void this.#respond(script, done),
+        runScript: (script, done) => void this.#runAndRespond(script, done),
         scheduleEvery: (ms, run) => this.cluster.time.runEvery(ms, run, false),
       },
     });
@@ -121,7 +121,7 @@ export class TestStore {
     }
   }
 
-  async #respond(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
+  async #runAndRespond(script: string, done: (outcome: ScriptOutcome) => void): Promise<void> {
     done(await this.run(script));
   }
 

@@ -14,7 +14,7 @@ const INTERVAL_MS_MIN = 50;
 const IN_FLIGHT_MAX = 32;
 /** The prefix keeps the load away from the keys of other programs, and from the data of an existing directory. */
 const KEYS = ['load/a', 'load/b', 'load/c', 'load/d', 'load/e', 'load/f', 'load/g'];
-/** The workload of the lessons, whose diagrams only fit short keys. */
+/** The workload of the lessons. Its keys are short so that they fit into the diagrams. */
 const LESSON_LOAD = { rate: 20, keys: ['x', 'y', 'z'] };
 /** The number of writes for each read. It has no factor in common with the number of keys, so that every key is read. */
 const WRITES_PER_READ = 8;
@@ -86,7 +86,8 @@ export class DemoLoad {
     const tick = (): void => {
       for (credit += rate; credit >= ticksPerSecond; credit -= ticksPerSecond) void this.#write();
     };
-    // The timer is passed `false` so that it does not advance a stopped clock, since no caller waits for the load.
+    // The last argument (`keepsAlive`) is false so that this timer does not advance a stopped clock. No caller waits for the
+    // load.
     this.#stopTimer = this.#clock.runEvery(1000 / ticksPerSecond, tick, false);
   }
 

@@ -1,7 +1,7 @@
 /**
- * Determines the outcome of a write that has no response from the nodes' logs. The functions are pure, and are given one view of
- * the cluster at a time. A view shows only the tail of each log, so entries that appear and disappear between two views are
- * missed.
+ * Inspects the nodes' logs to determine the outcome of a write whose client got no response. The functions are pure, and are
+ * given one view of the cluster at a time. A view shows only the tail of each log, so entries that appear and disappear between
+ * two views are missed.
  */
 import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
 import type { ShownView } from '../time-travel/view.ts';
@@ -52,7 +52,8 @@ function findOutcome(entries: readonly EntryId[], nodes: readonly NodeView[]): W
   );
   if (entries.some((entry) => committedEntries.some((logEntry) => isSameEntry(logEntry, entry)))) return 'committed';
   if (listNodesWithWrite({ entries }, nodes).length > 0) return 'logged';
-  // Terms never decrease along a log, so a committed entry at another index can rule an entry out, too.
+  // An entry can never be committed if it conflicts with a committed entry. Terms never decrease along a log, so a committed
+  // entry at another index can conflict too: an earlier entry with a higher term, or a later entry with a lower term.
   const isRuledOut = ({ index, term }: EntryId): boolean =>
     committedEntries.some(
       (logEntry) =>

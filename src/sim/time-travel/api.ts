@@ -38,12 +38,13 @@ export type VirtualAction =
       readonly request: Request;
       /** Whether a follower may forward the request to the leader. */
       readonly forward: boolean;
+      /** Whether the node may retry the write under its own session; see `SubmitOptions.repeat`. */
       readonly repeat?: true;
     };
 
 /**
- * The controls of virtual time. `turn` advances to the next turn of a node that changes something, and `event` to the next
- * important event. `turnBack` and `eventBack` go back by the same amounts, and show the past.
+ * The controls of virtual time. `turn` advances to the next turn (one iteration of a node's event loop) that changes something,
+ * and `event` advances to the next important event. `turnBack` and `eventBack` go back by the same amounts, and show the past.
  */
 export type TimeAction = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'eventBack' | 'slower' | 'faster';
 
@@ -53,7 +54,7 @@ export type TimeAction = 'run' | 'stop' | 'turn' | 'event' | 'turnBack' | 'event
  */
 export type MessageAction = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
-/** The extensions that the store adds to the leader election of the paper. See `RaftConfig`. */
+/** The extensions that this store adds to the leader election of the Raft paper. See `RaftConfig`. */
 export const EXTENSIONS = ['pre-vote', 'check-quorum', 'stickiness'] as const;
 
 export type Extension = (typeof EXTENSIONS)[number];
@@ -63,13 +64,13 @@ export interface RunSetup {
   /** The number of nodes. */
   readonly nodes: number;
   readonly seed: number;
-  /** Whether the run records a trace, see {@link TimeControl.trace}. It does not change the run. Default: false. */
+  /** Whether the run records a trace; see {@link TimeControl.trace}. Tracing does not change the run. Default: false. */
   readonly isTraced?: boolean | undefined;
   /**
    * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other nodes.
    */
   readonly timeoutOrder: readonly number[];
-  /** The extensions that are switched on; with none, the nodes follow the paper. Default: all, as in the real store. */
+  /** The extensions that are switched on. Without any, the nodes follow the Raft paper. Default: all, as in the real store. */
   readonly extensions?: readonly Extension[];
   /** The name of the mutant that the nodes run. Default: none. */
   readonly broken?: string;
@@ -102,9 +103,9 @@ export interface TimeControl extends Clock {
    */
   runFor(ms: number, isDone: () => boolean): Promise<boolean>;
   /**
-   * Must be called with the text of each command before it is executed. If the view shows the past, the run is replayed up to
-   * that moment and continues from there as a new branch, and the returned promise settles when the replay is done. If the view
-   * shows the present, it returns undefined.
+   * Must be called with the text of each command before the command is executed. If the view shows the present, this method
+   * returns undefined. If the view shows the past, the run is replayed up to that moment and continues from there as a new
+   * branch. The returned promise then settles when the replay is done.
    */
   beginCommand(command: string): Promise<void> | undefined;
   /** Undoes the last command and resolves with its text. Rejects if there is none. */
@@ -120,8 +121,8 @@ export interface TimeControl extends Clock {
   share(): Promise<string>;
   /**
    * Returns the frames of this run up to the present, even while the view shows the past. The same array is returned until a
-   * frame is added. It is empty unless the run was set up with `isTraced`. A long run drops its oldest frames, except those that
-   * lead up to a violation.
+   * frame is added. The array is empty unless the run was set up with `isTraced`. A long run drops its oldest frames, except
+   * those that lead up to a violation.
    */
   trace(): Trace;
   /**
@@ -157,10 +158,10 @@ export interface ShownCluster extends Omit<
   /** The delay of a healthy link, if the cluster was slowed down for an audience. */
   readonly baseDelayMs?: number;
   /**
-   * Reports every request that arrives at the client ports, until the returned function is called. It exists only in virtual
-   * time.
+   * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in virtual time
+   * have this method.
    */
   onClientRequest?(listener: ClientRequestListener): () => void;
-  /** Applies an action to single messages between nodes. It exists only in virtual time. */
+  /** Applies an action to individual messages between nodes. Only clusters in virtual time have this method. */
   applyMessageAction?(action: MessageAction, selector: Selector): void;
 }

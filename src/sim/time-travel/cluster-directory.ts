@@ -47,8 +47,8 @@ export class ClusterDirectory implements ClusterData {
       for (const id of identity.ids) rejectWitnesses(fs, identity.getNodeDirectory(id));
       data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.ids) await data.lockNode(id);
-      // The copy is also locked, or another process would remove it as a leftover. Its lock is stored under id 0, which no node
-      // has.
+      // The copy is also locked, or another process would remove it as an abandoned directory. The lock is stored under id 0,
+      // which no node has.
       if (data.#initialCopy !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
       return data;
     } catch (error) {

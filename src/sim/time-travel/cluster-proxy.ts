@@ -33,11 +33,11 @@ import type { ClientRequestListener } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The longest time that a request may wait, which is the same as at a node. */
+/** The longest time that a request may wait. Nodes use the same timeout. */
 const TIMEOUT_MS = 10_000;
 /**
- * A majority elects a leader within this time, even after split votes. Until it has passed, clients are not told that there is no
- * leader.
+ * A majority elects a leader within this time, even after split votes. During this grace period, clients are not told that there
+ * is no leader.
  */
 const ELECTION_GRACE_MS = 1500;
 const RETRY_MS = 20;
@@ -60,7 +60,7 @@ interface ProxyOptions {
 
 interface PendingRequest {
   readonly request: Request;
-  readonly done: (reply: Reply) => void;
+  readonly onReply: (reply: Reply) => void;
   readonly deadlineMs: number;
   /** The attempt that is waiting for a response, if there is one. */
   attempt: { readonly node: number; readonly abandon: () => void } | undefined;
@@ -73,17 +73,17 @@ interface OpenWatch {
   readonly onEvent: (event: WatchEvent) => void;
   /** The node that serves the watch, or 0 while the watch waits for a leader. */
   node: number;
-  source: Watch;
+  nodeWatch: Watch;
   /** The listener has received all changes up to this position. It is undefined until the watch has begun. */
   position: HistoryPosition | undefined;
-  /** Whether the listener waits for an event. */
+  /** Whether the listener is ready for the next event. After a batch of changes it is not ready until it calls `requestMore`. */
   isReady: boolean;
 }
 
 export class ClusterProxy implements NodeService {
   readonly #options: ProxyOptions;
-  // The real cluster id and session ids are derived from the seed, which keeps the run repeatable. Clients see random ones
-  // instead, so that they cannot mistake one store for another.
+  // The real cluster id and session ids are derived from the seed, which keeps the run repeatable. Clients see random ids
+  // instead, so that they cannot confuse two stores that have the same seed.
   readonly #clusterId: string = crypto.randomUUID();
   readonly #sessionShift: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
   /**
@@ -91,12 +91,12 @@ export class ClusterProxy implements NodeService {
    * effect only once.
    */
   readonly #session: ProxySession = new ProxySession((...write) => this.#enqueue(...write), OPEN_SESSION);
-  /** The server's memory budget bounds the number of pending requests. */
+  /** This set needs no limit of its own, because the server's memory budget bounds the number of pending requests. */
   readonly #pendingRequests: Set<PendingRequest> = new Set();
   readonly #watches: Set<OpenWatch> = new Set();
   #stopTimer: (() => void) | undefined;
-  /** The id, term and revisions of the node that was selected last. */
-  #lastFacts: Omit<NodeSummary, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+  /** The summary of the node that was selected last. */
+  #lastSummary: Omit<NodeSummary, 'cluster'> = { id: 0, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
   /** The highest revision so far. A new leader may briefly be behind it. */
   #highestRevision = 0;
   /** The current leader, or 0 if there is none. */
@@ -110,50 +110,51 @@ export class ClusterProxy implements NodeService {
 
   get summary(): NodeSummary {
     this.#selectNode();
-    const leader = this.#leader === 0 && !this.#isInGracePeriod ? 0 : this.#lastFacts.id;
-    return { ...this.#lastFacts, cluster: this.#clusterId, leader, revision: this.#highestRevision };
+    const leader = this.#leader === 0 && !this.#isInGracePeriod ? 0 : this.#lastSummary.id;
+    return { ...this.#lastSummary, cluster: this.#clusterId, leader, revision: this.#highestRevision };
   }
 
-  submit(request: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
-    this.#options.clock.admitRequest(() => this.#accept(request, options, done));
+  submit(request: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {
+    this.#options.clock.admitRequest(() => this.#accept(request, options, onReply));
   }
 
-  #accept(clientRequest: Request, options: SubmitOptions, done: (reply: Reply) => void): void {
+  #accept(clientRequest: Request, options: SubmitOptions, onReply: (reply: Reply) => void): void {
     const request = this.#unmaskSession(clientRequest);
     const recordReply = this.#options.onClientRequest(request);
-    const onReply = (reply: Reply): void => {
+    const recordAndReply = (reply: Reply): void => {
       recordReply(reply);
-      done(this.#maskIds(reply));
+      onReply(this.#maskIds(reply));
     };
-    if (request.kind === 'write' && canAddSession(request.command)) this.#session.submit(request, options, onReply);
-    else this.#enqueue(request, options, onReply);
+    if (request.kind === 'write' && canAddSession(request.command))
+      this.#session.submit(request, options, recordAndReply);
+    else this.#enqueue(request, options, recordAndReply);
   }
 
-  /** Unlike the watch of a node, this one stays open while there is no leader, as in etcd. */
+  /** Opens a watch. Unlike a watch on a single node, it stays open while there is no leader, as in etcd. */
   watch(request: WatchRequest, _options: SubmitOptions, onEvent: (event: WatchEvent) => void): Watch {
-    const source = ENDED_WATCH;
-    const watch: OpenWatch = { request, onEvent, node: 0, source, position: undefined, isReady: true };
+    const nodeWatch = ENDED_WATCH;
+    const watch: OpenWatch = { request, onEvent, node: 0, nodeWatch, position: undefined, isReady: true };
     this.#watches.add(watch);
     this.#attach(watch, this.#selectNode());
     return {
       get revision() {
-        return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.source.revision;
+        return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.nodeWatch.revision;
       },
       requestMore: (from) => {
         if (watch.isReady || !this.#watches.has(watch)) return;
         watch.isReady = true;
         watch.position = from ?? watch.position;
         if (watch.node === 0) this.#attach(watch, this.#selectNode());
-        else watch.source.requestMore(from);
+        else watch.nodeWatch.requestMore(from);
       },
       cancel: () => {
         this.#watches.delete(watch);
-        watch.source.cancel();
+        watch.nodeWatch.cancel();
       },
     };
   }
 
-  /** Like a watch, a backup only reads the state of a node, so it is not an event of the run. */
+  /** Like a watch, a backup only reads the state of a node, so it is not recorded as an action of the run. */
   openBackup(): Backup {
     const node = this.#selectNode();
     const backup = node === 0 ? undefined : this.#options.openBackup(node);
@@ -166,7 +167,8 @@ export class ClusterProxy implements NodeService {
     if (isWiped()) this.#highestRevision = 0;
     this.#selectNode();
     if (this.#pendingRequests.size + this.#watches.size === 0) return;
-    // The event may be emitted in the middle of a node's turn, during which no request can be sent.
+    // The cluster may emit its event in the middle of a node's turn, during which no request can be sent, so the work is
+    // deferred.
     clock.runClientCode(() =>
       clock.runSoon(() => {
         this.#retry();
@@ -189,15 +191,15 @@ export class ClusterProxy implements NodeService {
     const leader = bestNode !== undefined && bestNode.leader === bestNode.id ? bestNode.id : 0;
     if (leader !== this.#leader) this.#graceUntilMs = clock.nowMs() + ELECTION_GRACE_MS;
     this.#leader = leader;
-    this.#lastFacts = bestNode ?? this.#lastFacts;
+    this.#lastSummary = bestNode ?? this.#lastSummary;
     this.#highestRevision = Math.max(this.#highestRevision, bestNode?.revision ?? 0);
     return bestNode?.id ?? 0;
   }
 
-  #enqueue(request: Request, { timeoutMs = TIMEOUT_MS }: SubmitOptions, done: (reply: Reply) => void): void {
+  #enqueue(request: Request, { timeoutMs = TIMEOUT_MS }: SubmitOptions, onReply: (reply: Reply) => void): void {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + Math.min(timeoutMs, TIMEOUT_MS);
-    const pending: PendingRequest = { request, done, deadlineMs, attempt: undefined, mayHaveHappened: false };
+    const pending: PendingRequest = { request, onReply, deadlineMs, attempt: undefined, mayHaveHappened: false };
     this.#pendingRequests.add(pending);
     this.#stopTimer ??= clock.runEvery(RETRY_MS, () => this.#retry());
     this.#send(pending, this.#selectNode());
@@ -219,11 +221,11 @@ export class ClusterProxy implements NodeService {
     }
   }
 
-  /** Makes an attempt, unless the request has to wait for a leader. */
+  /** Sends the request to the node, unless the request has to wait for a leader. */
   #send(pending: PendingRequest, node: number): void {
     const { request } = pending;
     if (canServeLocally(request)) {
-      if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastFacts.revision < this.#highestRevision)) return;
+      if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastSummary.revision < this.#highestRevision)) return;
       if (node === 0) return this.#finish(pending, ALL_DOWN_REPLY);
     } else if (this.#leader === 0) return;
     const onResponse = (response: ClientResponse): void => {
@@ -244,19 +246,19 @@ export class ClusterProxy implements NodeService {
       this.#stopTimer?.();
       this.#stopTimer = undefined;
     }
-    const { request, mayHaveHappened, done } = pending;
-    done(reply.kind === 'error' ? createFinalError(reply, request, mayHaveHappened) : reply);
+    const { request, mayHaveHappened, onReply } = pending;
+    onReply(reply.kind === 'error' ? createFinalError(reply, request, mayHaveHappened) : reply);
   }
 
   /**
-   * Continues a watch at a node from the position it has reached. If the listener is not ready, the watch is attached only when
-   * it asks for more.
+   * Resumes a watch on a node, from the position that the watch has reached. If the listener is not ready, the watch stays
+   * detached until the listener calls `requestMore`.
    */
   #attach(watch: OpenWatch, node: number): void {
     detach(watch);
     if (node === 0 || !watch.isReady) return;
     watch.node = node;
-    watch.source = this.#options.clients.watch(
+    watch.nodeWatch = this.#options.clients.watch(
       node,
       { ...watch.request, ...watch.position },
       (event) => this.#deliver(watch, event),
@@ -302,7 +304,7 @@ function getLeaderTerm({ id, leader, term }: NodeSummary): number {
   return leader === id ? term : 0;
 }
 
-/** Whether any node can respond to a request without the leader. */
+/** Whether a node can respond to this request from its own state, without the leader. */
 function canServeLocally(request: Request): boolean {
   if (request.kind === 'query') return request.serializable === true;
   return request.kind === 'status' || request.kind === 'ready';
@@ -313,10 +315,11 @@ function canServeLocally(request: Request): boolean {
  * of its last event may be compacted by now.
  */
 function detach(watch: OpenWatch): void {
-  const { source, position } = watch;
-  if (position !== undefined && source.revision > position.after) watch.position = { after: source.revision, skip: 0 };
-  source.cancel();
-  watch.source = ENDED_WATCH;
+  const { nodeWatch, position } = watch;
+  if (position !== undefined && nodeWatch.revision > position.after)
+    watch.position = { after: nodeWatch.revision, skip: 0 };
+  nodeWatch.cancel();
+  watch.nodeWatch = ENDED_WATCH;
   watch.node = 0;
 }
 

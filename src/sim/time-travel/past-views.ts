@@ -16,8 +16,8 @@ interface StoredView {
 export class PastViews {
   #views: StoredView[] = [];
   /**
-   * The index of the view that is shown, and the position that it represents, which may be a little later than the view's own. It
-   * is undefined while the present is shown.
+   * The index of the view that is shown, and the position in the run that is shown, which may be a little later than the position
+   * at which the view was stored. The cursor is undefined while the present is shown.
    */
   #cursor: { readonly index: number; readonly position: Position } | undefined;
 
@@ -48,7 +48,7 @@ export class PastViews {
     if (this.#views.length > VIEWS_MAX) this.#views = this.#views.slice(VIEWS_MAX / 10);
   }
 
-  /** Shows the previous view, or the previous event. Stops at the oldest. */
+  /** Shows the previous view (`turn`), or the previous view with an important event (`event`). Stops at the oldest view. */
   stepBack(unit: 'turn' | 'event'): void {
     if (this.#views.length < 2) return;
     const currentIndex = this.#cursor?.index ?? this.#views.length - 1;
@@ -56,7 +56,10 @@ export class PastViews {
     this.#show(Math.max(0, index));
   }
 
-  /** Shows the next view, or the next event. After the last one it returns to the present. */
+  /**
+   * Shows the next view (`turn`), or the next view with an important event (`event`). After the last view it returns to the
+   * present.
+   */
   stepForward(unit: 'turn' | 'event'): void {
     const currentIndex = this.#cursor?.index ?? this.#views.length;
     const index = this.#views.findIndex(({ isEvent }, i) => i > currentIndex && (isEvent || unit === 'turn'));

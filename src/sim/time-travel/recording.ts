@@ -96,8 +96,8 @@ const anyAction: Schema<VirtualAction> = variants({
 });
 
 /**
- * Most actions follow the previous one after a whole number of milliseconds. For those, `passedMs` is stored, which takes a byte
- * or two, instead of the eight bytes of `atMs`.
+ * Most actions happen a whole number of milliseconds after the previous action. For those actions the difference `passedMs` is
+ * stored, which takes one or two bytes, instead of the eight bytes of `atMs`.
  */
 const encodedAction = struct({
   steps: natural(0, STEPS_MAX),
@@ -109,8 +109,8 @@ const encodedAction = struct({
 type EncodedAction = typeof encodedAction extends Schema<infer T> ? T : never;
 
 /**
- * The schema of a list of actions. `actionCount` counts from the first action in the list, which need not be the first of the
- * run.
+ * The schema of a list of actions. After decoding, `actionCount` counts from the first action in the list, which need not be the
+ * first action of the run.
  */
 export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = converted(
   array(encodedAction, ACTIONS_MAX),

@@ -1,5 +1,5 @@
 /**
- * Records the requests that nodes receive in a history, for the linearizability check. The requests come from external clients at
+ * Adds the requests that nodes receive to a history, for the linearizability check. The requests come from external clients at
  * the client ports, or from a traced run.
  */
 import type { Outcome, Step } from '../linearizability/history.ts';
@@ -14,7 +14,10 @@ import type { ClientHistory, RecordedRequest } from '../linearizability/client-h
 type Request = Parameters<ClientRequestListener>[0];
 type ClientResponse = Parameters<ReturnType<ClientRequestListener>>[0];
 
-/** The number of session operations that are remembered in order to recognize retries. A client retries either soon or never. */
+/**
+ * The number of session operations that are remembered in order to recognize retries. A small number is enough, because a client
+ * that retries does so soon.
+ */
 const SESSION_OPERATIONS_MAX = 1000;
 
 /** One operation of a client. Within a session, it may take several attempts. */
@@ -46,7 +49,8 @@ export class RequestRecorder {
   /**
    * Records the start of an attempt. Returns undefined for a request that the history cannot express.
    *
-   * @param id is stored in the step as `request`, so that the explanation of a violation can refer to the request
+   * @param id the id of the request. It is stored in the step's `request` field, so that the explanation of a violation can refer
+   * to the request
    */
   begin(request: Request, id = 0): Attempt | undefined {
     const parsedStep = parseStep(request);
@@ -59,7 +63,7 @@ export class RequestRecorder {
     const sessionKey = session && `${session.id}/${session.seq}`;
     const operation = this.#sessionOperations.get(sessionKey ?? '') ?? {
       step,
-      recording: this.#history.begin('others', step),
+      recording: this.#history.begin('external', step),
       attemptCount: 0,
       hasEnded: false,
     };

@@ -24,9 +24,9 @@ export interface RunSettings extends Pick<RunSetup, 'seed' | 'timeoutOrder' | 'i
   readonly engine: EngineKind;
   /** The number of this run among the runs on the same data, starting at 1. */
   readonly runNumber: number;
-  /** See `ClusterOptions`. */
+  /** The idle time after which nodes quiesce (stop sending heartbeats). By default they never do. */
   readonly quiesceAfterMs?: number | undefined;
-  /** See `VirtualClusterOptions`. */
+  /** Whether turns and healthy links take no virtual time, as in the test server. See `VirtualClusterOptions`. */
   readonly isInstant?: boolean | undefined;
 }
 
@@ -95,10 +95,10 @@ const TEST_SERVER_HISTORY_LIMITS = {
 /** An upper bound on how often a node starts in one run. */
 const BOOTS_MAX = 1_000_000;
 /**
- * The nodes in `RunSetup.timeoutOrder` time out in a fixed order, because each has its own range of election timeouts. The step
- * is the distance between the starts of two ranges, and the spread is the width of a range, both as fractions of the minimum
- * timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds even if a node misses the last
- * heartbeat.
+ * The nodes in `RunSetup.timeoutOrder` time out in a fixed order, because each has its own range of election timeouts.
+ * `ORDERED_TIMEOUT_STEP` is the distance between the starts of two ranges, and `ORDERED_TIMEOUT_SPREAD` is the width of a range,
+ * both as fractions of the minimum timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds
+ * even if a node misses the last heartbeat.
  */
 const ORDERED_TIMEOUT_STEP = 0.3;
 const ORDERED_TIMEOUT_SPREAD = 0.05;
@@ -139,8 +139,8 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       seed: deriveRunSeed(seed),
       raft: {
         electionMs: ELECTION_MS,
-        // 100 ms is etcd's default. The longer interval saves CPU in the test server: while a node is down the others never
-        // quiesce, so heartbeats are the whole cost of idling or of skipping time.
+        // The test server (`isInstant`) uses etcd's default of 100 ms, because the longer interval saves CPU. While one node is
+        // down, the others never quiesce, and their heartbeats are then the only cost of idling or of skipping time.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
         noop: settings.omitsNoop !== true,

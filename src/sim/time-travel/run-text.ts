@@ -27,7 +27,7 @@ export interface SharedRun extends RunSetup {
   /** The version of the program that recorded the run. Another version may behave differently. */
   readonly version: string;
   readonly engine: EngineKind;
-  /** See `ClusterOptions`. */
+  /** The idle time after which nodes quiesce (stop sending heartbeats). By default they never do. */
   readonly quiesceAfterMs?: number;
   /** The user's actions, each with the position at which it was performed. */
   readonly actions: readonly RecordedAction[];
@@ -86,9 +86,8 @@ export async function encodeRun(run: SharedRun): Promise<string> {
 }
 
 /**
- * Decodes a run from a text, which may also contain whitespace, the borders of a terminal screen, or the surrounding command.
- *
- * @throws OxideError if the text is not a valid run
+ * Decodes a run from a text. The text may have been pasted from a terminal, so it may also contain whitespace, box borders, or
+ * the `oxide-kv replay` command around it.
  */
 export async function decodeRun(text: string): Promise<SharedRun> {
   if (text.length > TEXT_CHARS_MAX) throw createDecodeError(`it has more than ${TEXT_CHARS_MAX} characters`);

@@ -111,17 +111,17 @@ function checkLogMatching(server: ServerState, other: ServerState): Finding | un
 /**
  * Leader Completeness: an entry that is committed in a given term is in the logs of the leaders of all higher terms (§5.4).
  *
- * @param steppingServer the server that took the step
+ * @param changedServerId the server whose change of state is being checked. It is listed first in the violation.
  */
 function checkCompleteness(
   leader: ServerState,
   committedEntries: Iterable<ObservedEntry>,
-  steppingServer = leader.id,
+  changedServerId = leader.id,
 ): Finding | undefined {
   for (const { entry, server, term } of committedEntries) {
     if (term >= leader.currentTerm || hasEntry(leader, entry)) continue;
     const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${describeEntry(entry)} at index ${entry.index}, which n${server} committed in term ${term}.`;
-    return createFinding('Leader Completeness', [steppingServer, leader.id, server], entry, text);
+    return createFinding('Leader Completeness', [changedServerId, leader.id, server], entry, text);
   }
   return undefined;
 }
@@ -146,8 +146,8 @@ export function isSameEntry(one: LogEntry, other: LogEntry | undefined): boolean
 }
 
 /**
- * Whether a server has an entry. A snapshot is assumed to contain every entry that it replaces; only for its last entry is the
- * term compared.
+ * Whether a server has an entry. A snapshot is assumed to contain every entry that it replaces. The term is compared only for the
+ * snapshot's last entry, because the snapshot records no other terms.
  */
 function hasEntry(server: ServerState, entry: LogEntry): boolean {
   const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};

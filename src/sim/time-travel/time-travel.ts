@@ -1,6 +1,6 @@
 /**
- * The user's controls over a cluster in virtual time. To rewind, it replays the run up to the position that the view shows, and
- * continues from there as a new branch.
+ * The user's controls over a cluster in virtual time. A rewind replays the run from its start up to the position that the view
+ * shows. The run then continues from there as a new branch.
  */
 import type { ClusterIdentity } from '../../cluster/identity.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -41,7 +41,7 @@ interface RewindOptions {
   readonly reason: string;
   /** The text of the command that this rewind undoes, if any. */
   readonly undoneCommand?: string | undefined;
-  /** The settings of a new run. Without them, the current run branches off. */
+  /** If settings are given, a new run starts with them. Otherwise the current run continues from `target` as a new branch. */
   readonly settings?: RunSettings;
 }
 
@@ -226,13 +226,14 @@ export class TimeTravel implements TimeControl {
   }
 
   /**
-   * Replays the run up to the target position. Meanwhile the view shows that position, or the end of the run that is being
-   * replaced.
+   * Replays the run up to the target position. During the replay, the view shows the target position. If a new run replaces the
+   * current run, the view shows the end of the current run instead.
    */
   async #rewind({ target, reason, undoneCommand, settings }: RewindOptions): Promise<void> {
     const { run, pastViews, clock, clients, nodes, resetNodes, onRewound, onChange } = this.#options;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');
-    // This call throws if the recording is incomplete, before anything has been changed.
+    // The result is not needed. The call throws if the recording is incomplete, so the rewind fails before it has changed
+    // anything.
     run.listActionsBefore(target);
     this.#isRewinding = true;
     clock.control('stop');

@@ -100,7 +100,10 @@ export class TraceRecorder {
     if (this.#lastRecordedStep !== this.#scheduler.stepCount) this.recordStep();
   }
 
-  /** Adds a frame unless nothing has changed. A numeric `cause` is the id of the server that took a turn. */
+  /**
+   * Adds a frame unless nothing has changed. A numeric `cause` is the id of the server that took a turn, that is, processed its
+   * inbox and timers.
+   */
   #record(cause: number | 'action' | 'step', event: TraceEvent | undefined): void {
     const { nodes, nowMs } = this.#scheduler;
     const { pending, received, sent } = this.#traffic.collectTraffic(typeof cause === 'number' ? cause : 0);
@@ -124,8 +127,8 @@ export class TraceRecorder {
       frame.servers === lastFrame.servers &&
       frame.links === lastFrame.links
     ) {
-      // The arrival of a message gets no frame of its own, because the receiver's turn follows at once. The loss of a message
-      // gets one.
+      // The arrival of a message in the receiver's inbox gets no frame of its own, because the receiver processes it in the next
+      // step. The loss of a message does get a frame.
       const isArrival =
         cause !== 'action' && nodes.some((node) => node.frames.length > 0 && node.pausedUntilMs <= nowMs);
       const changedMessages = pending.filter((each) => !lastFrame.pending.includes(each));

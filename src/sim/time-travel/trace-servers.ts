@@ -94,7 +94,7 @@ export class TraceServers {
     const changedEntries =
       observation === cached?.lastObservation
         ? []
-        : simNode.node.getLogTail(observation.appended.length).map(describeEntry);
+        : simNode.node.getLogTail(observation.appendedEntries.length).map(describeEntry);
     return {
       ...convertRaftState(observation),
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
@@ -121,7 +121,9 @@ function convertRaftState({
   };
 }
 
-/** Returns the entries after `baseIndex` and up to `lastIndex`, of which the last ones are replaced by `changedEntries`. */
+/**
+ * Returns the entries of `log` after `baseIndex` and up to `lastIndex`, with `changedEntries` replacing the tail of that range.
+ */
 function updateLog(
   log: readonly LogEntry[],
   baseIndex: number,
@@ -140,7 +142,9 @@ function updateLog(
   ];
 }
 
-/** Reuses the earlier state, or at least its log, if the new one is equal to it. */
+/**
+ * Returns `previous` if the new state equals it. If only the logs are equal, returns the new state with the previous log object.
+ */
 function reuseUnchanged(previous: ServerState | undefined, state: ServerState): ServerState {
   if (previous === undefined) return state;
   const isSameLog =

@@ -104,7 +104,8 @@ export class TraceTraffic {
 }
 
 /**
- * Builds the selector of a message. Selectors number the messages of one kind on one link, starting with those in flight.
+ * Builds the selector of a message: the text by which a command refers to it, such as `next vote n1>n2`. Messages of the same
+ * kind on the same link are numbered, and those in flight come before those that are held.
  *
  * @param counts the number of messages seen so far for each kind and link, which this call updates
  */

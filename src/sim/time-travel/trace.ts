@@ -20,7 +20,9 @@ export interface ServerState {
   readonly id: number;
   readonly status: 'running' | 'frozen' | 'crashed';
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
-  /** `joining` and `leaving` are voters of only C-new or only C-old during joint consensus (§6). */
+  /**
+   * During joint consensus (§6), a `joining` server is a voter only in C-new, and a `leaving` server is a voter only in C-old.
+   */
   readonly membership: 'voter' | 'learner' | 'joining' | 'leaving' | 'none';
   readonly currentTerm: number;
   readonly votedFor: number | undefined;
@@ -128,7 +130,7 @@ export interface Frame {
 /** The frames of a run, oldest first. */
 export type Trace = readonly Frame[];
 
-/** The five properties of Figure 3, and the one that clients rely on (§8). */
+/** The five properties of Figure 3, and linearizability, which clients rely on (§8). */
 export type SafetyProperty =
   | 'Election Safety'
   | 'Leader Append-Only'

@@ -1,7 +1,7 @@
 /** Decides which moments of a run the user can step to. */
 import type { HostResult, Observation } from '../engine/host.ts';
 
-/** After an event, a view of every turn is stored for this long, which is enough for a message and its reply. */
+/** After an event, a view is stored after every turn for this many milliseconds, which is enough for a message and its reply. */
 const CAPTURE_WINDOW_MS = 12;
 /** Requests that are closer together than this count as a workload. Views are stored only for the first of them. */
 const WORKLOAD_GAP_MS = 100;
@@ -12,7 +12,10 @@ const WORKLOAD_GAP_MS = 100;
  */
 export type TurnKind = 'event' | 'request' | 'turn';
 
-/** Classifies the turns of nodes. Most turns change nothing, such as those that only handle heartbeats. */
+/**
+ * Classifies the turns of nodes. In one turn, a node processes its inbox and its timers. Most turns change nothing, such as those
+ * that only handle heartbeats.
+ */
 export class TurnClassifier {
   readonly #observations: Map<number, Observation> = new Map();
   #highestTerm = 0;

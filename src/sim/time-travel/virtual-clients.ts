@@ -162,8 +162,8 @@ export class VirtualClients {
   }
 
   /**
-   * Sends a request to a node. Returns a function that abandons the request, after which `onResponse` is not called and time no
-   * longer advances for it.
+   * Sends a request to a node. Returns a function that abandons the request. After that, `onResponse` is not called, and the
+   * request no longer makes stopped time advance.
    */
   submit(
     node: number,
@@ -192,8 +192,8 @@ export class VirtualClients {
   }
 
   /**
-   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not recorded. When it
-   * has to know the revision of the cluster, it sends a read with `submit`.
+   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not recorded. When the
+   * watch needs the current revision of the cluster, it sends a read request with `submit`.
    */
   watch(
     node: number,

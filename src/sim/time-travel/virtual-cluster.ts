@@ -83,8 +83,9 @@ export interface VirtualClusterOptions
    */
   readonly autoAdvances?: boolean;
   /**
-   * The mode of the test server, which requires `autoAdvances`. Healthy links, disks and nodes take no time, so a running clock
-   * keeps up with real time however many requests are served. The run is not recorded, so it cannot be rewound. Default false.
+   * The mode of the test server. It requires `autoAdvances`. Healthy links, disks and nodes add no latency, so a running clock
+   * keeps up with real time regardless of the number of requests. The run is not recorded, so it cannot be rewound. Default
+   * false.
    */
   readonly isInstant?: boolean;
   /** If true, time advances only in `runFor`. The cluster then owns no real timer, and uses no CPU in between. Default false. */
@@ -344,7 +345,7 @@ export class VirtualCluster implements ShownCluster {
     return this.#clients.open(options);
   }
 
-  /** Creates a service that represents the whole cluster, and keeps working when any minority of the nodes fails. */
+  /** Creates a service that represents the whole cluster. The service keeps working when any minority of the nodes fails. */
   createProxy(): NodeService {
     const proxy = new ClusterProxy({
       clock: this.#clock,
@@ -421,7 +422,7 @@ export class VirtualCluster implements ShownCluster {
       data: this.#data,
       readStatus: (id) => this.#readStatus(id),
       getClientAddress: (id) => this.#nodes.servers?.getAddress(id) ?? '',
-      shownIndex: () => findNewestConfigStatus(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
+      getViewConfigIndex: () => findNewestConfigStatus(this.#buildPresentView().nodes)?.raft.configIndex ?? 0,
       logAction: (id, detail, text) => this.#logAction(id, detail, text),
       logPortNotice: (node, text) => {
         this.#log({ atMs: this.time.nowMs(), node, level: 0, kind: 'ports', text });
@@ -444,7 +445,7 @@ export class VirtualCluster implements ShownCluster {
       time: this.#clock,
       clients: this.#clients,
       cluster: this.#data.identity.cluster,
-      getFacts: (id) => this.#host.node(id).node?.summary,
+      getNodeSummary: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
     });
     const { portNotice } = this.#nodes.servers;

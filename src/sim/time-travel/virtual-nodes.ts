@@ -11,7 +11,7 @@ import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The virtual time by which the directory and the client port of an added node must be ready. */
+/** The directory and the client port of an added node must be ready within this much virtual time. */
 const PREPARE_MS = 1;
 
 interface VirtualNodesOptions extends NodeContext {
@@ -19,7 +19,7 @@ interface VirtualNodesOptions extends NodeContext {
   readonly clients: VirtualClients;
   readonly data: ClusterData;
   /** The index of the newest configuration that the view shows. */
-  readonly shownIndex: () => number;
+  readonly getViewConfigIndex: () => number;
   /** Logs a notice about the client port of a node. */
   readonly logPortNotice: (node: number, text: string) => void;
 }
@@ -85,7 +85,7 @@ export class VirtualNodes {
   }
 
   #createMembers(): Members {
-    const { clock, clients, shownIndex: getViewConfigIndex, logAction } = this.#options;
+    const { clock, clients, getViewConfigIndex: getViewConfigIndex, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const ifSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');

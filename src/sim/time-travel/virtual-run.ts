@@ -20,7 +20,7 @@ import { TraceRecorder } from './trace-recorder.ts';
 import { yieldToEventLoop } from './virtual-time.ts';
 import { DISK_STATES, type RunSettings, createLinkQuality, buildSchedulerOptions } from './run-settings.ts';
 
-/** How long to wait for a node that lags behind the leader. */
+/** For this long after an action, a node that lags behind the leader counts as catching up (see `isCatchingUp`). */
 const CATCH_UP_MS = 1000;
 /** A query that reads nothing, and only serves to wake a quiesced node. */
 const WAKE_UP_QUERY: Request = { kind: 'query', query: { kind: 'get', key: '' } };
@@ -152,9 +152,10 @@ export class VirtualRun {
   /**
    * Replays the run with new nodes from its beginning to `position`, and drops all later actions.
    *
-   * @param actions all actions before the position, which are untrusted; by default the recorded ones
-   * @throws OxideError if the recording lacks actions, in which case nothing has changed, or if the replay diverges from the
-   * recorded run, in which case it stops at that point
+   * @param actions all actions before the position. They are validated, because they may come from a shared link. Default: the
+   * recorded actions.
+   * @throws OxideError if the recording is incomplete. Nothing has changed in that case.
+   * @throws OxideError if the replay diverges from the recorded run. The replay stops at that point.
    */
   async replay(
     host: NodeHost,

@@ -8,7 +8,7 @@ import { ClientPorts } from '../../cluster/ports.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** The linger time is short, because the last requests get no response while time is stopped. */
+/** A closing server waits only briefly for its pending requests, because they get no response while time is stopped. */
 const SERVER_LIMITS = { lingerMs: 100 };
 const PAUSED_MESSAGE = 'Time is stopped in the demo: press Space there, and try again';
 const NODE_CRASHED_MESSAGE = 'The node crashed before it answered: the request may still take effect';
@@ -19,7 +19,7 @@ interface VirtualServersOptions {
   /** The name of the cluster, which clients compare. */
   readonly cluster: string;
   /** Returns undefined while the node is down. */
-  readonly getFacts: (id: number) => NodeSummary | undefined;
+  readonly getNodeSummary: (id: number) => NodeSummary | undefined;
   readonly onClientRequest: ClientRequestListener;
 }
 
@@ -105,12 +105,12 @@ export class VirtualServers {
 /** Creates the service behind a client port. It rejects requests while time is stopped, because they would get no response. */
 function createService(
   id: number,
-  { time, clients, cluster, getFacts, onClientRequest }: VirtualServersOptions,
+  { time, clients, cluster, getNodeSummary, onClientRequest }: VirtualServersOptions,
   addresses: ReadonlyMap<number, string>,
 ): NodeService {
   const submit: NodeService['submit'] = (request, options, onResponse) => {
     if (!time.canRespond) return onResponse({ kind: 'error', code: 'paused', message: PAUSED_MESSAGE });
-    if (getFacts(id) === undefined)
+    if (getNodeSummary(id) === undefined)
       return onResponse({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
     const reportResponse = onClientRequest(request);
     clients.submit(id, request, options, (response) => {
@@ -125,7 +125,7 @@ function createService(
   };
   return {
     get summary() {
-      return getFacts(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
+      return getNodeSummary(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };
     },
     submit: (request, options, onResponse) => time.admitRequest(() => submit(request, options, onResponse)),
     watch: (request, options, onEvent) =>

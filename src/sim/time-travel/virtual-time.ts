@@ -20,9 +20,9 @@ const INSTANT_TICK_MS = 100;
 const SLICE_MS = 10;
 /** After the process was suspended, virtual time catches up by at most this much. An instant run catches up completely. */
 const LAG_MS_MAX = 100;
-/** A step ends after this much virtual time if nothing happens. */
+/** A single step by the user ends after this much virtual time if nothing happens. */
 const STEP_MS_MAX = 1000;
-/** A remainder of real time below this limit is a rounding error. */
+/** If virtual time is behind by less than this much real time, the difference is treated as a rounding error. */
 const REMAINDER_MS_MIN = 0.001;
 
 /** A timer with a shorter interval than this means that a client is waiting for a response. */
@@ -37,7 +37,7 @@ const EPSILON_MS = 1e-6;
  */
 const DUE_TOLERANCE_MS = 2 * TIMER_MS_MIN;
 /** If a node always has more work, the event loop gets control again after this many turns. */
-const DUE_ROUNDS_MAX = 100;
+const DUE_TURNS_MAX = 100;
 
 interface PeriodicTimer {
   readonly callback: () => void;
@@ -141,8 +141,8 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * Sends the request of an external client. The request waits during {@link runFor}, and in an instant run until the clock is up
-   * to date.
+   * Sends the request of an external client. During {@link runFor}, the request is queued until that call ends. In an instant
+   * run, the request is queued until virtual time has caught up with real time.
    */
   admitRequest(send: () => void): void {
     if (!this.#isInstant && this.#mode !== 'untilDone') return send();
@@ -189,8 +189,8 @@ export class VirtualTime implements Clock {
   /** See `TimeControl.runFor`. */
   async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
     const wasRunning = this.#isInstant && this.#mode === 'running';
-    // In an instant run, nothing advances the clock after this call. Without the margin, a lease that is due at the last moment
-    // would not expire.
+    // In an instant run, nothing advances the clock after this call. `DUE_TOLERANCE_MS` is therefore added, so that a lease that
+    // is due at the last moment still expires.
     const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_TOLERANCE_MS : 0);
     this.#mode = 'untilDone';
     // Work that the caller has started but not awaited must begin now. Otherwise it would begin after the first slice, whose
@@ -267,9 +267,10 @@ export class VirtualTime implements Clock {
     this.#advance();
     const scheduler = this.#scheduler;
     const { stepCount } = scheduler;
-    // Real time must not decide which events come before a request, or stopped runs would not be repeatable.
+    // Due events run before the requests are sent. Otherwise real time would decide which events precede a request, and a run
+    // whose clock is stopped would not be repeatable.
     const runDueEvents = (): void => {
-      for (let i = 0; i < DUE_ROUNDS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_TOLERANCE_MS; i++)
+      for (let i = 0; i < DUE_TURNS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_TOLERANCE_MS; i++)
         scheduler.run(scheduler.nextMs);
     };
     runDueEvents();

@@ -95,7 +95,7 @@ export class FakeNode {
     const baseIndex = this.first - 1;
     const unchangedCount = this.#isFirstObservation ? baseIndex : Math.max(baseIndex, this.#countUnchangedEntries());
     const isTruncated = !this.#isFirstObservation && unchangedCount < this.#observedEntries.length;
-    const appended = this.entries
+    const appendedEntries = this.entries
       .slice(unchangedCount)
       .map(({ term, letter }, i) => ({ index: unchangedCount + i + 1, term, crc: letter.charCodeAt(0) }));
     this.#observedEntries = [...this.entries];
@@ -126,7 +126,7 @@ export class FakeNode {
       isAbstaining: this.isAbstaining,
       base: { index: baseIndex, term: this.baseTerm ?? this.#termAt(baseIndex) },
       truncatedAfter: isTruncated ? unchangedCount : undefined,
-      appended,
+      appendedEntries,
       snapshotIndex: this.snapshotIndex,
       stateHash:
         this.stateHash ??

@@ -108,10 +108,10 @@ describe('SimNode', () => {
     driver.startAsLeader();
     const writeResult = expectUp(driver.runTurn([createPutRequest('a', '1')]));
     expect(writeResult.replies).toMatchObject([{ id: 1, reply: { kind: 'done' } }]);
-    const { appended, raft, stateHash } = writeResult.observation;
-    expect(appended).toMatchObject([{ index: raft.last.index, term: raft.term }]);
+    const { appendedEntries, raft, stateHash } = writeResult.observation;
+    expect(appendedEntries).toMatchObject([{ index: raft.last.index, term: raft.term }]);
     const idle = expectUp(driver.runTurn());
-    expect(idle.observation).toMatchObject({ appended: [], truncatedAfter: undefined, stateHash });
+    expect(idle.observation).toMatchObject({ appendedEntries: [], truncatedAfter: undefined, stateHash });
     expect(extractFirstValue(expectUp(driver.runTurn([createGetRequest('a')])))).toBe('1');
   });
 
@@ -134,7 +134,9 @@ describe('SimNode', () => {
       .raft.last.index;
     driver.call({ kind: 'crash' });
     const { observation } = expectUp(driver.start());
-    expect(observation.appended.map(({ index }) => index)).toEqual(Array.from({ length: lastIndex }, (_, i) => i + 1));
+    expect(observation.appendedEntries.map(({ index }) => index)).toEqual(
+      Array.from({ length: lastIndex }, (_, i) => i + 1),
+    );
   });
 
   test('is empty after a wipe', () => {

@@ -28,7 +28,7 @@ function createLeader(
     base,
     isAbstaining: false,
     truncatedAfter: undefined,
-    appended: [],
+    appendedEntries: [],
     snapshotIndex: 0,
     stateHash: '',
   };

@@ -9,7 +9,7 @@ import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { type InitialState, compileHistory } from '../../../src/sim/linearizability/moves.ts';
 import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
 import { FailedConfigurations } from '../../../src/sim/linearizability/search-state.ts';
-import { type Suspect, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
+import { type CandidateOperation, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { measureMinCpuMs } from '../../support/work.ts';
@@ -137,7 +137,7 @@ describe('shrinking', () => {
   });
 });
 
-function checkSuspects(suspects: readonly Suspect[], initialState: InitialState): string {
+function checkSuspects(suspects: readonly CandidateOperation[], initialState: InitialState): string {
   const operations = suspects.map(({ weakened }) => weakened);
   return checkOperations(operations, { stepsMax: 1_000_000 }, initialState).kind;
 }
@@ -145,7 +145,7 @@ function checkSuspects(suspects: readonly Suspect[], initialState: InitialState)
 test('FailedConfigurations tells configurations apart even if their hashes are equal', () => {
   const values = Int32Array.of(1, 2);
   const cache = new FailedConfigurations(values, 4);
-  cache.setPlaced(3, true);
+  cache.setLinearized(3, true);
   cache.add(7, [0, 1], [3]);
   expect(cache.has(7, [0, 1])).toBe(true);
   expect(cache.has(7, [0])).toBe(false);
@@ -154,9 +154,9 @@ test('FailedConfigurations tells configurations apart even if their hashes are e
   values[1] = 3;
   expect(cache.has(7, [0, 1])).toBe(false);
   values[1] = 2;
-  cache.setPlaced(2, true);
+  cache.setLinearized(2, true);
   expect(cache.has(7, [0, 1])).toBe(true);
-  cache.setPlaced(3, false);
+  cache.setLinearized(3, false);
   expect(cache.has(7, [0, 1])).toBe(false);
 });
 

@@ -28,7 +28,7 @@ function recordAll(history: ClientHistory, operations: readonly Operation[]): vo
   const events = operations.flatMap((operation) => {
     const step = at(listSteps(operation.action), 0);
     let recording: ReturnType<ClientHistory['begin']> | undefined;
-    const begin = { at: operation.start, run: () => void (recording = history.begin('screen', step)) };
+    const begin = { at: operation.start, run: () => void (recording = history.begin('user', step)) };
     const end = {
       at: operation.end ?? operation.start + 1n,
       run: () => defined(recording, 'recording').end(operation.outcome, step),
@@ -51,7 +51,7 @@ describe('the verdict', () => {
   test('allows for a pending write to have taken effect', () => {
     const history = createHistory();
     recordAll(history, parseHistoryScript('1 set k red 0-1'));
-    const write = history.begin('screen', { kind: 'set', key: 'k', value: 'blue' });
+    const write = history.begin('user', { kind: 'set', key: 'k', value: 'blue' });
     recordAll(history, parseHistoryScript('1 get k blue 0-1 \n 1 get k blue 2-3'));
     expect(history.status.violation).toBeUndefined();
     write.end('fail', { kind: 'set', key: 'k', value: 'blue' });

@@ -32,7 +32,7 @@ const SWAPPED: ObservedStep = { kind: 'cas', key: 'k', expected: 'a', value: 'b'
 
 async function checkReplies(replies: readonly ObservedStep[]): Promise<HistoryStatus> {
   const history = new RevisionHistory(CLOCK);
-  for (const reply of replies) await history.record('screen', reply, () => Promise.resolve());
+  for (const reply of replies) await history.record('user', reply, () => Promise.resolve());
   return history.status;
 }
 

@@ -1,7 +1,8 @@
 /**
- * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and the invariants that they
- * depend on. The checker observes all messages, writes and turns, across crashes, and shares no code with the rules that it
- * checks. The cost of a check depends only on what has changed.
+ * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the paper, and the invariants that those
+ * properties depend on. The checker observes all messages, writes and turns, across crashes. (In a turn, a core handles a batch
+ * of inputs and produces one output.) The checker shares no code with the rules that it checks. The cost of a check depends only
+ * on what has changed.
  */
 import { at, defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
@@ -31,9 +32,11 @@ interface ObservedNode {
   /** For a leader, its term and the end of its log. */
   leaderLog: LogPrefix | undefined;
   /** For a leader, the match index of each peer, with the index at which that peer joined the cluster. */
-  readonly matches: Map<NodeId, { readonly match: LogIndex; readonly since: LogIndex }>;
+  readonly matches: Map<NodeId, { readonly match: LogIndex; readonly addedAtIndex: LogIndex }>;
   durableTerm: Term;
-  /** The log that the node last acknowledged. Its disk must keep that log while it follows the same leader. */
+  /**
+   * The log prefix that the node last acknowledged. The node's disk must keep that prefix while the node follows the same leader.
+   */
   ackedLog: LogPrefix | undefined;
 }
 
@@ -51,7 +54,7 @@ export class CoreChecker {
   readonly #nodes: readonly Replica[];
   readonly #observedNodes: readonly ObservedNode[];
   readonly #elections: ElectionChecker = new ElectionChecker();
-  /** The hash of the log up to each position that any log ever had. */
+  /** For each position (index and term) that any log ever had, the hash of the log up to that position. */
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
   readonly #committedEntries: CommittedEntry[] = [{ hash: 0, term: 0, proposalId: 0, commitTerm: 0 }];
@@ -101,8 +104,8 @@ export class CoreChecker {
   }
 
   /**
-   * Checks a message that a node has sent. The state on which the message depends must be durable, and a node votes once per
-   * term.
+   * Checks a message that a node has sent. The state on which the message depends must be durable, and a node may vote only once
+   * per term.
    */
   checkMessage(node: Replica, message: Message): void {
     if (message.kind === 'appendReply') this.#checkAck(node, message);
@@ -137,7 +140,8 @@ export class CoreChecker {
       const position = encodePosition(index, term);
       const knownHash = this.#hashes.get(position);
       if (knownHash === undefined) this.#hashes.set(position, hash);
-      else if (knownHash !== hash) fail('log matching', `two logs up to ${index}@${term} differ, as n${node.id} shows`);
+      else if (knownHash !== hash)
+        fail('log matching', `two logs up to ${index}@${term} differ, one of them on n${node.id}`);
       if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkConfigChange(node, index);
     }
     const { memoryLog } = node;
@@ -210,7 +214,7 @@ export class CoreChecker {
     const observedNode = this.#getObserved(node);
     const { hardState, log } = node.disk;
     if (hardState.term < log.lastTerm)
-      fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} before that term`);
+      fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} but a lower current term`);
     if (hardState.term < observedNode.durableTerm)
       fail(
         'monotonic state',
@@ -218,7 +222,7 @@ export class CoreChecker {
       );
     observedNode.durableTerm = hardState.term;
     if (lastKeptIndex < this.committedIndex) this.#checkDurable();
-    // Acknowledged entries stay while the node follows the same leader (§5.3).
+    // A node must keep the entries that it has acknowledged for as long as it follows the same leader (§5.3).
     const { ackedLog } = observedNode;
     if (ackedLog?.term !== hardState.term || log.baseIndex > ackedLog.index || node.disk.isIncomplete) return;
     if (log.hashAt(ackedLog.index) !== ackedLog.hash)
@@ -236,12 +240,12 @@ export class CoreChecker {
       fail('index order', `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`);
     // The index of a configuration is no longer known once its entry is compacted.
     const { configIndex } = node.memoryLog;
-    if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasFailed)
+    if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasDiskFailed)
       fail(
         'configuration safety',
-        `n${node.id} uses the members of entry ${status.configIndex}, but those of ${configIndex} are the newest in its log`,
+        `n${node.id} uses the configuration at index ${status.configIndex}, but the newest in its log is at ${configIndex}`,
       );
-    if (last.index !== node.memoryLog.lastIndex && !node.hasFailed)
+    if (last.index !== node.memoryLog.lastIndex && !node.hasDiskFailed)
       fail('index order', `the writes of n${node.id} do not describe its log`);
     node.commitIndex = commit;
     const observedNode = this.#getObserved(node);
@@ -254,15 +258,15 @@ export class CoreChecker {
   }
 
   /**
-   * Checks a leader that changes the membership. The previous change and an entry of the leader's own term must be committed (§6;
-   * Ongaro, raft-dev, July 2015).
+   * Checks a leader that changes the membership. Both the previous change and an entry of the leader's own term must already be
+   * committed (§6; Ongaro, raft-dev, July 2015).
    */
   #checkConfigChange(node: Replica, index: LogIndex): void {
     const { memoryLog, term } = node;
     const { commit } = node.core.status;
     const previousConfigIndex = memoryLog.findConfigIndexBefore(index);
     if (previousConfigIndex > commit)
-      fail('configuration safety', `n${node.id} has the members of ${previousConfigIndex} and of ${index} uncommitted`);
+      fail('configuration safety', `n${node.id} has uncommitted configurations at ${previousConfigIndex} and ${index}`);
     if (memoryLog.termAt(commit) !== term)
       fail(
         'configuration safety',
@@ -286,7 +290,7 @@ export class CoreChecker {
     if (hardState.term > term || (hardState.term === term && hardState.vote === candidate)) return;
     fail(
       'durable before reply',
-      `n${node.id} announces its vote for n${candidate} in term ${term}, but its disk has one for n${hardState.vote} in ${hardState.term}`,
+      `n${node.id} announces its vote for n${candidate} in term ${term}, but its disk has a vote for n${hardState.vote} in ${hardState.term}`,
     );
   }
 
@@ -296,7 +300,7 @@ export class CoreChecker {
     const diskHash = log.hashAt(match);
     const memoryHash = node.memoryLog.hashAt(match);
     const isCompacted = match < log.baseIndex;
-    // In a later term, the node may have truncated what it acknowledged in this one.
+    // If the node has moved to a later term, it may have truncated the entries that this message acknowledges.
     const isDifferentOnDisk = memoryHash !== undefined && memoryHash !== diskHash && node.term === term;
     if (hardState.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk)))
       fail(
@@ -306,7 +310,7 @@ export class CoreChecker {
     const leader = at(this.#nodes, message.to - 1);
     const leaderHash = leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
     if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash)
-      fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, and holds another log`);
+      fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, but their logs differ`);
     const observedNode = this.#getObserved(node);
     if (diskHash === undefined || (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match))
       return;
@@ -324,19 +328,21 @@ export class CoreChecker {
     observedNode.leaderLog = { term, index: memoryLog.lastIndex, hash: memoryLog.lastHash };
     for (const { id, match } of status.peers) {
       // The match index of a member that was removed and added again restarts at 0.
-      const since = memoryLog.config.since.get(id) ?? 0;
+      const addedAtIndex = memoryLog.config.since.get(id) ?? 0;
       const lastObserved = observedNode.matches.get(id);
-      const previousMatch = lastObserved === undefined || lastObserved.since !== since ? 0 : lastObserved.match;
+      const previousMatch =
+        lastObserved === undefined || lastObserved.addedAtIndex !== addedAtIndex ? 0 : lastObserved.match;
       const { disk } = at(this.#nodes, id - 1);
-      // The leader forgets the entries that a damaged follower reports as lost.
+      // The match index may decrease if the follower's disk is damaged, because the follower then reports that it has lost
+      // entries.
       if (match < previousMatch && !disk.isDamaged)
         fail('monotonic state', `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`);
-      if (match === lastObserved?.match && since === lastObserved.since) continue;
-      observedNode.matches.set(id, { match, since });
-      if (disk.hardState.term > term || match <= disk.log.baseIndex || since < disk.createdAtIndex) continue;
+      if (match === lastObserved?.match && addedAtIndex === lastObserved.addedAtIndex) continue;
+      observedNode.matches.set(id, { match, addedAtIndex });
+      if (disk.hardState.term > term || match <= disk.log.baseIndex || addedAtIndex < disk.createdAtIndex) continue;
       const leaderHash = memoryLog.hashAt(match);
       if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash)
-        fail('committed is durable', `n${node.id} believes that n${id} holds its entry ${match}`);
+        fail('committed is durable', `n${node.id} has match index ${match} for n${id}, whose disk lacks that entry`);
     }
   }
 

@@ -41,7 +41,7 @@ export class CoreCluster {
   readonly trace: ((line: string) => void) | undefined;
   /** The maximum time by which a timer fires late. */
   timerLateMs = 0;
-  /** The probability that the report of a finished sync is delayed until the next sync. */
+  /** The probability that a core is not told about a completed disk sync until the next sync completes. */
   lateReportChance = 0;
   readonly #implementation: ReturnType<MutantRegistry>;
   readonly #hooks: ScriptHooks | undefined;
@@ -50,7 +50,7 @@ export class CoreCluster {
 
   /**
    * @param implementation the Raft rules and safety hooks, one of which may be broken
-   * @param hooks the hooks of a script that delivers all messages itself
+   * @param hooks set if a script controls the run, in which case the script delivers all messages
    */
   constructor(
     plan: CorePlan,
@@ -125,7 +125,7 @@ export class CoreCluster {
     node.effectiveConfig = node.memoryLog.config;
     node.term = disk.hardState.term;
     node.commitIndex = position.index;
-    node.hasFailed = false;
+    node.hasDiskFailed = false;
     const nowMs = node.clock.read(this.time.nowMs);
     this.traceLine(() => `n${node.id} starts in term ${node.term}, its log ends at ${disk.log.lastIndex}`);
     const random = new Random(`${this.plan.name}/n${node.id}/${node.bootId}`);
@@ -176,8 +176,8 @@ export class CoreCluster {
   }
 
   /**
-   * Replaces the disk of a node with an empty one, and restarts the node, which then waits to be added. Does nothing and returns
-   * false unless the node's removal is committed.
+   * Replaces the disk of a node with an empty one, and restarts the node, which then waits to be added to the cluster. If the
+   * node's removal is not yet committed, this method does nothing and returns false.
    */
   wipe(node: Replica): boolean {
     const { leader, checker } = this;
@@ -191,7 +191,9 @@ export class CoreCluster {
     node.disk.realLog = this.#createLog(node);
     checker.recordWipe(node);
     this.network.clearRecent();
-    // A real node handles messages before requests, and accepts no message from a newly added member before their handshake.
+    // Drop the queued messages that the node sent before it was wiped. A real node could not confuse them with messages from the
+    // new member, because it handles queued messages before the request that adds the member, and then accepts no message from
+    // that member before the handshake.
     for (const other of this.nodes)
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
     this.start(node);
@@ -213,7 +215,7 @@ export class CoreCluster {
     this.#processInbox(node);
     if (node.raft === undefined) return;
     if (!runsTimersFirst) node.core.step(nowMs, { kind: 'tick' });
-    // This is needed even without input, because the timer may have produced output.
+    // Finish a turn even if there was no input, because the timer may have produced output.
     this.#finishTurn(node, false);
   }
 
@@ -245,7 +247,10 @@ export class CoreCluster {
     this.#deliver(node, { kind: 'transfer', id: this.registerRequest('transfer', node), to });
   }
 
-  /** Takes a snapshot of the applied state, and compacts the log, except for the last `trailingEntries` entries before it. */
+  /**
+   * Takes a snapshot of the applied state and compacts the log. The last `trailingEntries` entries that the snapshot covers stay
+   * in the log.
+   */
   compact(node: Replica, trailingEntries: number): void {
     if (!node.isPaused) this.compactAt(node, node.appliedIndex, trailingEntries);
   }
@@ -255,7 +260,7 @@ export class CoreCluster {
     const { disk } = node;
     const term = disk.log.termAt(index);
     // While the disk is full, a newer snapshot may be waiting for space.
-    if (node.raft === undefined || node.hasFailed || node.isDiskFull) return;
+    if (node.raft === undefined || node.hasDiskFailed || node.isDiskFull) return;
     if (index <= disk.snapshot.position.index || term === undefined || index < node.memoryLog.baseIndex) return;
     const hash = defined(disk.log.hashAt(index), 'hash of the applied log');
     const config = index === node.appliedIndex ? node.appliedConfig : node.core.log.configAt(index);
@@ -284,14 +289,14 @@ export class CoreCluster {
 
   /** Lets the timer of a node fire again. */
   unfreezeTimer(node: Replica): void {
-    node.isFrozen = false;
+    node.isTimerFrozen = false;
     this.#scheduleTimer(node);
   }
 
   /** Begins a sync of all pending writes of a node, if its disk works and is idle. */
   startSync(node: Replica): void {
     const { disk, syncSpeed } = node;
-    const isIdle = !node.isSyncing && !node.isDiskStalled && !node.hasFailed;
+    const isIdle = !node.isSyncing && !node.isDiskStalled && !node.hasDiskFailed;
     if (node.raft === undefined || !isIdle || disk.pendingCount === 0) return;
     node.isSyncing = true;
     const delayMs = syncSpeed.minMs + syncSpeed.spanMs * this.#random.ratio();
@@ -370,7 +375,7 @@ export class CoreCluster {
   #tick(node: Replica): void {
     if (this.time.nowMs < node.tickAtMs) return;
     node.tickAtMs = Infinity;
-    if (node.isPaused || node.isFrozen) return;
+    if (node.isPaused || node.isTimerFrozen) return;
     node.timerDelayFraction = this.#random.ratio();
     const nowMs = node.clock.read(this.time.nowMs);
     const { deadlineMs } = node.core;
@@ -390,7 +395,7 @@ export class CoreCluster {
     node.tickAtMs = this.#scheduleUnlessCrashed(node, delayMs + lateMs, () => this.#tick(node));
   }
 
-  /** Executes all output of a core, and checks its state if it may have changed. */
+  /** Executes all output of a core, and checks the core's state if that state may have changed. */
   #finishTurn(node: Replica, isFirstTurn: boolean): void {
     const raft = node.core;
     let hasChanged = isFirstTurn || node.mayHaveChanged;
@@ -488,7 +493,7 @@ export class CoreCluster {
     this.requests.recordOutcome(node.id, outcome, (index) => this.checker.getProposalId(index));
   }
 
-  /** Makes the pending writes durable, either at once or with a later sync. */
+  /** Makes the pending writes durable: immediately if the disk has no latency, and otherwise by starting a sync. */
   #persistPending(node: Replica): void {
     const isInstant = node.syncSpeed.minMs + node.syncSpeed.spanMs === 0;
     if (!isInstant || node.isSyncing || node.isDiskStalled || node.shouldFailNextSync || node.isPaused)
@@ -501,7 +506,7 @@ export class CoreCluster {
     node.isSyncing = false;
     if (node.isDiskStalled) return;
     if (node.shouldFailNextSync) {
-      node.hasFailed = true;
+      node.hasDiskFailed = true;
       node.shouldFailNextSync = false;
       node.disk.realLog?.failSync(node.disk.listPendingUpTo(seq));
       this.traceLine(() => `the disk of n${node.id} fails`);
@@ -509,7 +514,8 @@ export class CoreCluster {
     }
     const reports = this.#flush(node, seq);
     this.startSync(node);
-    // A delayed report arrives with the next one, or alone after a while.
+    // If the report of this sync is late, the report of the next sync covers it. If no further sync is running, the report is
+    // delivered after a delay.
     const isLate = this.lateReportChance > 0 && this.#random.chance(this.lateReportChance);
     for (const report of reports)
       if (report.kind !== 'persisted' || !isLate) this.#deliver(node, report);

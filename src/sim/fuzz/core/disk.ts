@@ -1,6 +1,6 @@
 /**
- * The model of a replica's disk: its durable state, and pending writes. A power cut keeps a random prefix of the pending writes.
- * No write is torn, and no durable data are lost.
+ * The model of a replica's disk: its durable state and its pending writes. A random prefix of the pending writes survives a power
+ * cut. A power cut never tears a write or loses durable data.
  */
 import { assert, defined } from '../../../lib/assert.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
@@ -21,7 +21,9 @@ export class ModelDisk {
   hardState: HardState = { term: 0, vote: 0, commit: 0 };
   snapshot: ModelSnapshot;
   log: ModelLog;
-  /** The real log, in runs that use one. It then decides what survives a power cut. */
+  /**
+   * The production log store on a simulated file system, in runs that use it. If it is set, it decides what survives a power cut.
+   */
   realLog: RealLog | undefined;
   /** The sequence number of the newest write. */
   submittedSeq = 0;
@@ -37,8 +39,8 @@ export class ModelDisk {
   #damage: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
   #pendingWrites: PendingWrite[] = [];
   /**
-   * The first uncommitted index at the time when this disk replaced a lost one, or 0 for the node's first disk. A membership
-   * entry before this index refers to an earlier disk.
+   * If this disk replaced a wiped disk, this is the first index that was uncommitted at that time. It is 0 for the node's first
+   * disk. A configuration entry that added the node before this index refers to the node with an earlier disk.
    */
   readonly createdAtIndex: LogIndex;
 

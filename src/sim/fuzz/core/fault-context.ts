@@ -20,7 +20,7 @@ export class FaultContext {
     this.#schedule = schedule;
   }
 
-  /** The unit of time of a run: its election timeout. */
+  /** The election timeout, which is the unit for the durations of faults. */
   get unitMs(): number {
     return this.cluster.plan.raft.electionMs;
   }
@@ -60,7 +60,7 @@ export class FaultContext {
     return Math.round(durationMs);
   }
 
-  /** Picks all links, the links of one node in both directions or in one, or a single link. */
+  /** Picks one of these sets at random: all links, the links of one node (incoming, outgoing or both), or a single link. */
   pickLinks(): { readonly links: readonly CoreLink[]; readonly linksText: string } {
     const allLinks = this.cluster.network.links;
     const { id } = this.pickVictim();

@@ -17,7 +17,7 @@ const LINK_MIN_MS = 0.2;
 const LINK_SPAN_MS = 1;
 const HEALTHY_SYNC_SPEED = { minMs: 0.2, spanMs: 0.8 };
 /** The time limit for replicating an entry that is sent on its own. It covers the append, the sync and the response. */
-const ENTRY_MS = 5;
+const REPLICATION_MS_PER_ENTRY = 5;
 
 /**
  * Ends all faults and waits for the cluster to recover.
@@ -48,7 +48,7 @@ function endFaults(cluster: CoreCluster, random: Random): void {
     node.shouldFailNextSync = false;
     node.disk.realLog?.setFreeSpace(Infinity);
     cluster.resume(node, false);
-    if (node.hasFailed) cluster.crash(node, random.int(0, node.disk.pendingCount));
+    if (node.hasDiskFailed) cluster.crash(node, random.int(0, node.disk.pendingCount));
     cluster.startSync(node);
   }
 }
@@ -57,7 +57,7 @@ function endFaults(cluster: CoreCluster, random: Random): void {
 function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config]);
-  // A learner may become a voter by an acknowledgement that it sent just before it crashed.
+  // A learner that is down may still be promoted to voter, because of an acknowledgement that it sent just before it crashed.
   const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(({ voters }) => voters.length > 0);
   const downNodes = new Set<Replica>();
   for (let tries = nodes.length; tries > 0; tries--) {
@@ -107,7 +107,8 @@ function checkRequests(cluster: CoreCluster): void {
   const { counts } = cluster.requests;
   const targetCount = counts.ok + REQUEST_COUNT;
   const limitMs =
-    computeElectionLimitMs(cluster) + (cluster.checker.committedIndex + counts.open + REQUEST_COUNT) * ENTRY_MS;
+    computeElectionLimitMs(cluster) +
+    (cluster.checker.committedIndex + counts.open + REQUEST_COUNT) * REPLICATION_MS_PER_ENTRY;
   const describeFailure = (): string => `${targetCount - counts.ok} of ${REQUEST_COUNT} requests unanswered`;
   runUntil(cluster, limitMs, describeFailure, () => {
     const remainingCount = targetCount - counts.ok;
@@ -122,7 +123,8 @@ function checkRequests(cluster: CoreCluster): void {
 
 function awaitConvergence(cluster: CoreCluster): void {
   const lastIndexMax = cluster.nodes.reduce((max, node) => Math.max(max, node.memoryLog.lastIndex), 0);
-  const limitMs = computeElectionLimitMs(cluster) + lastIndexMax * ENTRY_MS + cluster.plan.transferMs * 4;
+  const limitMs =
+    computeElectionLimitMs(cluster) + lastIndexMax * REPLICATION_MS_PER_ENTRY + cluster.plan.transferMs * 4;
   runUntil(
     cluster,
     limitMs,
@@ -152,7 +154,7 @@ function runUntil(cluster: CoreCluster, limitMs: number, describeFailure: () => 
     if (cluster.time.nowMs >= endMs)
       fail(
         'liveness',
-        `${describeFailure()} for ${Math.round(limitMs)} ms after the repair: ${describeCluster(cluster)}`,
+        `${describeFailure()} for ${Math.round(limitMs)} ms after all faults ended: ${describeCluster(cluster)}`,
       );
     const untilMs = cluster.time.nowMs + stepMs;
     while (cluster.time.runNext(untilMs));

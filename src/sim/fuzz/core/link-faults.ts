@@ -1,4 +1,4 @@
-/** Network faults: links that lose, duplicate, delay, hold or cut messages, and replays of old messages. */
+/** Network faults: links that are cut or that lose, duplicate, delay or hold back messages, and replays of old messages. */
 import type { Role } from '../../../raft/messages.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import { type InjectFault, type FaultContext } from './fault-context.ts';
@@ -40,6 +40,7 @@ type TransientFault =
   | 'replay'
   | 'replay on role change'
   | 'lower conflict hints';
+/** Faults that last for the whole run. `low conflict hints` is the lasting version of `lower conflict hints`. */
 type LastingFault = 'lossy links' | 'duplicating links' | 'slow links' | 'low conflict hints';
 
 export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectFault>> = {
@@ -137,9 +138,13 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
 };
 
 /** Makes some links lose, duplicate or delay more messages for a while. */
-function degradeLinks(fault: FaultContext, field: 'loss' | 'duplication' | 'spanMs', generate: () => number): string {
+function degradeLinks(
+  fault: FaultContext,
+  field: 'loss' | 'duplication' | 'spanMs',
+  generateAmount: () => number,
+): string {
   const { links, linksText } = fault.pickLinks();
-  const amount = generate();
+  const amount = generateAmount();
   const durationMs = fault.changeLinks(links, fault.pickDurationMs(10), (link, delta) => {
     link[field] = Math.max(0, link[field] + delta * amount);
   });
@@ -148,6 +153,7 @@ function degradeLinks(fault: FaultContext, field: 'loss' | 'duplication' | 'span
   return `${verbs[field]} ${amountText} on ${linksText} for ${durationMs} ms`;
 }
 
+/** Cuts and restores the links `count` times, once per interval. */
 function flap(fault: FaultContext, links: readonly CoreLink[], intervalMs: number, count: number): void {
   if (count <= 0) return;
   fault.changeLinks(links, intervalMs * fault.random.ratio(), (link, delta) => link.cut(delta));

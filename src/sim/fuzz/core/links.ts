@@ -1,6 +1,6 @@
 /**
- * The network between replicas. Each link has its own faults, which are reference-counted so that they can overlap. The last
- * messages of each kind are kept for replays.
+ * The network between replicas. Each link has its own faults, which are reference-counted so that they can overlap. The most
+ * recent messages of each kind are kept, so that faults can replay them.
  */
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -17,7 +17,9 @@ const MESSAGE_GAP_MS = 0.001;
 
 export type MessageKind = Message['kind'];
 
-/** The faults of one directed link. Each fault adds an amount to a field, and subtracts it again when it ends. */
+/**
+ * One directed link. A fault adds an amount to one of the link's fields when it begins, and subtracts that amount when it ends.
+ */
 export class CoreLink {
   readonly from: NodeId;
   readonly to: NodeId;
@@ -122,7 +124,7 @@ export class CoreNetwork {
     return at(this.#linkMatrix, (from - 1) * this.#nodes.length + to - 1);
   }
 
-  /** Returns the last messages of a kind, delivered or not, oldest first. */
+  /** Returns the most recent messages of a kind, whether or not they were delivered, oldest first. */
   listRecent(kind: MessageKind): readonly Message[] {
     const recentMessages = this.#recentMessages.get(kind);
     return recentMessages === undefined
@@ -187,14 +189,17 @@ export class CoreNetwork {
     recentMessages.next = (recentMessages.next + 1) % RECENT_MAX;
   }
 
-  /** Lowers the hint of a rejection, unless the hint reports how much of a damaged log is left. */
+  /**
+   * Sometimes lowers the conflict hint of an append rejection. The hint of a follower that has lost entries is never lowered,
+   * because it reports how much of the log is left.
+   */
   #withLowerHint(message: Message, { random }: CoreLink): Message {
     if (message.kind !== 'appendReject' || message.hasLostEntries === true) return message;
     if (!random.chance(this.lowerHintChance)) return message;
-    const memory = this.#nodes[message.from - 1]?.memoryLog;
-    if (memory === undefined) return message;
-    const index = random.int(memory.baseIndex, Math.max(memory.baseIndex, message.hint.index));
-    const term = memory.termAt(index);
+    const memoryLog = this.#nodes[message.from - 1]?.memoryLog;
+    if (memoryLog === undefined) return message;
+    const index = random.int(memoryLog.baseIndex, Math.max(memoryLog.baseIndex, message.hint.index));
+    const term = memoryLog.termAt(index);
     if (term === undefined || index >= message.hint.index) return message;
     return { ...message, hint: { index, term } };
   }

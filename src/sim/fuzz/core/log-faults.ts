@@ -1,4 +1,4 @@
-/** Faults for real logs: full disks, and conflicting entries that arrive in the same turn as a snapshot. */
+/** Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn as a snapshot. */
 import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
 import type { Watcher } from './observers.ts';
@@ -19,8 +19,8 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
     return `fill the disks of ${formatNodes(nodes)} for ${Math.round(durationMs)} ms`;
   },
   /**
-   * In one turn, a node receives entries that replace others on its disk, and a snapshot that ends at one of the new entries. A
-   * leader sends both if it commits and compacts those entries just after sending them.
+   * In one turn, a node receives new entries that overwrite entries on its disk, and a snapshot that ends at one of the new
+   * entries. This happens if a leader commits and compacts the new entries just after sending them.
    */
   'early snapshot': (fault) => {
     const { cluster } = fault;
@@ -51,8 +51,9 @@ function isReplacingEntries({ entries }: Append, { disk }: Replica): boolean {
 }
 
 /**
- * Returns two inputs: the append as it was before its entries were committed, extended to all entries so far, and a snapshot that
- * ends before the last of them. Returns no inputs while too few entries are committed.
+ * Returns two inputs for the receiver of `message`. The first is the append, extended to include all committed entries, but with
+ * a commit index from before those entries. The second is a snapshot that ends at one of the entries, but not at the last.
+ * Returns no inputs if too few entries are committed for such a snapshot.
  */
 function buildAppendAndSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
   const { prev, from, term } = message;

@@ -1,6 +1,6 @@
 /**
- * A log with a rolling hash at each position, so that logs are compared in one step. It is used by the disk models, and for the
- * checker's copies of the cores' logs.
+ * A log with a rolling hash at each index, so that two logs can be compared in constant time. It is used by the disk models, and
+ * for the checker's copies of the cores' logs. The base of a log is its last compacted index.
  */
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { crc32 } from '../../../lib/crc32.ts';
@@ -48,7 +48,7 @@ export function decodeProposalId(entry: Entry): number {
 
 export class ModelLog {
   baseTerm: Term = 0;
-  /** The configuration at the base, and all later ones. */
+  /** The configuration in effect at `baseIndex`, followed by all later configurations. */
   #configs: IndexedConfig[];
   #entries: Entry[] = [];
   #hashes: LogHashes = new LogHashes();

@@ -95,7 +95,7 @@ export const NODE_FAULTS: Readonly<
     node.shouldFailNextSync = node.raft !== undefined;
     fault.after(fault.pickDurationMs(10), () => {
       node.shouldFailNextSync = false;
-      if (node.hasFailed) crash(fault, node);
+      if (node.hasDiskFailed) crash(fault, node);
     });
     return `fail the next sync of n${node.id}`;
   },
@@ -171,9 +171,7 @@ export const NODE_FAULTS: Readonly<
   },
 };
 
-/**
- * Crashes a node, which keeps a random number of its pending writes, and restarts it later. Returns the downtime in milliseconds.
- */
+/** Crashes a node and restarts it later. A random number of its pending writes survive. Returns the downtime in milliseconds. */
 function crash(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
   cluster.crash(node, random.chance(0.6) ? 0 : random.int(0, node.disk.pendingCount));
@@ -190,7 +188,10 @@ function restartLater(fault: FaultContext, node: Replica): number {
   return downMs;
 }
 
-/** Crashes a node right after a certain message or event, while writes are pending. The fault may trigger several times. */
+/**
+ * Crashes a node right after it outputs a randomly chosen kind of message or event, while its writes are still pending. The fault
+ * may trigger several times.
+ */
 function crashOnTrigger(fault: FaultContext): string {
   const { random, cluster } = fault;
   const target = random.chance(0.5) ? undefined : fault.pickVictim();
@@ -233,7 +234,7 @@ function churnMembers(fault: FaultContext): string | undefined {
   return text;
 }
 
-/** Partitions a node as soon as it has applied one of the first configurations in the log. */
+/** Partitions a node that is catching up, as soon as it reaches one of the first three configurations in the log. */
 function isolateAtOldConfig(fault: FaultContext, node: Replica): void {
   const { network, watchers } = fault.cluster;
   const links = network.links.filter(({ from, to }) => from === node.id || to === node.id);

@@ -11,7 +11,10 @@ export interface Watcher {
   readonly onEvent: (node: Replica, event: Event) => boolean;
 }
 
-/** The hooks of a script, which delivers all messages itself. */
+/**
+ * The hooks by which a script observes and controls the cluster. The script delivers all messages, in place of the simulated
+ * network.
+ */
 export interface ScriptHooks {
   /** Called before the first start of a node, to prepare its disk and clock. */
   prepare(node: Replica): void;

@@ -1,6 +1,6 @@
 /**
- * Generates the plan of a run from its seed: its size, all settings, the kinds of faults (swarm testing, Groce et al., 2012)
- * and their times. Only the details of a fault are generated later, from a random stream of its own.
+ * Generates the plan of a run from its seed: the cluster size, all settings, the kinds of faults (swarm testing, Groce et al.,
+ * 2012) and the times of the faults. Only the details of each fault are generated later, from a separate random stream per fault.
  */
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -22,7 +22,7 @@ const LASTING_FAULTS = [
   'late sync reports',
 ] as const;
 
-/** Faults that end after a while. Their order determines the run of every seed. */
+/** Faults that end after a while. Reordering this list would change the run of every known seed. */
 const TRANSIENT_FAULTS = [
   'crash',
   'crash all',
@@ -50,7 +50,9 @@ const TRANSIENT_FAULTS = [
   'transfer',
 ] as const;
 
-/** In some runs, the membership changes all the time (the `member churn` fault). Those runs also have a few of these faults. */
+/**
+ * In some runs, the membership changes all the time (the `member churn` fault). Such runs also have a few faults from this list.
+ */
 const CHURN_FAULTS = [
   'crash',
   'crash on trigger',
@@ -66,7 +68,7 @@ const CHURN_FAULTS = [
  * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few long
  * ones.
  */
-const CHURN_TIMEOUTS = 40;
+const CHURN_RUN_TIMEOUTS = 40;
 
 /** The additional faults of runs with real logs. */
 const REAL_LOG_FAULTS = ['crash', 'crash', 'crash all', 'full disk', 'full disk', 'early snapshot', 'compact'] as const;
@@ -108,7 +110,7 @@ export interface CorePlan {
   readonly linkMinMs: number;
   readonly linkSpanMs: number;
   readonly sync: SyncSpeed;
-  /** The segment size of the real log. If it is undefined, the run uses the model of the log. */
+  /** The segment size of the production log store. If it is undefined, the run uses only the model of the log. */
   readonly segmentBytesMax?: number;
   /** The longest duration of a snapshot transfer, and the probability that a transfer fails. */
   readonly transferMs: number;
@@ -116,6 +118,7 @@ export interface CorePlan {
   readonly clientCount: number;
   /** The mean pause of a client between two requests. */
   readonly thinkMs: number;
+  /** The fraction of requests that are reads. */
   readonly readShare: number;
   readonly payloadBytesMax: number;
   /** The probability that a new leader receives a request right after its election. */
@@ -132,7 +135,7 @@ const FAULTS_MAX = 200;
 /** The minimum interval between two scenarios, in election timeouts. Most scenarios have ended by then. */
 const SCENARIO_GAP_TIMEOUTS = 2.5;
 
-/** Generates the plan of a run with the real log, which writes more to the disk. */
+/** Generates the plan of a run that uses `RealLog`. Such a run has more disk faults, and usually more snapshots. */
 export function generateLogPlan(seed: number): CorePlan {
   const plan = generateCorePlan(seed, `log/${seed}`);
   const { name, raft, faultPhaseMs } = plan;
@@ -157,13 +160,14 @@ export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan 
   const churnRandom = new Random(`${name}/turnover`);
   const hasChurn = churnRandom.chance(0.15);
   const defaultVoterCount = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
-  // A single initial member is a majority by itself in the first configuration of every log.
+  // Prefer a single initial member. The first configuration of every log then has a majority of one node, which exposes bugs in
+  // nodes that act on an outdated configuration.
   const voterCount = hasChurn && churnRandom.chance(0.6) ? 1 : defaultVoterCount;
   const defaultNodeCount = random.chance(0.6) ? voterCount : Math.min(8, voterCount + random.int(1, 3));
   const nodeCount = hasChurn ? Math.min(8, voterCount + 3) : defaultNodeCount;
   const isOrdered = random.chance(0.5);
   const settings = generateCoreSettings(random, nodeCount, isOrdered);
-  // New members receive the log entry by entry, so that they can be stopped at any entry.
+  // With membership churn, each append carries one entry, so that a partition can stop a new member's catch-up at any entry.
   const raft = hasChurn
     ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
@@ -193,7 +197,7 @@ export function generateCorePlan(seed: number, name = `core/${seed}`): CorePlan 
     payloadBytesMax: random.pick([4, 20, 20, 300]),
     newLeaderRequestChance: random.chance(0.5) ? 0 : random.ratio(),
     staleLeaderChance: random.ratio(),
-    faultPhaseMs: hasChurn ? CHURN_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
+    faultPhaseMs: hasChurn ? CHURN_RUN_TIMEOUTS * raft.electionMs : FAULT_PHASE_MS,
     faults: hasChurn
       ? generateChurn(churnRandom, raft.electionMs)
       : generateFaults(random.fork('disturbances'), raft.electionMs, nodeCount > 1),
@@ -212,7 +216,7 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
     electionMs,
     heartbeatMs: Math.min(electionMs / 2, Math.max(electionMsMin / 2, electionMs / heartbeatsPerTimeout)),
     appendBytesMax,
-    // If messages are reordered, a large window of small appends is sent again and again.
+    // If messages are reordered, a large window of small appends would be resent again and again, so the window stays small.
     inflightMessagesMax: hasSmallWindow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
     inflightBytesMax: hasSmallWindow ? random.pick([1, 100, 1000, 8_388_608]) : 8_388_608,
     uncommittedBytesMax: random.chance(0.2) ? random.pick([1, 100, 500]) : 67_108_864,
@@ -281,7 +285,7 @@ function generateChurn(random: Random, electionMs: number): readonly PlannedFaul
   const faults: PlannedFault<CoreFaultKind>[] = [];
   const gapMs = electionMs * random.pick([0.3, 1, 2]);
   let atMs = 2 * electionMs;
-  while (atMs < CHURN_TIMEOUTS * electionMs) {
+  while (atMs < CHURN_RUN_TIMEOUTS * electionMs) {
     const kind = random.chance(0.4) ? random.pick(CHURN_FAULTS) : 'member churn';
     faults.push({ number: faults.length + 1, atMs, kind });
     atMs += gapMs * 3 * random.ratio() ** 2;

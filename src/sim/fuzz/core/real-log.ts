@@ -1,6 +1,7 @@
 /**
- * The real log of a replica (node/log-store.ts) on a simulated disk. The disk may be full, and its power may be cut during any
- * file system call. Checkpoints are simplified: a checkpoint is only a log position, and becomes durable immediately.
+ * Runs the production log store (node/log-store.ts) of a replica on a simulated disk. The disk may be full, and its power may be
+ * cut during any file system call. Checkpoints are simplified: a checkpoint is only a log position, and becomes durable
+ * immediately.
  */
 import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
@@ -91,7 +92,7 @@ export class RealLog {
     }
   }
 
-  /** Cuts the power in a random call while `writes` are in progress, and opens the log again. */
+  /** Cuts the power during a random file system call while `writes` are in progress, and opens the log again. */
   cutPower(writes: readonly Write[]): void {
     this.#runUntilPowerCut(CALLS_PER_WRITE * (writes.length + 1), () => {
       if (this.#store.hasFailed) return;

@@ -67,7 +67,7 @@ export function adoptLog(node: Replica, realLog: RealLog, checker: CoreChecker):
     );
   const { term, vote } = disk.hardState;
   if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote))
-    fail('monotonic state', `${description}: it was in term ${term} and had voted for n${vote}`);
+    fail('monotonic state', `${description}: before the cut it was in term ${term} and had voted for n${vote}`);
   const lastUnchangedIndex = Math.min(
     disk.log.lastIndex,
     ...pendingWrites.map(({ write }) => findLastUnchangedIndex(write)),

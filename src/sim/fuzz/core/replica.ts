@@ -27,8 +27,9 @@ interface PendingApply {
 
 export class Replica {
   readonly id: NodeId;
-  /** The number of times that the node has started. */
+  /** Identifies the current boot. It is the number of times that the node has started. */
   bootId = 0;
+  /** The Raft core, or undefined while the node is down. */
   raft: Raft | undefined;
   /** A copy of the core's log, rebuilt from its writes. */
   memoryLog: ModelLog;
@@ -46,7 +47,7 @@ export class Replica {
   effectiveConfig: Config;
   /** The configuration in effect at `appliedIndex`. */
   appliedConfig: Config;
-  /** The snapshots and entries that cannot be applied until the write with their sequence number `seq` is durable. */
+  /** Snapshots and entries that wait to be applied. Each waits until the disk write with sequence number `seq` is durable. */
   pendingApplies: PendingApply[] = [];
   /** The sequence number of the last write that was reported to the core as durable. */
   persistedSeq = 0;
@@ -59,7 +60,7 @@ export class Replica {
   isTurnScheduled = false;
   isPaused = false;
   /** Whether the node's timer is stopped. The node still handles input. */
-  isFrozen = false;
+  isTimerFrozen = false;
   /** The time at which the node's timer is due, on the simulation's clock rather than the node's. */
   tickAtMs: number = Infinity;
   /** The delay of the next timer, as a fraction of the maximum delay. */
@@ -68,7 +69,7 @@ export class Replica {
   /** Whether the node's syncs hang. */
   isDiskStalled = false;
   shouldFailNextSync = false;
-  hasFailed = false;
+  hasDiskFailed = false;
   /** Whether the disk is full, so that writes have to wait. */
   isDiskFull = false;
   syncSpeed: SyncSpeed = { minMs: 0, spanMs: 0 };
@@ -101,7 +102,7 @@ export class Replica {
     this.persistedSeq = 0;
     this.isTurnScheduled = false;
     this.isPaused = false;
-    this.isFrozen = false;
+    this.isTimerFrozen = false;
     this.isSyncing = false;
     this.shouldFailNextSync = false;
     this.isDiskFull = false;
@@ -112,6 +113,7 @@ export class Replica {
     return this.raft?.status;
   }
 
+  /** The same as `raft`, but throws if the node is down. */
   get core(): Raft {
     return defined(this.raft, 'a running core');
   }
@@ -119,7 +121,7 @@ export class Replica {
 
 /**
  * Returns whether the first node rejects the handshake of the second. A member that has rejoined with a new disk is rejected
- * until one of the two nodes has the log entry that added the member again.
+ * until one of the two nodes has the log entry that re-added the member.
  */
 export function shouldReject({ memoryLog: { config } }: Replica, { id, disk, memoryLog: peerLog }: Replica): boolean {
   const joinIndex = config.since.get(id) ?? 0;

@@ -78,7 +78,7 @@ export class RequestTracker {
     if (!outcome.ok) {
       this.end(outcome.id, isDefiniteRejection(outcome.reason) ? 'failed' : 'unknown');
       if (request.state === 'failed' && request.index > 0)
-        fail('correct outcome', `request ${request.id} was refused and is committed at ${request.index}`);
+        fail('correct outcome', `request ${request.id} was rejected but is committed at ${request.index}`);
       return;
     }
     this.end(outcome.id, 'ok');
@@ -92,13 +92,15 @@ export class RequestTracker {
       );
   }
 
-  /** Records that a proposal was committed. The leader that committed it need not be the one that received it. */
+  /**
+   * Records that a proposal was committed. The leader that committed the proposal may differ from the leader that received it.
+   */
   recordCommit(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#requests.length, 'An unknown proposal is committed');
     const request = this.get(id);
     if (request.index !== 0)
       fail('correct outcome', `request ${id} is committed at ${request.index} and again at ${index}`);
-    if (request.state === 'failed') fail('correct outcome', `request ${id} was refused and is committed at ${index}`);
+    if (request.state === 'failed') fail('correct outcome', `request ${id} was rejected but is committed at ${index}`);
     request.index = index;
   }
 

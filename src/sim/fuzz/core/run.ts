@@ -25,7 +25,7 @@ const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
 export const runCore: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
   runPlan(generateCorePlan(options.seed), options, mutants);
 
-/** Runs one seed of the profile `log`, which is like `core` but uses the real log on simulated disks. */
+/** Runs one seed of the profile `log`, which is like `core` but uses the production log store on simulated disks. */
 export const runLog: RunSeed = (options: RunOptions, mutants: MutantRegistry): RunResult =>
   runPlan(generateLogPlan(options.seed), options, mutants);
 

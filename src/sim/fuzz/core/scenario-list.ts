@@ -1,21 +1,21 @@
 /**
- * Scenarios are sequences of events that are known to break incorrect implementations. A scenario is a list of moves, separated
+ * Scenarios are sequences of events that are known to break incorrect implementations. A scenario is a list of steps, separated
  * by commas or line breaks:
  *
- * - `elect a`: a campaigns until it wins.
+ * - `elect a`: node a campaigns until it wins.
  * - `wait 0.4`: about 0.4 election timeouts pass.
  * - `propose a 2`, `read a`: clients send two writes, or one read, to a.
  * - `transfer a b`: an operator transfers leadership from a to b.
  * - `isolate a`, `only a b c`: a is connected to no node, or only to b and c, until `join a`.
  * - `hold a`: messages to a are held back until `release a`.
  * - `dropTo a vote`, `dropFrom a vote`: messages of this kind to a, or from a, are lost until `stopDropping a`.
- * - `crash a`, `start a`, `pause a`, `resume a`, `compact a`: a does what the verb says.
+ * - `crash a`, `start a`, `pause a`, `resume a`, `compact a`: node a crashes, starts, pauses, resumes or compacts its log.
  * - `stallDisk a`: the syncs of a hang until `resumeDisk a`.
  * - `slowClock a`, `fastClock a`: the clock of a runs as slowly, or as fast, as the drift limit allows.
  * - `replay vote`: some old messages of this kind are delivered again.
  * - `heal`: undoes all link faults, pauses and disk stalls of this scenario.
  *
- * The voters, in a random order, are called a, b, c and so on, and z is the last one. `c+` repeats the move for c and for every
+ * The voters, in a random order, are called a, b, c and so on, and z is the last one. `c+` repeats the step for c and for every
  * later voter. `leader` is the current leader.
  */
 import { assert } from '../../../lib/assert.ts';
@@ -26,15 +26,15 @@ export type NodeRef = number | 'leader';
 
 const MESSAGE_KINDS = ['append', 'appendReply', 'heartbeat', 'vote', 'voteReply', 'timeoutNow'] as const;
 
-export interface Move {
+export interface ScenarioStep {
   readonly verb: string;
-  /** The node that the move affects, if any. */
+  /** The node that the step affects, if any. */
   readonly target: NodeRef | undefined;
   /** A count, or a duration in election timeouts. */
   readonly amount: number;
-  /** The nodes that the move names after its target, such as b in `transfer a b`. */
+  /** The nodes that the step names after its target, such as b in `transfer a b`. */
   readonly otherNodes: readonly NodeRef[];
-  /** The kind of message that the move affects. */
+  /** The kind of message that the step affects. */
   readonly messageKind: MessageKind;
 }
 
@@ -42,23 +42,23 @@ export interface Scenario {
   readonly name: string;
   /** Whether the scenario tests lease reads. Such scenarios are played only in runs in which lease reads are enabled. */
   readonly isForLeases?: true;
-  /** The moves as text, or a function that builds the text for a given number of voters. */
-  readonly moves: string | ((voterCount: number) => string);
+  /** The steps as text, or a function that builds the text for a given number of voters. */
+  readonly steps: string | ((voterCount: number) => string);
 }
 
 /** Caches parsed scenarios by name and number of voters, because each scenario is played many times. */
-const PARSED_SCENARIOS: Map<string, readonly Move[]> = new Map();
+const PARSED_SCENARIOS: Map<string, readonly ScenarioStep[]> = new Map();
 
-/** Returns the parsed moves of a scenario. */
-export function getMoves(scenario: Scenario, voterCount: number): readonly Move[] {
+/** Returns the parsed steps of a scenario. */
+export function getSteps(scenario: Scenario, voterCount: number): readonly ScenarioStep[] {
   const cacheKey = `${scenario.name} ${voterCount}`;
-  const moves = PARSED_SCENARIOS.get(cacheKey) ?? parseScenario(scenario, voterCount);
-  PARSED_SCENARIOS.set(cacheKey, moves);
-  return moves;
+  const steps = PARSED_SCENARIOS.get(cacheKey) ?? parseScenario(scenario, voterCount);
+  PARSED_SCENARIOS.set(cacheKey, steps);
+  return steps;
 }
 
-function parseScenario({ moves }: Scenario, voterCount: number): readonly Move[] {
-  const text = typeof moves === 'string' ? moves : moves(voterCount);
+function parseScenario({ steps }: Scenario, voterCount: number): readonly ScenarioStep[] {
+  const text = typeof steps === 'string' ? steps : steps(voterCount);
   return text.split(/[,\n]/).flatMap((phrase) => {
     const [verb = '', ...tokens] = phrase.trim().split(' ');
     const nodeGroups = tokens.map((token) => parseNodes(token, voterCount)).filter((each) => each !== undefined);
@@ -89,43 +89,43 @@ export const SCENARIOS: readonly Scenario[] = [
     // Figure 8 of the paper: an entry from an earlier term reaches a majority, while another node has a conflicting entry from a
     // later term.
     name: 'figure 8',
-    moves: `elect a, wait 0.4, isolate a, propose a 2, dropFrom z append, elect z, wait 1.7, propose z, wait 0.2, crash z
+    steps: `elect a, wait 0.4, isolate a, propose a 2, dropFrom z append, elect z, wait 1.7, propose z, wait 0.2, crash z
       join a, elect a, wait 1.7, crash a, start z, heal, elect z, wait 0.6, start a`,
   },
   {
     // Several candidates compete in one term, with late and duplicated votes.
     name: 'split vote',
-    moves: `pause leader, wait 1.2, elect a, elect b, elect z, replay voteReply, wait 0.2, replay voteReply
+    steps: `pause leader, wait 1.2, elect a, elect b, elect z, replay voteReply, wait 0.2, replay voteReply
       heal, wait 0.5`,
   },
   {
     // A node receives no heartbeats, and campaigns again and again.
     name: 'disruptive server',
-    moves: `dropTo a heartbeat append, wait 3, propose leader, wait 1, heal, wait 0.3, elect a, wait 1`,
+    steps: `dropTo a heartbeat append, wait 3, propose leader, wait 1, heal, wait 0.3, elect a, wait 1`,
   },
   {
     // The same node leads twice, with another leader in between, and its old messages arrive late.
     name: 'aba append',
-    moves: `elect a, wait 0.4, hold b, propose a 3, wait 0.2, isolate a, elect z, wait 0.8
+    steps: `elect a, wait 0.4, hold b, propose a 3, wait 0.2, isolate a, elect z, wait 0.8
       propose leader 2, wait 0.3, join a, wait 0.3, elect a, release b, wait 0.4
       replay append, replay appendReply, wait 0.4, heal`,
   },
   {
     // A node that missed committed entries campaigns while the nodes that have them are busy.
     name: 'lagging candidate',
-    moves: `isolate a, propose leader 4, wait 0.5, pause leader, join a, wait 1.1
+    steps: `isolate a, propose leader 4, wait 0.5, pause leader, join a, wait 1.1
       elect a, wait 0.5, elect a, wait 0.5, heal`,
   },
   {
     // A leader is paused during an election, and receives requests when it resumes.
     name: 'paused leader',
-    moves: `propose leader, pause leader, wait 2.2, propose leader 2, wait 0.3, read a, read b, read c, heal, wait 0.3`,
+    steps: `propose leader, pause leader, wait 2.2, propose leader 2, wait 0.3, read a, read b, read c, heal, wait 0.3`,
   },
   {
     // A leader is paused with responses in flight. It receives a read when it resumes, and handles the old responses before newer
     // messages.
     name: 'late responses',
-    moves: `elect a, wait 0.4, hold a, wait 0.3, pause a, wait 1.6, elect z, wait 0.8, propose leader 2, wait 0.4
+    steps: `elect a, wait 0.4, hold a, wait 0.3, pause a, wait 1.6, elect z, wait 0.8, propose leader 2, wait 0.4
       read a, release a, wait 0.2, resume a, wait 0.2, heal`,
   },
   {
@@ -133,20 +133,20 @@ export const SCENARIOS: readonly Scenario[] = [
     // transfer.
     name: 'late transfer',
     isForLeases: true,
-    moves: `elect a, wait 0.5, dropTo z timeoutNow, transfer a z, wait 2.2, dropTo a vote, replay timeoutNow, wait 0.15
+    steps: `elect a, wait 0.5, dropTo z timeoutNow, transfer a z, wait 2.2, dropTo a vote, replay timeoutNow, wait 0.15
       propose leader, read a, wait 0.3, read a, heal`,
   },
   {
     // After a leadership transfer, the old leader is the last to learn of the new one.
     name: 'unnoticed leadership transfer',
     isForLeases: true,
-    moves: `elect a, wait 0.5, propose a 2, wait 0.2, dropTo a vote, transfer a z, wait 0.1
+    steps: `elect a, wait 0.5, propose a 2, wait 0.2, dropTo a vote, transfer a z, wait 0.1
       propose leader, read a, wait 0.3, heal`,
   },
   {
     // Two candidates compete in one term, and the voters restart between the two vote requests.
     name: 'vote requested twice',
-    moves: (n) => {
+    steps: (n) => {
       const restarts = 'b c a d e f g h'
         .split(' ')
         .slice(0, Math.max(3, n))
@@ -158,14 +158,14 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     // A long log that ends in an old term competes with a short one that ends in a later term (§5.4.1).
     name: 'long log of an old term',
-    moves: `elect a, wait 0.4, isolate a, propose a 12, wait 0.6, elect b, wait 0.6, elect b, wait 0.4
+    steps: `elect a, wait 0.4, isolate a, propose a 12, wait 0.6, elect b, wait 0.6, elect b, wait 0.4
       propose leader, wait 0.3, pause leader, join a, wait 1, elect a, wait 0.6, heal`,
   },
   {
     // The responses that grant a lease arrive late, and no newer ones follow. Then the leader is paused.
     name: 'late lease',
     isForLeases: true,
-    moves: `elect a, wait 0.4, hold a, wait 0.1, dropFrom a heartbeat append, wait 0.5, release a, wait 0.1, pause a, wait 0.3
+    steps: `elect a, wait 0.4, hold a, wait 0.1, dropFrom a heartbeat append, wait 0.5, release a, wait 0.1, pause a, wait 0.3
       elect b, elect c, wait 0.8, propose leader, wait 0.2, heal`,
   },
   {
@@ -173,35 +173,35 @@ export const SCENARIOS: readonly Scenario[] = [
     // may vote again.
     name: 'slow clock',
     isForLeases: true,
-    moves: `elect a, slowClock a, fastClock b+, wait 0.6, isolate a, wait 0.3, elect b, elect c, wait 1.2
+    steps: `elect a, slowClock a, fastClock b+, wait 0.6, isolate a, wait 0.3, elect b, elect c, wait 1.2
       propose leader, read a, wait 0.2, heal`,
   },
   {
     // All followers restart at once, and forget that they must withhold their votes during the lease.
     name: 'followers restart during a lease',
     isForLeases: true,
-    moves: `elect a, wait 0.5, crash b+, start b+, isolate a, wait 0.1, elect b, wait 0.5
+    steps: `elect a, wait 0.5, crash b+, start b+, isolate a, wait 0.1, elect b, wait 0.5
       propose leader, read a, wait 0.3, heal`,
   },
   {
     // A candidate's vote requests are lost. A voter that is still bound by the lease learns the candidate's term from another
-    // message, and then campaigns. The successive waits are long enough to request votes, but not so long that the leader steps
-    // down.
+    // message, and then campaigns. The repeated short waits add up to enough time for the voter to request votes, but not enough
+    // for the leader to step down.
     name: 'term without a vote',
     isForLeases: true,
-    moves: `elect a, wait 0.5, dropFrom b vote voteReply, dropTo a vote, transfer a b, wait 0.05
+    steps: `elect a, wait 0.5, dropFrom b vote voteReply, dropTo a vote, transfer a b, wait 0.05
       only a c+, dropTo c+ heartbeat append vote, wait 0.3, wait 0.3, wait 0.3, wait 0.3, wait 0.3, stopDropping c+, wait 0.2
       hold a, replay voteReply, replay voteReply, stopDropping b, wait 0.1, elect c, wait 0.5, heal`,
   },
   {
     // During a leadership transfer the old leader and one follower are connected only to each other, and the follower gets a read.
     name: 'read at a follower of the old leader',
-    moves: `elect a, wait 0.5, only b a, transfer a z, only a b, wait 0.5, propose z, wait 0.2, read b, wait 0.8, heal`,
+    steps: `elect a, wait 0.5, only b a, transfer a z, only a b, wait 0.5, propose z, wait 0.2, read b, wait 0.8, heal`,
   },
   {
     // A leader that reaches only a minority receives reads, while the others elect a new leader.
     name: 'minority leader',
-    moves: (
+    steps: (
       n,
     ) => `elect a, wait 0.4, ${n > 3 ? 'only a b, only b a' : 'only a, only b'}, wait 1.1, elect z, wait 0.6, propose z 2, wait 0.3
       read a 2, wait 0.5, heal, read a`,
@@ -210,13 +210,13 @@ export const SCENARIOS: readonly Scenario[] = [
     // One node has many entries that no other has, and the new leader compacts its log, so a snapshot replaces the conflicting
     // entries.
     name: 'snapshot replaces conflicting entries',
-    moves: `elect a, wait 0.4, isolate a, propose a 6, elect b, wait 1.3, elect b, wait 0.4
+    steps: `elect a, wait 0.4, isolate a, propose a 6, elect b, wait 1.3, elect b, wait 0.4
       propose leader 8, wait 0.6, compact a+, heal, wait 0.8`,
   },
   {
-    // Entries are truncated and written again, while the disk has not finished the first write.
+    // Entries are truncated and written again before the disk has finished writing the original entries.
     name: 'rewritten on a slow disk',
-    moves: `elect a, wait 0.4, stallDisk b, only a b, propose a 3, wait 0.2, isolate a, join b, elect z, wait 1.2
+    steps: `elect a, wait 0.4, stallDisk b, only a b, propose a 3, wait 0.2, isolate a, join b, elect z, wait 1.2
       propose leader 2, wait 0.3, resumeDisk b, wait 0.1, crash b, start b, heal, wait 0.4`,
   },
 ];

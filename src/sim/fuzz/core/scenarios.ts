@@ -6,7 +6,7 @@ import { at, defined } from '../../../lib/assert.ts';
 import type { Random } from '../../../lib/random.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import type { Replica } from './replica.ts';
-import { type Move, SCENARIOS, type NodeRef, getMoves } from './scenario-list.ts';
+import { type ScenarioStep, SCENARIOS, type NodeRef, getSteps } from './scenario-list.ts';
 import type { FaultContext } from './fault-context.ts';
 
 /**
@@ -14,7 +14,7 @@ import type { FaultContext } from './fault-context.ts';
  * no other node campaigns first.
  */
 const ELECTION_ATTEMPTS = 12;
-const ELECTION_ATTEMPT_INTERVAL = 0.13;
+const ELECTION_RETRY_TIMEOUTS = 0.13;
 /** A replay chooses from this many of the newest messages. */
 const REPLAY_CANDIDATES_MAX = 12;
 
@@ -24,7 +24,7 @@ export function playScenario(context: FaultContext): string {
   const isForLeases = cluster.plan.raft.leaseReads === true && random.chance(0.5);
   const candidates = SCENARIOS.filter((each) => (each.isForLeases === true) === isForLeases);
   const scenario = random.pick(candidates);
-  // The voters come first, because the moves refer to them.
+  // The voters come first, because the letters in a scenario refer to voters.
   const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memoryLog;
   const shuffledNodes = random.toShuffled(cluster.nodes);
   const voters = shuffledNodes.filter(({ id }) => config.voters.includes(id));
@@ -33,9 +33,9 @@ export function playScenario(context: FaultContext): string {
   if (random.chance(0.8)) voters.sort((a, b) => Number(b === cluster.leader) - Number(a === cluster.leader));
   const nonVoters = shuffledNodes.filter(({ id }) => !config.voters.includes(id));
   const voterCount = Math.max(1, voters.length);
-  const moves = mutateMoves(random, getMoves(scenario, voterCount), voterCount);
-  new ScenarioPlayer(context, [...voters, ...nonVoters]).play(moves, 0);
-  return `play ${scenario.name} in ${moves.length} moves`;
+  const steps = mutateSteps(random, getSteps(scenario, voterCount), voterCount);
+  new ScenarioPlayer(context, [...voters, ...nonVoters]).play(steps, 0);
+  return `play ${scenario.name} in ${steps.length} steps`;
 }
 
 /** An effect on a node, to be undone later. */
@@ -49,7 +49,7 @@ interface Effect {
 class ScenarioPlayer {
   readonly #context: FaultContext;
   readonly #nodes: readonly Replica[];
-  readonly #moveHandlers: Readonly<Record<string, (node: Replica, move: Move) => void>> = {
+  readonly #stepHandlers: Readonly<Record<string, (node: Replica, step: ScenarioStep) => void>> = {
     heal: () => this.#heal(),
     replay: (_, { messageKind }) => this.#replay(messageKind),
     propose: (node, { amount }) => this.#sendRequests(node, 'propose', amount),
@@ -93,15 +93,15 @@ class ScenarioPlayer {
     this.#nodes = nodes;
   }
 
-  /** Plays the moves from `startIndex` up to the next `wait`, and schedules the remaining moves to be played after it. */
-  play(moves: readonly Move[], startIndex: number): void {
-    for (let i = startIndex; i < moves.length; i++) {
-      const move = at(moves, i);
-      if (move.verb === 'wait') {
-        const ms = move.amount * this.#context.unitMs * (0.5 + this.#context.random.ratio());
-        return this.#context.after(ms, () => this.play(moves, i + 1));
+  /** Plays the steps from `startIndex` up to the next `wait`, and schedules the remaining steps to be played after the wait. */
+  play(steps: readonly ScenarioStep[], startIndex: number): void {
+    for (let i = startIndex; i < steps.length; i++) {
+      const step = at(steps, i);
+      if (step.verb === 'wait') {
+        const ms = step.amount * this.#context.unitMs * (0.5 + this.#context.random.ratio());
+        return this.#context.after(ms, () => this.play(steps, i + 1));
       }
-      defined(this.#moveHandlers[move.verb], `move ${move.verb}`)(this.#resolveNode(move.target ?? 0), move);
+      defined(this.#stepHandlers[step.verb], `step ${step.verb}`)(this.#resolveNode(step.target ?? 0), step);
     }
     this.#heal();
     for (const node of this.#nodes) if (node.raft === undefined) this.#context.cluster.start(node);
@@ -137,7 +137,7 @@ class ScenarioPlayer {
     if (attemptsLeft === 0 || node.role === 'leader') return;
     if (node.raft !== undefined && node.role !== 'candidate')
       this.#context.cluster.enqueueInput(node, { kind: 'campaign' });
-    this.#context.after(this.#context.unitMs * ELECTION_ATTEMPT_INTERVAL, () => this.#elect(node, attemptsLeft - 1));
+    this.#context.after(this.#context.unitMs * ELECTION_RETRY_TIMEOUTS, () => this.#elect(node, attemptsLeft - 1));
   }
 
   /**
@@ -183,23 +183,23 @@ const isFrom =
   (link: CoreLink): boolean =>
     link.from === node.id;
 
-/** Randomly drops some moves, redirects some to another node, and swaps some with their neighbors. */
-function mutateMoves(random: Random, moves: readonly Move[], voterCount: number): readonly Move[] {
+/** Randomly drops some steps, redirects some to another node, and swaps some with their neighbors. */
+function mutateSteps(random: Random, steps: readonly ScenarioStep[], voterCount: number): readonly ScenarioStep[] {
   const mutationRate = random.pick([0, 0.05, 0.2]);
-  const mutatedMoves: Move[] = [];
-  for (const move of moves) {
+  const mutatedSteps: ScenarioStep[] = [];
+  for (const step of steps) {
     if (random.chance(mutationRate)) continue;
-    mutatedMoves.push(
-      move.target !== undefined && random.chance(mutationRate)
-        ? { ...move, target: random.int(0, voterCount - 1) }
-        : move,
+    mutatedSteps.push(
+      step.target !== undefined && random.chance(mutationRate)
+        ? { ...step, target: random.int(0, voterCount - 1) }
+        : step,
     );
   }
-  for (let i = 1; i < mutatedMoves.length; i++) {
+  for (let i = 1; i < mutatedSteps.length; i++) {
     if (!random.chance(mutationRate / 2)) continue;
-    const previousMove = at(mutatedMoves, i - 1);
-    mutatedMoves[i - 1] = at(mutatedMoves, i);
-    mutatedMoves[i] = previousMove;
+    const previousStep = at(mutatedSteps, i - 1);
+    mutatedSteps[i - 1] = at(mutatedSteps, i);
+    mutatedSteps[i] = previousStep;
   }
-  return mutatedMoves;
+  return mutatedSteps;
 }

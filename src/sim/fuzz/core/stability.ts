@@ -29,7 +29,7 @@ interface ContactRecord {
   /** The time of the last message from the leader of `leaderContactTerm`, or -Infinity if there was none. */
   leaderContactMs: number;
   leaderContactTerm: Term;
-  /** Whether a pre-vote request has just arrived while the leader is alive. */
+  /** Whether the message that has just arrived is a pre-vote request that the node must reject, because its leader is alive. */
   mustRejectPreVote: boolean;
   /** Writes that were not reported to the core as durable, oldest first. */
   pendingWrites: { readonly seq: number; readonly issuedMs: number }[];
@@ -116,7 +116,7 @@ export class StabilityChecker {
    */
   checkTick(node: Replica, nowMs: number, config: CoreSettings, timerLateMs: number): void {
     if (node.role !== 'leader' || node.isPaused) return;
-    // A leader with a full disk stays leader as long as no majority could write without it.
+    // A leader with a full disk may stay leader if the other nodes could not form a majority that can write.
     if (!node.isDiskFull) this.#checkDisk(node, nowMs, config, timerLateMs);
     if (config.checkQuorum === false) return;
     const { lastResponseMs, deadlineStartMs } = this.#getContact(node.id);
@@ -130,7 +130,7 @@ export class StabilityChecker {
     );
   }
 
-  /** Checks that the leader's disk has not stalled, unless no other node could replace the leader. */
+  /** Checks that a leader with a stalled disk has stepped down. The check is skipped if no other node could become leader. */
   #checkDisk(node: Replica, nowMs: number, config: CoreSettings, timerLateMs: number): void {
     const { pendingWrites, deadlineStartMs } = this.#getContact(node.id);
     const [oldestWrite] = pendingWrites;

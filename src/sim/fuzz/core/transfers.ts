@@ -45,7 +45,7 @@ export class SnapshotTransfers {
     return defined(this.#receivedSnapshots.get(position.index), 'a snapshot that arrived');
   }
 
-  /** Sends the newest snapshot of a node, and reports the result to its core. */
+  /** Sends the newest snapshot of `node` to `peer`, and reports the result to the sender's core. */
   send(node: Replica, peer: Replica): void {
     const { transferMs, transferFailureChance } = this.#plan;
     const link = this.#network.link(node.id, peer.id);
