@@ -51,7 +51,10 @@ export class BoltReader {
   readonly #file: Pick<File, 'size' | 'read'>;
   readonly #path: string;
   readonly #meta: Meta;
-  /** The number of pages that a walk may still read. Each page has one parent, so a walk that needs more is in a cycle. */
+  /**
+   * The number of pages that a tree traversal may still read. Each page has one parent, so a traversal that reads more pages than
+   * the file has must be in a cycle.
+   */
   #pagesLeft = 0;
 
   /** @throws CorruptionError if the file is not a bbolt file. All methods throw this error when they find damage. */
@@ -92,7 +95,7 @@ export class BoltReader {
     let previousKey: Uint8Array | undefined;
     for (const keyValue of this.#walk(root, 0)) {
       if (previousKey !== undefined && Buffer.compare(previousKey, keyValue.key) >= 0)
-        throw this.#createError(keyValue.offset, 'the rows are out of order');
+        throw this.#createError(keyValue.offset, 'the keys are out of order');
       previousKey = keyValue.key;
       yield keyValue;
     }
@@ -119,9 +122,10 @@ export class BoltReader {
       }
       const keyOffset = elementOffset + view.getUint32(elementOffset + 4, true);
       const valueOffset = keyOffset + view.getUint32(elementOffset + 8, true);
-      if (keyOffset !== end) throw this.#createError(offset + elementOffset, 'a row does not follow the one before it');
+      if (keyOffset !== end)
+        throw this.#createError(offset + elementOffset, 'a key does not start where the previous value ends');
       end = valueOffset + view.getUint32(elementOffset + 12, true);
-      if (end > bytes.length) throw this.#createError(offset + elementOffset, 'a row is longer than its page');
+      if (end > bytes.length) throw this.#createError(offset + elementOffset, 'a value extends past its page');
       yield {
         key: bytes.subarray(keyOffset, valueOffset),
         value: bytes.subarray(valueOffset, end),
@@ -140,7 +144,7 @@ export class BoltReader {
     const pageSpan = 1 + createView(header).getUint32(12, true);
     this.#pagesLeft -= pageSpan - 1;
     if (readUint64(createView(header), 0) !== pageNumber)
-      throw this.#createError(offset, 'a page has the number of another');
+      throw this.#createError(offset, 'a page header has the wrong page number');
     if (pageNumber + pageSpan > pageCount) throw this.#createError(offset, 'a page is longer than the file');
     return { bytes: this.#read(offset, pageSpan * pageBytes), offset };
   }

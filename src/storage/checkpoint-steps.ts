@@ -1,4 +1,4 @@
-/** The checkpoint writer that both stores use. */
+/** The checkpoint writer that `MemoryStore` and `LsmStore` share. */
 import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 

@@ -27,9 +27,9 @@ export interface CheckpointWriter {
    */
   advance(): boolean;
   /**
-   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. Under back-pressure, a put may have completed
-   * this checkpoint already (see `VersionEngine.pressurePercent`). In that case the checkpoint is kept, and remains the store's
-   * newest one.
+   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. The checkpoint may be complete already,
+   * because `put` finishes it when the engine is under back-pressure (see `VersionEngine.pressurePercent`). In that case the
+   * checkpoint is kept, and remains the store's newest one.
    */
   abort(): void;
 }
@@ -94,7 +94,7 @@ export interface CheckpointStore {
   readonly engine: VersionEngine;
   /** The newest durable checkpoint, or undefined if there is none. */
   readonly newestCheckpoint: Checkpoint | undefined;
-  /** Whether opening the store dropped bytes that failed their checksum. Those bytes may have referred to a newer checkpoint. */
+  /** Whether opening the store dropped bytes that failed their checksum. Those bytes may have recorded a newer checkpoint. */
   readonly mayHaveLostNewerCheckpoint?: boolean;
   /** Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine. */
   readonly isCheckpointDue: boolean;
@@ -111,8 +111,8 @@ export interface CheckpointStore {
   receive(identity: SnapshotIdentity): IncomingCheckpoint;
   /**
    * Installs a checkpoint that was received and verified. Afterwards the engine holds exactly the versions of that checkpoint,
-   * and its compaction horizon is 0. The checkpoint's index must be higher than that of the newest checkpoint, and no checkpoint
-   * may be being written. The installation is durable on return; a crash before that leaves the older checkpoint.
+   * and its compacted revision is 0. The checkpoint's index must be higher than that of the newest checkpoint, and no checkpoint
+   * write may be in progress. The installation is durable on return; a crash before that leaves the older checkpoint.
    *
    * Throws InterruptedError if the node must be restarted, and StorageError for other failures. If the cause is resource
    * exhaustion, the call may be retried with the same checkpoint. Until the call succeeds, the store may only be used for reads

@@ -3,7 +3,7 @@
  *
  *   node.json     {"format","cluster","nodeId","incarnation","crc32"}: written once, never changed;
  *                 without "engine":"lsm", the engine is `memory`
- *   LOCK.…        the lock of the process that uses the directory, taken before anything here is called:
+ *   LOCK.…        the lock of the process that uses the directory, taken before this module is used:
  *                 cluster/directory-lock.ts
  *   wal/          the write-ahead log: wal.ts
  *   snapshots/    checkpoints of the engine `memory`: memory-store.ts
@@ -54,7 +54,8 @@ const IDENTITY_VALIDATOR = expectFields({
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
 /**
- * A new directory may already contain these names. An interrupted creation leaves the first behind, and mkfs creates the second.
+ * A new directory may already contain these names. An interrupted creation leaves the temporary identity file behind, and mkfs
+ * creates `lost+found`.
  */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
 
@@ -153,7 +154,7 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
 
 /**
  * Makes all parent directories of `path` durable, since an earlier start may have created them and crashed before syncing them.
- * `node.json` is written afterwards, so this is not needed again once that file exists.
+ * `node.json` is written after this sync, so later starts that find that file can skip the sync.
  */
 function syncAncestors(fs: FileSystem, path: string): void {
   for (

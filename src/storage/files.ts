@@ -102,7 +102,8 @@ export function removeQuietly(fs: FileSystem, path: string): void {
 }
 
 /**
- * Syncs a directory. A failure is permanent, unless no file descriptor was free. In that case the sync has not begun, and may be
+ * Syncs a directory. A failure is treated as permanent: it is rethrown without its cause, so that callers do not take it for
+ * resource exhaustion and retry. The exception is a lack of file descriptors, because then the sync has not begun and may be
  * retried.
  */
 export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {

@@ -233,6 +233,7 @@ function retryOnInterrupt<T>(call: () => T): T {
 /** Avoids mkdir's `recursive` option, which never returns on a file system that always reports ENOENT, such as /proc. */
 function makeDirectoryWithParents(path: string): void {
   if (existsSync(path)) {
+    // If the path is not a directory, `mkdirSync` is called only so that it throws EEXIST.
     if (!statSync(path).isDirectory()) mkdirSync(path);
     return;
   }

@@ -46,20 +46,18 @@ export function compareRevisions(a: Version, b: Version): number {
   return a.revision - b.revision || a.sub - b.sub;
 }
 
-/**
- * Selects the versions that a compaction to the revision `horizon` keeps. The input must be in the order of `compareVersions`.
- */
+/** Selects the versions that a compaction to `compactedRevision` keeps. The input must be in the order of `compareVersions`. */
 export class CompactionFilter {
   /** The number of keys seen so far whose newest version is not a tombstone. */
   keyCount = 0;
-  readonly #horizon: number;
+  readonly #compactedRevision: number;
   /** The key of the previous version. */
   #currentKey: string | undefined;
   /** Whether the remaining, older versions of the current key are dropped. */
   #isKeyDone = false;
 
-  constructor(horizon: number) {
-    this.#horizon = horizon;
+  constructor(compactedRevision: number) {
+    this.#compactedRevision = compactedRevision;
   }
 
   /** Returns whether the compaction keeps this version. It must be called once for each version, in order. */
@@ -70,7 +68,7 @@ export class CompactionFilter {
       if (!isTombstone(version)) this.keyCount += 1;
     }
     if (this.#isKeyDone) return false;
-    this.#isKeyDone = version.revision <= this.#horizon;
+    this.#isKeyDone = version.revision <= this.#compactedRevision;
     return !this.#isKeyDone || !isTombstone(version);
   }
 }
@@ -78,9 +76,9 @@ export class CompactionFilter {
 /** Builds the history of an engine that holds all versions in memory. `pieces` is the result of `MemoryEngine.freeze`. */
 export function* buildHistoryInMemory(
   pieces: Iterable<readonly Version[]>,
-  horizon: number,
+  compactedRevision: number,
 ): Generator<undefined, History> {
-  const filter = new CompactionFilter(horizon);
+  const filter = new CompactionFilter(compactedRevision);
   const keptVersions: Version[] = [];
   for (const piece of pieces) {
     for (const version of piece) if (filter.shouldKeep(version)) keptVersions.push(version);

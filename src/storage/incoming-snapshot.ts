@@ -87,7 +87,7 @@ export class IncomingSnapshot implements IncomingCheckpoint {
     };
   }
 
-  /** Parses the next versions, so that an invalid one is found before this snapshot replaces the node's own. */
+  /** Parses the next versions, so that an invalid version is found before this snapshot replaces the node's current state. */
   #verifyVersions(file: SnapshotFile): VerifyResult {
     this.#versions ??= readVersions(file.lines(), file.stateLines, this.state);
     for (let bytes = 0; bytes < VERSION_BYTES_PER_STEP;) {

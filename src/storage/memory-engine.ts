@@ -1,9 +1,9 @@
 /**
- * The in-memory engine. It has a Map from each key to its newest version, which links to its predecessor, and a sorted list of keys for
- * scans. Reading the newest version takes one lookup. It is also the memtable of the tree in `lsm/`.
+ * The in-memory engine. A Map holds the newest version of each key, and each version links to its predecessor, so reading the
+ * newest version takes one lookup. A sorted list of keys serves scans. The LSM tree in `lsm/` uses this engine as its memtable.
  *
- * Compaction needs no search: versions that supersede others are queued in the order of revisions. {@link MemoryEngine.doBackgroundWork}
- * takes them from the front of the queue and drops their predecessors.
+ * Compaction needs no search: versions that supersede others are queued in the order of revisions.
+ * {@link MemoryEngine.doBackgroundWork} takes them from the front of the queue and drops their predecessors.
  */
 import { assert } from '../lib/assert.ts';
 import type { KeyRange } from '../lib/key-range.ts';
@@ -16,10 +16,10 @@ import { type History, type EngineStats, type Version, type VersionEngine, isTom
 const VERSION_OVERHEAD_BYTES = 320;
 /** Processing this many queue entries takes about two milliseconds, since they are scattered in memory. */
 const DROPS_PER_STEP = 512;
-/** These limits keep the work for one piece of a frozen view to about a millisecond. */
+/** These limits keep the work for one piece of the result of `freeze` to about a millisecond. */
 const VERSIONS_PER_PIECE = 1024;
 const BYTES_PER_PIECE = 64 * 1024;
-/** The queue is a list of blocks, so that removing from its front moves little. */
+/** The compaction queue is a list of blocks of this length, so that removing entries from its front copies little memory. */
 const BLOCK_LENGTH = 1024;
 
 /** A version with a link to its predecessor. The link is undefined if the predecessor was dropped or never existed. */
@@ -42,8 +42,8 @@ export class MemoryEngine implements VersionEngine {
   #bytes = 0;
   #lastRevision = 0;
   #lastSub = 0;
-  /** The compaction horizon, which is the highest revision that was passed to {@link compact}. */
-  #horizon = 0;
+  /** The highest revision that was passed to {@link compact}. */
+  #compactedRevision = 0;
   /** Maps each open iterator to the lowest revision that it reads. */
   readonly #openIterators = new Map<IterableIterator<unknown>, number>();
 
@@ -91,7 +91,7 @@ export class MemoryEngine implements VersionEngine {
   }
 
   compact(revision: number): void {
-    this.#horizon = Math.max(this.#horizon, revision);
+    this.#compactedRevision = Math.max(this.#compactedRevision, revision);
   }
 
   findCompactionRevision(historyBytesMax: number): number {
@@ -107,12 +107,13 @@ export class MemoryEngine implements VersionEngine {
   }
 
   doBackgroundWork(): boolean {
-    let horizon = this.#horizon;
-    for (const lowestRevision of this.#openIterators.values()) horizon = Math.min(horizon, lowestRevision);
+    let compactedRevision = this.#compactedRevision;
+    for (const lowestRevision of this.#openIterators.values())
+      compactedRevision = Math.min(compactedRevision, lowestRevision);
     for (let i = 0; i < DROPS_PER_STEP; i++) {
       const block = this.#compactionQueue[0];
       const next = block?.[this.#queueOffset];
-      if (block === undefined || next === undefined || next.revision > horizon) return false;
+      if (block === undefined || next === undefined || next.revision > compactedRevision) return false;
       this.#dropPredecessors(next);
       block[this.#queueOffset] = undefined;
       this.#queueOffset += 1;
@@ -121,7 +122,7 @@ export class MemoryEngine implements VersionEngine {
         this.#queueOffset = 0;
       }
     }
-    return (this.#compactionQueue[0]?.[this.#queueOffset]?.revision ?? Infinity) <= horizon;
+    return (this.#compactionQueue[0]?.[this.#queueOffset]?.revision ?? Infinity) <= compactedRevision;
   }
 
   /**
@@ -130,16 +131,19 @@ export class MemoryEngine implements VersionEngine {
    * be empty.
    */
   freeze(): IterableIterator<readonly Version[]> {
-    const horizon = this.#horizon;
-    return this.#trackIterator(horizon, this.#iterateFrozen(horizon, this.#lastRevision, this.#lastSub));
+    const compactedRevision = this.#compactedRevision;
+    return this.#trackIterator(
+      compactedRevision,
+      this.#iterateFrozen(compactedRevision, this.#lastRevision, this.#lastSub),
+    );
   }
 
-  collectHistory(horizon: number): Generator<undefined, History> {
-    return buildHistoryInMemory(this.freeze(), horizon);
+  collectHistory(compactedRevision: number): Generator<undefined, History> {
+    return buildHistoryInMemory(this.freeze(), compactedRevision);
   }
 
   /**
-   * Replaces the content, and ends all iterators. The compaction horizon is reset to 0.
+   * Replaces the content, and ends all iterators. The compacted revision is reset to 0.
    *
    * @param versions in the order of {@link changes}
    */
@@ -176,7 +180,7 @@ export class MemoryEngine implements VersionEngine {
     this.#bytes = 0;
     this.#lastRevision = 0;
     this.#lastSub = 0;
-    this.#horizon = 0;
+    this.#compactedRevision = 0;
   }
 
   /**
@@ -219,21 +223,25 @@ export class MemoryEngine implements VersionEngine {
     }
   }
 
-  *#iterateFrozen(horizon: number, lastRevision: number, lastSub: number): Iterator<readonly Version[]> {
+  *#iterateFrozen(compactedRevision: number, lastRevision: number, lastSub: number): Iterator<readonly Version[]> {
     let piece: Version[] = [];
     let visitedCount = 0;
     let bytes = 0;
-    // The loop repeats until no key follows the last one visited, so that the number of pieces does not depend on when the last
-    // keys were added.
+    // Keys may be added while the generator is suspended at its last `yield`. The outer loop therefore repeats until no key
+    // follows the last one visited. This keeps the number of pieces independent of when those keys were added.
     for (let start = ''; ;) {
       for (const key of this.#keys.iterateFrom(start)) {
         start = `${key}\0`;
         let version = this.get(key, lastRevision);
         for (let isLast = false; !isLast; version = version?.previous) {
-          // The newest version at or below the horizon is the last one needed.
-          isLast = version === undefined || version.revision <= horizon;
+          // The newest version at or below the compacted revision is the last one needed.
+          isLast = version === undefined || version.revision <= compactedRevision;
           const isAfterFreeze = version?.revision === lastRevision && version.sub > lastSub;
-          if (version !== undefined && !isAfterFreeze && (version.revision > horizon || !isTombstone(version))) {
+          if (
+            version !== undefined &&
+            !isAfterFreeze &&
+            (version.revision > compactedRevision || !isTombstone(version))
+          ) {
             piece.push(version);
             bytes += key.length + version.value.length;
           }

@@ -89,8 +89,8 @@ export function* encodeSnapshot(
 }
 
 /**
- * An open snapshot file. It may be used once {@link verify} returns `valid`. Later reads are compared with the verified
- * checksums, so that bytes that have changed since are never returned.
+ * An open snapshot file. It may be used once {@link verify} returns `valid`. Every later read is compared with the checksums from
+ * the verification, so it never returns bytes that changed on disk afterwards.
  */
 export class SnapshotFile {
   readonly totalBytes: number;
@@ -110,8 +110,8 @@ export class SnapshotFile {
 
   /**
    * @param file is owned by this object from now on
-   * @param options.action the prefix of every error message
-   * @param options.expected the log position according to the file's name, or to the peer that sent the file
+   * @param options.errorPrefix the prefix of every error message
+   * @param options.expectedPosition the log position according to the file's name, or to the peer that sent the file
    */
   constructor(file: File, options: { readonly errorPrefix: string; readonly expectedPosition: Partial<SnapshotMeta> }) {
     this.#file = file;

@@ -3,8 +3,8 @@
  *
  *   snapshots/snapshot-00000000000000001234.jsonl
  *
- * A file gets this name only when it is complete and durable. A damaged newest snapshot is an error. An older one cannot
- * replace it, because the log that follows it may be compacted. Incoming snapshots have other names (incoming-snapshot.ts).
+ * A file gets this name only when it is complete and durable. A damaged newest snapshot is an error. An older snapshot cannot
+ * be used instead, because the log entries after the older snapshot may have been compacted. Incoming snapshots have other names (incoming-snapshot.ts).
  */
 import { assert } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';

@@ -4,7 +4,7 @@
  */
 import { assert, at } from '../lib/assert.ts';
 
-/** A larger chunk is split in two. */
+/** A chunk with more keys than this is split in two. */
 const CHUNK_KEYS_MAX = 512;
 /** Adjacent chunks with at most this many keys together are joined, so that removals do not leave many small chunks. */
 const JOINED_KEYS_MAX = 256;

@@ -13,9 +13,9 @@ export interface Version {
   readonly key: string;
   /** The revision of the change, from 1 to 2^53 - 1. A revision changes a key at most once. */
   readonly revision: number;
-  /** The position of this change among the changes of its revision, starting at 0. */
+  /** The sub-revision, as in etcd: the position of this change among the changes of its revision, starting at 0. */
   readonly sub: number;
-  /** The revision of the put that created the key. It is 0 for a tombstone. */
+  /** The revision of the put that created the key (etcd's `create_revision`). It is 0 for a tombstone. */
   readonly created: number;
   /** The number of puts since the key was created, starting at 1. It is 0 for a tombstone, which marks a deletion. */
   readonly version: number;
@@ -92,7 +92,8 @@ export interface VersionEngine {
   /**
    * Yields the newest version of each key that exists at `revision`, in key order.
    *
-   * @param onSkip called for the versions that the scan passes over, which depend on the engine and on its compactions
+   * @param onSkip called for each version that the scan passes over. Which versions those are depends on the engine and on its
+   * compactions.
    */
   scan(range: KeyRange, revision: number, onSkip?: (version: Version) => void): IterableIterator<Version>;
   /**
@@ -106,11 +107,11 @@ export interface VersionEngine {
    */
   compact(revision: number): void;
   /**
-   * Collects the versions that a compaction to `horizon` would keep now, in revision order. `horizon` must not be below the
-   * revision given to {@link compact}. Each step takes about a millisecond, and the caller must run the first step immediately.
-   * If the engine is closed or replaced before the last step, {@link History.keyCount} is too low.
+   * Collects the versions that a compaction to `compactedRevision` would keep now, in revision order. `compactedRevision` must
+   * not be below the revision given to {@link compact}. Each step takes about a millisecond, and the caller must run the first
+   * step immediately. If the engine is closed or replaced before the last step, {@link History.keyCount} is too low.
    */
-  collectHistory(horizon: number): Generator<undefined, History>;
+  collectHistory(compactedRevision: number): Generator<undefined, History>;
   /**
    * Returns the lowest revision whose compaction leaves at most `historyBytesMax` of history. Only engines that keep the history
    * in memory have this method.

@@ -70,8 +70,8 @@ export function parseVersion(line: string, lineNumber: number): Version {
     throw createCorruptionError(lineNumber, 'it is not a version');
   const parsed = { key, revision, sub, created, version, lease: lease === '0' ? 0n : BigInt(lease), value };
   const isConsistent = revision > 0 && created <= revision && created > 0 === version > 0;
-  // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text. That
-  // takes several times as long as the regular expression, which is therefore tried first.
+  // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text.
+  // Formatting takes several times as long as matching `PLAIN_LINE_PATTERN`, so the pattern is tried first.
   if (!isConsistent || !(PLAIN_LINE_PATTERN.test(line) || formatVersion(parsed) === line))
     throw createCorruptionError(lineNumber, 'it is not a version');
   return parsed;

@@ -99,8 +99,8 @@ export class BlockBuilder {
   }
 
   /**
-   * Writes the lengths and the key of an entry, which its tail must follow. The key is stored without the prefix that it shares
-   * with the previous key.
+   * Writes the lengths and the key of an entry. The caller must then write the tail, which is everything after the key. The key
+   * is stored without the prefix that it shares with the previous key.
    */
   #beginEntry(key: string, tailBytes: number): void {
     this.#ensureCapacity(this.#length + key.length + tailBytes + ENTRY_OVERHEAD_BYTES_MAX);

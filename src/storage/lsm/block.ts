@@ -18,7 +18,10 @@ export const BLOCK_KINDS = { data: 1, filter: 2, index: 3, properties: 4 } as co
 
 export type BlockKind = (typeof BLOCK_KINDS)[keyof typeof BLOCK_KINDS];
 
-/** The flags of an entry in a data block. `sub` and `lease` say that the entry has that field. */
+/**
+ * The flags of an entry in a data block. `sub` and `lease` mean that the entry stores that field. `firstPut` marks the put that
+ * created the key, so the entry omits `created` and `version`.
+ */
 export const ENTRY_FLAGS = { tombstone: 1, firstPut: 2, sub: 4, lease: 8 } as const;
 
 const ALL_FLAGS = ENTRY_FLAGS.tombstone | ENTRY_FLAGS.firstPut | ENTRY_FLAGS.sub | ENTRY_FLAGS.lease;
@@ -270,7 +273,7 @@ export class Block {
     return length;
   }
 
-  /** Decodes the version whose tail is at `start`. */
+  /** Decodes a version from the tail of its entry, which is everything after the key. The tail lies between `start` and `end`. */
   #decodeVersion(key: string, start: number, end: number): Version {
     const bytes = this.#bytes;
     this.#position = start;

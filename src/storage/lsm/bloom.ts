@@ -13,7 +13,10 @@ import { assert, at } from '../../lib/assert.ts';
 const PROBES_MAX = 30;
 const LINE_BYTES = 64;
 
-/** The number of probes for each bit per key. It is a little below ln 2, which is the optimum for a classic Bloom filter. */
+/**
+ * The number of probes (the bits that each key sets) is the bits per key times this factor. The factor is a little below ln 2,
+ * which is the optimum for a classic Bloom filter.
+ */
 const PROBES_PER_BIT = 0.62;
 
 /** This is 2^32 divided by the golden ratio. Multiplying by it spreads a number over all higher bits (Knuth, vol. 3, 6.4). */

@@ -48,7 +48,7 @@ export class CompactionScheduler {
   /** For each level, the last key that was compacted from it. */
   readonly #cursors: (string | undefined)[] = Array.from({ length: LEVELS_MAX }, () => undefined);
   #runningCompaction: RunningCompaction | undefined;
-  /** The number of calls that are left before the next attempt. */
+  /** The number of calls of {@link work} that remain before the next attempt. */
   #waitCallsLeft = 0;
   /** The length of the next back-off, in calls. */
   #backoffCalls = BACKOFF_CALLS_MIN;
@@ -85,7 +85,7 @@ export class CompactionScheduler {
     return true;
   }
 
-  /** Aborts the running compaction. The result of another thread is discarded, now or when it arrives. */
+  /** Aborts the running compaction. If another thread runs it, its result is discarded, either now or when the result arrives. */
   stop(): void {
     const running = this.#runningCompaction;
     this.#runningCompaction = undefined;

@@ -1,11 +1,11 @@
-/** The names of the files of a tree, which are all in one directory. */
+/** The names of the files of an LSM tree. All of these files are in one directory. */
 import { TEMPORARY_SUFFIX } from '../files.ts';
 
 export function formatManifestName(number: number): string {
   return `MANIFEST-${padNumber(number)}`;
 }
 
-/** Returns the path of a state file, which holds a checkpoint without its versions. */
+/** Returns the path of a state file, which holds everything in a checkpoint except the key-value versions. */
 export function getStatePath(directory: string, number: number): string {
   return `${directory}/${padNumber(number)}.state`;
 }

@@ -17,7 +17,7 @@ export interface FlushOptions {
   readonly tree: Tree;
   /** The memtables are read-only, and sorted newest first. */
   readonly memtables: readonly MemoryEngine[];
-  /** History that a compaction to this revision would drop is not written. */
+  /** The compacted revision. Versions that a compaction to this revision would drop are not written. */
   readonly horizon: number;
   readonly checkpoint: Checkpoint;
 }

@@ -1,6 +1,6 @@
 /**
- * The files of a checkpoint that is being received from a peer. They have their final names, with reserved numbers, so that
- * installing it is one edit of the manifest and no file is renamed:
+ * The files of a checkpoint that is being received from a peer. The files get their final names at once, so that
+ * installing the checkpoint is one edit of the manifest and no file is renamed:
  *
  *   incoming-<index>-<term>-<bytes>-<crc32>-000123.header   the durable header; 000123 is the number of the state file, and the
  *                                                           tables have the next numbers, in the order of the header

@@ -1,6 +1,7 @@
 /**
- * A checkpoint that is being received from a peer (checkpoint-stream.ts): first the header, then the files, with the names that
- * the tree will use (incoming-files.ts). It has no effect until it is verified and installed.
+ * A checkpoint that is being received from a peer (checkpoint-stream.ts). The header arrives first, and then the files, which are
+ * written under the names that the tree will use (incoming-files.ts). The checkpoint has no effect until it is verified and
+ * installed.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { concatBytes } from '../../lib/bytes.ts';
@@ -101,7 +102,8 @@ export class IncomingTables implements IncomingCheckpoint {
   }
 
   /**
-   * Hands the files over to the tree, and returns what it needs to install them. It may be called again to retry an installation.
+   * Hands the files over to the tree, and returns what the tree needs to install them. This method may be called again to retry
+   * an installation.
    */
   takeFiles(): VerifiedTables {
     const isReady = this.#isHandedOver || !this.#isClosed;
@@ -221,7 +223,7 @@ export class IncomingTables implements IncomingCheckpoint {
     };
   }
 
-  /** Verifies every byte and every version, in slices. */
+  /** Verifies every byte and every version, in short steps. */
   *#verifyInSteps(): Generator<undefined, VerifyResult> {
     if (this.#rejection !== undefined) return this.#rejection;
     const files = this.#files;

@@ -10,7 +10,10 @@ import { LEVELS_MAX, type LsmOptions, type TableMeta } from './table-format.ts';
 export interface LevelTable {
   readonly level: number;
   readonly meta: TableMeta;
-  /** History before this revision has already been dropped from this table, including tombstones. It is 0 if unknown. */
+  /**
+   * The compacted revision at which this table was written, or 0 if it is unknown. The history before that revision, including
+   * tombstones, has already been dropped from the table. The field name is a JSON key in the manifest.
+   */
   readonly horizon: number;
 }
 
@@ -130,8 +133,8 @@ export function computeLevelLimit(level: number, options: LsmOptions): number {
 }
 
 /**
- * Sorts the newest table first. Tables flushed later have higher revisions. Two tables may share one revision, but then they hold
- * different keys of that revision.
+ * Sorts the newest table first. Tables flushed later have higher revisions. The revision ranges of two tables may have one
+ * revision in common, but the tables then hold different keys of that revision.
  */
 function compareByAge(a: LevelTable, b: LevelTable): number {
   return b.meta.revisionMax - a.meta.revisionMax || b.meta.revisionMin - a.meta.revisionMin;
@@ -142,8 +145,9 @@ function compareByKey(a: LevelTable, b: LevelTable): number {
 }
 
 /**
- * Describes the first overlap between tables of a level, if there is one. Readers rely on there being none, because they read
- * only one table of a sorted level, and stop at the newest table of level 0 that has the key.
+ * Describes the first overlap between tables of a level, if there is one. In level 0 the revision ranges must not overlap,
+ * because a reader stops at the newest table that has the key. In other levels the key ranges must not overlap, because a reader
+ * reads only one table per level.
  */
 function describeOverlap(level: number, tables: readonly LevelTable[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {

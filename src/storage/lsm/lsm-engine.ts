@@ -38,6 +38,7 @@ export class LsmEngine implements VersionEngine {
   #frozenMemtables: readonly MemoryEngine[] = [];
   #runningFlush: CheckpointSteps | undefined;
   #flushesDone = 0;
+  /** The compacted revision, which is the highest revision that was passed to {@link compact}. */
   #horizon: number;
   #lastRevision: number;
   #lastSub = -1;
@@ -46,7 +47,7 @@ export class LsmEngine implements VersionEngine {
   /** Whether the tree is about to be replaced. */
   #isSuspended = false;
 
-  /** @param tree the tree that this engine alone uses. The caller must close it. */
+  /** @param tree the tree, which only this engine may use. The caller must close the tree. */
   constructor(tree: Tree, compactor: Compactor | undefined) {
     this.#tree = tree;
     this.#compactionScheduler = new CompactionScheduler(tree, compactor);
@@ -79,8 +80,7 @@ export class LsmEngine implements VersionEngine {
     };
   }
 
-  /** Whether the memtables should be flushed. */
-  get isDue(): boolean {
+  get isFlushDue(): boolean {
     const waitingBytes = this.#runningFlush === undefined ? this.#sumFrozenBytes() : 0;
     return this.#memtable.approximateBytes + waitingBytes >= this.#tree.options.memtableBytesMax;
   }
@@ -116,7 +116,8 @@ export class LsmEngine implements VersionEngine {
     this.#lastSub = sub;
     if (this.#runningFlush === undefined) return;
     const { memtableBytesMax } = this.#tree.options;
-    // Committed entries must be applied, but memory is bounded. So this put blocks until the previous memtable is flushed.
+    // A committed entry cannot be rejected, but memory must stay bounded. So if the memtable is too large, this put blocks until
+    // the previous memtable is flushed.
     if (this.#memtable.approximateBytes >= MEMTABLE_FACTOR_MAX * memtableBytesMax) this.#runningFlush.finish();
   }
 
@@ -133,9 +134,9 @@ export class LsmEngine implements VersionEngine {
     return this.#trackRun(filterByRevision(mergeRuns(runs), afterRevision, upToRevision));
   }
 
-  collectHistory(horizon: number): Generator<undefined, History> {
+  collectHistory(compactedRevision: number): Generator<undefined, History> {
     const run = this.#trackRun(mergeRuns(this.#openRuns(ALL_KEYS, () => true)));
-    return buildSpooledHistory(this.#tree, run, { horizon, upTo: this.#lastRevision });
+    return buildSpooledHistory(this.#tree, run, { horizon: compactedRevision, upToRevision: this.#lastRevision });
   }
 
   /**
@@ -212,8 +213,8 @@ export class LsmEngine implements VersionEngine {
   }
 
   /**
-   * Opens a run for each non-empty memtable, and for the tables in the range that `shouldRead` accepts. The newest run comes
-   * first.
+   * Opens a run for each non-empty memtable, and runs for the tables that overlap `range` and pass `shouldRead`. The newest run
+   * comes first.
    */
   #openRuns(range: KeyRange, shouldRead: (table: LevelTable) => boolean): Run[] {
     // An empty memtable is skipped, because any version that it gets later is too new for this reader.
@@ -228,6 +229,7 @@ export class LsmEngine implements VersionEngine {
     return runs;
   }
 
+  /** Wraps a run so that the tree keeps its files until the run ends, and so that closing the engine ends the run. */
   #trackRun(run: Run): Run {
     assert(!this.#isClosed, 'The engine is closed');
     const epoch = this.#tree.hold();
@@ -240,7 +242,7 @@ export class LsmEngine implements VersionEngine {
   }
 
   #endIterators(): void {
-    for (const run of this.#openIterators) run.return();
+    for (const iterator of this.#openIterators) iterator.return();
   }
 
   #sumFrozenBytes(): number {

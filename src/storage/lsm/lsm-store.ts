@@ -1,5 +1,5 @@
 /**
- * Stores checkpoints of the on-disk engine. Writing a checkpoint flushes the memtable, sending one sends the existing files, and installing one
+ * Stores checkpoints of the on-disk engine. Writing a checkpoint flushes the memtable, sending one streams the existing files, and installing one
  * switches the manifest to the received files. The node's log is the write-ahead log.
  *
  *   lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
@@ -28,7 +28,7 @@ export interface LsmStoreOptions {
   readonly directory: string;
   /** Defaults to {@link DEFAULT_LSM_OPTIONS}. */
   readonly options?: LsmOptions;
-  /** Runs compactions on another thread. Without one, the engine runs them on this thread, in slices. */
+  /** Runs compactions on another thread. Without one, the engine runs them on this thread, in short steps. */
   readonly compactor?: Compactor;
   /** A new manifest is started when the edits reach this size. */
   readonly manifestEditBytesMax?: number;
@@ -72,7 +72,7 @@ export class LsmStore implements CheckpointStore {
   }
 
   get isCheckpointDue(): boolean {
-    return this.engine.isDue;
+    return this.engine.isFlushDue;
   }
 
   beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
@@ -107,8 +107,9 @@ export class LsmStore implements CheckpointStore {
     const { tables, stateFile, checkpoint, headerPath } = incoming.takeFiles();
     const levels = applyLevelsEdit(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);
-    // The engine is suspended because, if this edit fails, the next successful edit deletes the failed edit's files. A flush or a
-    // compaction would thus delete the received files before the installation is retried.
+    // The engine is suspended first, and stays suspended if the manifest edit below fails. After a failed edit, the next
+    // successful edit deletes the files that the failed edit added. So a flush or a compaction would delete the received files
+    // before the installation is retried.
     this.engine.suspend();
     this.#tree.replace({ levels, checkpoint: stateFile, horizon: 0 });
     this.engine.restart();

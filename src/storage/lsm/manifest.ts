@@ -1,12 +1,12 @@
 /**
- * The manifest: a log of edits that lists the files of the tree. All other files are orphans.
+ * The manifest: a log of edits that lists the files of the tree. Files that it does not list are called orphans.
  *
  *   CURRENT           MANIFEST-000007 1234 0a1b2c3d     the current manifest, its durable size when it became current, and the
  *                                                       CRC-32 of the preceding text; replaced atomically
- *   MANIFEST-000007   records (../wal/record.ts) whose segment is the number of the manifest: the whole state as one edit,
+ *   MANIFEST-000007   records (../wal/record.ts), with the manifest's number as their segment: first the whole state,
  *                     then edits, each followed by a mark (an empty record) once it is durable
  *
- * An invalid record without a mark after it is a torn tail, and is dropped. Records before a mark were durable, so an invalid one
+ * An invalid record with no later mark is a torn tail, and is dropped. Records before a mark were durable, so an invalid one
  * means corruption. If a crash left a torn tail or an edit without its mark, the state is written to a new manifest.
  */
 import { assert, at } from '../../lib/assert.ts';
@@ -57,7 +57,10 @@ export interface StoredManifest {
   readonly durableOffset: number;
   /** The size of the first record, which holds the whole state. */
   readonly baseBytes: number;
-  /** Whether invalid bytes follow the valid records. Damage to both the last edit and its mark looks the same. */
+  /**
+   * Whether invalid bytes follow the valid records. This is usually a torn tail, but damage to both the last edit and its mark
+   * looks the same.
+   */
   readonly isTorn: boolean;
   /** Whether there is no torn tail, and the last edit is known to be durable. */
   readonly isClean: boolean;
@@ -77,7 +80,7 @@ export class Manifest {
   /** The file is durable up to this offset. */
   #durableOffset = 0;
   #baseBytes = 0;
-  /** Whether a write has failed, so that it is unknown which manifest on disk is current, or where it ends. */
+  /** Whether a write has failed. It is then unknown which manifest on disk is current, or where that manifest ends. */
   #isUncertain = false;
   /** The numbers of older manifests, which are removed once a newer one is current. */
   #supersededNumbers: number[] = [];
@@ -132,16 +135,17 @@ export class Manifest {
     assert(file !== undefined, 'Expected the manifest to be open');
     const editEnd =
       this.#endOffset +
-      this.#writeRecord(file, { type: EDIT_RECORD, offset: this.#endOffset, synced: this.#durableOffset }, edit);
+      this.#writeRecord(file, { type: EDIT_RECORD, offset: this.#endOffset, syncedOffset: this.#durableOffset }, edit);
     file.sync();
     this.#durableOffset = editEnd;
-    // The mark only becomes durable together with the next edit, so that edit must not claim that the mark is durable.
-    this.#endOffset = editEnd + this.#writeRecord(file, { type: MARK_RECORD, offset: editEnd, synced: editEnd });
+    // The mark is not synced. It becomes durable only with the sync of the next edit, so `#durableOffset` does not include the
+    // mark.
+    this.#endOffset = editEnd + this.#writeRecord(file, { type: MARK_RECORD, offset: editEnd, syncedOffset: editEnd });
     this.#state = newState;
     this.#isUncertain = false;
   }
 
-  /** Starts a new manifest that holds only `state`. It is durable on return, and fails like {@link append}. */
+  /** Starts a new manifest that holds only `state`. It is durable on return. Errors are as for {@link append}. */
   replace(state: TreeState): void {
     this.#isUncertain = true;
     this.#file?.close();
@@ -152,7 +156,7 @@ export class Manifest {
     if (this.#fs.exists(this.#getPath(number))) this.#fs.remove(this.#getPath(number));
     const file = this.#fs.open(this.#getPath(number), 'create');
     this.#file = file;
-    const baseBytes = this.#writeRecord(file, { type: EDIT_RECORD, offset: 0, synced: 0 }, createFullEdit(state));
+    const baseBytes = this.#writeRecord(file, { type: EDIT_RECORD, offset: 0, syncedOffset: 0 }, createFullEdit(state));
     file.sync();
     this.#fs.syncDirectory(this.#directory);
     const text = `${formatManifestName(number)} ${baseBytes}`;
@@ -185,7 +189,11 @@ export class Manifest {
   /** Writes an edit, or a mark if there is no edit. Returns the size of the record. */
   #writeRecord(
     file: File,
-    { type, offset, synced: syncedOffset }: { readonly type: number; readonly offset: number; readonly synced: number },
+    {
+      type,
+      offset,
+      syncedOffset: syncedOffset,
+    }: { readonly type: number; readonly offset: number; readonly syncedOffset: number },
     edit?: TreeEdit,
   ): number {
     const parts = edit === undefined ? [] : [encodeUtf8(formatEdit(edit))];
@@ -200,12 +208,11 @@ export class Manifest {
 }
 
 /**
- * Reads the current manifest. In a new directory it returns undefined, and removes the leftover of an interrupted first start.
- *
- * @throws CorruptionError if the manifest is damaged, StorageError if it has a newer format
+ * Reads the current manifest. In a new directory it returns undefined, and removes any manifest left by an interrupted first
+ * start.
  */
 export function readManifest({ fs, directory }: ManifestOptions): StoredManifest | undefined {
-  // Names created or removed just before the crash may not be durable yet.
+  // Directory entries that were created or removed just before a crash may not be durable yet.
   fs.syncDirectory(directory);
   const current = readCurrent(fs, directory);
   if (current === undefined) return undefined;
@@ -229,7 +236,7 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
   }
   if (endOffset < durableOffset)
     throw createDamageError(path, `it ends at ${endOffset}, expected ${durableOffset} bytes at least`);
-  // Only a mark may follow the durable part.
+  // The manifest is clean if at most one mark follows its durable part.
   const isTorn = endOffset < bytes.length;
   const isClean = !isTorn && endOffset - durableOffset <= RECORD_HEADER_BYTES;
   return {
@@ -243,7 +250,7 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
   };
 }
 
-/** Reads `CURRENT_FILE_NAME`, or returns undefined in a new directory. */
+/** Reads the CURRENT file, or returns undefined in a new directory. */
 function readCurrent(
   fs: FileSystem,
   directory: string,
@@ -268,7 +275,7 @@ function readCurrent(
   return { number: Number(at(parts, 2).slice('MANIFEST-'.length)), durableOffset: Number(parts[3]) };
 }
 
-/** Throws unless the invalid record may be a torn tail. */
+/** Throws a {@link DiskDamageError} if the invalid record cannot be explained as a torn tail. */
 function checkTailIsTorn(
   path: string,
   bytes: Uint8Array,

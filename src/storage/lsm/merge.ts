@@ -13,8 +13,8 @@ export function mergeRuns(runs: readonly Run[]): Run {
 }
 
 function* mergeMany(runs: readonly Run[]): Run {
-  // The sources are sorted by their current versions. A source rarely moves far, since versions that are adjacent in a run are
-  // often adjacent in the result.
+  // The sources are kept sorted by their current versions. An advanced source rarely moves far in this array, since versions that
+  // are adjacent in a run are often adjacent in the result.
   const sources: Source[] = [];
   let lastVersion: Version | undefined;
   try {
@@ -50,11 +50,12 @@ export function filterVisible(run: Run, revision: number, onSkip?: (version: Ver
 }
 
 /**
- * Yields the versions that a compaction keeps, which are all versions above `horizon` and each key's newest version at or below
- * it. If `isDeepest` is true, the tree has no older versions, so a tombstone at or below `horizon` is dropped too.
+ * Yields the versions that a compaction keeps: all versions above `compactedRevision`, and each key's newest version at or below
+ * that revision. If `isDeepest` is true, the tree has no older versions for a tombstone to hide, so tombstones at or below
+ * `compactedRevision` are dropped too.
  */
-export function dropCompacted(run: Run, horizon: number, isDeepest: boolean): Run {
-  return selectNewest(run, horizon, { shouldKeepLater: true, shouldKeepTombstones: !isDeepest });
+export function dropCompacted(run: Run, compactedRevision: number, isDeepest: boolean): Run {
+  return selectNewest(run, compactedRevision, { shouldKeepLater: true, shouldKeepTombstones: !isDeepest });
 }
 
 /** A run and its current version. */
@@ -93,7 +94,10 @@ function compareSources(a: Source, b: Source): number {
   return compareVersions(a.head, b.head) || a.rank - b.rank;
 }
 
-/** Yields each key's newest version at or below `revision`. The options decide about later versions and tombstones. */
+/**
+ * Yields each key's newest version at or below `revision`. The options decide whether later versions and tombstones are yielded
+ * too.
+ */
 function* selectNewest(
   run: Run,
   revision: number,

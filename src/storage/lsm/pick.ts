@@ -16,7 +16,10 @@ import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 /** A table is rewritten to drop old history only if that would probably remove at least this fraction of its versions. */
 const OBSOLETE_RATIO_MIN = 1 / 4;
 
-/** A merge of sorted levels reads at most about this many full tables, since level 0 may have to wait for it. */
+/**
+ * A merge below level 0 reads at most about this many full tables, because a compaction of level 0 may have to wait for that
+ * merge.
+ */
 const MERGED_TABLES_MAX = 16;
 
 /** Level 0 gets priority once it has this fraction of its maximum number of tables. */
@@ -25,7 +28,7 @@ const URGENT_RATIO = 3 / 4;
 export interface PickInput {
   readonly levels: Levels;
   readonly options: LsmOptions;
-  /** History before this revision may be dropped. */
+  /** The compacted revision. History before this revision may be dropped. */
   readonly horizon: number;
   /** Element k is the last key compacted from level k. It lets compactions go through a level round-robin. */
   readonly cursors: readonly (string | undefined)[];
@@ -43,14 +46,15 @@ export interface CompactionPlan {
   readonly isMove: boolean;
 }
 
-/** The number of tables in level 0 at which it gets priority, and writes begin to be throttled. */
+/** Returns the number of tables at which level 0 gets priority, and at which writes begin to be throttled. */
 export function computeUrgentThreshold(level0TablesMax: number): number {
   return Math.ceil(level0TablesMax * URGENT_RATIO);
 }
 
 /**
- * Returns the most urgent compaction, or undefined if none is due. The level that exceeds its limit most comes first, except that
- * level 0 has priority when writes would soon have to wait for it. History is compacted when no level is over its limit.
+ * Returns the most urgent compaction, or undefined if none is due. Level 0 comes first if it is so full that writes would soon be
+ * rejected. Otherwise the level that is furthest over its limit is chosen. If no level is over its limit, a table may be
+ * compacted to drop old history.
  */
 export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   const { levels, options } = input;
@@ -87,8 +91,9 @@ function planMergeDown(
 }
 
 /**
- * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. Fewer, larger
- * merges wait less often for the node's event loop, and adjacent tables often overlap the same table of the next level.
+ * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. One large
+ * merge is cheaper than several small ones: each merge has to wait for the node's event loop, and adjacent tables often overlap
+ * the same table of the next level.
  */
 function pickNextTables({ levels, options, cursors }: PickInput, level: number): readonly LevelTable[] {
   const tables = at(levels, level);
@@ -113,8 +118,9 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
 }
 
 /**
- * Picks the table with the largest fraction of history to drop. While deeper levels have its keys, the table moves down with its
- * tombstones. Once no deeper level has them, it is rewritten without the history.
+ * Picks the table with the largest fraction of history to drop. If a deeper level overlaps the table's keys, the table is merged
+ * one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in its own level,
+ * without the old history.
  */
 function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan | undefined {
   let bestTable: LevelTable | undefined;
@@ -143,8 +149,9 @@ function pickHistoryCompaction({ levels, horizon }: PickInput): CompactionPlan |
 }
 
 /**
- * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The candidates lie between the
- * horizon at which the table was written and the current horizon. Revisions are assumed to be spread evenly.
+ * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The versions that may be dropped
+ * lie between `writtenHorizon`, the compacted revision when the table was written, and `horizon`, the compacted revision now.
+ * Revisions are assumed to be spread evenly.
  */
 function estimateDroppable({ meta, horizon: writtenHorizon }: LevelTable, horizon: number): number {
   const fromRevision = Math.max(writtenHorizon, meta.revisionMin - 1);

@@ -1,6 +1,6 @@
 /**
- * Deletes files that the tree no longer uses, once no iterator can still read them. Each change of the tree begins an epoch, and an
- * iterator holds the epoch in which it began.
+ * Deletes files that the tree no longer uses, once no reader can still read them. Each change of the tree begins a new epoch. A
+ * reader holds the epoch in which it began, which keeps the files of that epoch from being deleted.
  */
 import { assert } from '../../lib/assert.ts';
 
@@ -42,7 +42,7 @@ export class FileRetention {
     for (const file of files) this.#retiredFiles.push({ ...file, retiredEpoch: this.epoch });
   }
 
-  /** Deletes the files that no reader uses. A reader that began before a file was added does not keep it. */
+  /** Deletes the retired files that no reader uses. A reader that began before a file was added does not use that file. */
   sweep(): void {
     if (this.#retiredFiles.length === 0) return;
     const heldEpochs = [...this.#readerCounts.keys()];

@@ -1,7 +1,7 @@
 /**
  * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to temporary
  * tables, and are merged when they are read. In those tables each key is prefixed with its revision and `sub`, so that key order
- * is revision order. The manifest does not list these tables, so the next start removes them after a crash.
+ * is revision order. The manifest does not list these tables, so after a crash the next start removes them.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
@@ -22,24 +22,27 @@ const VERSION_OVERHEAD_BYTES = 256;
 const VERSIONS_PER_STEP = 1024;
 /** Runs are read sequentially, so their blocks can be large, which keeps the index small. */
 const BLOCK_BYTES = 64 * 1024;
-/** The fraction of the free disk space that a history leaves for other writes. */
+/** The temporary tables must leave this fraction of the free disk space for other writes. */
 const FREE_RATIO_MIN = 1 / 8;
 /** The length of the key prefix, which consists of the revision (eight bytes) and `sub` (four bytes). */
 const PREFIX_LENGTH = 12;
 
 /**
- * Sorts a history by revision.
+ * Sorts the history up to and including `upToRevision` by revision. It omits the versions that a compaction to
+ * `compactedRevision` would drop.
  *
- * @param run all versions of the tree; this function closes it
- * @param upToRevision the last revision to include
+ * @param run all versions of the tree; this function closes the run
  */
 export function* buildSpooledHistory(
   tree: Tree,
   run: Run,
-  { horizon, upTo: upToRevision }: { readonly horizon: number; readonly upTo: number },
+  {
+    horizon: compactedRevision,
+    upToRevision: upToRevision,
+  }: { readonly horizon: number; readonly upToRevision: number },
 ): Generator<undefined, History> {
   const runBytesMax = RUN_SIZE_RATIO * tree.options.memtableBytesMax;
-  const filter = new CompactionFilter(horizon);
+  const filter = new CompactionFilter(compactedRevision);
   const tables: Table[] = [];
   const close = (): void => {
     for (const table of tables.splice(0)) {

@@ -25,8 +25,8 @@ export class TableCache {
   /** The tables whose files are open, in eviction order. A table that was used recently gets a second chance. */
   readonly #openTables = new Set<Table>();
   /**
-   * This file only reserves a descriptor. It is closed when no descriptor is free and no table is open, because applying an entry
-   * must not fail for lack of a descriptor.
+   * This file is open only to reserve a file descriptor, because applying an entry must not fail for lack of one. The file is
+   * closed when a table needs a descriptor, none is free, and no other table can be closed.
    */
   #reserveFile: File | undefined;
 

@@ -1,6 +1,6 @@
 /**
  * The shared types of the tree. Tables are immutable sorted files of versions: `table-writer.ts` writes them and describes
- * their format, and `tableNumber.ts` reads them.
+ * their format, and `table.ts` reads them.
  */
 import { type Codec, type Schema, createCodec, custom, latin1, natural, struct } from '../../lib/codec/schema.ts';
 import type { ExhaustedResource } from '../../lib/errors.ts';
@@ -135,12 +135,12 @@ export interface CompactionJob {
   readonly directory: string;
   /** Of two input tables that overlap, the newer one comes first. */
   readonly inputs: readonly TableMeta[];
-  /** The range of file numbers reserved for the output. It is larger than the job can need. */
+  /** The range of file numbers that is reserved for the output tables. The range has more numbers than the job can use. */
   readonly firstNumber: number;
   readonly lastNumber: number;
-  /** History before this revision may be dropped (see `VersionEngine.compact`). */
+  /** The compacted revision. History before this revision may be dropped (see `VersionEngine.compact`). */
   readonly horizon: number;
-  /** Whether no deeper level has any of these keys, so that tombstones at or below the horizon may be dropped. */
+  /** Whether no deeper level has any of these keys, so that tombstones at or below `horizon` may be dropped. */
   readonly isDeepest: boolean;
   /** When free space drops below this limit, the job fails as if the disk were full, to leave space for other writes. */
   readonly freeBytesMin: number;

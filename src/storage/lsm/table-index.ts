@@ -1,6 +1,6 @@
 /**
  * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are packed into a
- * number, its digest, so that the search compares whole keys only when the digests are equal.
+ * number, called the digest, so that a search compares whole keys only when the digests are equal.
  */
 import type { Block, BlockHandle } from './block.ts';
 

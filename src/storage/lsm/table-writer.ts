@@ -2,8 +2,8 @@
  * Writes tables: immutable sorted files of versions. This is version 1 of the format. All integers are little-endian:
  *
  *   file        data block 0 … data block n-1, filter block, index block, properties block, footer (without gaps)
- *   block       content, kind (1 byte: 1 data, 2 filter, 3 index, 4 properties), CRC-32 (4) of content and kind
- *               seeded with the block's offset in the file (mod 2^32) instead of 0, so that its position is checked too
+ *   block       content, kind (1 byte: 1 data, 2 filter, 3 index, 4 properties), CRC-32 (4) of content and kind;
+ *               the CRC is seeded with the block's offset in the file (mod 2^32), so that the position is checked too
  *   varint      seven bits per byte, least significant first; the top bit is set if more bytes follow
  *
  * Data and index blocks hold entries, then restart points:
@@ -16,9 +16,9 @@
  * by descending revision.
  *
  *   data tail   revision varint, flags (1), [created varint, count of puts varint], [sub varint], [lease, 8], value
- *               flags 1: a tombstone, 2: the put that created the key (created = revision, count = 1); both omit created and count
- *               flags 4: there is a sub, else it is 0; 8: there is a lease, else it is 0
- *   index tail  revision varint, offset varint, length varint of a data block; key and revision are those of its last entry
+ *               flag 1: tombstone; flag 2: first put of the key (created = revision, count = 1); both omit created and count
+ *               flag 4: the sub-revision is stored; flag 8: the lease is stored; a field that is not stored is 0
+ *   index tail  revision varint, offset varint, length varint of a data block; key and revision are those of that block's last entry
  *   filter      see bloom.ts
  *   properties  varints: data blocks, versions, obsolete versions, lowest revision, highest revision; then first and last key,
  *               each as length varint and bytes; all of these are checked against the manifest
@@ -52,7 +52,7 @@ const ENTRY_OVERHEAD_BYTES = 40;
 /** Up to this many bytes are buffered for one write call. */
 const CHUNK_BYTES = 256 * 1024;
 
-/** A table is synced at this interval, so that its final sync is short. */
+/** A table is synced each time this many bytes have been written, so that its final sync is short. */
 const SYNC_INTERVAL_BYTES = 2 * 1024 * 1024;
 
 /** These limits keep one step to about a millisecond. */
@@ -86,7 +86,7 @@ export function* writeTables(
   let isDone = false;
   try {
     for (const version of run) {
-      // Sorted levels require all versions of a key to be in the same table.
+      // All versions of a key must be in the same table, because a reader reads only one table of each level below level 0.
       if (writer !== undefined && writer.bytes >= tableBytesMax && version.key !== lastKey) {
         metas.push(writer.finish());
         writer = undefined;
@@ -166,11 +166,18 @@ export class TableFileWriter {
     const { key, revision } = version;
     const { lastVersion } = this.#collector;
     const isTombstone = version.version === 0;
-    assert(revision >= 1 && version.created <= revision, 'A version is created at or before its revision');
-    assert(!isTombstone || (version.value.length === 0 && version.created === 0), 'A tombstone is empty');
+    assert(
+      revision >= 1 && version.created <= revision,
+      'The revision of a version must be positive, and not below its create revision',
+    );
+    assert(
+      !isTombstone || (version.value.length === 0 && version.created === 0),
+      'A tombstone must have no value and no create revision',
+    );
     assert(this.#collector.add(version), 'Versions must be added in sorted order');
     if (lastVersion?.key !== key) this.#bloom.add(key);
-    // The block is ended before it would exceed its size, so that the cache can reuse its buffer for other blocks.
+    // The block is ended before it would exceed `blockBytes`. Blocks then fit into buffers of one size, which the cache can
+    // reuse.
     if (lastVersion !== undefined && !this.#dataBlock.isEmpty) {
       const freeBytes = this.#options.blockBytes - this.#dataBlock.bytes - ENTRY_OVERHEAD_BYTES;
       if (key.length + version.value.length > freeBytes) this.#endBlock(lastVersion);

@@ -50,9 +50,9 @@ interface OpenTable {
 }
 
 /**
- * A table, which all its readers share and its owner closes. Its file is opened on demand. All reads throw
- * {@link CorruptionError} with the file and offset if bytes are damaged, and {@link StorageError} if the disk fails or the file
- * has a newer format.
+ * A table file. All readers share one instance, and only the owner of the instance closes it. The file is opened on demand. All
+ * reads throw {@link CorruptionError} with the file and offset if bytes are damaged, and {@link StorageError} if the disk fails
+ * or the file has a newer format.
  */
 export class Table {
   readonly meta: TableMeta;
@@ -105,7 +105,8 @@ export class Table {
         readCount > CACHED_BLOCKS_PER_SCAN ? this.#loadBlockUncached(blockNumber) : this.#loadBlock(blockNumber);
       const isFirstBatch = interval === undefined;
       interval ??= block.findInterval(start);
-      // Most scans are short, so only the first interval is decoded at first.
+      // An interval is the group of entries between two restart points. Most scans are short, so the first batch decodes only one
+      // interval. Later batches decode the rest of a block.
       const versions = block.decodeVersions(interval, isFirstBatch ? interval : undefined);
       const isLastBatch = end !== undefined && at(versions, versions.length - 1).key >= end;
       yield isFirstBatch || isLastBatch

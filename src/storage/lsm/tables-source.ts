@@ -1,7 +1,7 @@
 /**
- * Sends the newest checkpoint to a peer (checkpoint-stream.ts) from the files of the tree, which are kept until the source is
- * closed. Each file is verified before its first byte is sent, and slices that are read again are compared with the verified
- * checksums.
+ * Sends the newest checkpoint to a peer (checkpoint-stream.ts), by reading the files of the tree. The files are not deleted until
+ * the source is closed. Each file is verified before its first byte is sent. If a slice of the file must be read from disk again,
+ * it is compared with the checksum from that verification.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { DiskDamageError } from '../../lib/errors.ts';

@@ -18,7 +18,7 @@ import {
 import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 
-/** The format of manifest and tables that this program writes, and the latest that it reads. */
+/** The format version of the manifest and the tables. This program writes this version, and cannot read a newer one. */
 export const LSM_FORMAT = 1;
 
 /** The position of a checkpoint in the log, and the file with its state. */
@@ -37,8 +37,9 @@ export interface TreeState {
   /** The newest checkpoint, whose versions are in the tables. */
   readonly checkpoint: StateFile | undefined;
   /**
-   * History before this revision may be dropped. This is the horizon at the checkpoint, so that replaying the entries after the
-   * checkpoint never needs dropped history.
+   * The compacted revision as of the checkpoint. History before this revision may be dropped. A later compaction does not count
+   * until the next checkpoint, because a restart replays the entries after the checkpoint, and those entries may read the older
+   * history. The field name is a JSON key in the manifest.
    */
   readonly horizon: number;
   /** The lowest number for new files. No file in a manifest has ever had this number or a higher one. */

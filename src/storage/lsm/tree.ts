@@ -93,9 +93,10 @@ export class Tree {
   }
 
   /**
-   * Deletes orphans. The first write calls this if the caller has not. Opening the tree does not delete them, because a manifest
-   * that was truncated exactly after a record looks valid, and its apparent orphans are then live tables. The caller must first
-   * check that there is no gap between the tree's checkpoint and the log.
+   * Deletes the orphans, which are the files that the manifest does not list. The first write calls this method if the caller has
+   * not. Opening the tree does not delete orphans, because a manifest that was truncated exactly after a record looks valid, and
+   * the apparent orphans are then live tables. To rule that out, the caller must first check that there is no gap between the
+   * tree's checkpoint and the log.
    *
    * @throws StorageError if an orphan cannot be removed
    */
@@ -253,8 +254,9 @@ function listLivePaths(directory: string, state: TreeState): ReadonlySet<string>
 }
 
 /**
- * Throws if a file that the manifest names is missing. A file is deleted only after the edit that drops it is durable. So if a
- * file is missing, an invalid tail of the manifest is damage and not an interrupted write.
+ * Throws if a file that the manifest lists is missing. A file is deleted only after the edit that drops it is durable. So if a
+ * file is missing and the manifest has an invalid tail, that tail held a durable edit. The tail is then reported as damage, and
+ * not as an interrupted write.
  */
 function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: StoredManifest): void {
   const presentPaths = new Set(fs.list(directory).map((name) => `${directory}/${name}`));

@@ -1,8 +1,8 @@
 /**
- * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before the damage, and those after it,
- * which prove the damage and show how far the log went. A node may continue with the records before the damage only if it knows
- * how far its log went, and its peers have the lost entries (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
- * Storage", FAST 2018).
+ * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before and after the damage. The
+ * records after the damage prove that it is not just a torn tail, and show how far the log went. A node may continue with the
+ * records before the damage only if it knows how far its log went, and if its peers have the lost entries (Alagappan et al.,
+ * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
  */
 import { StorageError } from '../../lib/errors.ts';
 import { getParentPath, readFile, replaceFile } from '../files.ts';
@@ -132,8 +132,8 @@ class DamageSearch {
       if (isLast && bytes.length <= SEGMENT_HEADER_BYTES) return true;
       this.#recordGap({ segment: number, offset: 0 });
     } else if (previous !== undefined && previous.bytes !== header.previousBytes) {
-      // The previous segment is not the size that this header records. Damage can remove records from its end, but cannot add
-      // any.
+      // The previous segment does not have the size that this header records. Damage can remove records from the end of a
+      // segment, but cannot add any. So if the segment is too long, and no damage was found so far, the log cannot be salvaged.
       if (previous.bytes > header.previousBytes && this.truncationPoint === undefined) return false;
       this.#recordGap({ segment: previous.number, offset: previous.bytes });
     }

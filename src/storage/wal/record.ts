@@ -9,7 +9,7 @@
  *   11      4     synced offset: when the record was written, this segment was known to be durable up to this offset
  *   15      n     payload
  *
- * The checksum covers the position of the record, which is not stored: a record that was copied, moved, or written by a client into a
+ * The checksum covers the position of the record, which is not stored. So a record that was copied, moved, or written by a client into a
  * payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
  */
 import { assert } from '../../lib/assert.ts';
@@ -17,7 +17,7 @@ import { crc32 } from '../checksum.ts';
 
 export const RECORD_HEADER_BYTES = 15;
 
-/** The maximum payload size. It is far above the size of any request, and bounds the length in a damaged record. */
+/** The maximum payload size. It is far above the size of any request, and limits the length that a damaged record can claim. */
 export const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 
 const REUSED_BUFFER_BYTES_MAX = 1 << 20;

@@ -32,7 +32,7 @@ export interface Recovery {
 
 /** Recovers the log in `directory`. The whole log is durable on return. */
 export function recoverLog(fs: FileSystem, directory: string): Recovery {
-  // Names created or removed just before the crash may not be durable yet.
+  // Directory entries that were created or removed just before a crash may not be durable yet.
   fs.syncDirectory(directory);
   const numbers = listSegmentNumbers(fs, directory);
   const segments: SegmentFile[] = [];
@@ -59,9 +59,10 @@ export function recoverLog(fs: FileSystem, directory: string): Recovery {
 }
 
 /**
- * Truncates the file at `to`, and makes its size and the bytes from `from` on durable. It first rewrites those bytes: after a
- * failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can Applications Recover from fsync
- * Failures?", 2020), and a sync alone would do nothing. The bytes do not change, so a power cut meanwhile does no harm.
+ * Truncates the file at offset `to`, and makes the new size and the bytes between `from` and `to` durable. Those bytes are
+ * rewritten first. After a failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can Applications
+ * Recover from fsync Failures?", 2020), so a sync alone would do nothing. The bytes do not change, so a power cut during the
+ * rewrite does no harm.
  */
 export function rewriteAndTruncate(
   fs: FileSystem,
@@ -70,9 +71,9 @@ export function rewriteAndTruncate(
 ): void {
   withFile(fs, path, 'readWrite', (file) => {
     if (to > from) file.write(file.read(from, to - from), from);
-    // An earlier truncation may have been lost in the same way, and the removed bytes would reappear after new records.
-    // Truncating to the current size would do nothing, so the file first grows by a byte. Its bytes must be durable before that:
-    // only the file's size distinguishes a torn header from a damaged one.
+    // A failed sync may also have lost an earlier truncation, and the removed bytes would then reappear after new records. So the
+    // truncation must be repeated. Truncating to the current size would do nothing, so the file first grows by one byte. The file
+    // is synced before it grows, because an invalid header counts as torn only if no byte follows it, and as damaged otherwise.
     if (file.size() === to) {
       file.sync();
       file.truncate(to + 1);

@@ -23,8 +23,8 @@ export const SEGMENT_FORMAT = 1;
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
 /**
- * A search for records checksums at most this many bytes. Searching an ordinary torn tail takes far fewer. Only a payload made of
- * fake records comes near this limit, and such a payload must not delay a start for hours.
+ * A search for records computes checksums over at most this many bytes. Searching an ordinary torn tail takes far fewer bytes.
+ * Only a payload made of fake records comes near this limit, and such a payload must not delay a start for hours.
  */
 export const SEARCH_BYTES_MAX: number = 1 << 30;
 
@@ -174,7 +174,7 @@ export function readSegment(
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
     // A header is durable before the first record is written, so only a segment without records can have a torn header. The
-    // previous segment is never removed before the new header is durable, so it must still exist.
+    // previous segment is never removed before the new header is durable, so after a torn header the previous segment must still exist.
     const isHeaderOnly = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
     const isTorn = isLast && header.isDamaged && isHeaderOnly;
     if (!isTorn) addFault(number, 0, header.reason, header.isNewerFormat);
@@ -221,8 +221,8 @@ export function classifyTail(
 /**
  * Searches for a valid record after an invalid one.
  *
- * @param from.syncedOffsetMin the lowest `syncedOffset` that the record may have
- * @param budget the bytes that may still be checksummed. It is negative if the search was abandoned.
+ * @param from.syncedOffsetMin the lowest `syncedOffset` that a matching record may have
+ * @param budget the number of bytes that may still be checksummed. It becomes negative if the search was abandoned.
  * @returns the offset of the record, or undefined if none was found
  */
 export function findRecord(

@@ -5,7 +5,7 @@
  *   wal/000001.wal   header | record | record | …
  *   wal/000002.wal   header | record | … | zeros    ← appended to
  *
- * The file is extended in advance of its records. While its size and its allocated blocks stay the same, a sync writes only the
+ * The current file is preallocated beyond its records. While its size and its allocated blocks stay the same, a sync writes only the
  * records. Otherwise the sync also waits for the file system's journal, and takes two to four times as long.
  */
 import { assert, defined } from '../../lib/assert.ts';
@@ -82,10 +82,11 @@ export class Wal {
   #hasLeftoverSegment = false;
 
   /**
-   * Opens the log in a directory, and creates segment 1 in an empty one. On return all records are durable.
+   * Opens the log in a directory, and creates segment 1 if the directory is empty. On return all records are durable.
    *
-   * Throws {@link CorruptionError}, naming file and offset, when durable records are damaged or missing. It cannot notice missing
-   * segments at either end: the caller checks the beginning against its snapshot, and the end cannot be checked.
+   * Throws {@link CorruptionError}, with the file and offset, when durable records are damaged or missing. This method cannot
+   * detect missing segments at the beginning or the end of the log. The caller checks the beginning against its snapshot, and the
+   * end cannot be checked.
    */
   static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
@@ -144,8 +145,9 @@ export class Wal {
   }
 
   /**
-   * Whether the file at the current segment's path still has the last appended record. This detects an older copy, which may have
-   * the same size because files are extended in advance. A {@link StorageError} from here does not mark the log as failed.
+   * Whether the file at the current segment's path still has the last appended record. This detects a file that was replaced by
+   * an older copy. Comparing sizes would not be enough, because files are preallocated. A {@link StorageError} from this getter
+   * does not mark the log as failed.
    */
   get isInPlace(): boolean {
     const readLastHeader = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
@@ -281,7 +283,7 @@ export class Wal {
   #finishFile(): void {
     if (this.#fileBytes > this.#size) runRetryable(() => this.#file.truncate(this.#size));
     this.#fileBytes = this.#size;
-    // The sync is needed even without new records: the removal of a torn record may not be durable yet.
+    // The sync is needed even without new records, because the truncation of a torn record may not be durable yet.
     this.#syncFile();
   }
 
@@ -290,7 +292,10 @@ export class Wal {
     this.#syncedOffset = this.#size;
   }
 
-  /** Undoes an append or a roll that resource exhaustion has interrupted. It may be retried if it fails for the same reason. */
+  /**
+   * Undoes an append or a roll that was interrupted by resource exhaustion. If the undo also runs out of resources, it may be
+   * retried.
+   */
   #undoInterruptedWrite(): void {
     if (this.#isTorn) {
       runRetryable(() => this.#file.truncate(this.#size));
