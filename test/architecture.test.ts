@@ -22,7 +22,9 @@ const VALUE = 'written-before-the-crash';
 
 let directory: string;
 let demo: CliProcess;
-/** The threads of nodes 1, 2 and 3, before and after all of them crashed. */
+/**
+ * The thread ids of nodes 1, 2 and 3. `firstThreads` are from before the crashes, and `secondThreads` from after the restarts.
+ */
 let firstThreads: readonly number[];
 let secondThreads: readonly number[];
 let threadsEndedByFirstCrash: readonly number[];
@@ -53,7 +55,10 @@ async function typeCommand(command: string, outputPattern: string = command): Pr
   return at(await demo.waitForOutput(new RegExp(`^${outputPattern}.*\\n`, 'm')), 0);
 }
 
-/** Waits until each node has run a Raft step in the given boot, and returns the threads of that boot. */
+/**
+ * Waits until each node has run a Raft step, and returns the threads of the nodes. `bootIndex` is 0 for the first start, and 1
+ * after the restart.
+ */
 async function waitForSteps(bootIndex: number): Promise<readonly number[]> {
   await until('a thread of each node runs Raft', () => {
     const steppingThreads = listThreads(readObservations('stepped'));
@@ -110,7 +115,7 @@ test('peer messages cross MessagePorts from thread to thread, as MessagePack', (
   );
   expect(listThreads(peerFrames)).toEqual(expect.arrayContaining([...firstThreads]));
   for (const frame of peerFrames) expect(decode(frame)).toBeInstanceOf(Array);
-  // A Raft message (1) of the kind `append` (3) has carried the write to a follower.
+  // An envelope of kind 1 (Raft) with a message of kind 3 (`append`) has carried the write to a follower.
   const anyNumber = expect.any(Number);
   const append = [
     1,

@@ -34,8 +34,8 @@ const GLOBALS = `
 `;
 
 /**
- * Wraps an example in a module. The example of an exported function may use that function and its parameters, unless it has
- * imports of its own.
+ * Wraps an example in a module. If the example belongs to an exported function and has no imports, the module imports that
+ * function and declares its parameters, so that the example can use them.
  */
 function buildModule(path: string, name: string, declaration: string, code: string): string {
   const [, parameterList] = /^export (?:async )?function \w+[^(]*\((.*?)\): /s.exec(declaration) ?? [];

@@ -107,7 +107,7 @@ describe('package.json', () => {
     expect(Object.entries(versions).filter(([, version]) => !/^\d+\.\d+\.\d+$/.test(version))).toEqual([]);
   });
 
-  test('has only one install script in production, which is not needed', () => {
+  test('has only one production dependency with an install script, and that dependency is optional', () => {
     const scripts = lockedPackages.filter(([, entry]) => entry.dev !== true && entry.hasInstallScript === true);
     // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
     expect(scripts.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
@@ -203,7 +203,7 @@ describe('the published package', () => {
     );
   });
 
-  test('writes a skeleton for the lab that strict TypeScript compiles, and checks it', () => {
+  test('writes a lab skeleton that strict TypeScript compiles, and runs the lab checks on the skeleton', () => {
     const lab = [join(packageDirectory, 'dist/bin/oxide-kv.js'), 'lab'];
     const cwd = mkdtempSync(join(folder, 'lab'));
     run(process.execPath, [...lab, 'init'], cwd);
@@ -284,7 +284,7 @@ describe('the published package', () => {
     ['es', 'mjs'],
     ['cjs', 'cjs'],
   ] as const)(
-    'starts a cluster from a bundle of the format %s, but only where the package is installed',
+    'starts a cluster from a bundle in the %s format, but only where the package is installed',
     async (format, extension) => {
       const input = join(folder, 'server.mjs');
       const program = `
@@ -296,7 +296,7 @@ describe('the published package', () => {
       Cluster.start({ nodes: 1 }).then(onStarted, ({ message }) => console.log(message));
     `;
       writeFileSync(input, program);
-      // esbuild replaces `import.meta` in the same way.
+      // A CommonJS bundle gets an empty `import.meta` here, as it would from esbuild.
       const define: Record<string, string> = format === 'cjs' ? { 'import.meta': '{}' } : {};
       const bundle = await rolldown({ input, platform: 'node', logLevel: 'silent', transform: { define } });
       const dir = join(folder, 'bundle');
@@ -339,7 +339,7 @@ describe('the published package', () => {
       const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
       const flags = `--declaration --outDir out --strict --module ${module} --target es2023 --pretty false`;
       const args = flags.split(' ');
-      // The types of Node.js and the unused declarations need to be checked only once.
+      // Checking the declaration files of libraries is slow, so only one of the cases does it.
       if (module !== 'nodenext') args.push('--skipLibCheck');
       for (const kind of ['mts', 'cts']) {
         writeFileSync(join(folder, `right.${kind}`), createTypedConsumer("new TextEncoder().encode('1')"));

@@ -1,6 +1,7 @@
 /**
- * The pitfalls P01 to P85 are bugs that real systems had. Each is cited by number in a script, or has a reason why it is not. The
- * most instructive pitfalls are also reintroduced on purpose as mutants, and their scripts must catch them.
+ * The pitfalls P01 to P85 are bugs that real Raft systems had. Each pitfall is either cited by its number in the comments of a
+ * golden script, or listed in `WITHOUT_SCRIPT` with a reason. The most instructive pitfalls are also reintroduced on purpose as
+ * mutants, and their scripts must catch those mutants.
  */
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,8 +14,8 @@ const PITFALL_COUNT = 85;
 
 /** The pitfalls without a script, each with the reason. */
 const WITHOUT_SCRIPT: ReadonlyMap<string, string> = new Map([
-  ['P21', 'a host reports one number that covers all earlier writes, so they cannot complete out of order'],
-  ['P82', 'a combination of all faults needs no script, because the simulator runs one for every seed'],
+  ['P21', 'a write is reported as durable together with all earlier writes, so writes cannot complete out of order'],
+  ['P82', 'a combination of all faults needs no script, because the simulator combines faults for every seed'],
 ]);
 
 interface MutantCase {
@@ -25,7 +26,7 @@ interface MutantCase {
   readonly detectedBy: Detection;
 }
 
-/** The pitfalls that are shown by re-introducing the bug. */
+/** Each case reintroduces a pitfall as a mutant, and names the script and the check that must catch the mutant. */
 const MUTANT_CASES: readonly MutantCase[] = [
   createCase('P01', 'raft/commit/figure-8', 'commits-old-terms-by-counting', 'leader completeness'),
   createCase(

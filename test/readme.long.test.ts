@@ -27,7 +27,7 @@ const globalSetups = Array.from(
 for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
 writeFileSync(join(folder, 'store.mjs'), findBlocks('store').join(''));
 
-test('Jest passes the Vitest examples, once the Vitest import is removed and the others use `require`', async () => {
+test('Jest passes the Vitest examples, once the Vitest import is removed and the other imports use `require`', async () => {
   for (const [index, code] of findBlocks('vitest').entries()) {
     const commonJsCode = raiseTimeLimit(code)
       .replace(/^import .* from 'vitest';$/m, '')
@@ -88,7 +88,7 @@ test('Node.js 24 starts one store for all test files', async () => {
   expect(await runAndReadOutput(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
 }, 300_000);
 
-test('node-cron runs a job on one of several servers, each time', async () => {
+test('node-cron runs each occurrence of a job on only one of several servers', async () => {
   symlinkSync(installPackage('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
   const cluster = await startCluster({ clientPorts: true });
   const code = findBlocks('cron')

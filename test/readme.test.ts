@@ -1,4 +1,4 @@
-/** Runs the examples of the documentation. Code blocks marked `runAndReadOutput`, `server`, `check` and so on must behave as documented. */
+/** Runs the examples of the documentation. Code blocks marked `run`, `server`, `check` and so on must behave as documented. */
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -98,7 +98,7 @@ describe('the documentation', () => {
     const servers = [1, 2].map((id) => startServerProgram(findBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
-    // If the other server is still starting, the first one gets the lock again.
+    // If the other server is still starting, the current leader gets the lock again, so the deletion is repeated.
     await until('the other server is the leader', async () => {
       await client.delete('leader');
       return servers.every((lines) => lines.length > 0);
@@ -154,7 +154,7 @@ describe('the documentation', () => {
     expect(out.match(/ follower /g)).toHaveLength(2);
   });
 
-  test('the history gets the documented verdict', async () => {
+  test('the check command prints the documented verdict for the example history', async () => {
     const file = join(folder, 'history.jsonl');
     writeFileSync(file, findBlocks('history').join(''));
     const [step] = parseSteps('check');

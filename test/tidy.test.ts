@@ -8,8 +8,8 @@ import { dirname, join, posix } from 'node:path';
 import { describe, expect, test } from 'vitest';
 
 /**
- * The folders and files of `src`, in layers. Each imports only those before it, so they can be read in this order. The code that
- * runs a store (up to `index.ts`) therefore loads no simulator, demo or command.
+ * The folders and files of `src`, from the lowest layer to the highest. Each may import only the entries before it, so they can
+ * be read in this order. The code that runs a store (up to `index.ts`) therefore loads no simulator, demo or CLI code.
  */
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
@@ -76,7 +76,7 @@ describe('the sources', () => {
     const violations = [...sources.keys()].flatMap((path) => {
       const layerIndex = findLayer(path);
       if (!path.startsWith('src/')) return [];
-      expect(layerIndex, `${path} has no place in the order`).not.toBe(-1);
+      expect(layerIndex, `${path} is not covered by LAYER_ORDER`).not.toBe(-1);
       const laterImports = listImports(path).filter((target) => findLayer(target) > layerIndex);
       return laterImports.map((target) => `${path} imports ${target}`);
     });
@@ -147,7 +147,7 @@ describe('the sources and the documentation', () => {
     expect(findLines(machinePathPattern, texts).filter((line) => !line.startsWith('test/tidy'))).toEqual([]);
   });
 
-  test('have no comments in commands: zsh passes them to the program', () => {
+  test('have no comments in shell commands, because zsh passes comments to the program as arguments', () => {
     const commands = pages.map((page) => {
       const blocks = Array.from(
         read(page).matchAll(/^```(?:sh|console)\b[^\n]*\n(.*?)^```$/gms),
