@@ -8,10 +8,10 @@ import { SCENARIOS } from './scenarios.ts';
 
 const HELP = `Usage: npm run tool -- attack [options]
 
-Runs short storage scenarios. Restarts from every disk state that a power cut could leave, makes every call of the file
-system fail in turn, flips every bit, and truncates the files at every length. Exit code 1 if there is a violation.
+Runs short storage scenarios. Restarts from every disk state that a power cut could leave, makes every file
+system call fail in turn, flips every bit, and truncates the files at every length. Exit code 1 if there is a violation.
 
-  --only TEXT     only scenarios and files whose names have this in them
+  --only TEXT     only scenarios and files whose names contain TEXT
   --part PART     crashes, faults or flips; all three by default
 `;
 

@@ -40,7 +40,7 @@ export function createBrokenTarget(): FlipTarget {
     image: captureImage(fs),
     path: PATH,
     recover: read,
-    legalAfterFlip: [],
-    legalAfterTruncation: [],
+    allowedAfterFlip: [],
+    allowedAfterTruncation: [],
   };
 }

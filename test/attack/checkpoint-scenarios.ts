@@ -1,4 +1,7 @@
-/** Scenarios for both checkpoint stores. The compared contents are the newest checkpoint and all versions. */
+/**
+ * Scenarios for both checkpoint stores (memory and LSM tree). After a restart, the attacks compare the newest checkpoint and all
+ * versions with what was written.
+ */
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import type { Checkpoint, CheckpointStore, IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
@@ -61,7 +64,7 @@ function createTreeKind(manifestEditBytesMax: number): StoreKind {
       let tableCount = 0;
       if (stats.kind === 'lsm') for (const level of stats.levels) tableCount += level.tables;
       const stateFileCount = store.newestCheckpoint === undefined ? 0 : 1;
-      if (countMatches(names, /^MANIFEST-/) !== 1) return 'not one manifest';
+      if (countMatches(names, /^MANIFEST-/) !== 1) return 'a number of manifests other than one';
       if (countMatches(names, /\.tmp$/) > 0) return 'a temporary file';
       if (countMatches(names, /^incoming-/) > 2) return 'more than two incoming checkpoints';
       if (countMatches(names, /^incoming-/) > 0) return undefined;
@@ -96,7 +99,9 @@ function runUntilDone(isDone: () => boolean): void {
   for (let steps = 0; !isDone(); steps++) if (steps > STEPS_MAX) throw new Violation('the operation never finishes');
 }
 
-/** Writes a checkpoint. Like a node, it retries after a failure with what the engine holds at that time. */
+/**
+ * Writes a checkpoint. As on a real node, a failed attempt is retried with whatever the engine holds at the time of the retry.
+ */
 function save(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): void {
   oracle.addCandidate(formatContents(store, checkpoint));
   oracle.runWithRetries(() => {
@@ -115,13 +120,14 @@ function finishBackgroundWork(store: CheckpointStore, oracle: Oracle): void {
   oracle.runWithRetries(() => runUntilDone(() => !store.engine.doBackgroundWork()));
 }
 
-function createCheckpoint(index: number, horizon = 0): Checkpoint {
-  return { meta: { index, term: 1 }, state: [String(horizon), `state of ${index}`] };
+function createCheckpoint(index: number, compactedRevision = 0): Checkpoint {
+  return { meta: { index, term: 1 }, state: [String(compactedRevision), `state of ${index}`] };
 }
 
 /** A checkpoint from another store, ready to be sent. */
 interface Sender {
   readonly identity: SnapshotIdentity;
+  /** The parts of the checkpoint stream, as pairs of offset and bytes. */
   readonly parts: readonly (readonly [number, Uint8Array])[];
   /** The contents of a store that has installed this checkpoint. */
   readonly contents: string;
@@ -166,7 +172,7 @@ function receive(
   }
 }
 
-/** Receives and installs the sender's checkpoint, unless the store already has one that is as new. */
+/** Receives and installs the sender's checkpoint, unless the store already has a checkpoint with the same or a higher index. */
 function install(store: CheckpointStore, oracle: Oracle, sender: Sender, onBeforeInstall: () => void = () => {}): void {
   if ((store.newestCheckpoint?.meta.index ?? 0) >= sender.identity.index) return;
   onBeforeInstall();
@@ -246,11 +252,11 @@ function createScenario(
 function saveRounds(store: CheckpointStore, oracle: Oracle, rounds: number, shouldCompact = false): void {
   for (let round = 1; round <= rounds; round++) {
     const index = (store.newestCheckpoint?.meta.index ?? 0) + 1;
-    const previousHorizon = Number(store.newestCheckpoint?.state[0] ?? 0);
-    const horizon = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : previousHorizon;
-    if (horizon > previousHorizon) store.engine.compact(horizon);
+    const previousCompactedRevision = Number(store.newestCheckpoint?.state[0] ?? 0);
+    const compactedRevision = shouldCompact && round === rounds ? (index - 1) * 1000 + 5 : previousCompactedRevision;
+    if (compactedRevision > previousCompactedRevision) store.engine.compact(compactedRevision);
     writeRound(store.engine, index);
-    save(store, oracle, createCheckpoint(index, horizon));
+    save(store, oracle, createCheckpoint(index, compactedRevision));
   }
 }
 

@@ -1,6 +1,7 @@
 /**
- * Tests power cuts. A scenario runs once on a disk that records every effect. The storage is then restarted from every disk state
- * that a power cut could have left. Some of those restarts are tested in the same way.
+ * Tests power cuts. A scenario runs once on a disk that records every effect (each write, sync, rename and so on). The storage is
+ * then restarted from every disk state that a power cut could have left. Some of those restarts are interrupted by further,
+ * nested power cuts.
  */
 import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -8,7 +9,7 @@ import { generateCrashStates } from './crash-states.ts';
 import { RecordingFileSystem } from './effects.ts';
 import { type Image, restoreDisk, hashImage, captureImage } from './images.ts';
 import { limitCalls, formatError, restart } from './restart.ts';
-import { type LegalRange, type Scenario, Oracle, checkContents } from './oracle.ts';
+import { type AllowedStateRange, type Scenario, Oracle, checkContents } from './oracle.ts';
 
 /** Limits how many crash states are tested. */
 export interface CrashLimits {
@@ -17,13 +18,16 @@ export interface CrashLimits {
   /** The approximate maximum number of states for a whole scenario. */
   readonly statesMax: number;
   /**
-   * Some restarts, and the runs that follow them, get nested power cuts. The first is the 16th restart. The number of each later
-   * one is that of the previous one, multiplied by this factor.
+   * Controls how often a restart, and the run that follows it, get nested power cuts. The restarts that get them are number 16,
+   * 16 × factor, 16 × factor², and so on.
    */
   readonly nestedFactor: number;
   /** The maximum number of states for each effect of such a nested restart or run. */
   readonly nestedStatesPerEffect: number;
-  /** Ignores all syncs of the scenario, which must then cause violations. */
+  /**
+   * Whether to ignore all syncs of the scenario. The attack must then find violations, which proves that it can detect missing
+   * syncs.
+   */
   readonly shouldIgnoreSyncs?: boolean;
 }
 
@@ -46,7 +50,7 @@ export interface CrashResult {
   readonly callCount: number;
   /** The number of effects. The power is cut after each one. */
   readonly effectCount: number;
-  /** The number of distinct disk states that were restarted. */
+  /** The number of distinct disk states from which the storage was restarted. */
   readonly stateCount: number;
   readonly violations: readonly string[];
 }
@@ -87,7 +91,7 @@ class CrashAttack {
     const fs = restoreDisk(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());
     const initialContents = restart(scenario, restoreDisk(image));
-    const oracle = new Oracle(initialContents, (legal) => recording.recordLegalRange(legal));
+    const oracle = new Oracle(initialContents, (allowedStates) => recording.recordAllowedStates(allowedStates));
     const callsBefore = fs.callCount;
     limitCalls(fs);
     scenario.run(recording, oracle);
@@ -112,11 +116,11 @@ class CrashAttack {
     );
     for (const state of generateCrashStates(initial, effects, { random: this.#random, statesPerEffect })) {
       if (this.#violations.size >= VIOLATIONS_MAX) return;
-      this.#checkState(oracle, state.image, state.legalRange);
+      this.#checkState(oracle, state.image, state.allowedStates);
     }
   }
 
-  #checkState(oracle: Oracle, image: Image, legalRange: LegalRange): void {
+  #checkState(oracle: Oracle, image: Image, allowedStates: AllowedStateRange): void {
     const hash = hashImage(image);
     if (this.#unrecoverableHashes.has(hash)) return;
     let contents = this.#recoveredByHash.get(hash);
@@ -132,7 +136,7 @@ class CrashAttack {
       if (!this.#isNested && this.#recoveredByHash.size >= this.#nextNestedRestart)
         this.#runNestedAttacks(image, contents);
     }
-    const problem = checkContents(oracle, legalRange, contents);
+    const problem = checkContents(oracle, allowedStates, contents);
     if (problem !== undefined) this.#report(image, problem);
   }
 
@@ -151,11 +155,14 @@ class CrashAttack {
     this.#checkCrashStates(new Oracle(contents), image, recording, this.#limits.nestedStatesPerEffect);
   }
 
-  /** Runs the scenario again after a power cut, with further power cuts. Nothing that the first cut lost may reappear. */
+  /**
+   * Runs the scenario again after a power cut, with further power cuts. Data that was lost in the first power cut must not
+   * reappear.
+   */
   #attackSecondRun(image: Image, contents: string): void {
     const fs = restoreDisk(image);
     const recording = new RecordingFileSystem(fs, image.files.keys());
-    const oracle = new Oracle(contents, (legal) => recording.recordLegalRange(legal));
+    const oracle = new Oracle(contents, (allowedStates) => recording.recordAllowedStates(allowedStates));
     limitCalls(fs);
     try {
       this.#scenario.run(recording, oracle);

@@ -1,5 +1,5 @@
 /**
- * Generates the disk states that a power cut can leave. Synced changes survive, and so may any subset of the others (Pillai et
+ * Generates the disk states that a power cut can leave. Synced changes survive, and so may any subset of the rest (Pillai et
  * al., "All File Systems Are Not Created Equal", 2014). A write is kept, lost or torn. A torn write keeps a prefix, or any of its
  * sectors of 512 or 4096 bytes, and the file may have grown to its new size with zeros.
  */
@@ -7,7 +7,7 @@ import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { Change, Effect } from './effects.ts';
 import { type Image, getParentDirectory } from './images.ts';
-import type { LegalRange } from './oracle.ts';
+import type { AllowedStateRange } from './oracle.ts';
 
 const EMPTY_BYTES = new Uint8Array(0);
 const SECTOR_BYTES = [512, 4096];
@@ -27,10 +27,10 @@ interface Tear {
   readonly isGrown: boolean;
 }
 
-/** A disk image after a power cut, with the contents that a restart may find in it. */
+/** A disk image after a power cut, with the range of states that a restart is allowed to recover from that image. */
 export interface CrashState {
   readonly image: Image;
-  readonly legalRange: LegalRange;
+  readonly allowedStates: AllowedStateRange;
 }
 
 /** A disk that keeps changes pending until they are synced. */
@@ -131,22 +131,22 @@ export function* generateCrashStates(
   options: { readonly random: Random; readonly statesPerEffect: number },
 ): IterableIterator<CrashState> {
   const disk = new PendingDisk(initial.image, initial.inodes);
-  let legalRange: LegalRange = { from: 0, to: 0 };
+  let allowedStates: AllowedStateRange = { from: 0, to: 0 };
   for (const effect of effects) {
     let isNewChange = false;
-    if (effect.kind === 'legalRange') ({ legalRange } = effect);
+    if (effect.kind === 'allowedStates') ({ allowedStates } = effect);
     else if (effect.kind === 'sync') disk.sync(effect.inode);
     else if (effect.kind === 'syncDirectory') disk.syncDirectory(effect.directory);
     else {
       disk.pendingChanges = [...disk.pendingChanges, effect];
       isNewChange = true;
     }
-    // A state that loses the newest change equals a state of an earlier effect.
+    // A state that loses the newest change was already generated for an earlier effect, so it is skipped.
     const combinations = generateOutcomes(disk.pendingChanges, options.random).filter(
       (outcomes) => !isNewChange || outcomes.at(-1) !== 'lost',
     );
     for (const outcomes of sample(combinations, options.statesPerEffect, options.random))
-      yield { image: disk.buildImage(outcomes), legalRange };
+      yield { image: disk.buildImage(outcomes), allowedStates };
   }
 }
 
@@ -168,7 +168,9 @@ function sample<T>(list: readonly T[], count: number, random: Random): readonly 
   return chosen;
 }
 
-/** Generates combinations of outcomes for the pending changes. The first keeps all changes, and the second loses all. */
+/**
+ * Generates combinations of outcomes for the pending changes. The first combination keeps all changes, and the second loses all.
+ */
 function generateOutcomes(pending: readonly Change[], random: Random): readonly (readonly Outcome[])[] {
   const count = pending.length;
   const fillWith = (outcome: Outcome): Outcome[] => pending.map(() => outcome);
@@ -208,6 +210,7 @@ function pickOutcome(tears: readonly Tear[], random: Random): Outcome {
 function generateTears(bytes: Uint8Array, random: Random): readonly Tear[] {
   const { length } = bytes;
   const pieceLists: (readonly (readonly [number, number])[])[] = [[]];
+  // The offsets 15 and 24 are the sizes of a record header and a segment header of the write-ahead log.
   const ends = [1, length >> 1, length - 1, 15, 24];
   for (let i = 0; i < RANDOM_PREFIXES; i++) ends.push(random.int(1, length));
   for (const end of new Set(ends)) if (end > 0 && end < length) pieceLists.push([[0, end]]);

@@ -18,22 +18,23 @@ function open(fs: FileSystem, incarnation = 'of a restart'): DataDirectory {
   });
 }
 
-/**
- * Checks that the directory has only the expected files, and at most one temporary file for each, which the next write replaces.
- */
+/** Checks that the directory has only the expected files. Each may have one temporary file, which the next write replaces. */
 function checkNames(fs: FileSystem): void {
   const allowed = /^(node\.json|peers\.json(\.tmp)?|node\.json\.tmp|wal|snapshots)$/;
   const other = fs.list(PATH).find((name) => !allowed.test(name) && name !== LOCK);
   if (other !== undefined) throw new Violation(`"${other}" is left over`);
 }
 
-/** Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the incarnation. */
+/**
+ * Opens the directory, creating it if needed, and checks that `isNew` says whether it was created. Returns the incarnation, which
+ * is the id that the directory got when it was created.
+ */
 function recoverDirectory(fs: FileSystem): string {
   const storedIncarnation = fs.exists(PATH) ? readIdentity(fs, PATH)?.incarnation : undefined;
   const directory = open(fs);
   const { incarnation, isNew } = directory;
   if (isNew !== (storedIncarnation === undefined))
-    throw new Violation('`fresh` does not say whether the directory was created');
+    throw new Violation('`isNew` does not say whether the directory was created');
   checkNames(fs);
   return incarnation;
 }
@@ -62,7 +63,7 @@ function setUpDirectory(fs: CrashFileSystem): void {
   open(fs);
 }
 
-/** Creates the directory. Once that has returned, the incarnation must never change. */
+/** Creates the directory. Once `open` has returned, the incarnation must never change. */
 function createDirectory(fs: FileSystem, oracle: Oracle): void {
   oracle.addCandidate('of the first start');
   oracle.runWithRetries(() => {

@@ -1,10 +1,13 @@
-/** Records each effect that a program has on a disk, and which contents a restart may find between the effects. */
+/**
+ * Records each effect that a program has on a disk, such as a write, a sync or a rename. Between the effects it records which
+ * states a restart is allowed to recover.
+ */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
 import { getParentDirectory, normalizePath } from './images.ts';
-import type { LegalRange } from './oracle.ts';
+import type { AllowedStateRange } from './oracle.ts';
 
-/** Points a path at a file or a directory, or removes the path if `node` is undefined. */
+/** Points a path at a file or a directory. `node` is the inode number of a file, or undefined if the path is removed. */
 export interface NameChange {
   readonly path: string;
   readonly node: number | 'directory' | undefined;
@@ -20,7 +23,7 @@ export type Effect =
   | Change
   | { readonly kind: 'sync'; readonly inode: number }
   | { readonly kind: 'syncDirectory'; readonly directory: string }
-  | { readonly kind: 'legalRange'; readonly legalRange: LegalRange };
+  | { readonly kind: 'allowedStates'; readonly allowedStates: AllowedStateRange };
 
 /** Passes all calls to a working disk, and records their effects. */
 export class RecordingFileSystem implements FileSystem {
@@ -44,8 +47,8 @@ export class RecordingFileSystem implements FileSystem {
     return this.#fs.callCount;
   }
 
-  recordLegalRange(legalRange: LegalRange): void {
-    this.effects.push({ kind: 'legalRange', legalRange });
+  recordAllowedStates(allowedStates: AllowedStateRange): void {
+    this.effects.push({ kind: 'allowedStates', allowedStates });
   }
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {

@@ -1,7 +1,7 @@
 /**
- * Restarts one follower several times on the same disk. In each run a resource is exhausted from some file system call on, and
- * the process crashes or the power fails at another call. The test plays the leaders. The votes and entries that the follower has
- * acknowledged must survive each restart, and resource exhaustion must never stop the follower permanently.
+ * Restarts one follower several times on the same disk. In each run, a resource becomes exhausted at a random file system call,
+ * and at another random call the process crashes or the power fails. The test acts as the leader. The votes and entries that the
+ * follower has acknowledged must survive each restart, and resource exhaustion must never stop the follower permanently.
  */
 import { at } from '../../src/lib/assert.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -11,7 +11,7 @@ import { type Entry } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { type CallKind, type CrashFileSystem, type Errno, PowerCut } from '../../src/sim/engine/disk.ts';
 import { type MessageBody, SoloNode, createDisk, createPutEntries, createSnapshotPart } from '../node/solo.ts';
-import { MEMORY_NODE, TREE_NODE } from './node-scenarios.ts';
+import { MEMORY_NODE, LSM_NODE } from './node-scenarios.ts';
 import { Violation } from './oracle.ts';
 
 /** Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync is always permanent. */
@@ -26,7 +26,7 @@ const CALLS_PER_RUN = 200;
 const RUNS_MAX = 4;
 /** This is longer than any election timeout. */
 const ELECTION_WAIT_MS = 4000;
-/** A healthy node catches up within this many turns. */
+/** A healthy node catches up within this many turns of its event loop. */
 const TURNS_MAX = 200;
 
 /**
@@ -56,7 +56,7 @@ class ExhaustionAttack {
   constructor(random: Random) {
     this.#random = random;
     for (const path of ['data', '']) this.#fs.syncDirectory(path);
-    this.#kind = random.pick([MEMORY_NODE, TREE_NODE]);
+    this.#kind = random.pick([MEMORY_NODE, LSM_NODE]);
   }
 
   runWithCrashes(): void {
@@ -143,7 +143,7 @@ class ExhaustionAttack {
     this.#runTurn(1);
   }
 
-  /** Starts a new term, in which the other peer requests the node's vote. */
+  /** Starts a new term, in which the peer that was not the leader requests the node's vote. The peers are nodes 2 and 3. */
   #startElection(): void {
     this.#runTurn(ELECTION_WAIT_MS);
     this.#leader = 5 - this.#leader;
@@ -153,7 +153,8 @@ class ExhaustionAttack {
   }
 
   /**
-   * Adds `count` entries to the leader's log, commits all entries or all but the last, and sends the node the next ones it lacks.
+   * Adds `count` entries to the leader's log, and commits either the whole log or all but its last entry. Then it sends the next
+   * entries that the node lacks.
    */
   #replicate(count: number): void {
     this.#appendToLeaderLog(count);
@@ -170,7 +171,7 @@ class ExhaustionAttack {
     this.#log = [...this.#log, ...newEntries];
   }
 
-  /** Sends a snapshot, as a leader does that has compacted entries which the node lacks. */
+  /** Sends a snapshot, as if the leader had compacted the entries that the node lacks. */
   #sendSnapshot(): void {
     this.#appendToLeaderLog(3);
     this.#commitIndex = this.#log.length;

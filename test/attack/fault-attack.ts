@@ -1,7 +1,7 @@
 /**
- * Makes the nth file system call fail, for every n and with each kind of disk error, either once or from then on. The storage may
- * report the error or recover. It must never return wrong data, fail in another way, or lose anything that it has acknowledged.
- * SQLite calls this "anomaly testing".
+ * Makes the nth file system call fail, for every n and with each kind of disk error. Either only that call fails, or all later
+ * calls fail too. The storage may report the error or recover. It must never return wrong data, throw an unexpected error, or
+ * lose anything that it has acknowledged. SQLite calls this "anomaly testing".
  */
 import { type Call, type CrashFileSystem, type Fault, type CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -31,7 +31,10 @@ const FAULT_KINDS: readonly FaultKind[] = [
   },
 ];
 
-/** A step that fails with a disk error is tried up to this many times, as a node retries a checkpoint. */
+/**
+ * A step that fails with a disk error is tried up to this many times, because a real node also retries, for example a failed
+ * checkpoint.
+ */
 const TRIES_MAX = 3;
 const VIOLATIONS_MAX = 20;
 
@@ -104,13 +107,13 @@ class FaultAttack {
       if (injector.firstFailedCall === undefined) return;
       this.#runCount += 1;
       if (hasFinished) this.#survivedCount += 1;
-      if (!hasFinished && fs.openFileCount > 0 && this.#scenario.isProcess !== true)
+      if (!hasFinished && fs.openFileCount > 0 && this.#scenario.runsWholeNode !== true)
         throw new Violation(`the scenario leaves ${fs.openFileCount} files open`);
-      const legalRange = oracle.legalRange;
+      const allowedStates = oracle.allowedStates;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
       const diskAtRestart = n % 2 === 0 ? fs.crash(new Random(n), 'worst') : fs;
       const contents = restart(this.#scenario, diskAtRestart);
-      const problem = checkContents(oracle, legalRange, contents);
+      const problem = checkContents(oracle, allowedStates, contents);
       if (problem !== undefined) throw new Violation(problem);
     } catch (error) {
       const faultDescription = `call ${n} (${injector.firstFailedCall}) fails with ${kind.name} ${isPermanent ? 'permanently' : 'once'}`;
@@ -132,7 +135,6 @@ class FaultAttack {
   }
 }
 
-/** Injects faults into file system calls. */
 class FaultInjector {
   /** The first call that failed. */
   firstFailedCall: string | undefined;

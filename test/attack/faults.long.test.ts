@@ -1,4 +1,7 @@
-/** Runs a sample of the failing calls of `npm run tool -- attack`, with every kind of error. */
+/**
+ * Runs a sample of the attack that makes file system calls fail, with every kind of disk error. `npm run tool -- attack` runs the
+ * full attack.
+ */
 import { describe, expect, test } from 'vitest';
 import { BROKEN_SCENARIO } from './broken-store.ts';
 import { attackByFaults } from './fault-attack.ts';
@@ -6,7 +9,7 @@ import { SCENARIOS } from './scenarios.ts';
 
 const STRIDE = 11;
 
-describe('failing calls', { timeout: 120_000 }, () => {
+describe('failing file system calls', { timeout: 120_000 }, () => {
   test.each(SCENARIOS)('$name', (scenario) => {
     const { runCount, violations } = attackByFaults(scenario, STRIDE);
     expect(violations).toEqual([]);

@@ -1,7 +1,7 @@
 /**
  * Tests bit rot by flipping each bit of a file in turn, and by truncating the file at every length. Reading the file must then
- * fail with an error, or return what was written. Only a log may end earlier, and only if nothing proves that the rest was
- * durable.
+ * fail with an error, or return what was written. The exception is a log, which may lose its last records if nothing on disk
+ * proves that those records were durable.
  */
 import { type Image, restoreDisk } from './images.ts';
 import { isExpectedError, formatError } from './restart.ts';
@@ -15,10 +15,13 @@ export interface FlipTarget {
   readonly path: string;
   /** Opens the storage, and returns all of its contents. */
   readonly recover: (fs: FileSystem) => string;
-  /** The contents other than the original ones that may be found after a bit flip, such as a log without its last batch. */
-  readonly legalAfterFlip: readonly string[];
-  /** The contents that may be found after a truncation. */
-  readonly legalAfterTruncation: readonly string[];
+  /**
+   * Besides the original contents, recovery may return these contents after a bit flip. An example is a log without its last
+   * batch.
+   */
+  readonly allowedAfterFlip: readonly string[];
+  /** Besides the original contents, recovery may return these contents after a truncation. */
+  readonly allowedAfterTruncation: readonly string[];
 }
 
 export interface FlipResult {
@@ -28,9 +31,9 @@ export interface FlipResult {
   readonly truncationCount: number;
   /** The number of flips and truncations that were rejected with an expected error. */
   readonly rejectedCount: number;
-  /** The number of flips after which a log ended earlier. */
+  /** The number of flips after which a log had lost its last records. */
   readonly shortenedByFlipCount: number;
-  /** The number of truncations after which a log ended earlier. */
+  /** The number of truncations after which a log had lost its last records. */
   readonly shortenedByCutCount: number;
   /** The number of flips and truncations after which the contents were still complete. */
   readonly unchangedCount: number;
@@ -40,7 +43,8 @@ export interface FlipResult {
 const VIOLATIONS_MAX = 20;
 
 /**
- * @param stride 1 tests every bit and every length, and n tests every nth. It must be odd, to reach all bit positions of a byte.
+ * @param stride 1 tests every bit and every length, and n tests every nth. The stride must be odd, so that it reaches all bit
+ * positions of a byte.
  */
 export function attackByFlips(target: FlipTarget, stride: number): FlipResult {
   // Tens of thousands of errors are thrown, and capturing their stack traces would take most of the time.
@@ -70,19 +74,23 @@ class FlipAttack {
   }
 
   run(stride: number): FlipResult {
-    const { name, legalAfterFlip, legalAfterTruncation } = this.#target;
+    const { name, allowedAfterFlip, allowedAfterTruncation } = this.#target;
     const { length } = this.#bytes;
     let flipCount = 0;
     for (let bit = 0; bit < length * 8; bit += stride) {
       const bytes = this.#bytes.slice();
       bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ (1 << (bit & 7));
       flipCount += 1;
-      this.#checkDamagedFile(bytes, legalAfterFlip, () => `bit ${bit & 7} of byte ${bit >> 3} flipped`);
+      this.#checkDamagedFile(bytes, allowedAfterFlip, () => `bit ${bit & 7} of byte ${bit >> 3} flipped`);
     }
     let truncationCount = 0;
     for (let end = 0; end < length; end += stride) {
       truncationCount += 1;
-      this.#checkDamagedFile(this.#bytes.slice(0, end), legalAfterTruncation, () => `cut at ${end} of ${length} bytes`);
+      this.#checkDamagedFile(
+        this.#bytes.slice(0, end),
+        allowedAfterTruncation,
+        () => `cut at ${end} of ${length} bytes`,
+      );
     }
     return {
       target: name,
@@ -97,13 +105,13 @@ class FlipAttack {
     };
   }
 
-  #checkDamagedFile(bytes: Uint8Array, legalContents: readonly string[], describeDamage: () => string): void {
+  #checkDamagedFile(bytes: Uint8Array, allowedContents: readonly string[], describeDamage: () => string): void {
     const { image, path, recover, name } = this.#target;
     const fs = restoreDisk({ directories: image.directories, files: new Map(image.files).set(path, bytes) });
     try {
       const contents = recover(fs);
       if (contents === this.#originalContents) this.#unchangedCount += 1;
-      else if (!legalContents.includes(contents)) throw new Violation(`wrong contents: ${contents.slice(0, 300)}`);
+      else if (!allowedContents.includes(contents)) throw new Violation(`wrong contents: ${contents.slice(0, 300)}`);
       else if (bytes.length < this.#bytes.length) this.#shortenedByCutCount += 1;
       else this.#shortenedByFlipCount += 1;
     } catch (error) {

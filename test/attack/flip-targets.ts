@@ -30,10 +30,10 @@ function recoverLog(fs: FileSystem): string {
 }
 
 /**
- * Creates a log of about 4 KiB in which every record but the last two is synced before the next is appended. If `isFinished` is
- * set, another segment follows.
+ * Creates a log segment of about 4 KiB in which every record but the last two is synced before the next is appended. If
+ * `hasNextSegment` is set, another segment follows the targeted one.
  */
-function createLogTarget(isFinished: boolean): FlipTarget {
+function createLogTarget(hasNextSegment: boolean): FlipTarget {
   const fs = createDisk();
   const { wal } = Wal.open({ fs, directory: DIRECTORY });
   const texts: string[] = [];
@@ -48,29 +48,29 @@ function createLogTarget(isFinished: boolean): FlipTarget {
   }
   appendRecord(40);
   appendRecord(FILE_BYTES - wal.bytes - 15);
-  if (isFinished) {
+  if (hasNextSegment) {
     wal.roll();
     appendRecord(20);
   }
   wal.close();
   const prefixes = texts.map((_, i) => texts.slice(0, i).join());
   return {
-    name: isFinished ? 'log segment, finished' : 'log segment, the last',
+    name: hasNextSegment ? 'log segment, finished' : 'log segment, the last',
     image: captureImage(fs),
     path: `${DIRECTORY}/000001.wal`,
     recover: recoverLog,
-    legalAfterFlip: isFinished ? [] : prefixes.slice(-2),
+    allowedAfterFlip: hasNextSegment ? [] : prefixes.slice(-2),
     // Nothing on disk records the length of the last segment.
-    legalAfterTruncation: isFinished ? [] : prefixes,
+    allowedAfterTruncation: hasNextSegment ? [] : prefixes,
   };
 }
 
-function save(store: CheckpointStore, index: number, state: readonly string[]): void {
+function writeCheckpoint(store: CheckpointStore, index: number, state: readonly string[]): void {
   const writer = store.beginCheckpoint({ index, term: 1 }, state);
   while (!writer.advance());
 }
 
-function createRecover(open: (fs: FileSystem) => CheckpointStore): (fs: FileSystem) => string {
+function createRecoverFunction(open: (fs: FileSystem) => CheckpointStore): (fs: FileSystem) => string {
   return (fs) => {
     const store = open(fs);
     try {
@@ -81,11 +81,11 @@ function createRecover(open: (fs: FileSystem) => CheckpointStore): (fs: FileSyst
   };
 }
 
-function openMemory(fs: FileSystem): CheckpointStore {
+function openMemoryStore(fs: FileSystem): CheckpointStore {
   return new MemoryStore({ fs, directory: DIRECTORY });
 }
 
-function openTree(fs: FileSystem): CheckpointStore {
+function openLsmStore(fs: FileSystem): CheckpointStore {
   const options = { ...DEFAULT_LSM_OPTIONS, blockBytes: 700 };
   return new LsmStore({ fs, directory: DIRECTORY, options });
 }
@@ -96,32 +96,32 @@ function createStateLines(): readonly string[] {
 
 function createSnapshotTarget(): FlipTarget {
   const fs = createDisk();
-  const store = openMemory(fs);
+  const store = openMemoryStore(fs);
   writeRound(store.engine, 1, 47);
-  save(store, 1, ['0', 'state']);
+  writeCheckpoint(store, 1, ['0', 'state']);
   store.close();
   const path = `${DIRECTORY}/snapshot-00000000000000000001.jsonl`;
-  const recover = createRecover(openMemory);
+  const recover = createRecoverFunction(openMemoryStore);
   return {
     name: 'snapshot',
     image: captureImage(fs),
     path,
     recover,
-    legalAfterFlip: [],
-    legalAfterTruncation: [],
+    allowedAfterFlip: [],
+    allowedAfterTruncation: [],
   };
 }
 
-/** Creates a tree, and targets the first of its files whose name matches `pattern`. */
-function createTreeTarget(name: string, pattern: RegExp, rounds: number, versions: number): FlipTarget {
+/** Creates an LSM tree, and targets the first of its files whose name matches `pattern`. */
+function createLsmTarget(name: string, pattern: RegExp, rounds: number, versionsPerRound: number): FlipTarget {
   const fs = createDisk();
-  const store = openTree(fs);
-  // Nothing records how many edits a manifest had, so a truncated manifest may look valid. Only the initial, empty state can then
-  // be opened, because the files of the other earlier states have been deleted.
+  const store = openLsmStore(fs);
+  // Nothing records how many edits a manifest had, so a truncated manifest may look like the valid manifest of an earlier state.
+  // Of those states, only the initial, empty one can be opened, because the files of the others have been deleted.
   const emptyContents = formatContents(store);
   for (let round = 1; round <= rounds; round++) {
-    writeRound(store.engine, round, versions);
-    save(store, round, round === rounds ? createStateLines() : ['0']);
+    writeRound(store.engine, round, versionsPerRound);
+    writeCheckpoint(store, round, round === rounds ? createStateLines() : ['0']);
   }
   store.close();
   const file = fs.list(DIRECTORY).find((candidate) => pattern.test(candidate));
@@ -129,9 +129,9 @@ function createTreeTarget(name: string, pattern: RegExp, rounds: number, version
     name,
     image: captureImage(fs),
     path: `${DIRECTORY}/${file}`,
-    recover: createRecover(openTree),
-    legalAfterFlip: [],
-    legalAfterTruncation: name === 'manifest' ? [emptyContents] : [],
+    recover: createRecoverFunction(openLsmStore),
+    allowedAfterFlip: [],
+    allowedAfterTruncation: name === 'manifest' ? [emptyContents] : [],
   };
 }
 
@@ -159,8 +159,8 @@ function createIdentityTarget(): FlipTarget {
     image: captureImage(fs),
     path,
     recover,
-    legalAfterFlip: [],
-    legalAfterTruncation: [],
+    allowedAfterFlip: [],
+    allowedAfterTruncation: [],
   };
 }
 
@@ -187,8 +187,8 @@ function createPeersTarget(): FlipTarget {
     image: captureImage(fs),
     path,
     recover,
-    legalAfterFlip: [],
-    legalAfterTruncation: [],
+    allowedAfterFlip: [],
+    allowedAfterTruncation: [],
   };
 }
 
@@ -200,9 +200,9 @@ function createNodeLogTarget(): FlipTarget {
     image: captureImage(fs),
     path,
     recover,
-    // No later record proves that the last batch was durable.
-    legalAfterFlip: contents.slice(-2),
-    legalAfterTruncation: contents,
+    // A flip may drop the last batch, because no later record proves that this batch was durable.
+    allowedAfterFlip: contents.slice(-2),
+    allowedAfterTruncation: contents,
   };
 }
 
@@ -212,10 +212,10 @@ export function createFlipTargets(): readonly FlipTarget[] {
     createLogTarget(true),
     createNodeLogTarget(),
     createSnapshotTarget(),
-    createTreeTarget('table', /\.sst$/, 1, 170),
-    createTreeTarget('checkpoint state', /\.state$/, 1, 10),
-    createTreeTarget('manifest', /^MANIFEST-/, 13, 10),
-    createTreeTarget('CURRENT', /^CURRENT$/, 2, 10),
+    createLsmTarget('table', /\.sst$/, 1, 170),
+    createLsmTarget('checkpoint state', /\.state$/, 1, 10),
+    createLsmTarget('manifest', /^MANIFEST-/, 13, 10),
+    createLsmTarget('CURRENT', /^CURRENT$/, 2, 10),
     createIdentityTarget(),
     createPeersTarget(),
   ];

@@ -1,4 +1,4 @@
-/** Scenarios for the write-ahead log. The compared contents are the texts of its records. */
+/** Scenarios for the write-ahead log. The contents that are compared after a restart are the texts of the log's records. */
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';

@@ -1,5 +1,6 @@
 /**
- * Scenarios for a single-node cluster, which test the log, state machine and checkpoints together by comparing its key-values.
+ * Scenarios for a single-node cluster. They test the log, the state machine and the checkpoints together, by comparing the
+ * key-values of the node.
  */
 import { createPut } from '../../src/kv/operation.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
@@ -21,7 +22,10 @@ const SEGMENT_BYTES = 400;
 const TURNS_MAX = 200;
 /** This is longer than any election timeout. */
 const WAIT_MS_MAX = 10_000;
-/** This limit allows for checkpoints or tables, files whose removal was not yet synced, and segments that restarts add. */
+/**
+ * A node with more files than this is leaking them. The limit leaves a margin for checkpoints or tables, for files whose removal
+ * was not yet synced, and for segments that restarts add.
+ */
 const FILES_MAX = 20;
 
 /** The storage configuration of a node. */
@@ -30,8 +34,8 @@ interface StoreKind {
   readonly openStore: NodeEnv['openStore'];
   /** The directory of the checkpoints. */
   readonly directory: string;
-  /** Whether segments and checkpoints have their default sizes instead of tiny ones. */
-  readonly isLarge?: boolean;
+  /** Whether the node uses the default segment size and snapshot interval instead of tiny ones. */
+  readonly hasDefaultSizes?: boolean;
 }
 
 export const MEMORY_NODE: StoreKind = {
@@ -40,7 +44,7 @@ export const MEMORY_NODE: StoreKind = {
   directory: 'data/snapshots',
 };
 
-export const TREE_NODE: StoreKind = {
+export const LSM_NODE: StoreKind = {
   name: 'node with a tree',
   openStore: (fs, path) =>
     new LsmStore({ fs, directory: `${path}/lsm`, options: TINY_LSM_OPTIONS, manifestEditBytesMax: 1500 }),
@@ -56,7 +60,7 @@ class SingleNode {
       wrappedFs: fs,
       openStore: kind.openStore,
       voters: [1],
-      ...(kind.isLarge !== true && {
+      ...(kind.hasDefaultSizes !== true && {
         snapshotEntries: SNAPSHOT_ENTRIES,
         segmentBytesMax: SEGMENT_BYTES,
       }),
@@ -107,7 +111,7 @@ function formatKeyValues(keyValues: Iterable<readonly [string, string]>): string
     .join(' ');
 }
 
-function createRecover(kind: StoreKind): (fs: FileSystem) => string {
+function createRecoverFunction(kind: StoreKind): (fs: FileSystem) => string {
   return (fs) => {
     const node = new SingleNode(kind, fs);
     try {
@@ -161,10 +165,10 @@ const INITIAL_KEY_VALUES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Prepares a data directory by writing the initial keys `rounds` times, which can create checkpoints. With 0 rounds it stays
- * empty.
+ * Prepares a data directory by writing the initial keys `rounds` times. Enough rounds make the node write checkpoints. With 0
+ * rounds, the directory stays empty.
  */
-function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
+function prepareDataDirectory(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
   fs.makeDirectory('data/wal');
   fs.makeDirectory('data/snapshots');
   if (rounds === 0) return;
@@ -179,9 +183,9 @@ function prepare(kind: StoreKind, fs: CrashFileSystem, rounds: number): void {
 function createScenario(kind: StoreKind, name: string, rounds: number, runSteps: (client: Client) => void): Scenario {
   return {
     name: `${kind.name}: ${name}`,
-    setUp: (fs) => prepare(kind, fs, rounds),
-    recover: createRecover(kind),
-    isProcess: true,
+    setUp: (fs) => prepareDataDirectory(kind, fs, rounds),
+    recover: createRecoverFunction(kind),
+    runsWholeNode: true,
     run: (fs, oracle) => {
       const node = new SingleNode(kind, fs);
       try {
@@ -210,7 +214,8 @@ function createScenarios(kind: StoreKind): readonly Scenario[] {
 }
 
 /**
- * Creates a node whose log is one segment of about `bytes`. `contents` lists its key-values at the start and after each write.
+ * Creates a node whose log is one segment of about `bytes` bytes. The returned `contents` lists the node's key-values at the
+ * start and after each write.
  */
 export function createExampleNode(bytes: number): {
   readonly fs: CrashFileSystem;
@@ -219,8 +224,8 @@ export function createExampleNode(bytes: number): {
   readonly contents: readonly string[];
 } {
   const fs = new CrashFileSystem();
-  prepare(MEMORY_NODE, fs, 0);
-  const kind = { ...MEMORY_NODE, isLarge: true };
+  prepareDataDirectory(MEMORY_NODE, fs, 0);
+  const kind = { ...MEMORY_NODE, hasDefaultSizes: true };
   const node = new SingleNode(kind, fs);
   node.becomeLeader();
   const contents = [node.readContents()];
@@ -230,7 +235,7 @@ export function createExampleNode(bytes: number): {
     contents.push(node.readContents());
   }
   node.stop();
-  return { fs, path, recover: createRecover(kind), contents };
+  return { fs, path, recover: createRecoverFunction(kind), contents };
 }
 
-export const NODE_SCENARIOS: readonly Scenario[] = [...createScenarios(MEMORY_NODE), ...createScenarios(TREE_NODE)];
+export const NODE_SCENARIOS: readonly Scenario[] = [...createScenarios(MEMORY_NODE), ...createScenarios(LSM_NODE)];

@@ -1,6 +1,6 @@
 /**
- * Tracks which contents a restart may find while a scenario runs. New contents become possible before the call that may write
- * them. Older contents become illegal once the storage has reported that the new ones are durable.
+ * Tracks which contents of the storage a restart may find while a scenario runs. New contents are allowed from just before the
+ * call that may write them. Older contents are no longer allowed once the storage has reported that the new ones are durable.
  */
 import { StorageError } from '../../src/lib/errors.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -14,43 +14,43 @@ export class Violation extends Error {
 /** A short workload for a part of the storage, with a function that recovers the resulting contents. */
 export interface Scenario {
   readonly name: string;
-  /** Writes the initial files to an empty disk. They count as durable. */
+  /** Writes the initial files to an empty disk. These files count as durable. */
   readonly setUp: (fs: CrashFileSystem) => void;
   /** Opens the storage, uses it, and closes it even after an error. It records the expected contents in `oracle`. */
   readonly run: (fs: FileSystem, oracle: Oracle) => void;
   /** Opens the storage as a restart does, reads everything, checks that no files are left over, and closes it. */
   readonly recover: (fs: FileSystem) => string;
-  /** Whether the scenario needs its initial state, and so cannot run again on the disk that it has left. */
+  /** Whether the scenario needs its initial state, and so cannot run again on the disk that results from an earlier run. */
   readonly isRunOnce?: boolean;
-  /** Whether the scenario runs a whole node. A restart then changes files, and a failed start may leave files open. */
-  readonly isProcess?: boolean;
+  /** Whether the scenario runs a whole node. If so, every restart changes files, and a failed start may leave files open. */
+  readonly runsWholeNode?: boolean;
 }
 
-/** The inclusive range of indexes into `Oracle.candidates` that a restart may find. */
-export interface LegalRange {
+/** The states that a restart may find, as an inclusive range of indexes into `Oracle.candidates`. */
+export interface AllowedStateRange {
   readonly from: number;
   readonly to: number;
 }
 
 export class Oracle {
+  /** The successive contents of the storage, oldest first. */
   readonly candidates: string[];
   #durableIndex = 0;
-  readonly #onChange: (legalRange: LegalRange) => void;
+  readonly #onChange: (allowedStates: AllowedStateRange) => void;
   readonly #triesMax: number;
 
   /**
-   * @param initialContents the initial contents
-   * @param onChange called whenever {@link legalRange} changes
+   * @param onChange called whenever {@link allowedStates} changes
    * @param triesMax the maximum number of attempts for a step that fails with a disk error
    */
-  constructor(initialContents: string, onChange: (legalRange: LegalRange) => void = () => {}, triesMax = 1) {
+  constructor(initialContents: string, onChange: (allowedStates: AllowedStateRange) => void = () => {}, triesMax = 1) {
     this.candidates = [initialContents];
     this.#onChange = onChange;
     this.#triesMax = triesMax;
-    onChange(this.legalRange);
+    onChange(this.allowedStates);
   }
 
-  get legalRange(): LegalRange {
+  get allowedStates(): AllowedStateRange {
     return { from: this.#durableIndex, to: this.candidates.length - 1 };
   }
 
@@ -58,23 +58,23 @@ export class Oracle {
   addCandidate(contents: string): void {
     if (this.candidates.at(-1) === contents) return;
     this.candidates.push(contents);
-    this.#onChange(this.legalRange);
+    this.#onChange(this.allowedStates);
   }
 
   /** Disallows the latest contents again, because their write was rejected and certainly had no effect. */
   dropCandidate(): void {
     if (this.candidates.length - 1 === this.#durableIndex) return;
     this.candidates.pop();
-    this.#onChange(this.legalRange);
+    this.#onChange(this.allowedStates);
   }
 
   /** Marks the latest contents as durable, so that a restart must not find older ones. */
   markDurable(): void {
     this.#durableIndex = this.candidates.length - 1;
-    this.#onChange(this.legalRange);
+    this.#onChange(this.allowedStates);
   }
 
-  allows(contents: string, { from, to }: LegalRange = this.legalRange): boolean {
+  allows(contents: string, { from, to }: AllowedStateRange = this.allowedStates): boolean {
     return this.candidates.slice(from, to + 1).includes(contents);
   }
 
@@ -91,13 +91,13 @@ export class Oracle {
   }
 }
 
-/** Describes what is wrong with the recovered contents, or returns undefined if they are legal. */
-export function checkContents(oracle: Oracle, legalRange: LegalRange, contents: string): string | undefined {
-  if (oracle.allows(contents, legalRange)) return undefined;
+/** Describes what is wrong with the recovered contents, or returns undefined if they are allowed. */
+export function checkContents(oracle: Oracle, allowedStates: AllowedStateRange, contents: string): string | undefined {
+  if (oracle.allows(contents, allowedStates)) return undefined;
   const candidateIndex = oracle.candidates.lastIndexOf(contents);
   const excerpt = contents.length > 300 ? `${contents.slice(0, 300)}…` : contents;
   if (candidateIndex < 0) return `found contents that were never written: ${excerpt}`;
-  return candidateIndex < legalRange.from
-    ? `lost what was acknowledged: found state ${candidateIndex}, expected ${legalRange.from} at least: ${excerpt}`
+  return candidateIndex < allowedStates.from
+    ? `lost what was acknowledged: found state ${candidateIndex}, expected ${allowedStates.from} at least: ${excerpt}`
     : `found state ${candidateIndex} before it was written`;
 }

@@ -7,7 +7,9 @@ import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { hashImage, captureImage } from './images.ts';
 import { type Scenario, Violation } from './oracle.ts';
 
-/** Opening a few small files needs far fewer calls, so a program that makes more is in an endless loop. */
+/**
+ * Opening a few small files needs far fewer file system calls than this, so storage that exceeds the limit is in an endless loop.
+ */
 const CALLS_MAX = 20_000;
 
 /** Returns whether the storage is allowed to throw this error after a disk fault. */
@@ -46,7 +48,7 @@ export function restart(scenario: Scenario, fs: CrashFileSystem): string {
   const thirdContents = recoverOnce(scenario, crashedFs, 'a third restart');
   if (thirdContents !== contents)
     throw new Violation(`a third restart changes the contents: ${contents} to ${thirdContents}`);
-  if (scenario.isProcess !== true && hashImage(captureImage(crashedFs)) !== hashBefore)
+  if (scenario.runsWholeNode !== true && hashImage(captureImage(crashedFs)) !== hashBefore)
     throw new Violation('a third restart changes files');
   return contents;
 }

@@ -11,21 +11,24 @@ function describeVersion({ key, revision, sub, created, version, lease, value }:
   return `${key}@${revision}.${sub}/${created}.${version}.${lease}=${value.length}:${crc32(fromLatin1(value))}`;
 }
 
-/** Formats the results of all reads at or above `horizon`. */
-export function formatReads(engine: VersionEngine, horizon: number): string {
-  const keyValues = Array.from(engine.scan(ALL_KEYS, Math.max(horizon, 0)), describeVersion);
-  const changes = Array.from(engine.changes(ALL_KEYS, horizon, Number.MAX_SAFE_INTEGER), describeVersion);
+/** Formats the results of all reads at or above `compactedRevision`. */
+export function formatReads(engine: VersionEngine, compactedRevision: number): string {
+  const keyValues = Array.from(engine.scan(ALL_KEYS, Math.max(compactedRevision, 0)), describeVersion);
+  const changes = Array.from(engine.changes(ALL_KEYS, compactedRevision, Number.MAX_SAFE_INTEGER), describeVersion);
   const currentKeyValues = Array.from(engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER), describeVersion);
   return [...keyValues, '|', ...changes, '|', ...currentKeyValues].join(' ');
 }
 
-/** Formats the contents of a store whose newest checkpoint is `newest`. The checkpoint's first state line holds the horizon. */
+/**
+ * Formats the contents of a store whose newest checkpoint is `checkpoint`. The first line of the checkpoint's state holds the
+ * compacted revision.
+ */
 export function formatContents(
   store: CheckpointStore,
-  newest: Checkpoint | undefined = store.newestCheckpoint,
+  checkpoint: Checkpoint | undefined = store.newestCheckpoint,
 ): string {
-  const horizon = Number(newest?.state[0] ?? '0');
-  return `${JSON.stringify(newest ?? 'nothing')} ${formatReads(store.engine, horizon)}`;
+  const compactedRevision = Number(checkpoint?.state[0] ?? '0');
+  return `${JSON.stringify(checkpoint ?? 'nothing')} ${formatReads(store.engine, compactedRevision)}`;
 }
 
 /** Writes one round of random versions, whose revisions are above those of all earlier rounds. */
