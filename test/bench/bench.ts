@@ -43,7 +43,7 @@ const { values } = parseArgs({
   },
 });
 
-interface Row {
+interface ResultRow {
   readonly system: string;
   readonly inFlight: number;
   readonly measured: Measurement;
@@ -100,7 +100,7 @@ async function compareSystems(directory: string): Promise<void> {
   const etcdClient = etcd && (await connect(`etcd://127.0.0.1:${etcd.port}`));
   if (etcdClient !== undefined) systems.set('etcd', (key, value) => etcdClient.set(key, value));
   for (const write of systems.values()) await measure(write, { inFlight: 256, seconds: warmUpSeconds });
-  const rows: Row[] = [];
+  const rows: ResultRow[] = [];
   for (const inFlight of values['in-flight'].split(',').map(Number)) {
     const runs = new Map<string, Measurement[]>([...systems.keys()].map((system) => [system, []]));
     for (let round = 0; round < rounds; round++) {
@@ -117,7 +117,7 @@ async function compareSystems(directory: string): Promise<void> {
     process.stdout.write(`${JSON.stringify({ machine: describeMachine(), settings, etcd: version ?? null, rows })}\n`);
 }
 
-function printRows(rows: readonly Row[]): void {
+function printRows(rows: readonly ResultRow[]): void {
   const oxideResult = rows.find((row) => row.system === 'oxide-kv')?.measured;
   for (const { system, inFlight, measured } of rows) {
     const cells = [

@@ -50,12 +50,14 @@ function addEntry(entry: CorpusEntry): void {
   print(formatCorpusEntry(validEntry));
 }
 
-/** Finds the first seed that catches a mutant, in the profile that catches it soonest. Returns undefined if no seed does. */
-function findCatchingSeed(name: string): CorpusEntry | undefined {
-  const [profile = 'core'] = chooseProfiles(name);
+/**
+ * Finds the first seed that catches a mutant, in the profile that suits the mutant best. Returns undefined if no seed catches it.
+ */
+function findCatchingSeed(mutantName: string): CorpusEntry | undefined {
+  const [profile = 'core'] = chooseProfiles(mutantName);
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
-    const { failure } = simulate(profile, { seed, broken: name });
-    if (failure !== undefined) return { profile, seed, broken: name, showed: failure.invariant };
+    const { failure } = simulate(profile, { seed, broken: mutantName });
+    if (failure !== undefined) return { profile, seed, broken: mutantName, showed: failure.invariant };
   }
   return undefined;
 }

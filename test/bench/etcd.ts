@@ -53,7 +53,7 @@ export class Etcd {
     });
   }
 
-  /** Starts three nodes and finds the leader. Rejects when they do not come up. */
+  /** Starts three nodes and finds the leader. Rejects if the nodes do not elect a leader in time. */
   static async start(directory: string): Promise<Etcd> {
     const etcd = new Etcd(directory);
     for (let i = 0; i < START_TRIES; i++) {

@@ -1,5 +1,6 @@
 /**
- * `npm run tool -- lab` measures whether the lab finds every bug, how fast it does, and whether it rejects a correct solution.
+ * `npm run tool -- lab` measures whether the lab finds every known bug, how long it takes to find each, and whether it wrongly
+ * rejects a correct solution.
  */
 import { parseArgs } from 'node:util';
 import type { LabResult } from '../../src/demo/lab/protocol.ts';
@@ -96,8 +97,8 @@ async function measureMutants(): Promise<void> {
   for (const mutant of createMutants().filter(isChosen)) {
     const result = await checkFixture(mutant, 1);
     const verdict = SURVIVORS.find(({ mutants }) => mutants.includes(mutant.name))?.verdict;
-    // A mutant listed in `SURVIVORS` is a correct solution. If it fails, either the lab has raised a false alarm or the entry is
-    // wrong.
+    // A mutant listed in `SURVIVORS` is a correct solution. If such a mutant fails, either the lab has raised a false alarm or
+    // the mutant should not be on that list.
     const isAsExpected = (result.outcome.kind === 'passed') === (verdict !== undefined);
     printRow(isAsExpected, mutant.name, summarizeResult(result), verdict ?? 'must fail');
   }

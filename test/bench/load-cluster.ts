@@ -1,6 +1,6 @@
 /**
- * Loads many keys into three nodes on threads, and times the restart of the whole cluster, of one node, and of a follower that
- * has missed so much that it needs a snapshot.
+ * Loads many keys into three nodes that run on worker threads. Then it times the restart of the whole cluster, of one node, and
+ * of a follower that has missed so many entries that it needs a snapshot.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { join } from 'node:path';
@@ -8,7 +8,7 @@ import type { ClusterHandle, ClusterOptions } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
-import { computeBoundMiB, measureDirectoryBytes } from './load-engine.ts';
+import { computeMemoryLimitMiB, measureDirectoryBytes } from './load-engine.ts';
 import { LoadKeys } from './load-keys.ts';
 import { type ResidentReport, ResidentMemorySampler } from './resident.ts';
 
@@ -22,8 +22,8 @@ export interface ClusterLoadOptions {
   /** This must be small enough that a follower which was down needs a snapshot. */
   readonly snapshotEntries: number;
   /**
-   * The puts per second that clients offer while a follower catches up. With 0, each client puts again as soon as it gets a
-   * response.
+   * The offered load, in puts per second, while a follower catches up. With 0, each client sends its next put as soon as it gets
+   * a response.
    */
   readonly offered: number;
   readonly directory: string;
@@ -37,24 +37,28 @@ export interface ClusterLoadResult extends ResidentReport {
   readonly restartMs: number;
   /** The recovery events that the nodes reported. */
   readonly recovery: readonly string[];
+  /** The resident memory that the process must not exceed. */
   readonly boundMiB: number;
 }
 
 export interface RestartResult extends ResidentReport {
   readonly dataMiB: number;
   readonly putsPerSecond: number;
-  /** The time from the start of a follower's thread until it runs. */
+  /** The time from restarting a follower until the follower is running. */
   readonly nodeRunsMs: number;
-  /** The time from the start of a follower's thread until it has applied all committed entries. */
+  /** The time from restarting a follower until the follower has applied all committed entries. */
   readonly nodeCurrentMs: number;
-  /** The time that a follower, which missed a second round of puts, needs to apply what was committed when it started. */
+  /**
+   * A follower is down during a second round of puts. This is the time that it then needs to apply all entries that were
+   * committed before its restart.
+   */
   readonly catchUpSeconds: number;
   /** The snapshot events of the catch-up. The list is empty if the follower caught up from the log. */
   readonly snapshots: readonly string[];
-  /** The rate while two nodes run and the third is down. */
+  /** The rate before the catch-up, while two nodes run and the third is down. */
   readonly putsPerSecondBefore: number;
   readonly putsPerSecondDuring: number;
-  /** The rate once all three nodes are up to date again, which is more work for the same machine than before. */
+  /** The rate after the catch-up. All three nodes are running again, so the machine has more work than before the catch-up. */
   readonly putsPerSecondAfter: number;
   /** The rate during the catch-up, divided by the rate before it. */
   readonly ratio: number;
@@ -79,12 +83,14 @@ const WARM_UP_MS = 2_000;
  */
 const MEASURE_AFTER_MS_MAX = 180_000;
 
-/** Writers make up for late puts, but only for this much backlog. */
+/**
+ * When the writers fall behind the offered rate, they send the overdue puts at once, but at most this many milliseconds' worth.
+ */
 const BACKLOG_MS_MAX = 1000;
 
 /**
  * Puts keys in a closed loop. Each of the `inFlight` writers sends its next put when the previous one has a response. If a rate
- * is set, it also waits until the put is due.
+ * limit is set, the writer also waits until the next put is due.
  */
 class Writers {
   readonly #client: ClusterClient;
@@ -141,8 +147,8 @@ class Writers {
 }
 
 /** Returns the memory limit for a process with three nodes that hold this much data. */
-export function computeClusterBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
-  return NODES * (THREAD_MIB + computeBoundMiB(engine, dataBytes, keys));
+export function computeClusterMemoryLimitMiB(engine: EngineKind, dataBytes: number, keys: number): number {
+  return NODES * (THREAD_MIB + computeMemoryLimitMiB(engine, dataBytes, keys));
 }
 
 /** Puts all keys, stops the cluster, and starts it again. `log` gets a line every ten seconds. */
@@ -177,7 +183,7 @@ export async function loadCluster(
   return {
     putsPerSecond,
     ...sampler.report,
-    boundMiB: computeClusterBoundMiB(options.engine, keys.count * keys.entryBytes, keys.count),
+    boundMiB: computeClusterMemoryLimitMiB(options.engine, keys.count * keys.entryBytes, keys.count),
     elections,
     diskMiB,
     restartMs,
@@ -185,7 +191,10 @@ export async function loadCluster(
   };
 }
 
-/** Puts all keys and restarts a follower. Then a follower misses as many puts again, and catches up under load. */
+/**
+ * Puts all keys and times the restart of a follower. Then the follower is down while all keys are put a second time, and catches
+ * up under load.
+ */
 export async function timeRestarts(options: ClusterLoadOptions, log: (line: string) => void): Promise<RestartResult> {
   const keys = new LoadKeys(options.keys, options.valueBytes);
   const settings = createSettings(options);
@@ -203,10 +212,10 @@ export async function timeRestarts(options: ClusterLoadOptions, log: (line: stri
   log('one node restarts');
   await cluster.node(follower).crash();
   const restartedMs = performance.now();
-  const target = getCommitIndex(cluster);
+  const commitIndex = getCommitIndex(cluster);
   await cluster.node(follower).restart();
   const nodeRunsMs = Math.round(performance.now() - restartedMs);
-  await waitUntilApplied(cluster, follower, target);
+  await waitUntilApplied(cluster, follower, commitIndex);
   const nodeCurrentMs = Math.round(performance.now() - restartedMs);
 
   log('one node is down during a second round of puts');

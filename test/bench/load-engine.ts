@@ -1,5 +1,6 @@
 /**
- * Loads many keys into an engine, which is driven as a node drives it but without a log or threads, and then reopens the engine.
+ * Loads many keys into a storage engine, and then reopens the engine. The engine is driven as a node would drive it, but without
+ * a log or threads.
  */
 import { mkdirSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -26,12 +27,16 @@ export interface EngineLoadResult extends ResidentReport {
   readonly diskMiB: number;
   /** The time from opening the engine until the first key has been read. */
   readonly openMs: number;
+  /** The resident memory that the process must not exceed. */
   readonly boundMiB: number;
   readonly stats: EngineStats;
 }
 
 const BATCH_KEYS = 1000;
-/** One slice of a checkpoint writes fewer versions than a batch puts, so it takes this many slices to keep up. */
+/**
+ * A checkpoint is written in slices. One slice writes fewer versions than one batch of puts adds, so the checkpoint needs this
+ * many slices per batch to keep up.
+ */
 const SLICES_PER_BATCH = 4;
 
 /** The memory for Node.js itself, its compiled code, and garbage that has not been collected yet. */
@@ -42,15 +47,16 @@ const OPEN_TABLE_MIB = 0.5;
 const MEMORY_OVERHEAD_BYTES = 400;
 
 /** Returns the memory limit for a process with one engine that holds this much data. */
-export function computeBoundMiB(engine: EngineKind, dataBytes: number, keys: number): number {
+export function computeMemoryLimitMiB(engine: EngineKind, dataBytes: number, keys: number): number {
   const dataMiB = dataBytes / 2 ** 20;
   if (engine === 'memory') {
-    // The live data count twice, because the garbage collector lets the heap grow before it runs.
+    // The live data is counted twice, because the garbage collector lets the heap grow before it collects.
     return Math.round(PROCESS_MIB + 2 * (dataMiB + (keys * MEMORY_OVERHEAD_BYTES) / 2 ** 20));
   }
   const { memtableBytesMax, cacheBytesMax, openTablesMax, tableBytesMax } = DEFAULT_LSM_OPTIONS;
   const tables = Math.min(openTablesMax, Math.ceil((2 * dataBytes) / tableBytesMax));
-  // A memtable can grow to twice its size while the previous one is being flushed.
+  // The active memtable can grow to twice its nominal size while the previous one is being flushed, which makes three times that
+  // size in total.
   const memtablesMiB = (3 * memtableBytesMax) / 2 ** 20;
   return Math.round(PROCESS_MIB + memtablesMiB + cacheBytesMax / 2 ** 20 + tables * OPEN_TABLE_MIB);
 }
@@ -84,7 +90,7 @@ export function loadEngine(options: EngineLoadOptions, log: (line: string) => vo
     putsPerSecond: Math.round(keys.count / seconds),
     putsPerCpuSecond: Math.round((keys.count / (user + system)) * 1e6),
     ...sampler.report,
-    boundMiB: computeBoundMiB(engine, keys.count * keys.entryBytes, keys.count),
+    boundMiB: computeMemoryLimitMiB(engine, keys.count * keys.entryBytes, keys.count),
     diskMiB: Math.round(measureDirectoryBytes(directory) / 2 ** 20),
     openMs,
     stats,
@@ -107,7 +113,7 @@ class Checkpointer {
     for (let i = 0; i < SLICES_PER_BATCH && this.#writer !== undefined; i++) {
       if (this.#writer.advance()) this.#writer = undefined;
     }
-    // A node also accepts no more writes until the pressure has dropped.
+    // Like a real node, accept no more writes until background work has relieved the engine's write pressure.
     while (this.#writer === undefined && store.engine.pressurePercent >= 100 && store.engine.doBackgroundWork());
   }
 
@@ -135,7 +141,7 @@ function putOne(store: CheckpointStore, keys: LoadKeys, i: number): void {
   store.engine.put({ key, revision, sub: 0, created: revision, version: 1, lease: 0n, value });
 }
 
-/** Measures the time to open the engine and read a key. The value is checked, so that a wrong result cannot count. */
+/** Measures the time to open the engine and read a key. Throws if the key has the wrong value. */
 function measureOpenMs(engine: EngineKind, directory: string, keys: LoadKeys): number {
   const startedMs = performance.now();
   const store = openStore(engine, directory);

@@ -3,7 +3,10 @@ import { Random } from '../../src/lib/random.ts';
 
 const KEY_BYTES = 16;
 const VALUE_POOL_BYTES = 2 ** 20;
-/** The stride is a prime, so its multiples modulo `count` visit every number below `count`, unless it divides `count`. */
+/**
+ * The stride is a prime. As long as `count` is not a multiple of it, `i * STRIDE % count` therefore visits every number below
+ * `count`.
+ */
 const STRIDE = 611_953;
 
 export class LoadKeys {

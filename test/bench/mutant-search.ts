@@ -1,6 +1,6 @@
 /**
  * Checks that the simulator catches each mutant. A mutant breaks a rule of Raft or a safety hook of a node, and simulated seeds
- * run until a check fails. If the simulator missed a mutant, its passing runs would prove nothing.
+ * run until a check fails. If the simulator missed a mutant, a simulation that passes would prove nothing.
  */
 import { cpus } from 'node:os';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
@@ -14,7 +14,7 @@ export interface CaughtMutant {
   readonly invariant: string;
   readonly seeds: number;
   readonly cpuSeconds: number;
-  /** The shortest script that was found, without its times. */
+  /** The shortest fault script that was found, without the times of its steps. */
   readonly script: readonly string[];
 }
 
@@ -34,8 +34,8 @@ const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map(
   ['directory-without-sync', ['log']],
 ]);
 /**
- * The mutant of a safety hook needs a profile with whole nodes. That of a Raft rule is usually caught by `core`, but some need
- * the other profiles.
+ * The default profiles. A mutant of a Raft rule is usually caught by `core`, but some need the other profiles. A mutant of a
+ * safety hook needs a profile that simulates whole nodes.
  */
 const RULE_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
 const HOOK_PROFILES: readonly ProfileName[] = ['disk', 'full'];

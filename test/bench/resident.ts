@@ -5,7 +5,7 @@ const MEBIBYTE = 2 ** 20;
 
 export interface ResidentReport {
   readonly residentMiBMax: number;
-  /** There is one sample every ten seconds. */
+  /** The resident memory over time, with one sample every ten seconds. */
   readonly residentMiB: readonly number[];
 }
 
