@@ -32,7 +32,7 @@ test('isLoopback() recognizes the hosts that are local to this machine', () => {
   expect(['0.0.0.0', '::', '10.0.0.1', '127.0.0.1.example', 'example'].map(isLoopback)).not.toContain(true);
 });
 
-test('checkListen() rejects a public address unless it is allowed', () => {
+test('checkListenHosts() rejects a public address unless it is allowed', () => {
   expect(() => checkListenHosts(['127.0.0.1', '0.0.0.0'], false)).toThrow(/Refused to listen on 0.0.0.0/);
   expect(() => checkListenHosts(['127.0.0.1', '0.0.0.0'], true)).not.toThrow();
   expect(() => checkListenHosts(['127.0.0.1', '::1'], false)).not.toThrow();
@@ -72,7 +72,7 @@ describe('assignIds()', () => {
     expect(assignIds('a:1', [], undefined)).toEqual({ self: { id: 1, addr: 'a:1' }, peers: [] });
   });
 
-  test('with an explicit own id, the peers get the remaining ids in order', () => {
+  test('if the node has an explicit id, its peers get the remaining ids in order', () => {
     const { self, peers } = assignIds('z:1', ['c:1', 'a:1'], 2);
     expect(self).toEqual({ id: 2, addr: 'z:1' });
     expect(peers).toEqual([
@@ -103,23 +103,23 @@ describe('assignIds()', () => {
       message: 'Peer b:1 is given twice',
     },
     {
-      problem: 'its own address for two nodes',
+      problem: "the node's own address listed under two ids",
       own: 'a:1',
       peers: ['1=a:1', '2=a:1', '3=b:1'],
       id: undefined,
       message: 'Peer a:1 is given twice',
     },
     {
-      problem: 'a wildcard with peers',
+      problem: 'a wildcard address on a node that has peers',
       own: '0.0.0.0:1',
       peers: ['b:1'],
       id: undefined,
       message: /does not distinguish this node/,
     },
-    { problem: 'an id beyond the count', own: 'a:1', peers: ['b:1'], id: 3, message: /there are 2 nodes/ },
+    { problem: 'an id above the number of nodes', own: 'a:1', peers: ['b:1'], id: 3, message: /there are 2 nodes/ },
     { problem: 'an id twice', own: 'a:1', peers: ['1=b:1'], id: 1, message: 'Id 1 is given twice' },
     {
-      problem: 'an own id that differs from the list',
+      problem: 'an --id that differs from the id in the peer list',
       own: 'a:1',
       peers: ['1=a:1', '2=b:1'],
       id: 3,
@@ -128,7 +128,7 @@ describe('assignIds()', () => {
     { problem: 'id 0', own: 'a:1', peers: ['0=b:1'], id: 1, message: /expected 1 or more/ },
     { problem: 'ids for only some peers', own: 'a:1', peers: ['2=b:1', 'c:1'], id: 1, message: /has no id/ },
     {
-      problem: 'peer ids without an own id',
+      problem: 'peer ids without --id',
       own: 'a:1',
       peers: ['2=b:1'],
       id: undefined,

@@ -53,7 +53,7 @@ describe('readArgs()', () => {
     expect(readArgs(SYNTAX, ['k', ...argv]).text('endpoint')).toBe('a');
   });
 
-  test('takes the last of several single values', () => {
+  test('uses the last value if a single-valued option is repeated', () => {
     expect(readArgs(SYNTAX, ['k', '--timeout', '1', '--timeout', '2']).text('timeout')).toBe('2');
   });
 
@@ -106,15 +106,15 @@ describe('Args.integer()', () => {
   });
 });
 
-function parseTime(text: string): number | undefined {
+function parseWaitMs(text: string): number | undefined {
   return new Args([], new Map([['wait', [text]]])).durationMs('wait');
 }
 
-test('Args.time() needs a unit', () => {
-  expect(['500ms', '1h30m'].map(parseTime)).toEqual([500, 5_400_000]);
+test('Args.durationMs() needs a unit', () => {
+  expect(['500ms', '1h30m'].map(parseWaitMs)).toEqual([500, 5_400_000]);
   expect(new Args([], new Map()).durationMs('wait')).toBeUndefined();
   for (const text of ['', '30', '-1s', '30 s'])
-    expect(() => parseTime(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
+    expect(() => parseWaitMs(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
 });
 
 test('hasHelpFlag() finds --help anywhere before "--"', () => {

@@ -113,7 +113,7 @@ describe('oxide-kv check', () => {
     }
   });
 
-  test('reports `undecided` when the budget is too small', async () => {
+  test('reports `undecided` when the time budget is too small', async () => {
     const { code, out } = await runCheck(HARD_HISTORY, ['--budget-ms', '20']);
     expect(code).toBe(3);
     expect(out).toMatch(/^Undecided after [\d,]+ steps: key "k"\nThe other keys have no violation\./);

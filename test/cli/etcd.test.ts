@@ -21,8 +21,8 @@ const READY_MESSAGE = 'ready to serve client requests';
 const folder = mkdtempSync(join(tmpdir(), 'oxide-etcd-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** Starts a server until the end of the test, and waits for its ready line. */
-async function start(line: string, env: Record<string, string> = {}): Promise<FakeContext> {
+/** Starts a server that runs until the end of the test, and waits until it logs that it is ready. */
+async function startServer(line: string, env: Record<string, string> = {}): Promise<FakeContext> {
   const context = createFakeContext({ env });
   const signals = new EventTarget();
   const stopped = once(signals, 'stop').then(() => undefined);
@@ -38,7 +38,7 @@ async function start(line: string, env: Record<string, string> = {}): Promise<Fa
   return context;
 }
 
-/** Sends a request on a connection of its own, and returns the body of the response. */
+/** Sends a request on a new connection, and returns the body of the response. */
 async function send(url: string, options: https.RequestOptions = {}, body?: string): Promise<string> {
   const { request } = url.startsWith('https') ? https : http;
   const method = body === undefined ? 'GET' : 'POST';
@@ -65,7 +65,7 @@ describe('flags', () => {
     expect(parseFlags(line.split(' '), env).args.text('name')).toBe(name);
   });
 
-  test("a switch takes Go's spellings of true and false, also from a variable", () => {
+  test("a boolean flag accepts Go's spellings of true and false, also from an environment variable", () => {
     for (const value of ['1', 't', 'TRUE', 'True', 'true', '0', 'F', 'false', 'False']) {
       const isSet = /^[1t]/i.test(value);
       expect(parseFlags([`-auto-tls=${value}`], {}).args.has('auto-tls')).toBe(isSet);
@@ -120,10 +120,10 @@ describe('flags', () => {
 });
 
 describe('a server', () => {
-  test('serves each URL, says what it ignores, and leaves its data directory alone', async () => {
+  test('serves each URL, logs the settings that it ignores, and writes nothing to its data directory', async () => {
     const port = await findFreePorts(4);
     const data = mkdtempSync(join(folder, 'data'));
-    const { errSink, outSink } = await start(
+    const { errSink, outSink } = await startServer(
       `-name one --data-dir=${data} -listen-client-urls http://localhost:${port},http://127.0.0.1:${port},http://:${port + 1}
        --advertise-client-urls https://etcd.example:1 --listen-peer-urls=http://localhost:0 --unsafe-no-fsync=true
        --initial-cluster one=http://a:1,one=http://b:1 --initial-cluster-state new --quota-backend-bytes 8589934592 --max-txn-ops 1024
@@ -157,7 +157,7 @@ describe('a server', () => {
     expect([outSink.text, ...readdirSync(data)]).toEqual(['']);
   });
 
-  test('requires the client certificates of --trusted-ca-file on https URLs only', async () => {
+  test('requires client certificates signed by --trusted-ca-file, but only on https URLs', async () => {
     const port = await findFreePorts(2);
     const flags = Object.entries({
       'cert-file': NODE_CERT.cert,
@@ -166,7 +166,7 @@ describe('a server', () => {
     });
     for (const [name, pem] of flags) writeFileSync(join(folder, name), pem);
     const [httpsUrl, httpUrl] = [`https://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
-    await start(
+    await startServer(
       `--listen-client-urls ${httpsUrl},${httpUrl} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
     );
     expect(await send(`${httpsUrl}/health`, { ca: CA_CERT, ...NODE_CERT })).toContain('"true"');
@@ -175,10 +175,10 @@ describe('a server', () => {
     expect(await send(`${httpUrl}/health`)).toContain('"true"');
   });
 
-  test('generates a certificate, and logs the port that the system chose to each of --log-outputs', async () => {
+  test('generates a certificate, and logs the system-assigned port to every destination in --log-outputs', async () => {
     const log = join(folder, 'log');
     const line = `--auto-tls --listen-client-urls https://localhost:0 --log-outputs stdout,${log}`;
-    const { outSink, errSink } = await start(line, { OXIDE_TIME: 'stopped' });
+    const { outSink, errSink } = await startServer(line, { OXIDE_TIME: 'stopped' });
     const address = /"address":"(.+?)"/.exec(outSink.text)?.[1];
     expect(await send(`https://${address}/health`, { rejectUnauthorized: false })).toContain('"true"');
     expect(outSink.text).toContain('time is stopped');
@@ -186,7 +186,7 @@ describe('a server', () => {
   });
 
   test('notifies watches of their progress at the given interval, on a clock that starts stopped', async () => {
-    const { errSink } = await start(
+    const { errSink } = await startServer(
       '--listen-client-urls http://127.0.0.1:0 --experimental-watch-progress-notify-interval=5s --time stopped',
     );
     const url = `http://${/"address":"(.+?)"/.exec(errSink.text)?.[1]}`;
@@ -204,14 +204,14 @@ describe('a server', () => {
     expect(responseText.match(/"result"/g)).toHaveLength(1 + 3 + 1);
   });
 
-  test('replaces a socket file that a killed server has left, but no live socket and no other file', async () => {
+  test('replaces a stale socket file, but not a socket that is in use or a regular file', async () => {
     const [socketPath, otherPath] = [join(folder, 'etcd.sock'), join(folder, 'other')];
     const deadServer = createServer();
     await listenOn(deadServer, { host: otherPath, port: 0 });
     linkSync(otherPath, socketPath);
     await once(deadServer.close(), 'close');
     writeFileSync(otherPath, '');
-    await start(`--listen-client-urls unix://${socketPath}`);
+    await startServer(`--listen-client-urls unix://${socketPath}`);
     for (const path of [socketPath, otherPath])
       expect(await run([`--listen-client-urls=unix://${path}`], createFakeContext({}))).toBe(1);
     expect(await send('http://localhost/v3/cluster/member/list', { socketPath }, '{}')).toContain(

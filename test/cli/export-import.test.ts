@@ -123,7 +123,7 @@ describe('oxide-kv export and import', () => {
   test('keys keep their remaining time to live, also when read from the disk of a node', async () => {
     await client.set('time/brief', '1', { ttlMs: 60_000 });
     await client.set('time/stays', '1');
-    await client.set('later', '1'); // This write marks the earlier writes as committed.
+    await client.set('later', '1'); // The log entry of this write carries the commit index that covers the earlier writes, so `inspect` finds them committed on disk.
     const [remainingTtlMs, absentTtlMs] = parseTtls((await runCommand(['export', '-', '--prefix', 'time/'])).out);
     expect(remainingTtlMs).toBeGreaterThan(30_000);
     expect(remainingTtlMs).toBeLessThanOrEqual(60_000);
@@ -196,14 +196,14 @@ describe('oxide-kv export and import', () => {
     expect((await runCommand(['export', folder])).err).toMatch(/^oxide-kv: Cannot write to ".*": EISDIR/);
   });
 
-  test('an alias of standard output is not replaced, and receives only the keys', async () => {
+  test('an export to /dev/stdout writes only the keys there, and does not replace that path', async () => {
     await client.set('standard/a', '1');
     const { code, out, err } = await runCommand(['export', '/dev/stdout', '--prefix', 'standard/']);
     expect({ code, out }).toEqual({ code: 0, out: '{"key":"standard/a","value":"1"}\n' });
     expect(err).toMatch(/^Exported 1 key /);
   });
 
-  test('writes to the file behind symbolic links', async () => {
+  test('an export follows symbolic links, and writes to their target', async () => {
     await client.set('link/a', '1');
     const [link, innerLink, target] = ['link', 'first', 'target'].map((name) => join(folder, name));
     if (link === undefined || innerLink === undefined || target === undefined) throw new Error('Expected three paths');
@@ -216,7 +216,7 @@ describe('oxide-kv export and import', () => {
     }
   });
 
-  test('the new file keeps the permissions of the old one', async () => {
+  test('an export over an existing file keeps the permissions of that file', async () => {
     const file = join(folder, 'shared');
     writeFileSync(file, '');
     chmodSync(file, 0o640);
@@ -229,7 +229,7 @@ describe('oxide-kv export and import', () => {
     mkdirSync(outputFolder);
     const results = await Promise.all([1, 2].map(() => runCommand(['export', join(outputFolder, 'a')])));
     expect(results.map(({ code }) => code)).toEqual([0, 0]);
-    // A directory takes the file's name in the meantime.
+    // An export that fails, because a directory has the name of its file, leaves nothing behind either.
     mkdirSync(join(outputFolder, 'b'));
     expect((await runCommand(['export', `${join(outputFolder, 'b')}/`])).code).toBe(1);
     expect(readdirSync(outputFolder)).toEqual(['a', 'b']);
@@ -268,7 +268,7 @@ describe('oxide-kv export and import', () => {
     await client.delete('');
   });
 
-  test('can check a file without writing, and import only a prefix', async () => {
+  test('import can check a file without writing, and can be limited to a prefix', async () => {
     const lines = '{"key":"part/a","value":"1"}\n{"key":"other/b","value":"2"}\n';
     expect((await runCommand(['import', '-', '--dry-run', '--prefix', 'part/'], lines)).out).toBe(
       'All 2 lines are valid; 1 key would be set\n',

@@ -62,7 +62,10 @@ export interface CommandResult {
   readonly err: string;
 }
 
-/** Runs one command line to its end. A child process takes ten times as long, so use `processes.ts` only where one is needed. */
+/**
+ * Runs one command line to completion. A child process takes ten times as long, so use `processes.ts` only for tests that need a
+ * real process.
+ */
 export async function runInProcess(argv: readonly string[], options: FakeContextOptions = {}): Promise<CommandResult> {
   const context = createFakeContext(options);
   const code = await run(argv, context);
@@ -84,7 +87,7 @@ export function createFakeContext(options: FakeContextOptions): FakeContext {
   };
 }
 
-/** Yields small chunks first, so that characters and lines are split, and then ever larger chunks. */
+/** Yields chunks of growing size. The first chunks are so small that they split characters and lines. */
 async function* splitIntoChunks(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   await Promise.resolve();
   let from = 0;

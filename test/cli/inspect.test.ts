@@ -96,7 +96,7 @@ describe('oxide-kv inspect', () => {
     });
   });
 
-  test('says when a process uses the directory, and that its last bytes may still be being written', async () => {
+  test('reports that a process is using the directory, and treats incomplete bytes at the end of the log as a write in progress', async () => {
     const path = createDirectory('used');
     writeFileSync(join(path, 'LOCK.1.local.0a1b2c3d.host'), '');
     const lock = await DirectoryLock.take(path);
@@ -151,7 +151,7 @@ describe('oxide-kv inspect', () => {
 });
 
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
-  // This test uses a fixture, because the log of the other tests holds commands that a state machine cannot apply.
+  // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot apply.
   const path = join(folder, 'keys');
   const fixture: unknown = JSON.parse(
     readFileSync(new URL('../fixtures/data/versions-lsm.json', import.meta.url), 'utf8'),

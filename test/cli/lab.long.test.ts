@@ -69,7 +69,7 @@ test('NO_COLOR removes the colours, and the report is printed even if the page c
   expect(err).toContain('cannot be shown in a browser');
 });
 
-test('a save cancels the running check, and imported files are watched, also missing ones', async () => {
+test('saving a file cancels the running check, and imported files are watched even if they do not exist yet', async () => {
   const path = createNodeFile('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
   const lab = startLab([path]);
   const waitFor = (text: string): Promise<void> =>
@@ -90,12 +90,12 @@ test('Ctrl-C ends a single check with 130', async () => {
   expect(lab.outSink.text).toBe('');
 });
 
-test('a Ctrl-C that reaches the worker first is not blamed on the node', async () => {
+test("a Ctrl-C that reaches the worker first is not reported as a bug in the student's node", async () => {
   const path = createNodeFile(`Function("process.kill(process.pid, 'SIGINT')")();`);
   expect(await runInProcess(['lab', path])).toMatchObject({ code: 130, out: '' });
 });
 
-test('the watcher follows a path through saves by rename, and notices a save that happened before the path was added', async () => {
+test('the watcher notices saves that replace the file by a rename, and a save that happened before the path was added', async () => {
   const path = createNodeFile('first');
   const watcher = new SaveWatcher();
   const { signal } = new AbortController();

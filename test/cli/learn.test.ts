@@ -28,7 +28,7 @@ test('serves the page on loopback until Ctrl-C, and says why a second server can
   expect(await learn.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
 });
 
-test("prints a QR code and the teacher's link for a class, also if there is no browser to open", async () => {
+test("prints a QR code and the teacher's link for a classroom, even if there is no browser to open", async () => {
   const env = { DISPLAY: ':0', PATH: join(tmpdir(), 'no-such-folder') };
   const { text } = await startLearn(['--host', '0.0.0.0'], { isTty: true, env });
   expect(text).toMatch(/█▀▄|▄▄▄▄▄/);
@@ -36,7 +36,7 @@ test("prints a QR code and the teacher's link for a class, also if there is no b
   expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
 });
 
-test.runIf(process.platform === 'linux')('opens a browser only with a terminal', async () => {
+test.runIf(process.platform === 'linux')('opens a browser only when run in a terminal', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-learn-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const env = { DISPLAY: ':0', PATH: folder, OPENED: join(folder, 'opened') };

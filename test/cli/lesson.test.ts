@@ -1,4 +1,4 @@
-/** Tests the output and exit codes of `oxide-kv lesson`. Its checks are tested in test/demo/lessons. */
+/** Tests the output and exit codes of `oxide-kv lesson`. The checks that it runs on a level are tested in test/demo/lessons. */
 import { expect, test } from 'vitest';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
 import { runInProcess } from './fake-context.ts';
@@ -58,7 +58,7 @@ test('link prints a link that contains the level, and rejects a file that is not
   expect(invalidResult.err).toContain('line 5: There is no header "gaol": did you mean "goal"?');
 });
 
-test('a mistyped action is named, and not taken for the file', async () => {
+test('a mistyped action is reported as such, and is not treated as a file name', async () => {
   const { code, err } = await runInProcess(['lesson', 'chek', 'my-level.txt']);
   expect(err).toContain('There is no action "chek"');
   expect(code).toBe(64);

@@ -1,4 +1,4 @@
-/** Tests the table of commands, the help, usage errors and exit codes, as far as they need no cluster. */
+/** Tests the table of commands, the help, usage errors and exit codes. None of these tests needs a cluster. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import type { Args } from '../../src/cli/args.ts';
@@ -19,7 +19,7 @@ async function runLine(line: string): Promise<CommandResult> {
 }
 
 describe('help', () => {
-  test('of the program lists every command', async () => {
+  test('the help of the program lists every command', async () => {
     for (const line of ['help', '--help', '-h']) {
       const { code, out, err } = await runLine(line);
       expect({ code, err }).toEqual({ code: 0, err: '' });
@@ -27,7 +27,7 @@ describe('help', () => {
     }
   });
 
-  test.each(CLI_COMMANDS)('of %s contains every option and an example', async (name, _, load) => {
+  test.each(CLI_COMMANDS)('the help of %s contains every option and an example', async (name, _, load) => {
     const { command } = await load();
     expect(command.name).toBe(name);
     const { code, out } = await runLine(`help ${name}`);
@@ -45,7 +45,7 @@ describe('help', () => {
     expect(await runLine(`${name} --bogus -h`)).toEqual({ code: 0, out, err: '' });
   });
 
-  test('examples are commands that their own syntax accepts', async () => {
+  test('every example in the help of a command is accepted by the parser of that command', async () => {
     for (const [, , load] of CLI_COMMANDS) {
       const { command } = await load();
       for (const line of Object.keys(command.examples)) {
@@ -214,7 +214,7 @@ function parseSetArgs(...argv: string[]): Args {
 }
 
 describe('data', () => {
-  test('values are text, base64, or standard input exactly as it comes', async () => {
+  test('a value is read as text, as base64, or byte for byte from standard input', async () => {
     const bytes = new Uint8Array([0, 255, 10, 1, 2]);
     const context = createFakeContext({ stdin: bytes });
     expect(await readValue('é', 'VALUE', parseSetArgs(), context)).toEqual(new Uint8Array([0xc3, 0xa9]));
@@ -244,7 +244,7 @@ describe('data', () => {
     expect(formatForOutput(new Uint8Array([0]), { isBase64: true, isRaw: true })).toBe('AA==');
   });
 
-  test('JSON says when it had to use base64', () => {
+  test('the name of a JSON field shows whether its value is base64', () => {
     expect(createJsonField('value', Buffer.from('é'), false)).toEqual({ value: 'é' });
     expect(createJsonField('value', Buffer.from('é'), true)).toEqual({ valueBase64: 'w6k=' });
     expect(createJsonField('key', new Uint8Array([255]), false)).toEqual({ keyBase64: '/w==' });
@@ -255,12 +255,12 @@ function parseNodeLine(line: string): StandaloneNodeOptions {
   return parseNodeOptions(readArgs(node, `--addr a:1 --insecure-listen ${line}`.split(' ')));
 }
 
-/** Parses the options of a node on this machine. */
+/** Parses the options of a node whose address is on localhost. */
 function parseLocalNode(...extraArgs: readonly string[]): StandaloneNodeOptions {
   return parseNodeOptions(readArgs(node, ['--addr', 'localhost:1', ...extraArgs]));
 }
 
-function parseAddresses(...extraArgs: readonly string[]): readonly unknown[] {
+function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
   const options = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--insecure-listen', ...extraArgs]));
   expect([options.addr, options.clientAddr]).toEqual(['kv-0:8001', 'kv-0:9001']);
   return [options.listen, options.clientListen];
@@ -297,7 +297,7 @@ describe('node: parseNodeOptions()', () => {
   test('parses the options of a node that joins a running cluster', () => {
     const options = parseNodeLine('--join --id 4 --peers c:1 b:1 127.0.0.1:1');
     expect(options).toMatchObject({ join: true, id: 4 });
-    // The peers keep the ids of the initial members, which did not count this node.
+    // The peers get the ids that they had as initial members, which were assigned without the joining node.
     expect(options.peers.map(({ id, addr }) => `${id} ${addr}`)).toEqual(['1 127.0.0.1:1', '2 b:1', '3 c:1']);
     expect(parseNodeLine('--join --id 2000 --cluster blue --peers 7=b:1').peers).toEqual([{ id: 7, addr: 'b:1' }]);
     expect(parseNodeLine('--peers b:1').join).toBe(false);
@@ -312,7 +312,7 @@ describe('node: parseNodeOptions()', () => {
     for (const [line, message] of rejections) expect(() => parseNodeLine(line)).toThrow(message);
   });
 
-  test('a short election timeout shortens the heartbeat with it', () => {
+  test('a short election timeout also shortens the heartbeat interval', () => {
     const options = parseNodeOptions(readArgs(node, ['--addr', '[::1]:8001', '--election-ms', '100']));
     expect(options).toMatchObject({ electionMs: 100, heartbeatMs: 20, clientAddr: '[::1]:9001' });
   });
@@ -349,16 +349,16 @@ describe('node: parseNodeOptions()', () => {
   });
 
   test('listens on the advertised address, unless another one is given', () => {
-    expect(parseAddresses()).toEqual(['kv-0:8001', 'kv-0:9001']);
-    expect(parseAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '0.0.0.0:9001']);
-    expect(parseAddresses('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
-    expect(() => parseAddresses('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
+    expect(parseListenAddresses()).toEqual(['kv-0:8001', 'kv-0:9001']);
+    expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '0.0.0.0:9001']);
+    expect(parseListenAddresses('--listen', '[::]:1', '--client-listen', '::1')).toEqual(['[::]:1', '[::1]:9001']);
+    expect(() => parseListenAddresses('--listen', 'h:1', '--client-listen', 'h:1')).toThrow('cannot both use h:1');
     // The node listens on loopback, so no other machine can reach it, whatever name it advertises.
     const loopbackArgs = readArgs(node, ['--addr', 'kv-0:8001', '--listen', '127.0.0.1']);
     expect(parseNodeOptions(loopbackArgs).listen).toBe('127.0.0.1:8001');
   });
 
-  test('lease reads are off unless asked for', () => {
+  test('lease reads are off unless --lease-reads is given', () => {
     expect(parseLocalNode()).toMatchObject({ leaseReads: false });
     expect(parseLocalNode('--lease-reads')).toMatchObject({ leaseReads: true });
   });

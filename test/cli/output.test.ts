@@ -81,7 +81,7 @@ describe('findNearestWord()', () => {
     expect(findNearestWord('x'.repeat(50_000_000), commandNames)).toBeUndefined();
   });
 
-  test('computeEditDistance() counts a swap as one', () => {
+  test('computeEditDistance() counts a swap of adjacent letters as one edit', () => {
     expect(computeEditDistance('abcd', 'abdc')).toBe(1);
     expect(computeEditDistance('', 'abc')).toBe(3);
     expect(computeEditDistance('kitten', 'sitting')).toBe(3);

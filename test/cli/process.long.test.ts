@@ -35,7 +35,7 @@ test.each(['node', 'serve'])('%s exits with an error when its disk has failed pe
 
 test('a server stops when the npx process that started it is killed', async () => {
   const argv = [process.execPath, BIN, 'serve', '--json', '--client-port', '0', '--data', join(directory, 'npx')];
-  // The server must not be the shell's last command, or the shell would replace itself with it.
+  // The trailing `exit` keeps the shell alive as the server's parent. Without it, the shell would replace itself with the server.
   const npx = spawn('sh', ['-c', '"$@"; exit', 'sh', ...argv], {
     env: { ...process.env, npm_command: 'exec' },
   });
@@ -45,7 +45,7 @@ test('a server stops when the npx process that started it is killed', async () =
   await once(npx.stdout, 'end');
 });
 
-test('node: an address may change with --cluster, and without it the data directory is rejected at the new address', async () => {
+test('node: the address may change if --cluster names the same cluster, and otherwise the data directory is rejected', async () => {
   const basePort = await findFreePorts(4);
   const path = join(directory, 'moved');
   const start = (port: number, ...extraArgs: readonly string[]): CliProcess =>
@@ -115,7 +115,7 @@ test('node: a fourth process joins with the cluster name and one address, and re
     await fourth.waitForOutput(/ n4 runs Oxide-KV \d+\.\d+\.\d+\n/);
     expect(await runInProcess(['member', 'add', '4', getPeerAddress(4)], { env })).toMatchObject({ code: 0 });
     await fourth.waitForOutput(/the members are n1 n2 n3 n4\n/);
-    // The new node was given only one address, and finds the others in the log.
+    // Stop n1, whose address is the only one that the new node was given. The new node finds the other addresses in the log.
     expect((await nodes.get(1)?.stop('SIGTERM'))?.exitStatus).toBe(0);
     // A newly elected leader rejects the removal until it has heard from the remaining members.
     await until(
@@ -145,20 +145,23 @@ test('node: a fourth process joins with the cluster name and one address, and re
   }
 }, 60_000);
 
-function resolvePath(name: string): string {
+function resolveHangupPath(name: string): string {
   return join(directory, `hangup-${name}`);
 }
 
 function readIfExists(name: string): string {
-  return existsSync(resolvePath(name)) ? readFileSync(resolvePath(name), 'utf8') : '';
+  return existsSync(resolveHangupPath(name)) ? readFileSync(resolveHangupPath(name), 'utf8') : '';
 }
 
 test('a server stops cleanly when its terminal closes, and keeps running under nohup', async () => {
   const port = await findFreePorts(2);
   const pty = openPty();
   for (const [i, prefix] of ['', 'nohup '].entries()) {
-    const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolvePath(`data-${i}`)}`;
-    pty.sendKeys(`${commandLine} > ${resolvePath(`log-${i}`)} 2>&1 & echo $! > ${resolvePath(`pid-${i}`)}`, 'Enter');
+    const commandLine = `${prefix}node ${BIN} serve --nodes 1 --client-port ${port + i} --data ${resolveHangupPath(`data-${i}`)}`;
+    pty.sendKeys(
+      `${commandLine} > ${resolveHangupPath(`log-${i}`)} 2>&1 & echo $! > ${resolveHangupPath(`pid-${i}`)}`,
+      'Enter',
+    );
   }
   await until(
     'both servers are ready',
@@ -174,8 +177,8 @@ test('a server stops cleanly when its terminal closes, and keeps running under n
   await until('the server under nohup is still serving', () => isServing(1));
 });
 
-describe('the temporary data of a demo', () => {
-  test('are removed when Ctrl-C is pressed twice', async () => {
+describe('the temporary data directory of a demo', () => {
+  test('is removed when Ctrl-C is pressed twice', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
     const port = String(await findFreePorts(1));
     const demo = new CliProcess(['demo', '--plain', '--nodes', '1', '--client-port', port], {

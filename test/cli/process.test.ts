@@ -71,7 +71,7 @@ describe('without a server', () => {
     await server.close();
   });
 
-  test('an old Node.js is rejected in one sentence', async () => {
+  test('an old Node.js version is rejected with a one-line message', async () => {
     const script = `
       Object.defineProperty(process.versions, 'node', { value: '20.18.3' });
       await import(${JSON.stringify(pathToFileURL(BIN).href)});
@@ -269,14 +269,14 @@ describe('serve', () => {
     expect((await restartedServer.stop()).exitStatus).toBe(0);
   });
 
-  test('a data directory in use is rejected in one sentence', async () => {
+  test('a data directory that is in use is rejected with a one-line message', async () => {
     const second = await runInProcess(['serve', '--data', dataDir, '--client-port', String(await findFreePorts(3))]);
     expect(second).toMatchObject({ code: 1, err: expect.stringMatching(/^oxide-kv: [^\n]*\n$/) });
   });
 
   test('SIGTERM stops cleanly with 0, and the data is there after the next start', async () => {
     expect(await runInProcess(['set', 'kept', 'yes'], { env })).toMatchObject({ code: 0 });
-    // Log rotation, reloads and terminals send these to servers.
+    // Log rotation, reloads and terminals send these signals to servers. None of them may stop the server.
     for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGHUP', 'SIGPIPE', 'SIGWINCH', 'SIGCONT'] as const)
       server.child.kill(signal);
     expect(await runInProcess(['get', 'kept'], { env })).toMatchObject({ code: 0 });
@@ -334,14 +334,17 @@ test('node: three processes form a cluster, and two of them continue without the
 });
 
 describe('demo without a terminal', () => {
-  test.each([[[]], [['--simulated']]])('says why it prints lines, and stops cleanly: %j', async (options) => {
-    const port = String(await findFreePorts(1));
-    const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
-    await demo.waitForOutput(/leader/);
-    const { exitStatus, err } = await demo.stop('SIGINT');
-    expect(exitStatus).toBe(0);
-    expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
-  });
+  test.each([[[]], [['--simulated']]])(
+    'explains why it prints plain lines instead of the dashboard, and stops cleanly: %j',
+    async (options) => {
+      const port = String(await findFreePorts(1));
+      const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
+      await demo.waitForOutput(/leader/);
+      const { exitStatus, err } = await demo.stop('SIGINT');
+      expect(exitStatus).toBe(0);
+      expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
+    },
+  );
 
   test('--json prints one object per line, and the data is removed when a service manager stops the demo', async () => {
     const TMPDIR = await mkdtemp(join(directory, 'demo-'));
@@ -356,7 +359,7 @@ describe('demo without a terminal', () => {
 });
 
 describe('demo --screen-reader', () => {
-  test('reports events, runs commands, and ends when told to', async () => {
+  test('reports events, runs commands, and exits on "quit"', async () => {
     const port = String(await findFreePorts(3));
     const demo = new CliProcess(['demo', '--screen-reader', '--nodes', '3', '--client-port', port]);
     await demo.waitForOutput(/A real cluster of 3 nodes is ready/);

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-/** The path of the built command. It resolves both from the compiled tools and from the sources. */
+/** The path of the built command. The path is correct whether this module runs compiled or from its source. */
 export const BIN: string = fileURLToPath(new URL('dist/bin/oxide-kv.js', import.meta.resolve('oxide-kv/package.json')));
 const LINES_MAX = 200;
 
@@ -33,7 +33,7 @@ export class CliProcess {
   /**
    * @param options.program a program to run instead of `oxide-kv`
    * @param options.filesMax how many files and connections the process may have open; needs a POSIX shell
-   * @param options.died called with the reason if the process ends without {@link CliProcess.stop}
+   * @param options.onUnexpectedExit called with the reason if the process ends without {@link CliProcess.stop}
    */
   constructor(
     args: readonly string[],
@@ -53,7 +53,7 @@ export class CliProcess {
     this.child = spawn(program, rest, {
       ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
       env: { ...inheritedEnv, ...options.env },
-      // The child is detached from Ctrl-C, so that the caller decides when it ends.
+      // The child gets its own process group, so that Ctrl-C does not reach it and the caller decides when it ends.
       detached: true,
     });
     runningChildren.add(this.child);
@@ -81,7 +81,7 @@ export class CliProcess {
     return Buffer.concat(this.#errChunks).toString('utf8');
   }
 
-  /** The last lines of its standard output. */
+  /** The last lines of the process's standard output. */
   get lines(): readonly string[] {
     return this.out.split('\n').slice(0, -1).slice(-LINES_MAX);
   }
@@ -96,8 +96,13 @@ export class CliProcess {
       for (;;) {
         const match = pattern.exec(this.out);
         if (match !== null) return match;
-        const failure = this.#hasExited ? 'Ended' : this.#hasTimedOut ? `${timeoutMs} ms` : undefined;
-        if (failure !== undefined) throw new Error(`${failure} without ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
+        const failure = this.#hasExited
+          ? 'The process exited'
+          : this.#hasTimedOut
+            ? `${timeoutMs} ms passed`
+            : undefined;
+        if (failure !== undefined)
+          throw new Error(`${failure} without printing ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
         await new Promise<void>((resolve) => {
           this.#wakeWaiter = resolve;
         });

@@ -17,7 +17,7 @@ async function replay(runText: string, ...options: readonly string[]): Promise<C
   return await runInProcess(['replay', '-', ...options], { stdin: runText });
 }
 
-test('prints the events, and confirms that the run was the same', async () => {
+test('prints the events, and confirms that the replay matches the recorded run', async () => {
   const { code, out, err } = await replay(`oxide-kv replay "${encodedRun}"\n`, '--plain');
   expect(code).toBe(0);
   expect(out).toMatch(/^0\.\d{3} n\d .* ⇒ leader in term 1/m);
@@ -34,7 +34,7 @@ test.each(['http://10.0.0.1:9080/#', 'file:///oxide-kv.html#figure-8&'])(
   },
 );
 
-test('exits with 1 if the run differs, and names the version that recorded it', async () => {
+test('exits with 1 if the replay diverges, and names the version that recorded the run', async () => {
   const decodedRun = await decodeRun(encodedRun);
   const position = { ...decodedRun.position, hash: '0123456789abcdef' };
   const sameVersion = await replay(await encodeRun({ ...decodedRun, position }), '--json');

@@ -30,7 +30,7 @@ class Client {
     this.socket = connect(port, '127.0.0.1').on('error', () => undefined);
   }
 
-  /** Sends one request and returns the response, or `onClose` if the server hangs up. */
+  /** Sends one request and returns the response, or the text "closed" if the server closes the connection. */
   async send(request: unknown): Promise<string> {
     return await new Promise((resolve) => {
       let text = '';
@@ -135,7 +135,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       await writeAll(firstClient);
       fillDisk(join(directory, 'other'));
       await server.waitForOutput(/the rest is kept for|cannot write, the disk is full/);
-      // By then, every node has checked its free space and reported it.
+      // Wait until every node has checked its free space and reported it.
       await new Promise((resolve) => setTimeout(resolve, 1000));
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {

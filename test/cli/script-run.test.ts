@@ -25,7 +25,7 @@ test('--json prints an object for each command, each event and the result', asyn
 });
 
 test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n1'])(
-  'after a step back, the line after "%s" waits until the changed run has been recomputed',
+  'if "%s" changes the run after a step back, the next line waits until the run has been recomputed',
   async (action) => {
     const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', action];
     const { code, err } = await runScript(

@@ -17,7 +17,7 @@ import { CliProcess } from './processes.ts';
 let directory = '';
 const resolveFile = (name: string): string => join(directory, name);
 
-/** Returns the addresses on which a node with a secret listens for peers and for clients. */
+/** Returns the peer listen address, the advertised client address and the client listen address of a node with a secret. */
 function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
   const options = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]));
   return [options.listen, options.clientAddr, options.clientListen];
@@ -51,7 +51,7 @@ describe('node --secret', () => {
     expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
   });
 
-  test('rejects a node with another secret, and both sides report the reason', async () => {
+  test('rejects a node with a different secret, and both sides report the reason', async () => {
     const basePort = await findFreePorts(6);
     const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
     const clients = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);

@@ -42,7 +42,7 @@ async function expectRejected(endpoint: string, message: RegExp): Promise<void> 
 const KEYS = ['k1', 'k2', 'k3', 'k4', 'k5', 'k6'];
 
 describe('commands on two clusters', () => {
-  test('set, get, change and list the keys of both, whatever their order', async () => {
+  test('set, get, change and list the keys of both clusters, in whichever order the clusters are listed', async () => {
     for (const key of KEYS) expect(await runCommand(['set', key, key])).toMatchObject({ code: 0 });
     expect((await runCommand(['get', 'k3'], `${b}+${a}`)).out).toBe('k3');
     expect((await runCommand(['scan', '--limit', '5'])).out).toBe(
@@ -55,7 +55,7 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['del', '--prefix', 'k', '--json'])).out).toBe('{"ok":true,"deleted":5}\n');
   });
 
-  test('export and import the keys of both, also into other clusters', async () => {
+  test('export the keys of both clusters, and import them into a different set of clusters', async () => {
     for (const key of KEYS) await runCommand(['set', key, key, '--ttl', '1h']);
     const file = join(folder, 'all.jsonl');
     expect((await runCommand(['export', file])).code).toBe(0);
@@ -86,7 +86,8 @@ describe('commands on two clusters', () => {
       err: '',
     });
     expect((await runCommand(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
-    // A named transaction must not run twice within one cluster, even after an import.
+    // An import into a single cluster also sets the record of the named transaction, so that the transaction cannot run a second
+    // time there.
     expect((await runCommand(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );
@@ -116,7 +117,7 @@ describe('commands on two clusters', () => {
     expect((await runCommand(['scan'])).out.split('\n')).toHaveLength(4);
   });
 
-  test('show the status of both, and require a single cluster for administration', async () => {
+  test('show the status of both clusters, but administrative commands require a single cluster', async () => {
     const status = await runCommand(['status']);
     expect(status.code).toBe(0);
     expect(status.out.match(/^NODE/gm)).toHaveLength(2);
@@ -182,7 +183,7 @@ describe('while a cluster is down', () => {
 });
 
 describe('clusters that do not belong together are rejected', () => {
-  test('a cluster with keys of its own, and a missing, foreign or repeated cluster', async () => {
+  test('a cluster that already holds unsharded keys, and a missing, foreign or repeated cluster', async () => {
     await runCommand(['set', 'own', '1'], c);
     await expectRejected(`${a}+${c}`, /cluster 2 has keys of its own: `export` them, and `import` them/);
     await (await connect(`${a}+${b}`)).close();
@@ -193,12 +194,16 @@ describe('clusters that do not belong together are rejected', () => {
     await expectRejected(`${a}+`, /"" is not an endpoint/);
   });
 
-  test('except that many clients may mark new clusters as shards at the same time', LONG, async () => {
-    const endpoints = [`${a}+${b}+${c}`, `${c}+${b}+${a}`, `${b}+${a}+${c}`];
-    const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
-    await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
-    for (const client of clients) expect(await client.scan('')).toHaveLength(KEYS.length);
-    await expectRejected(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
-    await Promise.all(clients.map((client) => client.close()));
-  });
+  test(
+    'several clients may mark new clusters as shards concurrently, after which a subset of those clusters is rejected',
+    LONG,
+    async () => {
+      const endpoints = [`${a}+${b}+${c}`, `${c}+${b}+${a}`, `${b}+${a}+${c}`];
+      const clients = await Promise.all(endpoints.map((endpoint) => connect(endpoint)));
+      await clients[0]?.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
+      for (const client of clients) expect(await client.scan('')).toHaveLength(KEYS.length);
+      await expectRejected(`${a}+${b}`, /cluster 1 belongs to a different set of shards: list exactly/);
+      await Promise.all(clients.map((client) => client.close()));
+    },
+  );
 });

@@ -16,7 +16,7 @@ function stripTimings(text: string): string {
 }
 
 describe('sim', () => {
-  test('runs every seed once, on any number of threads, and appends the totals', async () => {
+  test('runs every seed on several threads, and appends the totals to the results file', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
     try {
       const file = join(directory, 'results.jsonl');

@@ -57,7 +57,7 @@ describe('oxide-kv snapshot', () => {
   });
 
   test.each(['memory', 'lsm'] as const)(
-    'times to live and lock tokens survive two restores of %s',
+    'TTLs and lock tokens survive two restores with the %s engine',
     makeLongWhere(/lsm/),
     async (engine) => {
       let cluster = await Cluster.start({ nodes: 1, clientPorts: true, engine });
@@ -126,7 +126,7 @@ describe('oxide-kv snapshot', () => {
   });
 
   test.each(['memory', 'lsm'] as const)(
-    'restore makes a new cluster of engine %s',
+    'restore creates a new cluster with the %s engine',
     makeLongWhere(/lsm/),
     async (engine) => {
       const data = join(folder, `restored-${engine}`);
@@ -180,7 +180,7 @@ describe('oxide-kv snapshot', () => {
     });
   });
 
-  test('restore takes a pipe and symbolic links, and prints a command that can be pasted', async () => {
+  test('restore accepts a pipe and symbolic links, and prints a command that can be pasted into a shell', async () => {
     const [link, target, data] = ['latest', "it's a", 'data'].map((name) => join(folder, name));
     if (link === undefined || target === undefined || data === undefined) throw new Error('Expected three paths');
     symlinkSync('backup.db', link);
@@ -194,7 +194,7 @@ describe('oxide-kv snapshot', () => {
     const piped = await runInProcess(argv, { stdin: readFileSync(file) });
     expect(piped.out).toMatch(/^Restored 3 keys /);
     expect(piped.out).toMatch(/ --id 1 --cluster \S+ --addr HOST:PORT --peers 2=HOST:PORT 3=HOST:PORT\n$/);
-    // The command must also work for an empty directory, with --join.
+    // The printed command names the engine, so that it also works with --join on an empty data directory.
     const lsmResult = await runCommand([
       'snapshot',
       'restore',
@@ -207,7 +207,7 @@ describe('oxide-kv snapshot', () => {
     expect(lsmResult.out).toMatch(/ --id 1 --cluster \S+ --engine lsm --addr HOST:PORT /);
   });
 
-  test('restore rejects a clock that is behind the backup, because lock tokens would repeat', async () => {
+  test('restore rejects a backup that is newer than the system clock, because lock tokens would repeat', async () => {
     const futureBackup = join(folder, 'later.snapshot');
     writeFileSync(futureBackup, readFileSync(file));
     const tomorrowSeconds = Date.now() / 1000 + 86_400;

@@ -71,8 +71,8 @@ test('commands take the certificates from the environment or as options', async 
 });
 
 /**
- * Runs `get` without a client certificate, and returns its exit code and message. The exit code must differ from the one for a
- * missing key.
+ * Runs `get` without a client certificate, and returns its exit code and error message as one string. The exit code is included
+ * because it must differ from 1, which means a missing key.
  */
 async function runGet(...args: readonly string[]): Promise<string> {
   const { exitStatus, err } = await runCli(['get', 'a', '-e', endpoint, ...args]);

@@ -1,4 +1,7 @@
-/** Tests that a waiting client command reports the reason after a second, and prints nothing on standard output. */
+/**
+ * Tests that a client command that has to wait reports the reason after a second, and that this report does not go to standard
+ * output.
+ */
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../src/cli/main.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
@@ -14,7 +17,7 @@ interface Server {
   readonly hasWaited: () => boolean;
 }
 
-/** Starts a server for one test, so that the tests can wait concurrently. */
+/** Starts a separate server for one test, so that the tests can run concurrently. */
 async function withServer(use: (server: Server) => Promise<void>): Promise<void> {
   const service = new FakeService();
   service.status = { ...STATUS, members: [] };

@@ -11,7 +11,7 @@ import { requireLinux } from '../support/requirements.ts';
 const WARNING =
   /^Warning: The disk of "[^"]+" cannot sync directories, .* a power cut may lose new files, and acknowledged writes with them$/gm;
 
-/** This library is preloaded before the C library, and fails the calls that such a disk does not support. */
+/** The source of a library that is loaded before the C library, and fails the system calls that such a disk does not support. */
 const WEAK_DISK_SOURCE = `
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -45,9 +45,9 @@ function loadFixture(name: string): Fixture {
       gzip === undefined ? decodeBytes(text, base64) : new Uint8Array(gunzipSync(decodeBytes('', gzip))),
     ] as const;
   });
-  const list: readonly unknown[] = Array.isArray(rows) ? rows : [];
+  const storedKeyValues: readonly unknown[] = Array.isArray(rows) ? rows : [];
   return {
-    keyValues: list.map((row) => {
+    keyValues: storedKeyValues.map((row) => {
       const { key, keyBase64, value, valueBase64 } = toFields(row);
       return [toLatin1(decodeBytes(key, keyBase64)), toLatin1(decodeBytes(value, valueBase64))];
     }),
@@ -97,7 +97,7 @@ describe.each(FIXTURE_NAMES)('the directory fixture %s', (name) => {
       engine: identity?.engine ?? 'memory',
       prefix: '',
     });
-    // The last write was acknowledged, but its commit index was not persisted.
+    // The fixture's last write was acknowledged, but the commit index that covers it was not persisted.
     expect(stored.index).toBe(log?.lastIndex);
     expect(stored.commitIndex).toBe(log?.hardState?.commit);
     expect(stored.commitIndex).toBe(stored.index - 1);
@@ -143,7 +143,7 @@ function nestTenTxns(create: (i: number) => Txn): Txn {
   );
 }
 
-test('log entries from before the work budget existed are replayed without a limit, although the same request is now rejected', () => {
+test('old log entries are replayed without the limit on visited keys, although the same request would now be rejected', () => {
   const fixture = loadFixture('log-without-budget.json');
   const fs = createDisk(fixture, DIRECTORY);
   const { incarnation } = openDataDirectory({

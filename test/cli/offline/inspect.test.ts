@@ -73,7 +73,8 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     const paths = listFiles(fs, DIRECTORY);
     expect(paths.length).toBeGreaterThan(4);
     for (const path of paths) {
-      // A manifest ends with a marker that no later record confirms, so damage there looks like a torn write.
+      // A manifest ends with a mark, an empty record that confirms the previous edit. No record follows that mark, so damage to
+      // it looks like a torn write.
       const skippedBytes = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
       const length = fs.peekFile(path).length - skippedBytes;
       const missedOffsets: number[] = [];
@@ -93,7 +94,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     for (const path of files) {
       const fs = createDataDirectory(kind);
       fs.remove(path);
-      // Nothing else records that the last segment existed, or which initial members peers.json listed.
+      // The loss of these files cannot be detected, because no other file records that they existed.
       if (path === SEGMENT_2 || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
       const report = path.endsWith('node.json') ? undefined : inspectDirectory(fs, false);
       if (report === undefined) expect(listNodeDirectories(DIRECTORY, fs)).toEqual([]);
@@ -101,7 +102,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     }
     for (const path of files) {
       const fs = createDataDirectory(kind);
-      // An edit without a marker after it may have been torn by a crash.
+      // A truncated manifest is not reported, because it looks as if a crash had torn its last record.
       if (path.includes('MANIFEST')) continue;
       fs.overwriteFile(path, fs.peekFile(path).slice(0, -1));
       const { findings, log } = inspectDirectory(fs, false);
@@ -209,7 +210,7 @@ describe('inspect()', () => {
     }
   });
 
-  test('reports progress in bytes as it goes', () => {
+  test('reports each file that it has read, with its size', () => {
     const fs = createDataDirectory('lsm');
     const steps = [...inspect({ fs, path: DIRECTORY, verify: true })];
     expect(steps.map(({ file }) => file)).toEqual([

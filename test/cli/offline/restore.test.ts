@@ -44,7 +44,7 @@ function createKeyValue(key: string, value: string, modRevision: number, overrid
   };
 }
 
-/** The sample data includes two keys with the same revision, a binary key, a lease that is in the backup and one that is not. */
+/** The sample data includes two keys with the same revision and a binary key. Lease -7 is in the backup, and lease 99 is not. */
 const KEY_VALUES = [
   createKeyValue('apple', 'red', 7, { createRevision: 3, version: 4 }),
   createKeyValue('pear', 'green', 5, { lease: -7n }),
@@ -96,17 +96,17 @@ function runToEnd<T>(work: Generator<ReadProgress, T>): T {
 }
 
 function verify(fs: CrashFileSystem): unknown {
-  const source = new BackupRestorer(FILE, fs);
+  const restorer = new BackupRestorer(FILE, fs);
   try {
-    return runToEnd(source.verify());
+    return runToEnd(restorer.verify());
   } finally {
-    source.close();
+    restorer.close();
   }
 }
 
 function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON_MS): void {
-  const source = new BackupRestorer(FILE, fs);
-  runToEnd(source.verify());
+  const restorer = new BackupRestorer(FILE, fs);
+  runToEnd(restorer.verify());
   const target = {
     directory: 'data',
     nodeId: 1,
@@ -116,8 +116,8 @@ function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number = NOON
     epochMs,
     newIncarnation: () => 'restored',
   };
-  runToEnd(source.restore(target));
-  source.close();
+  runToEnd(restorer.restore(target));
+  restorer.close();
 }
 
 function startNode(fs: CrashFileSystem, engine: EngineKind): SoloNode {
@@ -215,7 +215,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   });
 });
 
-test('two restores of a snapshot share no revision, and each store rejects a watch from the other', () => {
+test('two stores restored from one backup share no revision, and each rejects a watch from a revision of the other', () => {
   const [first, second] = [NOON_MS, NOON_MS + 2].map((epochMs) => {
     const fs = createDisk(buildEtcdBackup(KEY_VALUES));
     restore(fs, 'memory', epochMs);
@@ -267,7 +267,7 @@ test('revisions keep growing and stay within 14 digits, however often and from w
   }
 });
 
-test('a backup that is ahead of the clock gives higher revisions at each restore', () => {
+test('a backup whose revision is ahead of the clock-based revision still gets a higher revision at each restore', () => {
   const first = computeRestoreRevision(5e13, NOON_MS);
   expect(first).toBeGreaterThan(5e13);
   expect(computeRestoreRevision(5e13, NOON_MS + 1000)).toBeGreaterThan(first);

@@ -1,4 +1,4 @@
-/** Builds small data directories of both engines, for the tools that read them without a node. */
+/** Builds small data directories of both engines, for testing the tools that read a data directory without starting a node. */
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { RESTART_RECORD, WRITE_RECORD, encodeRestart, encodeWrite } from '../../../src/node/log-replay.ts';
 import { PeerStore } from '../../../src/node/peer-store.ts';
