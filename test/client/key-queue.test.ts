@@ -5,11 +5,14 @@ import { FAKE_CLOCK, Outcome, useFakeTimers, advanceTime } from './support.ts';
 
 useFakeTimers();
 
-/** Joins the queues of some keys. The result shows whether the wait is over, and lets the test leave the queues. */
-function enqueue(queues: KeyQueues, ...keys: readonly string[]): { readonly hasBegun: () => boolean; end: () => void } {
-  const turn = { hasBegun: () => outcome.value !== undefined, end: () => {} };
-  const outcome = new Outcome(queues.acquire(keys, FAKE_CLOCK).then((end) => (turn.end = end)));
-  return turn;
+/** Waits in the queues of `keys`. `hasAcquired()` tells whether the wait is over, and `release()` leaves the queues. */
+function enqueue(
+  queues: KeyQueues,
+  ...keys: readonly string[]
+): { readonly hasAcquired: () => boolean; release: () => void } {
+  const waiter = { hasAcquired: () => outcome.value !== undefined, release: () => {} };
+  const outcome = new Outcome(queues.acquire(keys, FAKE_CLOCK).then((release) => (waiter.release = release)));
+  return waiter;
 }
 
 test('transactions on the same keys run in call order, and those on other keys do not wait', async () => {
@@ -20,15 +23,16 @@ test('transactions on the same keys run in call order, and those on other keys d
     enqueue(queues, 'c', 'a'),
     enqueue(queues, 'd'),
   ];
-  const listHasBegun = (): readonly boolean[] => [first, second, third, other].map((turn) => turn.hasBegun());
+  const getAcquiredFlags = (): readonly boolean[] =>
+    [first, second, third, other].map((waiter) => waiter.hasAcquired());
   await advanceTime();
-  expect(listHasBegun()).toEqual([true, false, false, true]);
-  first.end();
+  expect(getAcquiredFlags()).toEqual([true, false, false, true]);
+  first.release();
   await advanceTime();
-  expect(listHasBegun()).toEqual([true, true, false, true]);
-  second.end();
+  expect(getAcquiredFlags()).toEqual([true, true, false, true]);
+  second.release();
   await advanceTime();
-  expect(listHasBegun()).toEqual([true, true, true, true]);
+  expect(getAcquiredFlags()).toEqual([true, true, true, true]);
 });
 
 test('the queue stops waiting for a transaction that takes too long', async () => {
@@ -37,12 +41,12 @@ test('the queue stops waiting for a transaction that takes too long', async () =
   await advanceTime();
   const next = enqueue(queues, 'a');
   await advanceTime(900);
-  expect(next.hasBegun()).toBe(false);
+  expect(next.hasAcquired()).toBe(false);
   await advanceTime(200);
-  expect(next.hasBegun()).toBe(true);
-  slow.end();
-  next.end();
+  expect(next.hasAcquired()).toBe(true);
+  slow.release();
+  next.release();
   const last = enqueue(queues, 'a');
   await advanceTime();
-  expect(last.hasBegun()).toBe(true);
+  expect(last.hasAcquired()).toBe(true);
 });

@@ -13,7 +13,7 @@ const TTL_MS = 9000;
 /** A client that requests the lock "job". */
 class Holder {
   readonly port = new FakePort();
-  /** How long the client's process was paused, including its timers. */
+  /** How long the client's process has been paused. Its clock advances during a pause, but its timers do not. */
   pausedMs = 0;
   signal: AbortSignal | undefined;
   token = 0;
@@ -41,7 +41,10 @@ class Holder {
     throw new Error(`Expected a transaction, got ${request.kind}`);
   }
 
-  /** Responds that the client has acquired the lock, or with the key-values that were found instead. */
+  /**
+   * Responds that the last transaction succeeded. With `foundKeyValues`, responds that its comparison failed and it read those
+   * key-values.
+   */
   async respond(revision: number, foundKeyValues?: readonly KeyValue[]): Promise<void> {
     const keyValues = foundKeyValues ?? [];
     const range = { kind: 'range', revision, keyValues, more: false, count: keyValues.length } as const;
@@ -52,7 +55,7 @@ class Holder {
   }
 }
 
-test('the signal of an expired lock reads as aborted immediately after a pause', async () => {
+test('the signal of a lock that expired during a pause is aborted as soon as the process resumes', async () => {
   const holder = await Holder.start();
   await holder.respond(5);
   expect([holder.token, holder.signal?.aborted]).toEqual([5, false]);
@@ -77,7 +80,7 @@ test('a lock is renewed after a third of its TTL, and its signal is aborted two 
   expect(abortedMs - renewedMs).toBeLessThan(TTL_MS * 0.8);
 });
 
-test('a lock whose response came too late is renewed before it is used', async () => {
+test('a lock is renewed before it is used if the response that granted it arrived late', async () => {
   const holder = await Holder.start();
   await advanceTime(TTL_MS);
   await holder.respond(5);

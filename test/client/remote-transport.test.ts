@@ -51,15 +51,15 @@ async function openServerAt(endpoint: string, service: FakeService): Promise<Nod
 }
 
 describe('a client of one cluster', () => {
-  test('rejects the endpoints of two clusters, whichever node is a leader', async () => {
+  test('rejects endpoints that belong to two clusters, even if only one of them has a leader', async () => {
     const [blue, green] = [createFakeNode('blue', { leader: undefined }), createFakeNode('green')];
     const endpoints = [getServerEndpoint(await openServer(blue)), getServerEndpoint(await openServer(green))];
     // The second node responds last.
-    let release: (() => void) | undefined;
-    green.deliver = (send) => (release = send);
+    let sendHeldResponse: (() => void) | undefined;
+    green.deliver = (send) => (sendHeldResponse = send);
     blue.deliver = (send) => {
       send();
-      setImmediate(() => release?.());
+      setImmediate(() => sendHeldResponse?.());
     };
     await expect(connect(endpoints)).rejects.toMatchObject({
       code: 'other_cluster',
@@ -67,7 +67,7 @@ describe('a client of one cluster', () => {
     });
   });
 
-  test('writes nothing to another cluster while its own is down, and continues when it is back', async () => {
+  test('writes nothing to another cluster while its own cluster is down, and continues when its own cluster is back', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const [server, spareEndpoint] = [await openServer(blue), await findUnusedEndpoint()];
     const kv = await connectWithRetries([getServerEndpoint(server), spareEndpoint], { timeoutMs: 1_000 });
@@ -83,7 +83,7 @@ describe('a client of one cluster', () => {
     expect([blue.writeCount, green.requests]).toEqual([2, []]);
   });
 
-  test('notices that another cluster has taken over its address, and opens no watch there', async () => {
+  test('notices that another cluster has taken over its endpoint, and opens no watch there', async () => {
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
     const kv = await connectWithRetries(getServerEndpoint(server), { timeoutMs: 1_000 });

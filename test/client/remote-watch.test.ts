@@ -1,4 +1,4 @@
-/** Tests watches over TCP, where a silent node may be dead. */
+/** Tests that a watch over TCP resumes at another node when its node stops or hangs. */
 import { expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { connectWithRetries } from '../support/connect.ts';

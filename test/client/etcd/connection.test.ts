@@ -1,6 +1,6 @@
 /**
- * Tests the client against an etcd that returns errors, falls silent, or fragments its responses. `test/support/transports.ts` runs
- * the other client tests against etcd.
+ * Tests the client against a fake etcd that returns errors, stops responding, or fragments its responses. The other client tests
+ * also run against etcd, through `test/support/transports.ts`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
@@ -115,7 +115,7 @@ describe('authentication with etcd', () => {
   });
 });
 
-test('commands accept an etcd address and a user', async () => {
+test('CLI commands accept an etcd address and a user', async () => {
   const etcd = await FakeEtcd.open(({ method, token }) =>
     method === 'Auth/Authenticate' ? { token: 'first' } : createReadResponse(createKeyValue('a', token ?? 'nobody')),
   );
@@ -200,13 +200,13 @@ const listStartRevisions = (etcd: FakeEtcd): readonly unknown[] =>
   etcd.calls.flatMap(({ request }) => getValueAtPath(request, 'create_request', 'start_revision') ?? []);
 
 describe('a watch on etcd', () => {
-  test('resumes after the last change that was read, even within a fragmented response and far behind the store', async () => {
+  test('resumes after the last change received, even in the middle of a fragmented response or far behind the current revision', async () => {
     const etcd = await FakeEtcd.open(({ request, send }) => {
       const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
       if (watch_id === undefined) return undefined;
       const response = { watch_id, header: { revision: 99 } };
       send({ ...response, created: true });
-      // The other keys of revision 6 would follow.
+      // The first watch stops in the middle of revision 6: the fragment with the remaining keys never arrives.
       if (listStartRevisions(etcd).length === 1)
         return { ...response, fragment: true, events: [createPutEvent('a', 5), createPutEvent('b', 6)] };
       send({ ...response, fragment: true, events: [createPutEvent('b', 6), createPutEvent('c', 6)] });
@@ -259,7 +259,7 @@ describe('a watch on etcd', () => {
   });
 });
 
-test('a native client that reaches an etcd explains how to connect to it', async () => {
+test('a client that reaches an etcd with the Oxide-KV protocol explains how to connect to an etcd', async () => {
   const etcd = await FakeEtcd.open(() => undefined);
   const address = etcd.endpoint.replace('etcd://', '');
   await expect(connect(address)).rejects.toThrow(

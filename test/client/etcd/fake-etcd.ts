@@ -31,11 +31,11 @@ interface ReceivedCall {
 }
 
 export class FakeEtcd {
-  /** All requests except status requests, in order of arrival. */
+  /** All calls except Status and MemberList, in order of arrival. */
   readonly calls: ReceivedCall[] = [];
   /**
-   * Responds to all methods except the status methods. It may return undefined to respond later with {@link ReceivedCall.send} or never,
-   * and may throw an EtcdError to reject the call.
+   * Returns the response to every call except Status and MemberList. If it returns undefined, nothing is sent, and the test may
+   * respond later with {@link ReceivedCall.send}. It may throw an EtcdError to reject the call.
    */
   respond: (call: ReceivedCall) => object | undefined;
   endpoint = '';

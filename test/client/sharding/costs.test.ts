@@ -7,7 +7,7 @@ import type { TransactionAttempt } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 import { VirtualShards } from './virtual-shards.ts';
 
-/** Each request takes this long, and so does a round of parallel requests. */
+/** The latency of each request, and therefore also of a batch of parallel requests. */
 const REQUEST_MS = 5;
 
 function createShards(): VirtualShards {
@@ -42,7 +42,7 @@ describe('a transaction over shards', () => {
     const shards = createShards();
     const carl = createClient(shards, 'carl');
     await shards.run(() => carl.transact(writeKeys('0a', '1a')));
-    // The first transaction has also created the coordinator's record.
+    // The first transaction costs one more entry, because it also creates the coordinator's record.
     expect(shards.entryCount).toBe(4);
     expect(await shards.run(() => carl.transact(writeKeys('0a', '0b', '1a', '1b')))).toBe(2 * REQUEST_MS);
     expect(shards.entryCount).toBe(7);

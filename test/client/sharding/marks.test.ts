@@ -1,5 +1,6 @@
 /**
- * Tests that new clusters become shards of one store, even if clients die or have wrong lists (src/client/sharding/shard-ids.ts).
+ * Tests how clients mark new clusters as the shards of one store, by writing a shard id to each
+ * (src/client/sharding/shard-ids.ts). Marking must work even if clients die or are given different lists of clusters.
  */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
@@ -57,10 +58,10 @@ const formatList = (list: readonly number[]): string => list.toSorted((a, b) => 
 
 test('at whichever step a client dies, the next client finishes marking the shards', async () => {
   const didFinish: boolean[] = [];
-  for (let writes = 0; writes < 12; writes++) {
+  for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++) {
     const simulation = new VirtualShards(3, () => 5);
     const elapsedMs = await simulation.run(() =>
-      tryDiscoverShards(simulation, simulation.createHosts(writes), [0, 1, 2]),
+      tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), [0, 1, 2]),
     );
     didFinish.push(elapsedMs < Infinity);
     expect(
@@ -75,12 +76,12 @@ function failAsUnavailable(): Promise<never> {
   return Promise.reject(new OxideError('unavailable', 'It is down'));
 }
 
-test('while one cluster is unreachable, either the others know its shard number or the call fails', async () => {
+test('while one cluster is unreachable, discovery either gets its shard number from the other clusters or fails', async () => {
   const didSucceed: boolean[] = [];
-  for (let writes = 0; writes < 12; writes++)
+  for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++)
     for (const downIndex of [0, 1, 2]) {
       const simulation = new VirtualShards(3, () => 5);
-      await simulation.run(() => tryDiscoverShards(simulation, simulation.createHosts(writes), [0, 1, 2]));
+      await simulation.run(() => tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), [0, 1, 2]));
       const allHosts = simulation.createHosts();
       const hostsWithOneDown = allHosts.with(downIndex, {
         query: failAsUnavailable,
@@ -104,15 +105,15 @@ test('while one cluster is unreachable, either the others know its shard number 
   expect(new Set(didSucceed)).toEqual(new Set([false, true]));
 });
 
-test('concurrent clients agree on the shards, and wrong lists leave no cluster unusable', async () => {
+test('concurrent clients agree on the shards, and conflicting shard lists leave no cluster unusable', async () => {
   for (let seed = 1; seed <= scaleIterations(450); seed++) {
     randomState = seed;
     const simulation = new VirtualShards(4, () => 1 + randomBelow(20));
     const acceptedLists: string[] = [];
     const runClient = async (): Promise<void> => {
       const list = at(SHARD_LISTS, randomBelow(SHARD_LISTS.length));
-      const writes = randomBelow(3) === 0 ? randomBelow(10) : Infinity;
-      if (await tryDiscoverShards(simulation, simulation.createHosts(writes), list))
+      const writesBeforeDeath = randomBelow(3) === 0 ? randomBelow(10) : Infinity;
+      if (await tryDiscoverShards(simulation, simulation.createHosts(writesBeforeDeath), list))
         acceptedLists.push(formatList(list));
     };
     await simulation.run(() => Promise.all([runClient(), runClient(), runClient()]));

@@ -1,6 +1,4 @@
-/**
- * Models a shard as one Map, which behaves like a replicated cluster without the replicas. Each transaction is one atomic step.
- */
+/** Models a shard as a single Map, without replication. Each transaction is one atomic step. */
 import type {
   Compare,
   DeleteRange,

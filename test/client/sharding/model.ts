@@ -1,6 +1,7 @@
 /**
- * A model of a few clients and shards in one thread. The test chooses every step: whose request takes effect next, whose response
- * is lost, who dies, what arrives late, and which key expires. The clients run the real code of src/client/sharding/two-phase.ts.
+ * A model of a few clients and shards in one thread. The test chooses every step: which request takes effect next, which response
+ * is lost, which client dies, which request arrives late, and which key expires. The clients run the real code of
+ * src/client/sharding/two-phase.ts.
  */
 import type { Clock } from '../../../src/client/clock.ts';
 import type { TransactionHost } from '../../../src/client/transaction.ts';
@@ -12,12 +13,13 @@ import { ModelShard } from './model-shard.ts';
 import { type ObservedTransaction, isSerializable } from './serializable.ts';
 import { hash, identifyKeyValue, identifyResponse, formatJson, formatTxn } from './format.ts';
 
-/** With two shards, the keys at even indexes are on the first. */
+/** The keys are assigned to the shards round-robin: with two shards, a and c are on shard 0. */
 export const KEYS = ['a', 'b', 'c', 'd'];
 const STEPS_MAX = 2000;
 
 /**
- * A client runs either a transaction or a sweep. Writing undefined deletes a key, and values that start with `ttl` may expire.
+ * An action is either a transaction or a sweep, which garbage-collects the locks and coordinator records of dead clients. Writing
+ * undefined deletes a key, and values that start with `ttl` may expire.
  */
 export type Action =
   | {
@@ -43,7 +45,7 @@ interface Client {
 }
 
 /** A timer or a request that a client is waiting for. */
-type Pending =
+type PendingEvent =
   | { readonly kind: 'timer'; readonly client: Client; readonly resolve: () => void }
   | {
       readonly kind: 'read' | 'write';
@@ -53,12 +55,12 @@ type Pending =
       readonly resolve: (result: ReturnType<ModelShard['run']>) => void;
       readonly reject: (error: OxideError) => void;
     };
-type PendingRequest = Extract<Pending, { readonly kind: 'read' | 'write' }>;
+type PendingRequest = Extract<PendingEvent, { readonly kind: 'read' | 'write' }>;
 type LateRequest = Pick<PendingRequest, 'shard' | 'txn'>;
 
-/** Something that could happen next. `isLate` means that the request is still in transit when its client times out or dies. */
-export type Move =
-  | { readonly kind: 'proceeds'; readonly pending: Pending }
+/** A possible next step of the model. `isLate` means that the request is still in transit when its client times out or dies. */
+export type Transition =
+  | { readonly kind: 'proceeds'; readonly pending: PendingEvent }
   | { readonly kind: 'times out' | 'dies'; readonly pending: PendingRequest; readonly isLate: boolean }
   | { readonly kind: 'arrives'; readonly lateRequest: LateRequest }
   | { readonly kind: 'expires'; readonly key: string };
@@ -69,13 +71,13 @@ export interface ModelOptions {
   readonly faultsMax?: number;
   readonly expiriesMax?: number;
   /**
-   * Limits the attempts of a transaction. If it is set, a client aborts an undecided transaction at its first check instead of
-   * its third.
+   * Limits the attempts of a transaction. Setting it also makes the clients' clocks run faster, so that a client aborts another
+   * client's undecided transaction the first time that it checks on it, instead of the third time.
    */
   readonly attemptsMax?: number;
   /** The protocol under test. */
   readonly Protocol?: typeof TwoPhaseCommit;
-  /** Called before each move is picked, with a function that hashes the current state. */
+  /** Called before each transition is picked, with a function that hashes the current state. */
   readonly onState?: (hashState: () => number) => void;
 }
 
@@ -85,16 +87,16 @@ export class Model {
   /** Describes what has happened, one line per step. */
   readonly trace: (() => string)[] = [];
   readonly #options: ModelOptions;
-  readonly #pick: (moves: readonly Move[]) => Move;
+  readonly #pick: (transitions: readonly Transition[]) => Transition;
   readonly #clients: Client[] = [];
-  #pending: Pending[] = [];
+  #pending: PendingEvent[] = [];
   readonly #lateRequests: LateRequest[] = [];
   #faultsLeft: number;
   #expiriesLeft: number;
   #step = 0;
 
-  /** @param pick chooses one of the possible moves, and so determines the whole run */
-  constructor(pick: (moves: readonly Move[]) => Move, options: ModelOptions = {}) {
+  /** @param pick chooses one of the possible transitions at each step, and so determines the whole run */
+  constructor(pick: (transitions: readonly Transition[]) => Transition, options: ModelOptions = {}) {
     const { shardCount = 2, faultsMax = 0, expiriesMax = 0 } = options;
     this.#pick = pick;
     this.#options = options;
@@ -126,7 +128,8 @@ export class Model {
     await this.#runWithoutFaults('sweep', ['sweep', 'sweep', 'sweep']);
     for (const { keyValues } of this.shards)
       for (const key of keyValues.keys())
-        if (key.startsWith('\0')) throw new ProtocolViolation(`Left over: ${formatJson(key)}`);
+        if (key.startsWith('\0'))
+          throw new ProtocolViolation(`An internal key remains after the sweeps: ${formatJson(key)}`);
   }
 
   #findShard(key: string): number {
@@ -215,7 +218,7 @@ export class Model {
     return { executeOperation: (txn) => send('write', txn), query: (txn) => send('read', txn) };
   }
 
-  async #runSteps(pick: (moves: readonly Move[]) => Move): Promise<void> {
+  async #runSteps(pick: (transitions: readonly Transition[]) => Transition): Promise<void> {
     for (let step = 0; ; step++) {
       await new Promise((resolve) => void setImmediate(resolve));
       const failedClient = this.#clients.find(({ unexpectedError }) => unexpectedError !== undefined);
@@ -223,36 +226,35 @@ export class Model {
       if (this.#pending.length === 0) return;
       if (step > STEPS_MAX) throw new ProtocolViolation('The run does not terminate');
       if (pick === this.#pick) this.#options.onState?.(() => this.#hashState());
-      this.#applyMove(pick(this.#listMoves()));
+      this.#applyTransition(pick(this.#listTransitions()));
     }
   }
 
-  /** Lists everything that could happen next. */
-  #listMoves(): readonly Move[] {
-    const moves: Move[] = this.#pending.map((pending) => ({ kind: 'proceeds', pending }));
+  #listTransitions(): readonly Transition[] {
+    const transitions: Transition[] = this.#pending.map((pending) => ({ kind: 'proceeds', pending }));
     if (this.#faultsLeft > 0)
       for (const pending of this.#pending) {
         if (pending.kind === 'timer') continue;
         for (const kind of ['times out', 'dies'] as const) {
-          moves.push({ kind, pending, isLate: false });
-          if (pending.kind === 'write') moves.push({ kind, pending, isLate: true });
+          transitions.push({ kind, pending, isLate: false });
+          if (pending.kind === 'write') transitions.push({ kind, pending, isLate: true });
         }
       }
-    for (const lateRequest of this.#lateRequests) moves.push({ kind: 'arrives', lateRequest });
+    for (const lateRequest of this.#lateRequests) transitions.push({ kind: 'arrives', lateRequest });
     if (this.#expiriesLeft > 0)
       for (const key of KEYS)
         if (at(this.shards, this.#findShard(key)).getText(key)?.startsWith('ttl') === true)
-          moves.push({ kind: 'expires', key });
-    return moves;
+          transitions.push({ kind: 'expires', key });
+    return transitions;
   }
 
-  #applyMove(move: Move): void {
-    if (move.kind === 'expires') return this.#expire(move.key);
-    if (move.kind === 'arrives') {
-      this.#lateRequests.splice(this.#lateRequests.indexOf(move.lateRequest), 1);
-      return void this.#apply('late', move.lateRequest.shard, move.lateRequest.txn);
+  #applyTransition(transition: Transition): void {
+    if (transition.kind === 'expires') return this.#expire(transition.key);
+    if (transition.kind === 'arrives') {
+      this.#lateRequests.splice(this.#lateRequests.indexOf(transition.lateRequest), 1);
+      return void this.#apply('late', transition.lateRequest.shard, transition.lateRequest.txn);
     }
-    const { pending } = move;
+    const { pending } = transition;
     const { client } = pending;
     this.#pending.splice(this.#pending.indexOf(pending), 1);
     if (pending.kind === 'timer') {
@@ -260,20 +262,20 @@ export class Model {
       return pending.resolve();
     }
     if (client.currentTransaction?.startStep === Infinity) client.currentTransaction.startStep = ++this.#step;
-    if (move.kind === 'proceeds') {
+    if (transition.kind === 'proceeds') {
       const result = this.#apply(client.name, pending.shard, pending.txn);
       this.#recordResponse(client, () => `${pending.shard}${pending.kind}${identifyResponse(result)}`);
       return pending.resolve(result);
     }
     this.#faultsLeft -= 1;
-    if (move.isLate) this.#lateRequests.push(pending);
-    else this.#apply(`${client.name} ${move.kind}`, pending.shard, pending.txn);
-    if (move.isLate)
+    if (transition.isLate) this.#lateRequests.push(pending);
+    else this.#apply(`${client.name} ${transition.kind}`, pending.shard, pending.txn);
+    if (transition.isLate)
       this.trace.push(
-        () => `${client.name} ${move.kind}, and its request is still in transit: ${formatTxn(pending.txn)}`,
+        () => `${client.name} ${transition.kind}, and its request is still in transit: ${formatTxn(pending.txn)}`,
       );
-    this.#recordResponse(client, () => `${pending.shard}${pending.kind}${move.kind}`);
-    if (move.kind === 'dies') this.#kill(client);
+    this.#recordResponse(client, () => `${pending.shard}${pending.kind}${transition.kind}`);
+    if (transition.kind === 'dies') this.#kill(client);
     else pending.reject(new OxideError(pending.kind === 'write' ? 'unknown' : 'unavailable', 'No answer'));
   }
 
@@ -317,19 +319,20 @@ export class Model {
     this.trace.push(() => `${key} expires`);
   }
 
-  /** Lets a new client read all keys. */
+  /** Starts a new client that reads all keys, and runs it to its end. */
   #readAllKeys(clientName: string): Promise<void> {
     return this.#runWithoutFaults(clientName, [{ reads: KEYS, writes: [] }]);
   }
 
   async #runWithoutFaults(name: string, program: readonly Action[]): Promise<void> {
     this.#startClient(name, program);
-    await this.#runSteps((moves) => at(moves, 0));
+    await this.#runSteps((transitions) => at(transitions, 0));
   }
 
   /**
-   * Hashes the state, so that two runs with the same hash continue in the same ways. A client's state is determined by the
-   * responses that it has received, and only the order of past transactions matters.
+   * Hashes the state, so that two runs with the same hash have the same possible continuations. A client's state is determined by
+   * the responses that it has received. Of the history, only the real-time order of the transactions matters, not their step
+   * numbers.
    */
   #hashState(): number {
     const order = this.history.flatMap(({ name, endStep }) =>

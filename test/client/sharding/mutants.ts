@@ -10,14 +10,14 @@ export interface ProtocolMutant {
   readonly line: string;
   readonly replacement: string;
   /** The name of the small scenario that exposes the mutant. If this is empty, a random search finds the bug. */
-  readonly scenario: string;
+  readonly scenarioName: string;
 }
 
-const mutant = (description: string, line: string, replacement: string, scenario = ''): ProtocolMutant => ({
+const mutant = (description: string, line: string, replacement: string, scenarioName = ''): ProtocolMutant => ({
   description,
   line,
   replacement,
-  scenario,
+  scenarioName,
 });
 
 export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
@@ -103,7 +103,11 @@ export const PROTOCOL_MUTANTS: readonly ProtocolMutant[] = [
   ),
 ];
 
-/** Loads a mutant of the protocol. @throws unless the line to replace occurs exactly once */
+/**
+ * Loads a mutant of the protocol.
+ *
+ * @throws if the line to replace does not occur exactly once
+ */
 export async function loadMutant({ line, replacement }: ProtocolMutant): Promise<typeof TwoPhaseCommit> {
   const folder = new URL('../../../dist/src/client/sharding/', import.meta.url);
   const source = readFileSync(new URL('two-phase.js', folder), 'utf8');

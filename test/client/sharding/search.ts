@@ -1,7 +1,7 @@
 /** Searches for a run of the model in which the protocol goes wrong, either at random or exhaustively in a small scenario. */
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './format.ts';
-import { type Action, type Move, ProtocolViolation, Model, type ModelOptions } from './model.ts';
+import { type Action, type Transition, ProtocolViolation, Model, type ModelOptions } from './model.ts';
 
 /** Returns a number from 0 to `bound - 1`. */
 type Choose = (bound: number) => number;
@@ -130,10 +130,10 @@ export async function runSeed(seed: number, options: ModelOptions = {}): Promise
 /** Runs consecutive seeds until one fails, `count` seeds have run, or the time is up. */
 export async function searchRandomly(
   {
-    first: firstSeed = 1,
+    firstSeed = 1,
     count = Infinity,
-    untilMs: deadlineMs = Infinity,
-  }: { first?: number; count?: number; untilMs?: number },
+    deadlineMs = Infinity,
+  }: { firstSeed?: number; count?: number; deadlineMs?: number },
   options?: ModelOptions,
 ): Promise<SearchResult> {
   let runs = 0;
@@ -166,27 +166,25 @@ const ALREADY_VISITED = new Error('Seen before');
 export async function searchExhaustively(
   { clients, setup, ...scenarioOptions }: Scenario,
   options: ModelOptions,
-  {
-    switchesMax: preemptionsMax = Infinity,
-    untilMs: deadlineMs = Infinity,
-  }: { switchesMax?: number; untilMs?: number } = {},
+  { preemptionsMax = Infinity, deadlineMs = Infinity }: { preemptionsMax?: number; deadlineMs?: number } = {},
 ): Promise<SearchResult & { readonly stateCount: number; readonly isExhaustive: boolean }> {
   const visited = new Set<number>();
   const choices: { index: number; readonly count: number }[] = [];
   for (let runs = 1; ; runs++) {
     if (performance.now() > deadlineMs) return { runs, stateCount: visited.size, isExhaustive: false };
     let [depth, preemptionsLeft, lastClient] = [0, preemptionsMax, ''];
-    const pick = (moves: readonly Move[]): Move => {
-      const isOtherClient = (move: Move): boolean => 'pending' in move && move.pending.client.name !== lastClient;
-      const canContinue = moves.some(
-        (move) => 'pending' in move && move.pending.kind !== 'timer' && !isOtherClient(move),
+    const pick = (transitions: readonly Transition[]): Transition => {
+      const isOtherClient = (each: Transition): boolean => 'pending' in each && each.pending.client.name !== lastClient;
+      const canContinue = transitions.some(
+        (each) => 'pending' in each && each.pending.kind !== 'timer' && !isOtherClient(each),
       );
-      const allowedMoves = canContinue && preemptionsLeft === 0 ? moves.filter((move) => !isOtherClient(move)) : moves;
-      if (depth === choices.length) choices.push({ index: 0, count: allowedMoves.length });
-      const move = at(allowedMoves, at(choices, depth++).index);
-      if (canContinue && isOtherClient(move)) preemptionsLeft -= 1;
-      if ('pending' in move) lastClient = move.pending.client.name;
-      return move;
+      const allowedTransitions =
+        canContinue && preemptionsLeft === 0 ? transitions.filter((each) => !isOtherClient(each)) : transitions;
+      if (depth === choices.length) choices.push({ index: 0, count: allowedTransitions.length });
+      const transition = at(allowedTransitions, at(choices, depth++).index);
+      if (canContinue && isOtherClient(transition)) preemptionsLeft -= 1;
+      if ('pending' in transition) lastClient = transition.pending.client.name;
+      return transition;
     };
     const onState = (hashState: () => number): void => {
       if (depth < choices.length) return;
@@ -208,18 +206,23 @@ export async function searchExhaustively(
   }
 }
 
-/** Explores the runs in which c1 takes some steps, then c2, and then c1 again until it dies. After that, c2 continues alone. */
-export async function searchDeaths({ clients }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
+/**
+ * Explores the runs in which client c1 takes some steps, then client c2 takes some, and then c1 continues until it dies. After
+ * that, c2 continues alone.
+ */
+export async function searchClientDeaths({ clients }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
   let runs = 0;
   for (let c2StartStep = 0; c2StartStep < 12; c2StartStep++)
     for (let c1ResumeStep = c2StartStep; c1ResumeStep < c2StartStep + 12; c1ResumeStep++)
       for (let deathStep = c1ResumeStep; deathStep < c1ResumeStep + 4; deathStep++) {
         let step = 0;
-        const pick = (moves: readonly Move[]): Move => {
+        const pick = (transitions: readonly Transition[]): Transition => {
           const name = step < c2StartStep || (step >= c1ResumeStep && step <= deathStep) ? 'c1' : 'c2';
           const kind = step === deathStep ? 'dies' : 'proceeds';
           step += 1;
-          return moves.find((move) => move.kind === kind && move.pending.client.name === name) ?? at(moves, 0);
+          return (
+            transitions.find((each) => each.kind === kind && each.pending.client.name === name) ?? at(transitions, 0)
+          );
         };
         const model = new Model(pick, { ...options, faultsMax: 1 });
         runs += 1;
@@ -243,17 +246,17 @@ function createChooser(seed: number): Choose {
 }
 
 /** Creates a scheduler that mostly lets one client run for a long time while the others wait, and only occasionally switches. */
-function createBiasedScheduler(choose: Choose): (moves: readonly Move[]) => Move {
+function createBiasedScheduler(choose: Choose): (transitions: readonly Transition[]) => Transition {
   const ranks = new Map<unknown, number>();
   const getRank = (client: unknown): number => {
     const rank = ranks.get(client) ?? choose(100);
     ranks.set(client, rank);
     return rank;
   };
-  return (moves) => {
-    const faults = moves.filter(({ kind }) => kind !== 'proceeds');
+  return (transitions) => {
+    const faults = transitions.filter(({ kind }) => kind !== 'proceeds');
     if (faults.length > 0 && choose(16) === 0) return at(faults, choose(faults.length));
-    const steps = moves.flatMap((move) => (move.kind === 'proceeds' ? [move] : []));
+    const steps = transitions.flatMap((each) => (each.kind === 'proceeds' ? [each] : []));
     if (choose(8) === 0) return at(steps, choose(steps.length));
     const activeClient = steps.reduce((a, b) => (getRank(b.pending.client) > getRank(a.pending.client) ? b : a)).pending
       .client;

@@ -14,8 +14,8 @@ export interface ObservedTransaction {
   /** Whether the transaction is known to have committed. */
   isCommitted: boolean;
   /**
-   * If the transaction is the expiry of a lease, this is the key and the value that it deletes. An overwritten value is not
-   * deleted.
+   * If the transaction is the expiry of a lease, this is the key and the value that expire. The expiry has no effect if the key
+   * has another value by then.
    */
   readonly expiry?: readonly [key: string, value: string | undefined];
 }

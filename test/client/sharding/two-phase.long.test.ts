@@ -7,7 +7,7 @@ import {
   explainFailure,
   searchExhaustively,
   searchRandomly,
-  searchDeaths,
+  searchClientDeaths,
 } from './search.ts';
 import { ProtocolViolation } from './model.ts';
 
@@ -16,7 +16,7 @@ describe('two-phase commit is strictly serializable', () => {
     'in every run of a small scenario with a lost response or a dead client, and at most one preemption: %s',
     { timeout: 300_000 },
     async (_, scenario) => {
-      const result = await searchExhaustively(scenario, { attemptsMax: 2, faultsMax: 1 }, { switchesMax: 1 });
+      const result = await searchExhaustively(scenario, { attemptsMax: 2, faultsMax: 1 }, { preemptionsMax: 1 });
       expect(explainFailure(result)).toBe('');
       expect(result.isExhaustive).toBe(true);
     },
@@ -33,8 +33,8 @@ describe('two-phase commit is strictly serializable', () => {
   );
 
   test('in five seconds of random runs', { timeout: 120_000 }, async () => {
-    const first = Math.floor(Math.random() * 2 ** 31);
-    expect(explainFailure(await searchRandomly({ first, untilMs: performance.now() + 5000 }))).toBe('');
+    const firstSeed = Math.floor(Math.random() * 2 ** 31);
+    expect(explainFailure(await searchRandomly({ firstSeed, deadlineMs: performance.now() + 5000 }))).toBe('');
   });
 });
 
@@ -44,12 +44,12 @@ describe('the model detects a protocol that', () => {
     { timeout: 300_000 },
     async (_, mutant) => {
       const Protocol = await loadMutant(mutant);
-      const scenario = SMALL_SCENARIOS.get(mutant.scenario);
+      const scenario = SMALL_SCENARIOS.get(mutant.scenarioName);
       const result =
         scenario === undefined
           ? await searchRandomly({ count: 10_000 }, { Protocol })
-          : mutant.scenario === 'a concurrent sweep'
-            ? await searchDeaths(scenario, { Protocol })
+          : mutant.scenarioName === 'a concurrent sweep'
+            ? await searchClientDeaths(scenario, { Protocol })
             : await searchExhaustively(scenario, { Protocol, attemptsMax: 2 });
       expect(result.error).toBeInstanceOf(ProtocolViolation);
     },
