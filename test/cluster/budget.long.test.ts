@@ -1,6 +1,6 @@
 /**
- * Tests the per-entry budget at its real size on real nodes. Every protocol reports it, and clients split larger deletions into
- * batches.
+ * Tests the budget that limits the work of one log entry, at its real size and on real nodes. Every protocol reports when the
+ * budget is exceeded, and clients split larger deletions into batches.
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
@@ -13,8 +13,9 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { listFollowers, startCluster, createStoreClient } from './support.ts';
 
 /**
- * Long keys reach the byte limit with far fewer writes than short keys need to reach the count limit. V8 hashes strings of more
- * than 16,383 characters by their length alone, so still longer keys would make every Map of them slow.
+ * Long keys reach the budget's byte limit with far fewer writes than short keys need to reach its count limit. The keys must not
+ * be longer than this: V8 hashes strings of more than 16,383 characters by their length alone, which would make every Map of them
+ * slow.
  */
 const KEY_BYTES = 16_000;
 const KEYS_PER_TXN = 80;

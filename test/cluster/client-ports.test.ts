@@ -53,7 +53,7 @@ describe('Cluster servers', () => {
     expect(await client.getText('a')).toBe('1');
   });
 
-  test('serve probes at a separate address, with one port per node', async () => {
+  test('serve health probes at a separate address, with one port per node', async () => {
     const port = await findFreePorts(2);
     const cluster = await startCluster({ nodes: 2, clientPorts: { probes: `127.0.0.1:${port}` } });
     const fetchReadyz = async (i: number): Promise<string> =>
@@ -65,7 +65,7 @@ describe('Cluster servers', () => {
     expect(await fetchReadyz(0)).toMatch(/^(?:ok|It .*)\n$/);
   });
 
-  test('close with a crash and open again at the same address', async () => {
+  test('close when their node crashes, and reopen at the same address when it restarts', async () => {
     const cluster = await getCluster();
     const [follower] = listFollowers(cluster);
     if (follower === undefined) throw new Error('There is no follower');
@@ -78,7 +78,7 @@ describe('Cluster servers', () => {
   });
 });
 
-describe('startSingleNode()', () => {
+describe('startStandaloneNode()', () => {
   test('forms a cluster over TCP that survives the stop of one node, and lets it rejoin', async () => {
     const directory = temporaryDirectory();
     const basePort = await findFreePorts(6);

@@ -18,8 +18,8 @@ const getSharedCluster = sharedCluster({ clientPorts: true });
 let currentCluster: Cluster;
 const getCluster = async (): Promise<Cluster> => (currentCluster = await getSharedCluster());
 
-describe('watch faults', () => {
-  test('lose no change, unless it is compacted while the watch is held', async () => {
+describe('faults injected into watches', () => {
+  test('lose no change, unless the change is compacted while delivery is on hold', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const after = await client.set('a', '0');
@@ -200,7 +200,7 @@ describe('Cluster.client()', () => {
     expect(await client.getText('')).toBe('the empty key');
   });
 
-  test('set returns a revision to watch from, also with a time to live or within a lock', async () => {
+  test('set() returns a revision to watch from, also with a time to live or within a lock', async () => {
     const client = (await getCluster()).client();
     const revisions = [
       await client.set('w', '1'),

@@ -7,12 +7,14 @@ function peer(id: number, failureReason = ''): PeerReachability {
   return { id, address: `h${id}:1`, failureReason };
 }
 
-/** Feeds the monitor one update per second, starting at 0, and returns its reports, each prefixed with its second. */
+/**
+ * Feeds the monitor one update per second, starting at 0. Returns the monitor's reports, each prefixed with its time in seconds.
+ */
 function collectReports(
-  seconds: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],
+  updates: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],
 ): readonly string[] {
   const monitor = new ReachabilityMonitor(1);
-  return seconds.flatMap(([peers, hasLeader], second) =>
+  return updates.flatMap(([peers, hasLeader], second) =>
     monitor.update(peers, hasLeader, second * 1000).map(({ node, text }) => `${second} n${node} ${text}`),
   );
 }

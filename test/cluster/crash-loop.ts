@@ -7,8 +7,8 @@ import { Writers, checkLedger } from '../live/writers.ts';
 import { awaitConvergence, sleep } from './support.ts';
 
 /**
- * Crashes one, two or all three nodes at a time, at least `crashesMin` in total, and checks every node against the acknowledged
- * writes.
+ * Crashes one, two or all three nodes at a time, until there have been at least `crashesMin` crashes. Then checks that every node
+ * has all acknowledged writes.
  */
 export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Promise<void> {
   const random = new Random('crashes');
@@ -16,15 +16,15 @@ export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Pro
   const clients = Array.from({ length: 8 }, () => cluster.client());
   const writers = new Writers({ ledger, clients, seed: 'crashes', lanes: 4 });
   const startedMs = performance.now();
-  let crashes = 0;
-  while (crashes < crashesMin) {
+  let crashCount = 0;
+  while (crashCount < crashesMin) {
     await sleep(random.int(0, 80));
     const firstIndex = random.int(0, 2);
     const victimCount = random.chance(0.4) ? 3 : random.chance(0.5) ? 2 : 1;
     const victims = cluster.nodes.filter((_, i) => (i - firstIndex + 3) % 3 < victimCount);
     await Promise.all(victims.map((node) => node.crash()));
     await Promise.all(victims.map((node) => node.restart()));
-    crashes += victimCount;
+    crashCount += victimCount;
   }
   await writers.waitForAcknowledgement();
   await writers.stop();
@@ -36,7 +36,7 @@ export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Pro
   const { acknowledged, unknown } = ledger.totals;
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
   process.stdout.write(
-    `${crashes} crashes in ${seconds} s: ${acknowledged} writes acknowledged, ${unknown} unknown, 0 lost\n`,
+    `${crashCount} crashes in ${seconds} s: ${acknowledged} writes acknowledged, ${unknown} unknown, 0 lost\n`,
   );
-  expect(acknowledged).toBeGreaterThan(2 * crashes);
+  expect(acknowledged).toBeGreaterThan(2 * crashCount);
 }

@@ -1,5 +1,6 @@
 /**
- * Crashes real threads, and checks that nothing acknowledged is lost, nothing is applied twice, and the cluster stays available.
+ * Crashes nodes on real threads, and checks that no acknowledged write is lost, no write is applied twice, and the cluster stays
+ * available.
  */
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
@@ -98,8 +99,8 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '1');
     const [victim] = listFollowers(cluster);
     if (victim === undefined) throw new Error('There is no follower');
-    // The other nodes detect the wipe only if they have connected to the node before, and so far a majority may have worked
-    // without it.
+    // The other nodes detect the wipe only if they have connected to the node before. The first write does not guarantee that,
+    // because it needed only a majority.
     await awaitConvergence(cluster);
     await victim.wipe();
     expect(victim.state).toBe('crashed');

@@ -66,7 +66,7 @@ describe('DirectoryLock.take()', () => {
     expect(listLocks(`${root}/original`)).toEqual([]);
   });
 
-  test('does not assume that a process on another machine is dead, and names the remedy', async () => {
+  test('does not assume that a process on another machine is dead, and explains how to remove its lock', async () => {
     const directory = temporaryDirectory();
     // A machine that mounts this disk over the network has another mount id.
     const name = 'LOCK.7.0c0ffee0-2s.0a1b2c3d.alpha';

@@ -1,4 +1,4 @@
-/** Tests how a node's turns are scheduled on a real thread. */
+/** Tests how the driver schedules a node's turns (iterations of the node's main loop) on a real thread. */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
@@ -8,15 +8,15 @@ import { NodeClock } from '../../src/lib/node-clock.ts';
 import type { Node } from '../../src/node/node.ts';
 
 test('a node that always has work gets one turn per event loop iteration, even after its election timer expires', async () => {
-  let turns = 0;
+  let turnCount = 0;
   const node = {
     leader: 0,
     mustRestart: false,
     deadlineMs: Infinity,
-    // Each turn takes so long that the next one is late.
+    // The election timer has always expired, as if each turn took longer than the election timeout.
     raftDeadlineMs: 0,
     turn: () => {
-      turns += 1;
+      turnCount += 1;
       driver.wake();
     },
     stop: () => undefined,
@@ -39,6 +39,6 @@ test('a node that always has work gets one turn per event loop iteration, even a
   });
   const ROUNDS = 50;
   for (let round = 0; round < ROUNDS; round++) await yieldToEventLoop();
-  expect(turns).toBeGreaterThan(ROUNDS / 5);
-  expect(turns).toBeLessThanOrEqual(ROUNDS + 1);
+  expect(turnCount).toBeGreaterThan(ROUNDS / 5);
+  expect(turnCount).toBeLessThanOrEqual(ROUNDS + 1);
 });

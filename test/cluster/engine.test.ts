@@ -76,7 +76,7 @@ test('a node with damaged tables restarts by itself, and gets its data from its 
   await Promise.all(cluster.nodes.map((node) => node.compact()));
   const { leader } = cluster.view();
   damageTables(`${dataDir}/node-${leader}/lsm`);
-  // The node may have cached what it has read. After a restart it must read the tables again.
+  // The node may have cached the undamaged data. A restart makes it read the tables again.
   await cluster.nodes[leader - 1]?.restart();
   expect(await client.getText('key 7')).toBe('value 7');
   const hasEvent = (text: string): boolean =>
@@ -106,7 +106,7 @@ class CompactionFixture {
   #revision = 0;
 
   /** @param shouldOnlyRecord whether jobs are only recorded, and never run */
-  constructor({ isIdle: shouldOnlyRecord = false } = {}) {
+  constructor({ shouldOnlyRecord = false } = {}) {
     onTestFinished(() => this.compactor.close());
     this.store = new LsmStore({
       fs: new NodeFileSystem(),
@@ -164,7 +164,7 @@ describe('ThreadCompactor', () => {
     ['full', 'space', /ENOSPC/],
     ['failing', undefined, /EIO/],
   ] as const)('cannot merge on a disk that is %s', async (disk, exhaustedResource, message) => {
-    const fixture = new CompactionFixture({ isIdle: true });
+    const fixture = new CompactionFixture({ shouldOnlyRecord: true });
     fixture.fill(200);
     fixture.fill(200);
     while (fixture.store.engine.doBackgroundWork());
@@ -179,7 +179,7 @@ describe('ThreadCompactor', () => {
   });
 
   test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {
-    const fixture = new CompactionFixture({ isIdle: true });
+    const fixture = new CompactionFixture({ shouldOnlyRecord: true });
     fixture.fill(100_000);
     fixture.fill(100_000);
     while (fixture.store.engine.doBackgroundWork());
@@ -192,11 +192,11 @@ describe('ThreadCompactor', () => {
         new ThreadCompactor(() => undefined).run(workerData.job, () => undefined));
       setInterval(() => undefined, 1000);`;
     const module = new URL('../../dist/src/cluster/thread-compactor.js', import.meta.url).href;
-    const node = new Worker(program, { eval: true, workerData: { module, job } });
+    const nodeThread = new Worker(program, { eval: true, workerData: { module, job } });
     const listTables = (): readonly string[] => readdirSync(fixture.directory).toSorted();
     const tablesBefore = listTables();
     await until('the merge has begun', () => listTables().length > tablesBefore.length + 2);
-    await node.terminate();
+    await nodeThread.terminate();
     const tablesAfter = listTables();
     expect(tablesAfter.length).toBeLessThan(tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
     await new Promise((resolve) => setTimeout(resolve, 200));

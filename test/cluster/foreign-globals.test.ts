@@ -1,5 +1,6 @@
 /**
- * Tests programs whose globals differ from those of Node.js. Test runners fake the timers, and jsdom replaces or omits classes.
+ * Tests a cluster in programs whose globals differ from those of plain Node.js: test runners fake the timers, and jsdom replaces
+ * or omits classes.
  */
 import { describe, expect, test } from 'vitest';
 import { runProgram } from './support.ts';

@@ -35,7 +35,7 @@ describe.each(['memory', 'lsm'] as const)('with the %s engine', makeLongWhere(/l
     await until('the follower has free space', () => getStatus(cluster, node.id)?.storage === 'ok');
   });
 
-  test('full disks acknowledge no write, and serve reads', async () => {
+  test('a cluster whose disks are all full acknowledges no write, but serves reads', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('color', 'red');
@@ -106,7 +106,7 @@ test('a slow disk delays the acknowledgement', async () => {
 describe('clocks', () => {
   const getCluster = sharedCluster();
 
-  test('a leader with a slow clock is replaced, and its events keep their true times', async () => {
+  test('a leader with a slow clock is replaced, and its events are still timestamped with the real time', async () => {
     const cluster = await getCluster();
     const leader = await cluster.leader();
     const events = collectEvents(cluster);
@@ -124,7 +124,7 @@ describe('clocks', () => {
   });
 
   test('a fast clock shortens timers that are already set', async () => {
-    // At the true rate this key would outlive the test.
+    // With a normal clock, this key would outlive the test.
     const cluster = await startCluster({ nodes: 1 });
     const client = cluster.client();
     await client.set('color', 'red', { ttlMs: 21_000 });
@@ -132,7 +132,7 @@ describe('clocks', () => {
     await until('the key expires', async () => (await client.getText('color')) === undefined);
   });
 
-  test('invalid states are rejected, and change nothing', async () => {
+  test('invalid disk and clock states are rejected, and change nothing', async () => {
     const cluster = await getCluster();
     // @ts-expect-error -- JavaScript can pass anything
     expect(() => cluster.node(1).setDisk('fast')).toThrow('"healthy", "slow", "full" or "failing"');

@@ -72,7 +72,7 @@ describe('Cluster.start() and stop()', () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('remove the leftovers of a killed process, and nothing that is in use', async () => {
+  test('remove the temporary directory of a killed process, but no directory that is in use', async () => {
     const directory = temporaryDirectory();
     await runWithoutStop(directory, "process.kill(process.pid, 'SIGKILL');");
     const [leftover = ''] = readdirSync(directory);
@@ -118,7 +118,7 @@ describe('Cluster.start() rejects', () => {
 });
 
 describe('pending calls settle:', () => {
-  test('calls to a thread that dies', async () => {
+  test('calls to a node whose thread dies', async () => {
     const cluster = await getCluster();
     const node = cluster.node(2);
     const restarts = [node.restart(), node.restart()];
@@ -129,7 +129,7 @@ describe('pending calls settle:', () => {
     await until('the node is down', () => node.state === 'crashed');
     await node.restart();
     node.freeze();
-    // Neither call reaches the thread, but both must settle.
+    // The frozen thread handles no more calls, but crash() must still settle.
     await node.crash();
     expect(node.state).toBe('crashed');
     expect(() => node.thaw()).toThrow('Node 2 is crashed, not frozen');

@@ -145,7 +145,7 @@ describe('Cluster.start() rejects', () => {
     expect(await reopened.client().scan('k', { limit: 1 })).toHaveLength(1);
   });
 
-  test('a taken port if ports are strict, and otherwise uses the next block and reports that', async () => {
+  test('a taken port with strict: true, and otherwise uses the next block of ports and reports that in an event', async () => {
     const basePort = await findFreePorts(8);
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(basePort + 1, '127.0.0.1', resolve));
@@ -181,7 +181,7 @@ describe('a torn tail of a log', () => {
   });
 });
 
-test('damaged data that no peer can restore is reported with a remedy', async () => {
+test('damaged data that no peer can restore is reported with advice on how to recover', async () => {
   const dataDir = temporaryDirectory();
   const cluster = await startCluster({ nodes: 1, dataDir });
   for (let i = 0; i < 20; i++) await cluster.client().set(`k${i}`, String(i));
@@ -223,7 +223,7 @@ describe('pending calls settle:', () => {
     await until('the cluster responds again', async () => (await catchErrorCode(client.get('a'))) === 'none');
   });
 
-  test('leader(), when there is none', async () => {
+  test('leader(), when there is no leader', async () => {
     const cluster = await getCluster();
     await Promise.all(cluster.nodes.map((node) => node.crash()));
     await expect(cluster.leader({ timeoutMs: 100 })).rejects.toMatchObject({ code: 'unavailable' });

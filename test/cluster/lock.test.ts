@@ -1,4 +1,4 @@
-/** Tests the guarantees of locks against a real store, and in virtual time where a test would take long. */
+/** Tests the guarantees of locks against a real store. Tests that would take long run in virtual time. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
@@ -46,7 +46,7 @@ async function writeAll(store: FencedClient): Promise<readonly unknown[]> {
 }
 
 describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open) => {
-  test('provides a full client, whose writes are rejected once the lock is lost', async () => {
+  test('passes its callback a client with all methods, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     await client.lock('fenced', async (signal, _token, store) => {
       const unfencedResults = await writeAll(client);
@@ -115,7 +115,7 @@ class ForeignSignal extends EventTarget implements AbortSignal {
 }
 
 describe('lock()', () => {
-  test('reports re-entry from its own callback, and only then', async () => {
+  test('rejects a call for the same lock from inside its callback, but not after the callback has ended', async () => {
     const client = cluster.client();
     const resolvers: (() => void)[] = [];
     let laterLock: Promise<string> | undefined;
@@ -152,7 +152,7 @@ describe('lock()', () => {
   });
 });
 
-test('a compare-and-set through a lock keeps the key’s time to live, like any other', async () => {
+test('a compare-and-set inside a lock keeps the key’s time to live, as it does outside a lock', async () => {
   const virtualCluster = await VirtualCluster.start({ nodes: 1, seed: 7 });
   onTestFinished(() => virtualCluster.stop());
   const client = virtualCluster.client();
@@ -249,7 +249,7 @@ describe.each([
     );
   });
 
-  test('causes no warning if it takes the lock again, and neither does work that is awaited', async () => {
+  test('causes no warning if it takes the lock again, and work that the callback awaits causes none either', async () => {
     const client = await open();
     const warnings = await captureWarnings(async () => {
       await runAfterRelease(client, 'job', () => client.lock('job', () => client.increment('n')));
@@ -273,9 +273,9 @@ async function runAfterRelease(
 ): Promise<unknown> {
   let resume: (() => void) | undefined;
   const released = new Promise<void>((resolve) => (resume = resolve));
-  const { late } = await client.lock(name, (_signal, _token, store) => ({
-    late: released.then(() => work(store)),
+  const { lateResult } = await client.lock(name, (_signal, _token, store) => ({
+    lateResult: released.then(() => work(store)),
   }));
   resume?.();
-  return late;
+  return lateResult;
 }

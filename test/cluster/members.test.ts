@@ -35,7 +35,7 @@ describe('Cluster.addNode()', () => {
     await client.set('with three', '1');
     await cluster.stop();
 
-    // `nodes` may still be the initial size of the cluster.
+    // The `nodes` option may still give the cluster's initial size, although a node has been added since.
     const reopened = await startCluster({ dataDir, nodes: 3 });
     expect(reopened.nodes.map((node) => node.id)).toEqual([1, 2, 3, 4]);
     await awaitVoters(reopened, [1, 2, 3, 4]);
@@ -127,8 +127,8 @@ describe('Cluster.replaceNode()', () => {
     await cluster.client().set('a', '1');
     const leader = await cluster.leader();
     const wipedNode = cluster.nodes.find((node) => node.id !== leader.id);
-    // The other nodes detect the wipe only if they have connected to the node before, and so far a majority may have worked
-    // without it.
+    // The other nodes detect the wipe only if they have connected to the node before. The first write does not guarantee that,
+    // because it needed only a majority.
     await awaitConvergence(cluster);
     await wipedNode?.wipe();
     await wipedNode?.restart();

@@ -13,6 +13,7 @@ test.each(['replaceNode', 'removeNode'] as const)(
     await client.set('a', '2');
     expect((await next).value).toMatchObject({ value: Buffer.from('2') });
     const waiting = changes.next();
+    // The promise rejects before the test awaits it. This handler prevents an unhandled rejection.
     waiting.catch(() => undefined);
     await cluster[change](2);
     const removedError = { code: 'closed', message: 'Node 2 was removed from the cluster' };

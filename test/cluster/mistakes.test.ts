@@ -1,4 +1,4 @@
-/** Tests that every client detects programming mistakes, reports where they are, and does not execute the mistaken call. */
+/** Tests that every kind of client detects a programming mistake, reports the calling line, and does not execute the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../src/index.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -86,7 +86,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
   };
 
   test.each(Object.entries(DIRECT_WRITES))(
-    'fails when its own client changes what it reads: %s',
+    'fails if a key that it has read is changed directly through the same client: %s',
     async (_call, change) => {
       await using client = await open();
       let attempts = 0;
@@ -105,7 +105,7 @@ describe.each(CLIENTS)('A transaction over %s', makeLongWhere(/etcd|shard/), (_n
     },
   );
 
-  test('also fails if it reads a key that its client has changed, unless it sees the change', async () => {
+  test('fails, or sees the new value, if it reads a key that was just changed directly through the same client', async () => {
     await using client = await open();
     const run = async (tx: Transaction): Promise<void> => {
       await tx.get('first');
@@ -202,7 +202,7 @@ async function expectCallerInStack(target: object, call: Call): Promise<void> {
 }
 
 describe.each(CLIENTS)(
-  'An invalid argument’s error names the calling line, over %s',
+  'The error for an invalid argument names the calling line, over %s',
   makeLongWhere(/etcd|shard/),
   (_name, open) => {
     test.each(addTitles(INVALID_CLIENT_CALLS))('%s', async (_title, call) => {

@@ -35,7 +35,8 @@ describe('a named transaction', () => {
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
     expect(await send({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
     const laterWrite = await send({ Set: { key: 'a', value: 'later' } });
-    // The transaction's record expires by itself, so entries for the lease clock may have been appended meanwhile.
+    // The transaction takes one entry and the later write another. The transaction's record has a lease, so the leader may also
+    // have appended one lease clock entry.
     expect(Number(laterWrite['index'])).toBeLessThanOrEqual(Number(earlierWrite['index']) + 3);
     expect(await send(beginTx('t1', put('a', '9')))).toEqual(response);
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });

@@ -28,7 +28,7 @@ function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
 }
 
 describe('ClusterNode.freeze()', () => {
-  test('of the leader causes an election, and the old leader steps down when it thaws', async () => {
+  test('on the leader causes an election, and the old leader steps down when it thaws', async () => {
     const cluster = await getCluster();
     const ledger = new Ledger();
     const writers = new Writers({ ledger, clients: [cluster.client()], seed: 'freeze', lanes: 2 });
@@ -52,7 +52,7 @@ describe('ClusterNode.freeze()', () => {
     expect(await checkLedger(cluster.client(), ledger)).toEqual([]);
   });
 
-  test('of a follower causes no election', LONG, async () => {
+  test('on a follower causes no election', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
@@ -71,7 +71,7 @@ describe('ClusterNode.freeze()', () => {
 });
 
 describe('Cluster.partition()', () => {
-  test('lets the majority continue and the minority serve no read, and both converge after heal()', async () => {
+  test('keeps the majority available and makes the minority unavailable, and both converge after heal()', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', 'before');
@@ -92,7 +92,7 @@ describe('Cluster.partition()', () => {
     expect(await Promise.all(readers.map((reader) => reader.getText('a')))).toEqual(['after', 'after', 'after']);
   });
 
-  test('without a majority blocks all requests, and everything works after heal()', LONG, async () => {
+  test('blocks all requests if no group has a majority, and everything works after heal()', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client({ timeoutMs: 1_500 });
     await client.set('a', '1');
@@ -116,7 +116,7 @@ describe('Cluster.partition()', () => {
 });
 
 describe('Cluster.link()', () => {
-  test('blocked from the leader to a follower keeps the term, and the follower catches up after heal()', async () => {
+  test('a blocked link from the leader to a follower causes no election, and the follower catches up after heal()', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const before = cluster.view();
@@ -131,7 +131,7 @@ describe('Cluster.link()', () => {
     expect(cluster.view().term).toBe(before.term);
   });
 
-  test('blocked from a follower to the leader keeps the term, and writes continue', LONG, async () => {
+  test('a blocked link from a follower to the leader causes no election, and writes continue', LONG, async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     const before = cluster.view();
@@ -145,7 +145,7 @@ describe('Cluster.link()', () => {
     expect(cluster.view().leader).toBe(before.leader);
   });
 
-  test('with 30 % loss everywhere lets writes continue, and keeps the term from growing rapidly', async () => {
+  test('with 30 % loss on all links, writes continue and there are few elections', async () => {
     const cluster = await getCluster();
     const { term } = cluster.view();
     for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { loss: 0.3 });
@@ -164,7 +164,7 @@ describe('Cluster.link()', () => {
   });
 
   test(
-    'with 20 % loss between a follower and the leader still completes forwarded requests in time',
+    'with 20 % loss between a follower and the leader, forwarded requests still complete in time',
     LONG,
     async () => {
       const cluster = await getCluster();
@@ -183,9 +183,9 @@ describe('Cluster.link()', () => {
     },
   );
 
-  // test/node/node.test.ts shows in virtual time that such a delay causes no election. Here a loaded machine may stall a thread
-  // for longer than an election timeout, and then an election is correct.
-  test('with 20 ms delay everywhere lets writes continue, each taking at least one round trip', async () => {
+  // test/node/node.test.ts shows in virtual time that such a delay causes no election. This test cannot assert that, because a
+  // loaded machine may stall a thread for longer than an election timeout.
+  test('with 20 ms delay on all links, writes continue and take at least one round trip', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
@@ -208,7 +208,7 @@ describe('Cluster.link()', () => {
     expect(await checkLedger(client, ledger)).toEqual([]);
   });
 
-  test('rejects faults that are out of range', async () => {
+  test('rejects invalid faults, as other methods reject invalid arguments', async () => {
     const cluster = await getCluster();
     expect(() => cluster.link(1, 2, { loss: 1.5 })).toThrow('loss is 1.5, expected a number from 0 to 1');
     expect(() => cluster.link(1, 2, { delayMs: -1 })).toThrow('delayMs is -1, expected a number from 0 to 60000');
@@ -221,7 +221,7 @@ describe('Cluster.link()', () => {
 });
 
 describe('Cluster.isolate()', () => {
-  test('of a follower, followed by rejoin(), does not disrupt the leader', async () => {
+  test('on a follower, followed by rejoin(), does not disrupt the leader', async () => {
     const cluster = await startCluster();
     const client = cluster.client();
     const before = cluster.view();
@@ -234,7 +234,7 @@ describe('Cluster.isolate()', () => {
     );
     // The repeated attempts are reported as one event with a count.
     const text = `n${id} cannot elect a leader: 1 vote, 2 needed`;
-    await until('the follower has asked three times', () =>
+    await until('the follower has asked for pre-votes three times', () =>
       events.some((event) => event.text === text && event.times === 3),
     );
     await client.set('a', '1');
@@ -246,7 +246,7 @@ describe('Cluster.isolate()', () => {
     expect(cluster.view().nodes[id - 1]?.isIsolated).toBe(false);
   });
 
-  test('of the leader makes it step down, and follow the new leader after rejoin()', async () => {
+  test('on the leader makes it step down, and follow the new leader after rejoin()', async () => {
     const cluster = await getCluster();
     const client = cluster.client();
     await client.set('a', '1');
@@ -263,7 +263,7 @@ describe('Cluster.isolate()', () => {
 });
 
 describe('Cluster.onEvent()', () => {
-  test('reports a start and an election in the order in which they happened', LONG, async () => {
+  test('reports node recoveries and an election in chronological order', LONG, async () => {
     const cluster = await startCluster();
     const events = collectEvents(cluster);
     await cluster.client().set('a', '1');

@@ -30,7 +30,7 @@ test.each([
   });
 });
 
-test('on Deno, Cluster.start() names the alternative', async () => {
+test('on Deno, Cluster.start() reports that it needs Node.js', async () => {
   vi.stubGlobal('Deno', {});
   onTestFinished(() => void vi.unstubAllGlobals());
   await expect(Cluster.start()).rejects.toThrow('needs Node.js');
@@ -61,7 +61,7 @@ test('options are read only once, and may be inherited', () => {
   expect(checkClusterOptions(Object.create({ nodes: 5 }))).toEqual({ nodes: 5 });
 });
 
-test('new Cluster() points to Cluster.start()', () => {
+test('new Cluster() throws an error that recommends Cluster.start()', () => {
   expect(() => Reflect.construct(Cluster, [{ nodes: 1 }])).toThrow('await Cluster.start(options)');
 });
 

@@ -11,7 +11,7 @@ async function reserve(...request: Parameters<typeof ClientPorts.reserve>): Prom
   return ports;
 }
 
-test('ClientPorts.reserve() gives each of many clusters a block of its own', async () => {
+test('ClientPorts.reserve() gives each of several concurrent clusters its own block of ports', async () => {
   const basePort = await findFreePorts(12);
   const reservations = await Promise.all([1, 2, 3, 4].map(() => reserve({ basePort }, 3)));
   const blocks = reservations.map((ports) => [1, 2, 3].map((id) => (ports.get(id)?.port ?? 0) - basePort));
@@ -21,6 +21,7 @@ test('ClientPorts.reserve() gives each of many clusters a block of its own', asy
     [6, 7, 8],
     [9, 10, 11],
   ]);
+  // Only the cluster that got the requested ports has no notice about using other ports.
   expect(reservations.filter(({ notice }) => notice === '')).toHaveLength(1);
 });
 
@@ -30,7 +31,7 @@ test('ClientPorts.reserve() without a base port reserves distinct free ports', a
   expect(new Set(ports).size).toBe(9);
 });
 
-test('a port stays reserved until its server opens', async () => {
+test('a port stays reserved until it is released for its server', async () => {
   const ports = await reserve({ connectionsPerAddress: 200 }, 1);
   expect(ports.get(1)).toMatchObject({ connectionsPerAddress: 200 });
   const address = ports.get(1) ?? { host: '', port: 0 };
@@ -40,7 +41,7 @@ test('a port stays reserved until its server opens', async () => {
   expect(await connectError).toMatchObject({ code: 'ECONNREFUSED' });
 });
 
-test('ClientPorts.add() gives a later node the port of its id, or any if that is taken', async () => {
+test('ClientPorts.add() gives a new node the port that matches its id, or a free port if that one is taken', async () => {
   const basePort = await findFreePorts(3);
   const ports = await reserve({ basePort }, 1);
   const otherPorts = await reserve({ basePort: basePort + 2 }, 1);

@@ -1,6 +1,4 @@
-/**
- * Tests reads on real threads, whether they are served by a quorum round, from a lease, at a follower, or by a quiesced cluster.
- */
+/** Tests reads at every node of a cluster on real threads, with and without lease reads. */
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import type { ClusterOptions } from '../../src/cluster/api.ts';

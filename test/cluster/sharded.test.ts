@@ -10,7 +10,7 @@ import { sharedCluster, createStoreClient } from './support.ts';
 
 const CLUSTER_GETTERS = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
 
-/** Empties two clusters, and returns a sharded client of both and a direct client of each. */
+/** Empties two clusters, and returns one sharded client for both clusters and a direct client for each. */
 async function openShards(): Promise<{
   readonly store: ClusterClient;
   readonly clients: readonly StoreClient[];
@@ -86,7 +86,7 @@ describe('sharded()', () => {
     expect(await store.scan('')).toEqual([]);
   });
 
-  test('keeps keys with one {tag} together, so that a transaction may scan them', async () => {
+  test('keeps keys with the same {tag} on one shard, so that a transaction may scan them', async () => {
     const { store, clients } = await openShards();
     const keys = KEYS.map((key) => `user/{ann}/${key}`);
     await store.transaction((tx) => keys.forEach((key) => tx.set(key, 'v')));
@@ -107,7 +107,7 @@ describe('sharded()', () => {
     await expect(crossShard).rejects.toMatchObject({ code: 'bad_request' });
   });
 
-  test('starts the time to live of a new value when it is applied, and counters keep theirs', async () => {
+  test('applies the time to live of keys written across shards, and increment() preserves it', async () => {
     const { store, clients } = await openShards();
     await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1', { ttlMs: 600_000 })));
     for (const key of KEYS) await store.increment(key);
@@ -119,7 +119,7 @@ describe('sharded()', () => {
     expect(internalKeys.map((key) => key.split('\0')[1])).toEqual(['shard', 'shard']);
   });
 
-  test('watches all shards, each change once', async () => {
+  test('watches all shards, and delivers each change once', async () => {
     const { store } = await openShards();
     const received: string[] = [];
     const changes = store.watch('', { after: 0 });
@@ -154,12 +154,13 @@ describe('sharded()', () => {
     async ({ action, watchStart }) => {
       const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');
+      // The writer dies right after it has recorded the commit decision, before it applies the writes.
       let isDead = false;
       for (const client of clients) {
-        const operate = client.executeOperation.bind(client);
+        const originalExecute = client.executeOperation.bind(client);
         client.executeOperation = async (operation) => {
           if (isDead) throw new OxideError('closed', 'The client has died');
-          const result = await operate(operation);
+          const result = await originalExecute(operation);
           const steps = operation.kind === 'txn' ? operation.success : [];
           isDead ||= steps.some((step) => step.kind === 'put' && step.value.endsWith(' committed'));
           return result;
@@ -181,7 +182,7 @@ describe('sharded()', () => {
     },
   );
 
-  test('locks, and rejects writes through a lost lock on every shard', async () => {
+  test('acquires a lock, and every shard rejects the holder’s writes once the lock is lost', async () => {
     const { store, clients } = await openShards();
     await store.lock('job', async (signal, token, lockedClient) => {
       expect(token).toBeGreaterThan(0);
@@ -195,7 +196,7 @@ describe('sharded()', () => {
     });
   });
 
-  test('copies its arguments at the call, even if it has to retry', async () => {
+  test('copies its arguments when a method is called, so later changes to a buffer do not affect retries', async () => {
     const { store } = await openShards();
     const buffers = Array.from({ length: 8 }, () => Buffer.from('k'));
     const attempts = buffers.map((key) => store.cas(key, undefined, key));
@@ -225,10 +226,10 @@ describe('Expiring keys, written across shards by a client that dies after the c
     for (const key of KEYS) await store.set(key, 'old');
     let isDead = false;
     for (const client of clients) {
-      const operate = client.executeOperation.bind(client);
+      const originalExecute = client.executeOperation.bind(client);
       client.executeOperation = async (operation) => {
         if (isDead) return new Promise(() => undefined);
-        const result = await operate(operation);
+        const result = await originalExecute(operation);
         isDead ||=
           operation.kind === 'txn' &&
           operation.success.some((step) => step.kind === 'put' && step.value.endsWith(' committed'));
@@ -239,7 +240,7 @@ describe('Expiring keys, written across shards by a client that dies after the c
     expect(isDead).toBe(true);
     return performance.now();
   }
-  test('expire on time, even if no client has completed the commit before', LONG, async () => {
+  test('expire on time, even if no other client has completed the commit by then', LONG, async () => {
     const { store, clients } = await openShards();
     const committedMs = await commitAndDie(store, clients);
     await sleep(committedMs + TTL_MS + 1500 - performance.now());

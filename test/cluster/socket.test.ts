@@ -10,12 +10,13 @@ const HOST = '127.0.0.1';
 /** This is never called, because no two processes claim the same node id in this test. */
 const createRejection = (): Envelope => HELLO;
 
-test('SocketTransport dials a peer at once when the peer has dialled it', async () => {
+test('SocketTransport skips its backoff and dials a peer as soon as that peer connects', async () => {
   const basePort = await findFreePorts(2);
   const listen = async (
     self: number,
     callbacks: { readonly onConnected: (peer: number) => void; readonly onReceive: () => void },
   ): Promise<SocketTransport> => {
+    // Node 1 listens on `basePort` and node 2 on the next port. The only peer of each node is the other one.
     const peers = [{ id: 3 - self, address: { host: HOST, port: basePort + 2 - self } }];
     const options = {
       self,
@@ -35,7 +36,8 @@ test('SocketTransport dials a peer at once when the peer has dialled it', async 
     onConnected: () => first.send(2, [HELLO]),
     onReceive: () => undefined,
   });
-  // By now the first transport has dialled in vain at 0, 50, 150, 350 and 750 ms, and would not dial again until 1550 ms.
+  // After this wait, the first transport has failed to connect at 0, 50, 150, 350 and 750 ms. Its backoff would delay the next
+  // attempt until 1550 ms.
   await sleep(900);
   const startedMs = performance.now();
   await new Promise<void>((resolve) => {

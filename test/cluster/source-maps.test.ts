@@ -1,4 +1,4 @@
-/** Threads run bundles. Their source maps lead debuggers and stack traces back to `src/`. */
+/** Worker threads run bundled code. Tests that source maps map their stack traces back to `src/`. */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { resolvePackageFile } from '../../src/cluster/package-files.ts';
 
 test('a stack trace of a node’s thread names the line of the source', async () => {
-  // Without its ports, the thread throws at the line where it would report a failed start.
+  // The worker data contains no message ports, so the start fails, and the thread throws at the line that reports the failure.
   const thread = new Worker(resolvePackageFile('#workers/node'), {
     workerData: {},
     execArgv: ['--enable-source-maps'],

@@ -29,7 +29,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   scan: createCall((client) => client.scan('a')),
   'loop over scan': createLoop((client) => client.scan('a')),
   watch: createLoop((client) => client.watch('a')),
-  'watch of the present keys': createLoop((client) => client.watch('a', { after: 0 })),
+  'watch that begins with the existing keys': createLoop((client) => client.watch('a', { after: 0 })),
   'watch with a signal': createLoop((client) => client.watch('a', { signal })),
   'watch with a wrong option': createLoop((client) => client.watch('a', { after: -1 })),
 };
@@ -47,7 +47,7 @@ describe.each([
     );
     const endpoint = clusters.map((cluster) => cluster.node(1).client).join('+');
     const stop = (): Promise<unknown> => Promise.all(clusters.map((cluster) => cluster.stop()));
-    // This client waits as long as the clusters need to start.
+    // Wait until the clusters are ready, using a temporary client with the long default timeout.
     await (await connect(endpoint)).close();
     client = hasReachedStore
       ? await connectWithRetries(endpoint, { timeoutMs: 1000 })

@@ -19,7 +19,7 @@ test('the supervisor does not retain the result of a call while the thread lives
   });
 });
 
-test('restarts that overlap start one thread, and report it once', async () => {
+test('overlapping restart() calls start only one thread and emit one restart event', async () => {
   const cluster = await startCluster({ nodes: 1 });
   const node = cluster.node(1);
   const threadIds: (number | undefined)[] = [];

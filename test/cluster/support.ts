@@ -59,7 +59,8 @@ export function temporaryDirectory(): string {
 export async function until(description: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
   const deadlineMs = performance.now() + DEADLINE_MS;
   while (!(await isTrue())) {
-    if (performance.now() > deadlineMs) throw new Error(`Not within ${DEADLINE_MS} ms: ${description}`);
+    if (performance.now() > deadlineMs)
+      throw new Error(`Timed out after ${DEADLINE_MS} ms waiting until ${description}`);
     await sleep(POLL_MS);
   }
 }
@@ -108,7 +109,7 @@ export async function catchErrorCode(promise: Promise<unknown>): Promise<string>
     await promise;
     return 'none';
   } catch (error) {
-    return error instanceof OxideError ? error.code : `no OxideError: ${String(error)}`;
+    return error instanceof OxideError ? error.code : `not an OxideError: ${String(error)}`;
   }
 }
 
@@ -131,7 +132,7 @@ export function sendLine(address: string, request: unknown): Promise<unknown> {
   });
 }
 
-const PACKAGE = new URL('../../dist/src/index.js', import.meta.url).href;
+const PACKAGE_URL = new URL('../../dist/src/index.js', import.meta.url).href;
 
 /**
  * Runs a program that uses the built package, in its own process.
@@ -140,7 +141,7 @@ const PACKAGE = new URL('../../dist/src/index.js', import.meta.url).href;
  * @returns the program's output, once it has exited by itself
  */
 export function runProgram(program: string, prelude = ''): Promise<{ readonly code: number; readonly out: string }> {
-  const text = `${prelude}\nconst { Cluster, connect } = await import(${JSON.stringify(PACKAGE)});\n${program}`;
+  const text = `${prelude}\nconst { Cluster, connect } = await import(${JSON.stringify(PACKAGE_URL)});\n${program}`;
   const args = ['--input-type=module', '--eval', text];
   return new Promise((resolve) => {
     execFile(process.execPath, args, { timeout: 25_000 }, (error, out, err) => {

@@ -21,10 +21,10 @@ describe.each(TRANSPORTS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real
   test('expires a key after its time to live and not before, unless it is set again', async () => {
     const client = await open();
     const beginMs = performance.now();
-    const first = await client.set('brief', '1', { ttlMs: 400 });
+    const firstRevision = await client.set('brief', '1', { ttlMs: 400 });
     await client.set('renewed', '1', { ttlMs: 400 });
     await client.set('kept', '1', { ttlMs: 400 });
-    expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(first);
+    expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(firstRevision);
     await client.set('kept', '2');
     while ((await client.get('brief')) !== undefined) await sleep(5);
     expect(performance.now() - beginMs).toBeGreaterThan(400);
@@ -33,7 +33,7 @@ describe.each(TRANSPORTS)('set() with ttlMs, over %s', makeLongWhere(/TCP|a real
     await client.close();
   });
 
-  test('cas() takes ttlMs too, and keeps the key’s time to live without it', async () => {
+  test('cas() accepts ttlMs too, and keeps the key’s time to live if ttlMs is omitted', async () => {
     const client = await open();
     expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
     expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
@@ -84,7 +84,7 @@ test('deleting or overwriting a key removes its time to live', async () => {
   expect(await client.query({ kind: 'leases' })).toMatchObject({ ids: [] });
 });
 
-test('a key that is set repeatedly leaves only one lease, as seen through etcd’s API', LONG, async () => {
+test('a key that is set repeatedly with ttlMs through etcd’s API leaves only one lease', LONG, async () => {
   const [client, store] = [await connect(`etcd://${cluster.node(1).client}`), createStoreClient(cluster)];
   await store.revokeAllLeases();
   const countLeases = async (): Promise<number> => {
@@ -99,7 +99,7 @@ test('a key that is set repeatedly leaves only one lease, as seen through etcd�
 });
 
 describe.each(TRANSPORTS)('bytes that a client returns, over %s', (_transport, open) => {
-  test.each([10, 100, 100_000])('convert to text on request, and have their own memory: %d', async (length) => {
+  test.each([10, 100, 100_000])('are Buffers that share no memory with other data: %d characters', async (length) => {
     const client = await open();
     const json = JSON.stringify({ text: 'é'.repeat(length) });
     await client.clear('json/');
@@ -209,7 +209,7 @@ describe.each(TRANSPORTS)('increment(), over %s', makeLongWhere(/TCP|a real etcd
     ['1.5', 1, 'Cannot add 1 to "1.5"'],
     [String(Number.MAX_SAFE_INTEGER), 1, 'Cannot add 1 to "9007199254740991"'],
     ['1', 0.5, 'increment(): by is 0.5, expected a whole number'],
-  ])('refuses to increment %j by %d', async (value, delta, message) => {
+  ])('rejects incrementing %j by %d', async (value, delta, message) => {
     const client = await open();
     await client.set('odd', value);
     await expect(client.increment('odd', delta)).rejects.toMatchObject({
@@ -223,7 +223,7 @@ describe.each(TRANSPORTS)('increment(), over %s', makeLongWhere(/TCP|a real etcd
 
 describe('transaction()', () => {
   test(
-    'queues behind its client’s other transactions on the same keys, instead of retrying for each',
+    'waits for its client’s other transactions on the same keys, instead of conflicting with them and retrying',
     LONG,
     async () => {
       const client = cluster.client();
@@ -264,9 +264,9 @@ describe('transaction()', () => {
 
   test.each<[string, () => Promise<unknown>, number]>([
     ['a key that was read', () => cluster.client().set('seen/a', '2'), 2],
-    ['a key that was not there', () => cluster.client().set('seen/absent', '2'), 3],
-    ['one more key in a range', () => cluster.client().set('seen/c', '2'), 3],
-    ['one key less in a range', () => cluster.client().delete('seen/b'), 1],
+    ['a key that was absent', () => cluster.client().set('seen/absent', '2'), 3],
+    ['a key added to a scanned range', () => cluster.client().set('seen/c', '2'), 3],
+    ['a key deleted from a scanned range', () => cluster.client().delete('seen/b'), 1],
   ])('runs again when somebody changes what it read: %s', async (_description, interfere, keyCount) => {
     const client = cluster.client();
     for (const key of ['seen/absent', 'seen/c', 'result']) await client.delete(key);
@@ -300,7 +300,7 @@ describe('transaction()', () => {
     expect(await client.scan('own/')).toHaveLength(1);
   });
 
-  test('rejects a call that comes after its function has returned, which would be lost', async () => {
+  test('rejects a write that is made after the transaction function has returned, because the write would be lost', async () => {
     const client = cluster.client();
     let lateCall: Promise<void> | undefined;
     await client.transaction((tx) => {
@@ -312,6 +312,7 @@ describe('transaction()', () => {
 
   test('reports when it is too large', async () => {
     const oversized = cluster.client().transaction((tx) => {
+      // This is one more operation than `TXN_OPERATIONS_MAX`.
       for (let i = 0; i < 129; i++) tx.set(`many/${i}`, 'x');
     });
     await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
@@ -369,7 +370,7 @@ describe('lock()', () => {
   });
 });
 
-describe('lock() that is not free', () => {
+describe('lock() on a key that is taken', () => {
   test('can be awaited by a client with a short request timeout', async () => {
     const holder = cluster.client();
     const client = cluster.client({ timeoutMs: 100 });
@@ -379,7 +380,7 @@ describe('lock() that is not free', () => {
     await holding;
   });
 
-  test('is rejected when nobody will ever release it', async () => {
+  test('is rejected if the key is an ordinary key, which nobody would ever release', async () => {
     const client = cluster.client();
     await client.set('plain', '1');
     const locking = client.lock('plain', () => undefined);
@@ -451,20 +452,23 @@ describe('watch()', () => {
     await client.close();
   });
 
-  test.each(TRANSPORTS)('ends with its signal, over %s, and throws its reason', async (_transport, open) => {
-    const client = await open();
-    const controller = new AbortController();
-    const { signal } = controller;
-    const changes = client.watch('until/', { after: 0, signal })[Symbol.asyncIterator]();
-    await client.set('until/now', '1');
-    expect((await changes.next()).value).toMatchObject({ value: Buffer.from('1') });
-    const next = changes.next();
-    controller.abort(new Error('shutting down'));
-    await expect(next).rejects.toThrow('shutting down');
-    await expect(changes.next()).rejects.toThrow('shutting down');
-    await expect(client.watch('', { signal })[Symbol.asyncIterator]().next()).rejects.toThrow('shutting');
-    await client.close();
-  });
+  test.each(TRANSPORTS)(
+    'over %s, ends when its signal is aborted, and throws the abort reason',
+    async (_transport, open) => {
+      const client = await open();
+      const controller = new AbortController();
+      const { signal } = controller;
+      const changes = client.watch('until/', { after: 0, signal })[Symbol.asyncIterator]();
+      await client.set('until/now', '1');
+      expect((await changes.next()).value).toMatchObject({ value: Buffer.from('1') });
+      const next = changes.next();
+      controller.abort(new Error('shutting down'));
+      await expect(next).rejects.toThrow('shutting down');
+      await expect(changes.next()).rejects.toThrow('shutting down');
+      await expect(client.watch('', { signal })[Symbol.asyncIterator]().next()).rejects.toThrow('shutting');
+      await client.close();
+    },
+  );
 
   test('ends when its client is closed', async () => {
     const client = cluster.client();

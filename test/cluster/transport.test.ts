@@ -37,8 +37,8 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
   test.each<readonly [string, (cluster: Cluster, id: number, other: number) => void]>([
     ['a partition', (cluster, id) => cluster.partition([[id]])],
     ['isolation', (cluster, id) => cluster.isolate(id)],
-    ['blocked links from it', (cluster, id, other) => cluster.link(id, other, { blocked: true })],
-    ['blocked links to it', (cluster, id, other) => cluster.link(other, id, { blocked: true })],
+    ['blocked outgoing links', (cluster, id, other) => cluster.link(id, other, { blocked: true })],
+    ['blocked incoming links', (cluster, id, other) => cluster.link(other, id, { blocked: true })],
     ['total loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
     ['a long delay', (cluster, id, other) => cluster.link(id, other, { delayMs: 60_000 })],
   ])('the leader is deposed by %s, and catches up after heal()', async (name, inject) => {
@@ -59,7 +59,7 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
     await expectReplication(cluster, 'x'.repeat(1_000_000));
   });
 
-  test('a node that restarts while another is frozen reaches it after the thaw', async () => {
+  test('a restarted node connects to a frozen peer once that peer thaws', async () => {
     const cluster = await getCluster();
     cluster.node(1).freeze();
     await cluster.node(2).crash();
@@ -74,13 +74,13 @@ describe.each(['channel', 'tcp'] as const)('over %s', makeLongWhere(/channel/), 
 describe('over tcp', () => {
   const transport = 'tcp';
 
-  test('peer messages cross the sockets, encrypted, and have no other path', async () => {
+  test('peer messages are encrypted, and travel only through the sockets', async () => {
     // Every node is told to dial a proxy in place of its peer.
     const targets = new Map<number, Address>();
     const proxyPorts = new Map<number, number>();
     const sockets: Socket[] = [];
     const chunks: Buffer[] = [];
-    let isOpen = true;
+    let isForwarding = true;
     for (const id of [1, 2, 3]) {
       const proxy = createServer((downstream) => {
         const upstream = connect(defined(targets.get(id), 'target'));
@@ -89,7 +89,7 @@ describe('over tcp', () => {
           [upstream, downstream],
         ] as const) {
           sockets.push(from.setNoDelay(true));
-          from.on('data', (chunk: Buffer) => void (isOpen && chunks.push(chunk) && to.write(chunk)));
+          from.on('data', (chunk: Buffer) => void (isForwarding && chunks.push(chunk) && to.write(chunk)));
           from.on('error', () => undefined).on('close', () => to.destroy());
         }
       });
@@ -116,7 +116,7 @@ describe('over tcp', () => {
     await until('both followers were sent the value', () => Buffer.concat(chunks).length > 2 * value.length);
     expect(Buffer.concat(chunks).includes('readable')).toBe(false);
     expect(connectSpy).not.toHaveBeenCalled();
-    isOpen = false;
+    isForwarding = false;
     await until('the leader steps down', () => cluster.view().leader === 0);
     expect(await catchErrorCode(cluster.client({ timeoutMs: 300 }).get('a'))).toBe('unavailable');
   });

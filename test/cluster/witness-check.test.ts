@@ -1,4 +1,7 @@
-/** Tests data directories with a witness, written by the last version that supported witnesses. Nodes 1 and 2 have data. */
+/**
+ * Tests data directories of a cluster whose node 3 is a witness, that is, a voter that stores no data. The fixtures were written
+ * by the last version that supported witnesses.
+ */
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -35,7 +38,7 @@ function readTree(directory: string): readonly (readonly string[])[] {
 }
 
 describe.each(['log', 'snapshot', 'lsm'])('a cluster with a witness (%s)', (name) => {
-  test('is rejected by each of its nodes, with the remedy', () => {
+  test('is rejected by each of its nodes, with an error that says how to remove the witness', () => {
     const directory = unpackFixture(name);
     const check = (id: number) => () => rejectWitnesses(new NodeFileSystem(), join(directory, `node-${id}`));
     for (const id of [1, 2]) expect(check(id)).toThrow(/node 3 of its cluster is a witness.*member remove 3/);
