@@ -87,7 +87,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
   describe(`Interrupted checkpoints: ${name}`, () => {
     for (const { name: scenarioName, run } of scenarios) {
       test.each(FAULTS.map((fault) => [fault.kind, fault] as const))(
-        `${scenarioName}, with %s at each call in turn, leaves the old state or the new one`,
+        `${scenarioName} leaves the old or the new state, whichever file system call fails with %s`,
         (_kind, fault) => {
           let failures = 0;
           for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
@@ -121,7 +121,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
       ['is durable', false],
       ['can be followed by another checkpoint', true],
     ])(
-      'a checkpoint whose installation is retried after ENOSPC at each call in turn %s',
+      'a checkpoint whose installation fails with ENOSPC at any call, and is then retried, %s',
       (_description, hasNextCheckpoint) => {
         let failures = 0;
         for (let n = 1, isPastLastCall = false; !isPastLastCall; n++) {
@@ -136,13 +136,13 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           };
           const failure = catchStorageError(() => store.install(incoming));
           isPastLastCall = failure === undefined;
-          const isFinal = failure instanceof InterruptedError || failure?.isResourceExhausted === false;
-          if (failure !== undefined && !isFinal) {
+          const isFatal = failure instanceof InterruptedError || failure?.isResourceExhausted === false;
+          if (failure !== undefined && !isFatal) {
             failures += 1;
             expect(() => store.install(incoming)).toThrow(StorageError);
           }
           fs.intercept = undefined;
-          if (isFinal) {
+          if (isFatal) {
             // The installation cannot be retried, because a directory sync has failed or the engine has already installed a part.
             checkRecovery(fs, { oldContents, isDone: false, seed: `final/${n}` });
             continue;
@@ -206,7 +206,7 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
     const isNew = newStates.some((state) => isEqual(state, contents));
     if (!isNew && (options.isDone || !isEqual(contents, options.oldContents)))
       expect.fail(
-        `${options.seed}: found ${String(contents.newest?.meta.index)}, ${contents.readResults.length} results`,
+        `${options.seed}: recovered an unexpected state (index ${String(contents.newest?.meta.index)}, ${contents.readResults.length} read results)`,
       );
     const crashedAgainFs = crashedFs.crash(new Random(0), 'worst');
     const store = open(crashedAgainFs);
@@ -236,7 +236,7 @@ function isEqual(a: StoreContents, b: StoreContents): boolean {
 /** The state that a restart must recover. */
 interface DurableState {
   readonly contents: StoreContents;
-  readonly horizon: number;
+  readonly compactedRevision: number;
   readonly revision: number;
 }
 
@@ -247,19 +247,19 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
   let fs = newDisk();
   let store = open(fs);
   let writer = new VersionWriter([store.engine]);
-  let horizon = 0;
+  let compactedRevision = 0;
   let index = 0;
-  let durableState: DurableState = { contents: readContents(store), horizon, revision: 0 };
+  let durableState: DurableState = { contents: readContents(store), compactedRevision, revision: 0 };
   let pendingCheckpoint:
     | { readonly writer: ReturnType<CheckpointStore['beginCheckpoint']>; readonly nextState: DurableState }
     | undefined;
 
   const beginCheckpoint = (): void => {
     index += 1;
-    const newest = { meta: { index, term: 1, horizon }, state: [`at ${writer.revision}`] };
+    const newest = { meta: { index, term: 1, horizon: compactedRevision }, state: [`at ${writer.revision}`] };
     const nextState = {
-      contents: { newest, readResults: collectResults(store.engine, horizon) },
-      horizon,
+      contents: { newest, readResults: collectResults(store.engine, compactedRevision) },
+      compactedRevision,
       revision: writer.revision,
     };
     pendingCheckpoint = { writer: store.beginCheckpoint(newest.meta, newest.state), nextState };
@@ -272,7 +272,7 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     }
   };
   const checkContents = (event: string): void => {
-    const contents = readContents(store, durableState.horizon);
+    const contents = readContents(store, durableState.compactedRevision);
     if (!isEqual(contents, durableState.contents)) expect(contents, `${name}: ${event}`).toEqual(durableState.contents);
   };
   const restart = (): void => {
@@ -283,8 +283,8 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
       durableState = pendingCheckpoint.nextState;
     pendingCheckpoint = undefined;
     checkContents('restart');
-    horizon = durableState.horizon;
-    store.engine.compact(horizon);
+    compactedRevision = durableState.compactedRevision;
+    store.engine.compact(compactedRevision);
     writer = new VersionWriter([store.engine], durableState.revision);
   };
   const moveToNewStore = (): void => {
@@ -301,8 +301,8 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     target.install(incoming);
     [fs, store] = [disk, target];
     checkContents('move');
-    horizon = durableState.horizon;
-    store.engine.compact(horizon);
+    compactedRevision = durableState.compactedRevision;
+    store.engine.compact(compactedRevision);
     writer = new VersionWriter([store.engine], durableState.revision);
   };
 
@@ -313,11 +313,11 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
       if (pendingCheckpoint === undefined) beginCheckpoint();
       else advanceCheckpoint(random.int(1, 4));
     } else if (choice === 5) {
-      horizon = Math.max(horizon, writer.revision - random.int(0, 100));
-      store.engine.compact(horizon);
+      compactedRevision = Math.max(compactedRevision, writer.revision - random.int(0, 100));
+      store.engine.compact(compactedRevision);
     } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.doBackgroundWork();
     else if (choice === 7 && pendingCheckpoint !== undefined && random.chance(0.3)) {
-      // A put that had to wait for the checkpoint may have completed it.
+      // A put that had to wait for the checkpoint may have run the checkpoint to completion.
       if (store.newestCheckpoint?.meta.index === index) durableState = pendingCheckpoint.nextState;
       pendingCheckpoint.writer.abort();
       pendingCheckpoint = undefined;

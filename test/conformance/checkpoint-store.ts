@@ -32,7 +32,10 @@ import { NOW, VersionWriter, collectResults, finishWork } from '../support/versi
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { failNthCall } from '../support/disk-faults.ts';
 
-const STATE = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
+/**
+ * State lines that could confuse a line-based file format, such as blank lines and lines that look like the file's own records.
+ */
+const STATE_LINES = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 
 export function checkpointStoreConformance(name: string, createStore: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore => createStore(fs, DIRECTORY, new Random(seed));
@@ -54,7 +57,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       store.close();
     });
 
-    test('a checkpoint is durable, and is recovered with every field and line', () => {
+    test('a checkpoint is durable, and is recovered with all its metadata, state lines and versions', () => {
       const fs = newDisk();
       const store = open(fs);
       const { engine } = store;
@@ -64,9 +67,9 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       writer.put('\xff', new Uint8Array(0), -(2n ** 63n));
       writer.put('large', new Uint8Array(2 ** 20).fill(0xfe), 2n ** 63n - 1n);
       const meta = { index: 12, term: 3, config: { voters: [1, 2], note: 'é', none: null } };
-      saveCheckpoint(store, meta, STATE);
+      saveCheckpoint(store, meta, STATE_LINES);
       const before = readContents(store);
-      expect(before.newest).toEqual({ meta, state: STATE });
+      expect(before.newest).toEqual({ meta, state: STATE_LINES });
       expect(store.engine).toBe(engine);
       expect(readContents(reopenAfterCrash(fs))).toEqual(before);
     });
@@ -80,7 +83,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       });
     });
 
-    test('writes after begin() are not in that checkpoint, but are in the engine and in the next checkpoint', () => {
+    test('writes after beginCheckpoint() are not in that checkpoint, but are in the engine and in the next checkpoint', () => {
       for (const lastIndex of [6, 7]) {
         const { fs, store, writer } = createStoreWithCheckpoint();
         let expected = collectResults(store.engine);
@@ -100,17 +103,17 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       }
     });
 
-    test('a compaction after begin() removes nothing from the checkpoint', () => {
+    test('a compaction after beginCheckpoint() removes nothing from the checkpoint', () => {
       const { fs, store, writer } = createStoreWithCheckpoint();
-      const horizon = 120;
-      store.engine.compact(horizon);
-      const before = collectResults(store.engine, horizon);
+      const compactedRevision = 120;
+      store.engine.compact(compactedRevision);
+      const before = collectResults(store.engine, compactedRevision);
       const checkpoint = store.beginCheckpoint({ index: 6, term: 1 }, []);
       store.engine.compact(writer.revision);
       finishWork(store.engine);
       while (!checkpoint.advance()) finishWork(store.engine);
       finishWork(store.engine);
-      expect(collectResults(reopenAfterCrash(fs).engine, horizon)).toEqual(before);
+      expect(collectResults(reopenAfterCrash(fs).engine, compactedRevision)).toEqual(before);
     });
 
     test('a large checkpoint is written in many bounded steps', () => {
@@ -150,7 +153,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       expect(readContents(reopenAfterCrash(fs)).readResults).toEqual(currentResults);
     });
 
-    test('the newest checkpoint can be sent, whichever call failed while another was replacing it', () => {
+    test('the newest checkpoint can still be sent, whichever file system call fails while the next checkpoint is saved', () => {
       for (let nth = 1; nth <= 40; nth++) {
         const { fs, store } = createStoreWithCheckpoint();
         fs.intercept = failNthCall(fs.callCount + nth, { kind: 'error', errno: 'EMFILE' });
@@ -178,7 +181,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       expect(collectResults(reopenedStore.engine).length).toBeGreaterThan(firstContents.readResults.length);
     });
 
-    test('a source returns the same bytes on every read, each time in a new buffer', () => {
+    test('a snapshot source returns the same bytes on every read, each time in a new buffer', () => {
       const { store } = createStoreWithCheckpoint();
       const source = openSource(store);
       const parts = readParts(source);
@@ -200,7 +203,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       second.close();
     });
 
-    test('a source stays readable until it is closed, despite later checkpoints', () => {
+    test('a snapshot source stays readable until it is closed, despite later checkpoints', () => {
       const { store, writer } = createStoreWithCheckpoint();
       const firstContents = readContents(store);
       const meta = { ...store.newestCheckpoint?.meta };
@@ -235,7 +238,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
         const { fs, store: target, writer } = createStoreWithCheckpoint('another');
         writeRandomVersions(writer, new Random('unsaved'), 20);
         const random = new Random(seed);
-        saveCheckpoint(store, { index: 9, term: 2, config: ['x'] }, STATE);
+        saveCheckpoint(store, { index: 9, term: 2, config: ['x'] }, STATE_LINES);
         const { engine } = target;
         const iterator = engine.scan(ALL_KEYS, NOW);
         iterator.next();
@@ -334,7 +337,7 @@ export function checkpointStoreConformance(name: string, createStore: StoreFacto
       source.close();
     });
 
-    test('receive() abandons another transfer, and discard() frees the disk space', () => {
+    test('receive() deletes the files of an earlier, different transfer, and discard() frees the disk space', () => {
       const { store } = createStoreWithCheckpoint();
       saveCheckpoint(store, { index: 9, term: 2 });
       const source = openSource(store);

@@ -54,7 +54,7 @@ function formatChanges(engine: VersionEngine, after: number, upTo: number): stri
   return Array.from(engine.changes(ALL_KEYS, after, upTo), ({ key, revision }) => key + revision).join(' ');
 }
 
-/** Declares the conformance tests for the engine that `createEngine` creates. Each call of it must return a new, empty engine. */
+/** Declares the conformance tests for an engine. Each call of `createEngine` must return a new, empty engine. */
 export function describeVersionEngine(
   name: string,
   createEngine: EngineFactory,
@@ -254,7 +254,7 @@ export function describeVersionEngine(
       expect(iterators.map((iterator) => iterator.next().done)).toEqual([true, true, true]);
     });
 
-    test('history() returns the versions that existed when it began, in the order in which they were written', () => {
+    test('collectHistory() returns the versions that existed when it began, in the order in which they were written', () => {
       const model = new FullHistoryEngine();
       writer = new VersionWriter([engine, model]);
       const random = new Random('history');
@@ -263,6 +263,7 @@ export function describeVersionEngine(
           if (random.chance(0.8)) writer.nextRevision();
           const key = `${writer.revision}/${random.int(0, 9)}/${i}`;
           writer.put(
+            // Multiplying by a prime scatters the keys, so that key order differs from write order.
             random.chance(0.5) ? key : `k${(i * 7919) % 499}-${writer.revision}`,
             encodeUtf8('x'.repeat(i % 90)),
           );
@@ -292,7 +293,7 @@ export function describeVersionEngine(
       }
     });
 
-    test('history() ends early when the engine is closed, and leaks nothing when it is abandoned', () => {
+    test('collectHistory() ends early when the engine is closed, and leaks nothing when it is abandoned', () => {
       for (let i = 0; i < 5000; i++) put(`key ${i}`);
       const historySteps = engine.collectHistory(0);
       historySteps.next();
@@ -302,6 +303,7 @@ export function describeVersionEngine(
       while (step.done !== true) step = historySteps.next();
       expect(step.value.keyCount).toBeLessThan(5000);
       step.value.close();
+      // `afterEach` needs an open engine to close.
       subject = createEngine(new Random('another'));
     });
 
@@ -311,6 +313,7 @@ export function describeVersionEngine(
       const changes = engine.changes(ALL_KEYS, 1, 3);
       engine.compact(3);
       checkBeforeAndAfterFlush(() => {});
+      // The description begins with the key in hexadecimal (61 is "a") and the revision.
       expect(Array.from(scan, describeVersion)[0]).toMatch(/^61@1\./);
       expect(Array.from(changes, (version) => version.revision)).toEqual([3, 2]);
     });
@@ -329,6 +332,7 @@ export function describeVersionEngine(
       openIterators[0]?.next();
       subject.close();
       for (const iterator of openIterators) expect(iterator.next().done).toBe(true);
+      // `afterEach` needs an open engine to close.
       subject = createEngine(new Random('another'));
     });
 
