@@ -1,4 +1,7 @@
-/** Typical mistakes, each as an edit of a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". */
+/**
+ * Typical mistakes, each as an edit of a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". A name with a
+ * prefix, such as `ticking:`, edits that solution instead of the reference solution.
+ */
 import type { CodeError, Stage } from '../../../src/demo/lab/protocol.ts';
 import { EMPTY_HEARTBEATS, type Fixture } from './fixtures.ts';
 

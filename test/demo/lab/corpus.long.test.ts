@@ -8,8 +8,8 @@ import { type Fixture, SOLUTIONS } from './fixtures.ts';
 import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from './verdicts.ts';
 
 /**
- * The sample has the bugs that are hardest to find, one bug for each check of the lab, and the solutions whose styles differ
- * most.
+ * The sample consists of the bugs that are hardest to find, one bug for each check of the lab, and the solutions whose styles
+ * differ most.
  */
 const SAMPLE: ReadonlySet<string> = new Set([
   'repeated vote counted',
@@ -37,7 +37,7 @@ test('the sample names only fixtures that exist', () => {
   expect([...BUGS, ...DEVIATIONS, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(SAMPLE.size);
 });
 
-test.for(BUGS.filter(isSelected))('the bug $name is found by stage $stage', async (bug) => {
+test.for(BUGS.filter(isSelected))('the bug $name is found no later than in stage $stage', async (bug) => {
   const result = await checkFixture(bug, 1);
   expect(isBugFound(bug, result), summarizeResult(result)).toBe(true);
 });

@@ -7,7 +7,7 @@ import { createMutants } from './mutants.ts';
 import { SURVIVORS } from './survivors.ts';
 import { checkFixture, findCodeError, isBugFound, summarizeResult } from './verdicts.ts';
 
-test('an edit must apply in exactly one place', () => {
+test('the text that an edit replaces must occur exactly once', () => {
   expect(applyEdit('a(1);\n  b();', ['(1); b', '$&'])).toBe('a$&();');
   expect(() => applyEdit('a b', ['c', ''])).toThrow('0 times');
   expect(() => applyEdit('a a', ['a', ''])).toThrow('2 times');

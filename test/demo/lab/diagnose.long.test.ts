@@ -1,4 +1,4 @@
-/** A report blames the node that made the mistake, at the step where it made it, and lists only the rule that it broke. */
+/** Tests that a report names the node that made the mistake and the step of the mistake, and lists only the broken rule. */
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
 import { BUGS } from './bugs.ts';
@@ -43,7 +43,7 @@ test.for<[string, Edit, RegExp]>([
     ['Object.assign(this, saved);', 'this.save(); Object.assign(this, saved);'],
     /its constructor persisted/,
   ],
-])('describes what it observed if %s', async ([name, edit, text]) => {
+])('the report describes the symptom if %s', async ([name, edit, text]) => {
   const { outcome } = await checkFixture({ name, edits: [edit] }, 1);
   expect(outcome).toMatchObject({ failure: { cause: { text: expect.stringMatching(text) } } });
 });

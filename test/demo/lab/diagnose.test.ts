@@ -27,7 +27,7 @@ function startSimulation(path: string): LabSimulation {
 }
 
 test.for<[string, Edit, RegExp, string]>([
-  ['no timer', ['saved); this.resetTimer();', 'saved);'], /without a running timer/, RULES.electionTimer],
+  ['no timer is started', ['saved); this.resetTimer();', 'saved);'], /without a running timer/, RULES.electionTimer],
   [
     'an equally up-to-date log is rejected',
     ['m.lastLogIndex >=', 'm.lastLogIndex >'],
@@ -40,7 +40,7 @@ test.for<[string, Edit, RegExp, string]>([
   ['the timeout is too short', [TIMEOUT_CODE, '2 + 3 * this.io.random()'], /take 10 ms/, RULES.timing],
   ['heartbeats stop', ["this.io.setTimer('heartbeat', 50);", ''], /sends n\d nothing for/, RULES.heartbeat],
   [
-    'heartbeats reset no timer',
+    'heartbeats do not reset the election timer',
     [BECOME_FOLLOWER_CODE, "this.role = 'follower';"],
     /did not postpone/,
     RULES.electionTimer,
@@ -62,7 +62,7 @@ test.for<[string, Edit, RegExp, string]>([
   expect(diagnosis).toMatchObject({ cause: { text: expect.stringMatching(text) }, reread: [rule] });
 });
 
-test('waits longer for a node with slow timers', async () => {
+test('the liveness check waits longer for a node with slow timers', async () => {
   await withFixture(
     {
       name: '',

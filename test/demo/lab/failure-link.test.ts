@@ -28,7 +28,7 @@ const FAILURE: Failure = {
   reread: [],
 };
 
-test('a run that is too long keeps its first steps, and ends in its final state', async () => {
+test('the URL fragment of a long run keeps only the first 1000 steps, but its trace still ends in the final state', async () => {
   const step = { ...TICK_STEP, printed: ['x'.repeat(2000)] };
   const steps = Array.from({ length: 2000 }, () => step);
   const decodedFailure = await parseFailureFragment(await createFailureFragment({ ...FAILURE, steps }));

@@ -4,7 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The solutions are not compiled, so the compiled tool also has to read them from the source tree. */
+/**
+ * The solutions are not compiled, so this module reads them from the source tree even when it runs from `dist/`, one level
+ * deeper.
+ */
 const SOLUTIONS_FOLDER = fileURLToPath(
   new URL(`${import.meta.url.endsWith('.js') ? '../' : ''}../../../test/demo/lab/solutions`, import.meta.url),
 );

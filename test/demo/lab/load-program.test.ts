@@ -1,4 +1,4 @@
-/** Every way of writing a node either works, or gets an error with its line and a remedy. */
+/** Tests that every way of writing a student's node either works, or gets an error with the source line and a remedy. */
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, NodeEvent, NodeState, Reaction } from '../../../src/demo/lab/protocol.ts';
@@ -9,7 +9,7 @@ type Source = Parameters<typeof writeFiles>[0];
 const START: NodeEvent = { kind: 'start', peers: [2, 3], savedState: undefined };
 const TIMER: NodeEvent = { kind: 'timer', name: 'election' };
 
-/** Starts node 1, and returns its reaction to an event, or to the start if that fails. */
+/** Starts node 1, and returns its reaction to `event`. If the start fails, returns that error reaction instead. */
 function runEvent(source: Source, event = TIMER): Reaction {
   const program = loadProgram(writeFiles(source));
   const startReaction = program.handle(1, START, 0.5);
@@ -47,12 +47,12 @@ describe('loading', () => {
   });
 
   test.each([
-    ['types of missing files', "import type { A } from './no'; import { B } from 'oxide-kv'; let b: B;", '7'],
+    ['type imports from missing files', "import type { A } from './no'; import { B } from 'oxide-kv'; let b: B;", '7'],
     ['enums', 'const enum Term { Six = 6, Seven }', 'Term.Seven'],
     ['a shebang and a byte order mark', '\ufeff#!/usr/bin/env node', '7'],
     ['variables named like globals', 'const process = 3, Date = 4;', 'process + Date'],
     ['instanceof checks for Date', '', '({}) instanceof Date ? 0 : 7'],
-    ['debug switches', 'const isDebug = process.env.DEBUG;', 'isDebug ? 0 : 7'],
+    ['debug switches in environment variables', 'const isDebug = process.env.DEBUG;', 'isDebug ? 0 : 7'],
     [
       'keywords in literals and property names',
       'const a = { for: () => 7, async: 1, await: 2 }; /while (a)/; `${1}(${2}for (;;)`;',
@@ -121,6 +121,7 @@ describe('loading', () => {
     const lines = readPrintedLines(
       runEvent(createNodeSource('for (let i = 0; i < 5000; i++) console.error("\\x1b[2J".repeat(999));')),
     );
+    // The limits are 20 lines plus a truncation notice, and 300 characters per line plus an ellipsis.
     expect(lines).toHaveLength(21);
     expect(lines.filter((line) => line.length > 301 || line.includes('\x1b'))).toEqual([]);
   });
@@ -198,7 +199,7 @@ describe('an error', () => {
     ['const s = new Set([0]); s.forEach((n) => s.add(n + 1));', /again and again/],
     ['this.onTimer();', /calls itself/],
     ['for (;;) this.io.send(2, {});', /more than 500/],
-  ])('names the line of %s', (body, message) => {
+  ])('names the line of the statement %s', (body, message) => {
     const error = readError(createNodeSource(body));
     expect(error).toMatchObject({ message: expect.stringMatching(message), remedy: expect.any(String) });
     expect(error.location).toEqual({ file: 'raft.ts', line: 7, source: body.split('\n')[0] });
@@ -217,7 +218,7 @@ describe('an error', () => {
     ['a missing field', createNodeSource('').replace('currentTerm', 'term'), 'convention', 2],
     ['a private field', createNodeSource('').replace('role', '#role'), 'convention', 3],
     ['a numeric role', createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }), 'convention', 1],
-  ])('names the line of %s', (_, source, kind, line) => {
+  ])('names the line that has %s', (_, source, kind, line) => {
     expect(readError(source)).toMatchObject({ kind, location: { line } });
   });
 

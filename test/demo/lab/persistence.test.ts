@@ -81,7 +81,7 @@ test.for<[string, readonly Edit[]]>([
 
 test.for<[string, readonly Edit[], RegExp]>([
   ['a term in which it has neither voted nor stored an entry', [FORGETS_STEP_DOWN], /follower .* currentTerm/],
-  // The dissertation recommends this in section 10.2.1.
+  // Section 10.2.1 of the Raft dissertation recommends that a leader sends entries while it is still persisting them.
   [
     'a command that it is still sending',
     [['this.save(); this.broadcast();', 'this.broadcast(); this.save();']],

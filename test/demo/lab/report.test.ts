@@ -117,7 +117,7 @@ test('a failure shows its steps with what they printed, the final state, the cau
   `);
 });
 
-test('the report of a long run collapses each election into one line, unless it is the last, contains the cause, or printed something', () => {
+test('the report of a long run collapses each election into one line, except the last election, the one with the cause, and those with printed output', () => {
   const steps = createElections(5).map((step, i) => (i === 4 ? { ...step, printed: ['hello'] } : step));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 7 } }));
   expect(text.match(/\d+–\d+.*/g)).toEqual([

@@ -1,4 +1,4 @@
-/** Code that the iteration limit cannot stop still gets a report. */
+/** Tests `runLab()` with its worker, including student code that the iteration limit cannot stop. */
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { runLab } from '../../../src/demo/lab/run-lab.ts';
@@ -21,7 +21,7 @@ test('running out of memory or time gives a report, with the line if a loop is t
   ]);
 });
 
-test('the failing run includes what the node printed, although the search does not record that', async () => {
+test('the failing run includes what the node printed, although the search for failures does not record output', async () => {
   const source = createNodeSource("console.log('term', this.currentTerm); throw new Error('no');");
   const { outcome } = await runLab(writeFiles(source), { seed: 1 });
   expect(outcome).toMatchObject({

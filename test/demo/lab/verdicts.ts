@@ -29,7 +29,8 @@ export function summarizeResult({ outcome, notes }: LabResult): string {
 export function isBugFound(bug: Bug, result: LabResult): boolean {
   const hasFailedByStage = result.outcome.kind !== 'passed' && result.passed.length < bug.stage;
   const errorKind = findCodeError(result)?.kind;
-  // A wrong index may lead to an exception before it violates a property.
+  // A Raft mistake, such as a wrong index, may cause an exception before it violates a property. That counts as found too,
+  // provided that the node has passed at least one stage.
   return (
     hasFailedByStage &&
     (errorKind === bug.errorKind ||

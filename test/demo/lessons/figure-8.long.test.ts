@@ -1,4 +1,4 @@
-/** The level "Figure 8" follows the figure of the paper, however a student goes through its steps. */
+/** Tests that the level "Figure 8" reproduces that figure of the Raft paper, in whichever way a student performs its steps. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
@@ -64,7 +64,7 @@ test('n5 overwrites index 2 once its messages are released', async () => {
   expect(servers.map(({ log }) => log[1]?.command)).toEqual(['x=7', 'x=9', 'x=9', 'x=9', 'x=9']);
 });
 
-test('the level explains why n1 loses term 3', async () => {
+test('the level explains why n1 loses the election of term 3', async () => {
   await startLesson(LEVEL, executor);
   for (const line of `${STEP_B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
     await waitForNextLine(parseAction(line), executor.perform(parseAction(line)));

@@ -1,4 +1,4 @@
-/** The optional headers of a level, and what `lesson check` says about a level that does not work. */
+/** Tests the optional headers of a level, and the problems that `lesson check` reports for a faulty level. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
@@ -76,7 +76,7 @@ test.each([
   expect(() => parseLevel(LEVEL_SOURCE.replace(original, replacement))).toThrow(expectedMessage);
 });
 
-test('finds a near miss only while all its conditions hold', async () => {
+test('finds a near miss (a `# close` line) only while all its conditions hold', async () => {
   const level = parseLevel(LEVEL_SOURCE);
   await playLevel(level, ['crash n1'], executor);
   expect(findNearMiss(level, executor)).toBeUndefined();

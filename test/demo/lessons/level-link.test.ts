@@ -29,13 +29,17 @@ test('a level is unchanged after it is encoded in a link and parsed again', asyn
 });
 
 test.each([
-  ['a wrong condition', LEVEL_SOURCE.replace('goal: leader', 'goal: leadr'), 'line 5: .* did you mean "leader n1"'],
   [
-    'a wrong condition in a command',
+    'a misspelled condition',
+    LEVEL_SOURCE.replace('goal: leader', 'goal: leadr'),
+    'line 5: .* did you mean "leader n1"',
+  ],
+  [
+    'a misspelled condition in a command',
     LEVEL_SOURCE.replace('until leader n1', 'until leadr n1'),
     'line 8: .* "leader n1"',
   ],
-  ['a wrong command', LEVEL_SOURCE.replace('\ncrash', '\ncrsh'), 'line 10: .* did you mean "crash"'],
+  ['a misspelled command', LEVEL_SOURCE.replace('\ncrash', '\ncrsh'), 'line 10: .* did you mean "crash"'],
   ['too much text', `${LEVEL_SOURCE}# text: ${'x'.repeat(20_000)}`, 'at most 20000 characters'],
   ['a decompression bomb', 'x'.repeat(10_000_000), 'is incomplete or too long'],
   ['too long a run', LEVEL_SOURCE.replace('# you', 'run 11m\n# you'), 'ten minutes'],

@@ -1,6 +1,6 @@
 /**
- * Checks every level. Its solution must solve it, must need each of its actions, and must fail against a correct store. The
- * typical wrong attempts must not solve it.
+ * Checks every level. The solution must solve the level, must contain no unnecessary action, and must fail against a correct
+ * store. The typical wrong attempts must not solve the level.
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { checkLevel } from '../../../src/demo/lessons/level-check.ts';
@@ -19,7 +19,7 @@ async function openExecutor(): Promise<Executor> {
   return executor;
 }
 
-test('every level passes its checks, and switching its rule back on prevents a step of the solution', async () => {
+test('every level passes its checks, and re-enabling its disabled Raft rule prevents a step of the solution', async () => {
   const executor = await openExecutor();
   const problems: string[] = [];
   const ruleEffects: [string, string | undefined][] = [];

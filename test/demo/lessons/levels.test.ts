@@ -26,7 +26,7 @@ afterAll(async () => {
 
 const LEVELS_WITH_SOLUTION = LEVELS.filter(({ solution }) => solution.length > 0);
 
-test('only the last level has no known solution, and breaks no rule', () => {
+test('the last level is the only one without a solution, and it disables no Raft rule', () => {
   const levelsWithoutSolution = LEVELS.filter((level) => !LEVELS_WITH_SOLUTION.includes(level));
   expect(levelsWithoutSolution.map(({ name, broken }) => [name, broken])).toEqual([['try-to-break-it', undefined]]);
   expect(levelsWithoutSolution).toEqual(LEVELS.slice(-1));
@@ -41,7 +41,7 @@ test.each(SAMPLE_LEVELS)('$name is solved by its solution', async (level) => {
 });
 
 test.each(['the-longest-log-wins', 'committed-one-short', 'figure-8'])(
-  'findRuleEffect() says what the rule of %s changes',
+  'findRuleEffect() explains what changes when the disabled rule of %s is enabled again',
   makeLongWhere(/figure-8|committed-one-short/),
   async (name) => {
     const level = defined(
@@ -91,7 +91,7 @@ describe('parseLevel()', () => {
       wrongAttempts: [{ actions: ['cut n1', 'run 1s'], feedback: 'n1 gave up.' }],
       nearMisses: [],
       extensions: [],
-      lineNumbers: { before: [12], solution: [15, 16], goals: [8], tries: [10] },
+      lineNumbers: { prelude: [12], solution: [15, 16], goals: [8], wrongAttempts: [10] },
       explanation: 'n1 sleeps.',
       chapter: '',
       paperSection: '',

@@ -55,7 +55,8 @@ test.each(LEVELS_WITH_RULE_OFF)('$name can be solved by acting only at its autom
     while (!isSolved(level) && !isWaitOver()) await runUntilPause(level);
   }
   expect(isSolved(level)).toBe(true);
-  // These moves happen at other times than those of the solution, but the step that the rule prevents must still be found.
+  // The actions of this run happen at different times than in the stored solution, but `findRuleEffect` must still find the step
+  // that the rule prevents.
   const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
   expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
 });

@@ -1,4 +1,6 @@
-/** Plays random commands in the last level, where all rules are on. A game that solves the level has found a bug in the store. */
+/**
+ * Plays random commands in the last level, where no Raft rule is disabled. A safety violation there is a real bug in the store.
+ */
 import { expect } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -12,9 +14,10 @@ import { startExecutor } from './start-executor.ts';
 const ACTION_COUNT = 12;
 const PAUSES_MS = [1, 20, 100, 400];
 /**
- * This value is longer than the value previews that nodes report, so values that differ only in a suffix have the same preview.
+ * Nodes report only a short preview of each value. Values that begin with this long prefix all have the same preview, so they
+ * test that the checks do not confuse them.
  */
-const LONG_VALUE = `=${'long '.repeat(60)}`;
+const LONG_VALUE_PREFIX = `=${'long '.repeat(60)}`;
 const FORBIDDEN_CONDITIONS = ['violated'].map((text) => defined(parseCondition(text), text));
 
 interface GameResult {
@@ -46,7 +49,7 @@ async function playGame(seed: number, executor: Executor): Promise<GameResult> {
 /** Generates a command from its example in the help, with random nodes and a random value. */
 function generateCommand(syntax: string, random: Random): string {
   const names = random.toShuffled(['n1', 'n2', 'n3', 'n4', 'n5']);
-  const value = random.pick(['1', '2', `${LONG_VALUE}1`, `${LONG_VALUE}2`]);
+  const value = random.pick(['1', '2', `${LONG_VALUE_PREFIX}1`, `${LONG_VALUE_PREFIX}2`]);
   return syntax
     .replaceAll(/\bn(\d)/g, (_, id: string) => at(names, Number(id) - 1))
     .replace(/^set x 1/, () => `set x ${value}`);

@@ -42,6 +42,7 @@ test.each([{}, { extensions: [] }])(
   'predicts what the real nodes do, with %j',
   makeLongWhere(/extensions/),
   async (context) => {
+    // The run must have exercised more than four kinds of prediction.
     expect((await expectTruePredictions(7, context)).size).toBeGreaterThan(4);
   },
 );

@@ -1,4 +1,4 @@
-/** The expected explanation for each level when its solution is replayed with the rule on. */
+/** The expected explanation for each level when its solution is replayed with the level's disabled Raft rule enabled again. */
 
 /** The keys are the names of the levels. */
 export const RULE_EFFECTS: ReadonlyMap<string, RegExp> = new Map([

@@ -1,4 +1,6 @@
-/** Compares the story of each level's solution with the frames of its run. */
+/**
+ * A story is the step-by-step explanation of a run. These tests compare the story of each level's solution with the run's trace.
+ */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
@@ -91,23 +93,25 @@ function expectValidLayout(story: Story, trace: Trace): void {
   const times = callouts.map(({ mark }) => mark.end);
   expect(times).toEqual(times.toSorted((a, b) => a - b));
   for (const id of ids) {
-    const chips = marks.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));
-    for (const [i, next] of chips.slice(1).entries()) {
-      const previousChip = defined(chips[i], 'the chip before');
-      expect(next.time - previousChip.time).toBeGreaterThan(
-        (measureCommand(previousChip.entry.command) + measureCommand(next.entry.command)) / 2,
+    const entryBoxes = marks.flatMap((mark) => (mark.serverId === id ? mark.entryBoxes : []));
+    for (const [i, next] of entryBoxes.slice(1).entries()) {
+      const previousBox = defined(entryBoxes[i], 'the previous entry box');
+      expect(next.time - previousBox.time).toBeGreaterThan(
+        (measureCommand(previousBox.entry.command) + measureCommand(next.entry.command)) / 2,
       );
     }
   }
   // In every frame, the lanes show the links that are cut, and no others.
-  for (let at = story.startFrame; at < story.history.trace.length; at++) {
+  for (let frameIndex = story.startFrame; frameIndex < story.history.trace.length; frameIndex++) {
     const drawnCuts = ids.flatMap((id) => {
       const lastMark = marks.findLast(
-        (mark) => mark.serverId === id && mark.frameIndex <= at && mark.cutPeers !== undefined,
+        (mark) => mark.serverId === id && mark.frameIndex <= frameIndex && mark.cutPeers !== undefined,
       );
       return (lastMark?.cutPeers ?? []).map((peer) => formatLink(id, peer));
     });
-    const cuts = trace[at]?.links.filter(({ fault }) => fault === 'cut').map(({ from, to }) => formatLink(from, to));
+    const cuts = trace[frameIndex]?.links
+      .filter(({ fault }) => fault === 'cut')
+      .map(({ from, to }) => formatLink(from, to));
     expect(drawnCuts.toSorted()).toEqual([...new Set(cuts)].toSorted());
   }
 }

@@ -1,4 +1,4 @@
-/** Tests the stories of handwritten traces, and the names of the rules. */
+/** Tests the stories (step-by-step explanations) of handwritten traces, and the descriptions of the Raft rules. */
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
 import { buildStory } from '../../../src/demo/lessons/story.ts';
@@ -35,7 +35,7 @@ describe('a trace without a clock or messages', () => {
     electionTimer: undefined,
     faults: [],
   };
-  type ServerChange = readonly [id: number, state: Partial<ServerState>, occurrence?: TraceEvent];
+  type ServerChange = readonly [id: number, state: Partial<ServerState>, event?: TraceEvent];
   const TWO_LEADERS: readonly ServerChange[] = [
     [1, { role: 'leader' }],
     [1, { log: [X1] }],
@@ -45,7 +45,7 @@ describe('a trace without a clock or messages', () => {
 
   function createTrace(changes: readonly ServerChange[]): Trace {
     let servers = [1, 2, 3].map((id) => ({ ...FOLLOWER, id }));
-    return changes.map(([id, state, occurrence]): Frame => {
+    return changes.map(([id, state, event]): Frame => {
       servers = servers.map((server) => (server.id === id ? { ...server, ...state } : server));
       return {
         atMs: 0,
@@ -54,7 +54,7 @@ describe('a trace without a clock or messages', () => {
         pending: [],
         received: [],
         sent: [],
-        events: occurrence === undefined ? [] : [occurrence],
+        events: event === undefined ? [] : [event],
       };
     });
   }

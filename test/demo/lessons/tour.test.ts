@@ -1,4 +1,4 @@
-/** Plays each page of the tour and the opening, and compares the servers with what the texts say. */
+/** Plays each page of the tour and the opening scene, and checks that the state of the servers matches the page's texts. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/demo/lessons/lesson.ts';
 import { OPENING, TOUR } from '../../../src/demo/lessons/tour.ts';
@@ -146,6 +146,7 @@ test.each(TOUR)('the texts of the page "$title" agree with the state of the serv
   expectFacts(end, startIndex);
   expect(page.question?.choices.get(page.question.correctKey)).toBe(correctAnswer);
   expect(executor.time.violation()).toBeUndefined();
+  // A page stays short, and asks the student for at most one action.
   expect(Math.max(page.text.length, page.explanation.length)).toBeLessThanOrEqual(320);
   expect(page.solution.filter((line) => !line.startsWith('run')).length).toBeLessThanOrEqual(1);
 });

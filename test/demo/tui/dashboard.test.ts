@@ -36,7 +36,9 @@ describe('a frame', () => {
     async (nodeCount) => {
       const { type, draw } = await openSession(nodeCount, 'lsm');
       await type(':load 2\r');
+      // Apply faults through hotkeys (slow link, fast clock, full disk, freeze), and then write a very long key.
       await type(`msm+mfz:set ${'k'.repeat(300)} 1\r`, 6000);
+      // These keys open each page in turn. The last one is a Cyrillic letter, which causes an "unknown key" notice.
       for (const keys of ['', '\r', 'm', '?', '?с']) {
         await type(keys, 0);
         for (const size of SIZES) {
@@ -105,6 +107,7 @@ const submitCommand = (text: string) => editInput('return', { kind: 'command', t
 describe('key presses', () => {
   test('all take effect when several arrive in one chunk', async () => {
     const { type, draw } = await openSession(5);
+    // A digit selects a node. Crash n2, freeze n3 and isolate n4. Then type a command, with a backspace (U+007F) in it.
     await type('2c3z4xl:set ab\u007f 1\r');
     const frame = await draw(SMALL_TERMINAL);
     expect(frame).toMatch(/n2 × down.*crashed.*\n.*n3.*frozen.*\n.*n4.*isolated/);
@@ -114,6 +117,7 @@ describe('key presses', () => {
   });
 
   test.each([
+    // This is a Cyrillic letter that looks like the hotkey c.
     ['с', 'Unknown key "с". It is not a Latin letter'],
     ['C', 'Caps Lock'],
     ['#', 'Press ? for the list'],
@@ -121,13 +125,13 @@ describe('key presses', () => {
     [':crsh n1\r', 'did you mean "crash"'],
     [':crash n8\r', 'crash n8 failed'],
     ['2c3c:set x 1\r', 'press r to restart'],
-  ])('such as %j that fail show a remedy', async (keys, remedy) => {
+  ])('show a remedy if they fail: %j', async (keys, remedy) => {
     const { type, draw } = await openSession(3);
     await type(keys, 6000);
     expect((await draw(SMALL_TERMINAL)).replaceAll(/\s+/g, ' ')).toContain(remedy);
   });
 
-  test('partition the selected node into the largest minority', async () => {
+  test('can partition the cluster, with the selected node in the largest possible minority', async () => {
     const { cluster, type } = await openSession(5);
     await type('3p');
     expect(summarizeNodes(cluster.view()).map(({ faults }) => faults.join())).toEqual([
@@ -156,6 +160,7 @@ describe('key presses', () => {
       r: /n1 [○★].*\n.*n3 [○★]/,
     };
     for (const { key } of MENU) {
+      // Heal, select n2, open the menu, and choose the item. Leader transfers, snapshots and membership changes need time.
       await type(`h2m${key}`, 'tnar'.includes(key) ? 3000 : 0);
       expect(await draw(SMALL_TERMINAL)).toMatch(effects[key] ?? 'an effect for this item');
     }
@@ -307,7 +312,7 @@ test('the history is shown as partly checked if the executor missed the start of
   expect([session.getSnapshot().summary.verdict, verdict]).toEqual(['linearizable', 'unchecked']);
 });
 
-test('a session publishes nothing while nothing changes', async () => {
+test('a session keeps the same snapshot object while nothing changes', async () => {
   const { session, draw } = await openSession(3);
   await draw(LARGE_TERMINAL);
   const snapshot = session.getSnapshot();

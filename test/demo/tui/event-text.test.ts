@@ -6,8 +6,8 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { collectEvents, startCluster, until } from '../../cluster/support.ts';
 
 /**
- * Formats events after clearing their `text`, so that the line about a node can only come from the event's structured fields. The
- * line of an action merely quotes `text`, so it comes out empty.
+ * Formats events after clearing their `text`, to prove that each line is built from the event's structured fields. The line for a
+ * user action only quotes `text`, so it is empty.
  */
 function formatLines(events: readonly ClusterEvent[]): string {
   return events

@@ -36,6 +36,7 @@ test('every hotkey acts on the real cluster', { ...requirePrograms('tmux'), time
   await pressAndExpect('Enter', /n2 · running · thread 6 · client[^]*currentTerm/);
   await pressAndExpect('?', /Commands, after :/);
   await pressAndExpect('?', /Keys \/greet/);
+  // This is a Cyrillic letter that looks like the hotkey c.
   await pressAndExpect('с', /Unknown key/);
   await pressAndExpect('t', /Tour 1\//);
   await pressAndExpect('Escape', /^(?![^]*Tour 1)/);

@@ -52,18 +52,18 @@ async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   };
   await cluster.time.runFor(5000, () => cluster.view().leader === 1);
   await waitForReplication();
-  return { cluster, client, complete: runUntilDone, settle: waitForReplication };
+  return { cluster, client, runUntilDone: runUntilDone, waitForReplication: waitForReplication };
 }
 
 describe('a simulated cluster', () => {
-  test('shows what stale replicas have, in the present and in the past', async () => {
-    const { cluster, client, complete, settle } = await startSimulatedCluster();
-    await complete(Promise.all([client.set('x', '1'), client.set('gone', '1')]));
-    await settle();
+  test('shows the differing values of stale replicas, also after a rewind', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    await runUntilDone(Promise.all([client.set('x', '1'), client.set('gone', '1')]));
+    await waitForReplication();
     const healthyMs = cluster.view().atMs;
     cluster.isolate(3);
-    await complete(Promise.all([client.set('x', '2'), client.set('new', '2'), client.delete('gone')]));
-    await settle();
+    await runUntilDone(Promise.all([client.set('x', '2'), client.set('new', '2'), client.delete('gone')]));
+    await waitForReplication();
     const staleRows = ['gone=- = = 1', 'new=2 = = -', 'x=2 = = 1'];
     expect(await readRows(cluster)).toEqual(staleRows);
     expect(await readView(cluster)).toMatchObject({ matchCount: 3 });
@@ -77,8 +77,8 @@ describe('a simulated cluster', () => {
   });
 
   test('does not report normal replication lag as a difference', async () => {
-    const { cluster, client, complete } = await startSimulatedCluster();
-    await complete(client.set('x', '0'));
+    const { cluster, client, runUntilDone } = await startSimulatedCluster();
+    await runUntilDone(client.set('x', '0'));
     const observedStates = new Set<string>();
     const write = client.set('x', '1');
     for (let i = 0; i < 400; i++) {
@@ -93,23 +93,23 @@ describe('a simulated cluster', () => {
 
   test.each(['memory', 'lsm'] as const)('behaves the same whether or not its keyspace is read (%s)', async (engine) => {
     const runAndHash = async (shouldRead: boolean): Promise<string> => {
-      const { cluster, client, complete, settle } = await startSimulatedCluster(engine);
+      const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster(engine);
       for (const key of ['a', 'b', 'c']) {
-        await complete(client.set(key, key));
+        await runUntilDone(client.set(key, key));
         if (shouldRead) expect((await readView(cluster, { filter: key })).rows).toHaveLength(1);
       }
-      await settle();
+      await waitForReplication();
       return cluster.hash;
     };
     expect(await runAndHash(true)).toBe(await runAndHash(false));
   });
 
-  test('says when there are more keys than it lists', async () => {
-    const { cluster, client, complete, settle } = await startSimulatedCluster();
-    await complete(client.set('x', '1'));
-    await settle();
+  test('marks the key list as truncated when there are too many keys', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    await runUntilDone(client.set('x', '1'));
+    await waitForReplication();
     expect(await readView(cluster, { filter: 'x' })).toMatchObject({ matchCount: 1, isTruncated: false });
-    // This fake store returns an endless sequence of keys.
+    // This fake store returns an endless sequence of 1 MiB keys, so the list reaches its size limit after 16 keys.
     let count = 0;
     vi.spyOn(cluster, 'readKeyspace').mockImplementation(async () => {
       const key = `${count++}`.padEnd(1024 * 1024, 'x');
@@ -118,14 +118,14 @@ describe('a simulated cluster', () => {
     expect(await readView(cluster, { filter: 'x' })).toMatchObject({ matchCount: 16, isTruncated: true });
   });
 
-  test('reads nothing while nothing changes, and keeps its rows when all nodes are down', async () => {
-    const { cluster, client, complete, settle } = await startSimulatedCluster();
-    await complete(client.set('x', '1'));
-    await settle();
+  test('is not read again while nothing changes, and its rows stay visible when all nodes are down', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    await runUntilDone(client.set('x', '1'));
+    await waitForReplication();
     const keyspace = new KeyspaceWindowReader(cluster);
     const firstView = await readView(cluster, {}, keyspace);
     const readSpy = vi.spyOn(cluster, 'readKeyspace');
-    await settle();
+    await waitForReplication();
     expect(await readView(cluster, {}, keyspace)).toBe(firstView);
     expect(readSpy).not.toHaveBeenCalled();
     for (const node of cluster.nodes) await node.crash();
@@ -135,7 +135,7 @@ describe('a simulated cluster', () => {
 
 describe('a real cluster', () => {
   test.each(['memory', 'lsm'] as const)(
-    'scrolls, filters and pins among thousands of keys (%s)',
+    'scrolls, filters and pins a row among thousands of keys (%s)',
     makeLongWhere(/lsm/),
     async (engine) => {
       const cluster = await startCluster({ engine, electionMs: 2000 });
@@ -164,7 +164,7 @@ describe('a real cluster', () => {
     },
   );
 
-  test('is not blocked by a frozen node, and shows its last values', async () => {
+  test('can be read although a node is frozen, and shows that node’s last values', async () => {
     const cluster = await startCluster();
     const client = cluster.client();
     await client.set('x', '1');

@@ -25,7 +25,7 @@ class FakeOutput implements LineOutput {
 }
 
 describe('runPlain()', () => {
-  it('writes one line per event, up to level 1, until it is stopped', () => {
+  it('writes one line for each event of verbosity level 0 or 1, until it is stopped', () => {
     const cluster = new FakeCluster(5);
     const out = new FakeOutput();
     const stop = runPlain(cluster, { json: false, out });
@@ -43,7 +43,7 @@ describe('runPlain()', () => {
     );
   });
 
-  it('writes JSON lines that keep every character and hold only ASCII', () => {
+  it('writes JSON lines that escape all non-ASCII characters without losing any', () => {
     const cluster = new FakeCluster(3);
     const out = new FakeOutput();
     runPlain(cluster, { json: true, out });
@@ -69,6 +69,7 @@ describe('runPlain()', () => {
     expect(out.text.trim().split('\n')).toHaveLength(1);
     out.drain();
     const lines = out.text.trim().split('\n');
+    // The lines are the first event, the 1000 events that were buffered, and the notice.
     expect(lines).toHaveLength(1002);
     expect(lines.at(-1)).toBe('499 events dropped: the reader was too slow');
   });

@@ -69,7 +69,7 @@ test.each([
   ['the end of the input', (input: PassThrough): unknown => input.end()],
   ['a failed input', (input: PassThrough): unknown => input.emit('error', new Error('EIO'))],
   ['an overlong line', (input: PassThrough): unknown => input.write('x'.repeat(10_000))],
-])('ends at %s', async (_name, action) => {
+])('exits on %s', async (_name, action) => {
   const { input, completion } = await startScreenReader();
   action(input);
   await expect(completion).resolves.toBeUndefined();

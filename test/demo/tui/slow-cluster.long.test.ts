@@ -26,7 +26,8 @@ test.concurrent.for(['channel', 'tcp'] as const)(
       await runCommand(command);
     expect(cluster.view().links).toEqual([]);
 
-    // A node reports ten times a second. Without the delay, these phases would last for a millisecond.
+    // A node reports its status ten times a second. Without the network delay of the slow cluster, each phase would last about a
+    // millisecond and would be missed.
     const phases = new Set<string>();
     cluster.onView(({ nodes }) => {
       for (const { state, status } of nodes) {

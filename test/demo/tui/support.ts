@@ -34,6 +34,7 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
   };
   /** Returns the screen as the dashboard shows it after it has read the keyspace. */
   const draw = async (terminal: Size): Promise<string> => {
+    // The number of key rows depends on the snapshot, and changing it triggers a new read, so repeat until the screen is stable.
     for (let round = 0; round < 3; round++) {
       session.setKeyRowCount(countKeyRows({ snapshot: session.getSnapshot(), terminal }));
       await new Promise((resolve) => setImmediate(resolve));

@@ -78,7 +78,7 @@ test.each([
   ['C-c', ''],
   ['q', '--simulated'],
 ])('the key %s restores the terminal %s', async (key, options) => {
-  // Ink draws nothing while it believes that it runs in continuous integration.
+  // By default, Ink draws nothing when `CI` is set. The dashboard must appear nevertheless.
   await startDashboard(options, 'CI=true DEV=true');
   pty.sendKeys(key);
   await expectCleanExit(0);
@@ -123,6 +123,7 @@ test('Ctrl-Z and SIGTSTP hand the terminal to the shell, and fg draws the whole 
   await expectTerminalRestored();
 });
 
+// Under `setsid`, the demo receives no SIGHUP, so it has to notice by itself that the terminal is gone.
 test.each([
   ['the dashboard, with SIGHUP', '', '', /★ LEADER/],
   ['the dashboard', 'setsid -w', '', /★ LEADER/],

@@ -23,15 +23,18 @@ test.each([1, 2, 4, 6])('continues after %i steps were skipped', async (skipCoun
   expect(student.explanations.filter(Boolean)).toHaveLength(8 - skipCount);
 });
 
-test.each(Array.from({ length: 10 }, (_, seed) => seed))('ends despite stray commands, seed %i', async (seed) => {
-  const random = new Random(seed);
-  const nodeCount = 3 + (seed % 3);
-  const student = await startStudent(nodeCount, seed, 'load 2');
-  const verbs = ['crash', 'restart', 'freeze', 'isolate', 'transfer'];
-  for (let iteration = 0; iteration < 120 && student.step < Infinity; iteration++) {
-    if (random.chance(0.8)) await student.followPage();
-    else await student.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodeCount)}`);
-  }
-  await student.followTour();
-  expect(student.explanations.filter(Boolean)).toHaveLength(8);
-});
+test.each(Array.from({ length: 10 }, (_, seed) => seed))(
+  'reaches the end despite random unrelated commands, seed %i',
+  async (seed) => {
+    const random = new Random(seed);
+    const nodeCount = 3 + (seed % 3);
+    const student = await startStudent(nodeCount, seed, 'load 2');
+    const verbs = ['crash', 'restart', 'freeze', 'isolate', 'transfer'];
+    for (let iteration = 0; iteration < 120 && student.step < Infinity; iteration++) {
+      if (random.chance(0.8)) await student.followPage();
+      else await student.type(`${verbs[random.uint32() % verbs.length]} n${1 + (random.uint32() % nodeCount)}`);
+    }
+    await student.followTour();
+    expect(student.explanations.filter(Boolean)).toHaveLength(8);
+  },
+);

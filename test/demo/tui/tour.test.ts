@@ -57,7 +57,7 @@ test('does not mistake a write to another key or the crash of a follower for the
   expect(student.page.command).toBe(`restart n${follower}`);
 });
 
-test('does not attribute the restart of a leader in a minority to check-quorum', async () => {
+test('does not say that check-quorum deposed an isolated leader if that leader was restarted', async () => {
   const student = await startStudent(5, 1);
   await student.followTour(4);
   const { leader } = student;

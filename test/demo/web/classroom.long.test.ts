@@ -84,6 +84,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const student = await openPage(name);
     await row.getByText('1 here').waitFor();
     expect(await row.locator('b').innerText()).toBe('');
+    // The first level is solved by crashing the selected node and letting time run. The `]` key increases the speed.
     await student.getByRole('button', { name: /^Crash/ }).click();
     for (let i = 0; i < 6; i++) await student.keyboard.press(']');
     const runButton = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });

@@ -9,15 +9,15 @@ import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { startExecutor } from '../lessons/start-executor.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
-function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'bar'> {
-  const bar = node?.observe().raft.commit ?? 0;
+function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'commitMarkerIndex'> {
+  const commitMarkerIndex = node?.observe().raft.commit ?? 0;
   const entries = (node?.getLogTail(100_000) ?? []).map((entry) => ({
     index: entry.index,
     term: entry.term,
     command: describeEntry(entry).command,
-    isFilled: entry.index <= bar,
+    isFilled: entry.index <= commitMarkerIndex,
   }));
-  return { entries, bar };
+  return { entries, commitMarkerIndex };
 }
 
 test.each(LEVELS.map((level) => [level.name, level] as const))(
@@ -60,7 +60,11 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
             ? realLog.entries.map((entry) => ({ ...entry, isFilled: expect.any(Boolean) }))
             : realLog.entries,
         );
-        if (node !== undefined) expect([full?.bar, folded?.bar], label).toEqual([realLog.bar, realLog.bar]);
+        if (node !== undefined)
+          expect([full?.commitMarkerIndex, folded?.commitMarkerIndex], label).toEqual([
+            realLog.commitMarkerIndex,
+            realLog.commitMarkerIndex,
+          ]);
         const visibleEntries = full?.entries.filter(
           ({ index }) => !folded?.foldedRanges.some(([first, last]) => index >= first && index <= last),
         );

@@ -15,8 +15,8 @@ export interface DrawnLog {
   readonly foldedRanges: readonly (readonly [number, number])[];
   /** The last index that the snapshot covers, or 0 if there is no snapshot. */
   readonly snapshotEnd: number;
-  /** The index after which the bar that marks the commitIndex is drawn, or 0 if there is no bar. */
-  readonly bar: number;
+  /** The index after which the commitIndex marker is drawn, or 0 if there is no marker. */
+  readonly commitMarkerIndex: number;
 }
 
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', '#x27': "'" };
@@ -58,6 +58,6 @@ function readRow(row: string, headings: readonly number[]): DrawnLog {
       .filter(({ html }) => html.includes('⋯'))
       .map((cell) => [(headings[cell.column - 1] ?? 0) + 1, (headings[cell.column + 1] ?? 0) - 1]),
     snapshotEnd: cells.find(({ html }) => html.includes('data-snapshot'))?.index ?? 0,
-    bar: cells.find(({ html }) => /^<td[^>]*class="commit"/.test(html))?.index ?? 0,
+    commitMarkerIndex: cells.find(({ html }) => /^<td[^>]*class="commit"/.test(html))?.index ?? 0,
   };
 }

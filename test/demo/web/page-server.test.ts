@@ -129,7 +129,7 @@ test('accepts the host names of this machine and the configured name, and no oth
     expect(await getStatus('GET', '', { host }), host).toBe(403);
 });
 
-test('a machine that registers fake students evicts only its own students', () => {
+test('when the classroom is full, an IP address that registers many fake students evicts only its own students', () => {
   const classroom = new Classroom();
   const honestReport = { currentLesson: STEP_NAME, solvedLessons: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honestReport);
@@ -173,7 +173,7 @@ test("closes an idle connection, but not the teacher's stream", async () => {
   await summaries.return();
 });
 
-test('closes a connection that trickles its request', async () => {
+test('closes a connection that sends its request headers too slowly', async () => {
   await restartWith({ idleMs: 600_000, headersMs: 50 });
   const socket = await openSocket();
   socket.write('GET / HTTP/1.1\r\nX-Slow: ');

@@ -146,6 +146,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
       {},
       `Object.defineProperty(window, 'localStorage', { get() { throw new Error('Blocked'); } })`,
     );
+    // Many keyboard layouts need AltGr to type `]`. Browsers report that key as Ctrl and Alt, and the hotkey must still double
+    // the speed.
     const altGr = { key: ']', ctrlKey: true, altKey: true, modifierAltGraph: true };
     await page.dispatchEvent('body', 'keydown', altGr);
     await expect.poll(() => page.getByLabel('Speed').inputValue()).toBe('0.04');
@@ -175,7 +177,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     }
   });
 
-  test('steps through a failure of the lab, and claims nothing about the student’s node', async () => {
+  test('steps through a failure from the lab, and shows no explanations that assume a correct node', async () => {
     const edits: readonly Edit[] = [['&& isFree ', "&& !void console.log('<b>voting</b>') "]];
     const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
       const { outcome } = checkProgram(loadProgram(path), { seed: 1 });

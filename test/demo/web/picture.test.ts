@@ -103,15 +103,17 @@ test('entries that a snapshot replaces are drawn as a snapshot, and are not stru
     entries: [],
     struckOutEntries: [],
     snapshotEnd: 3,
-    bar: 3,
+    commitMarkerIndex: 3,
   });
 });
 
-test('a crashed server has no commitIndex', () => {
+test('no commitIndex marker is drawn for a crashed server', () => {
   const servers = (['running', 'crashed'] as const).map((status, i) =>
     createServer(i + 1, [1], { status, commitIndex: 1 }),
   );
-  expect([...drawLogs([createFrame(0, ...servers)], 0).values()].map(({ bar }) => bar)).toEqual([1, 0]);
+  expect(
+    [...drawLogs([createFrame(0, ...servers)], 0).values()].map(({ commitMarkerIndex }) => commitMarkerIndex),
+  ).toEqual([1, 0]);
 });
 
 test('findLeader() picks the leader with the highest term', () => {
@@ -170,7 +172,7 @@ test.each([
   { nowMs: 9000, responseMs: 20, expectedText: 'ok' },
   { nowMs: 9000, responseMs: 7000, expectedText: 'timed out' },
 ])(
-  'at $nowMs ms, with a response at $responseMs, the client shows $expectedText',
+  'at $nowMs ms, with a response at $responseMs ms, the client shows $expectedText',
   ({ nowMs, responseMs, expectedText }) => {
     const request = { kind: 'request', id: 1, server: 1, text: 'set x=1' } as const;
     const response = { ...request, kind: 'response', outcome: 'ok', text: 'ok', entry: undefined } as const;

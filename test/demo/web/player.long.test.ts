@@ -23,6 +23,7 @@ function listOfferedCommands(view: PlayerView): readonly string[] {
   const scene = defined(view.scene, 'scene');
   const frame = at(view.trace, view.trace.length - 1);
   const ids = frame.servers.map(({ id }) => id);
+  // Each bit mask selects the servers on one side of a partition. The empty and the full set are left out.
   const sides = Array.from({ length: 2 ** ids.length - 2 }, (_, bits) =>
     ids.filter((_id, i) => ((bits + 1) >> i) % 2 === 1),
   );

@@ -61,7 +61,7 @@ describe('a level', () => {
   });
 
   test(
-    'has no violation when it is replayed with its rule on, and free play never inherits its broken rule',
+    'has no violation when it is replayed with its disabled rule enabled, and free play never inherits a disabled rule',
     LONG,
     async () => {
       const player = await openPlayer(LEVEL_WITH_RULE_OFF.name);
@@ -134,22 +134,25 @@ describe('time', () => {
 });
 
 describe('a link', () => {
-  test.each(['', 'free'])('reopens the same run of "%s", also without its scene', async (address) => {
-    const player = await openPlayer(address);
-    for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
-      await player.move(command);
-      for (let i = 0; i < 12; i++) await player.tick(100);
-    }
-    const link = defined(await player.share(), 'link');
-    for (const fragment of [link, at(link.split('&'), 1)]) {
-      const { view } = await openPlayer(fragment);
-      expect(view.notice).toBe('');
-      expect(view.endMs).toBeCloseTo(player.view.endMs);
-      const summarize = ({ trace }: typeof view): unknown =>
-        trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
-      expect(summarize(view)).toEqual(summarize(player.view));
-    }
-  });
+  test.each(['', 'free'])(
+    'reopens the same run of the scene "%s", even if the link omits the scene',
+    async (address) => {
+      const player = await openPlayer(address);
+      for (const command of ['set x 1', 'crash leader', 'add', 'get x']) {
+        await player.move(command);
+        for (let i = 0; i < 12; i++) await player.tick(100);
+      }
+      const link = defined(await player.share(), 'link');
+      for (const fragment of [link, at(link.split('&'), 1)]) {
+        const { view } = await openPlayer(fragment);
+        expect(view.notice).toBe('');
+        expect(view.endMs).toBeCloseTo(player.view.endMs);
+        const summarize = ({ trace }: typeof view): unknown =>
+          trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
+        expect(summarize(view)).toEqual(summarize(player.view));
+      }
+    },
+  );
 
   test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');
