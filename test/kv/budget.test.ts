@@ -52,6 +52,7 @@ class Replica {
     this.machine = new StateMachine(engine);
   }
 
+  /** Without `limits`, the entry carries no budget and is unlimited. With `{}`, it carries the default budget. */
   apply(operation: Operation, limits?: Partial<Budget>): OperationResult {
     const budget = limits && { budget: { ...BUDGET, ...limits } };
     const bytes = encodeCommand({ kind: 'operation', operation, session: undefined, ...budget });
@@ -92,8 +93,8 @@ const PUT_X = createPut('x', '');
 const PUT_IGNORING_VALUE = { ...createPut('k0000', ''), ignoreValue: true };
 
 /**
- * Operations on a store of ten 5-byte keys with 10-byte values. Each comes with a limit of the budget, and the smallest value of
- * that limit that admits it.
+ * Operations on a store of ten 5-byte keys with 10-byte values. Each case names one limit of the budget, and the operation's
+ * cost, which is the smallest value of that limit at which the operation is accepted.
  */
 const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a deletion', deleteRange(K_PREFIX), 'keysChangedMax', 10],
@@ -147,13 +148,14 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
 
   it('limits the number of different revisions that one transaction reads', () => {
     const replica = new Replica(engine).fill(20);
+    // Each revision after the first is charged 1/16 of `keysVisitedMax`, so 16 revisions fit into the budget and 17 do not.
     const reads = Array.from({ length: 17 }, (_, i) => readRange({ revision: i + 1 }));
     expect(replica.apply(txn(PUT_X, ...reads.slice(1)), {}).kind).toBe('txn');
     expect(replica.apply(txn(PUT_X, ...reads), {})).toMatchObject({ reason: 'tooManyVisits' });
   });
 
   it.each([{ keysChangedMax: 4 }, { bytesChangedMax: 20 }])(
-    'limits the keys of a lease to %o, and never rejects its revocation',
+    'limits the keys attached to a lease with %o, and never rejects the revocation of the lease',
     (limits) => {
       const replica = new Replica(engine);
       replica.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
@@ -250,7 +252,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', makeLongWhere
     }
   });
 
-  it('rejects a sort by values that do not fit into memory, even if only keys are returned', () => {
+  it('rejects sorting by value if the values exceed the memory limit, even if only keys are returned', () => {
     const replica = new Replica(engine).fill(17, 'v'.repeat(1_000_000));
     const sortedQuery = readRange({ keysOnly: true, sortTarget: 'value', sortOrder: 'ascending' });
     expect(replica.machine.query(sortedQuery)).toMatchObject({ reason: 'rangeTooLarge' });
@@ -287,6 +289,7 @@ describe('the budget', () => {
 
   it('limits read-only transactions', () => {
     const { machine } = new Replica('memory').fill(5000);
+    // 101 scans of 5,000 keys exceed the default limit on visited keys.
     const countQueries = Array.from({ length: 101 }, () => readRange({ countOnly: true }));
     expect(machine.query(txn(...countQueries))).toMatchObject({ reason: 'tooManyVisits' });
   });
@@ -310,6 +313,7 @@ describe('the budget', () => {
       machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
     const getSpy = vi.spyOn(engine, 'get');
     const keys: string[] = [];
+    // The 30 puts have the revisions 2 to 31, so revision 32 is the deletion of all keys.
     for (let position = { after: 31, skip: 0 }; position.after === 31;) {
       getSpy.mockClear();
       const result = machine.changes({ ...position, range: { start: formatKey(2), end: 'l' }, prevKv: true });

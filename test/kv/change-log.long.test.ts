@@ -18,7 +18,7 @@ function apply(machine: StateMachine, operation: Operation): void {
   machine.apply(machine.applied + 1, encodeCommand(createLogCommand(operation)));
 }
 
-/** Reads all changes after a revision, and returns the revisions of the changes in each response. */
+/** Reads all changes after a revision. Returns one list per response, with the revision of each change in that response. */
 function readAllChanges(machine: StateMachine, afterRevision: number): readonly (readonly number[])[] {
   const responses: number[][] = [];
   let skip = 0;
@@ -30,7 +30,10 @@ function readAllChanges(machine: StateMachine, afterRevision: number): readonly 
   }
 }
 
-/** Converts an event to the change that a watch receives, which includes the previous key-value unless that is compacted. */
+/**
+ * Converts an event of the model to the change that a watch receives. The change includes the previous key-value if that has not
+ * been compacted.
+ */
 function toChange({ key, revision, keyValue, previous }: ModelEvent, compactedRevision: number): Change {
   const tombstone = {
     key,

@@ -1,4 +1,7 @@
-/** The hash of a history equals the hash that etcd 3.4 computes for the same history. */
+/**
+ * Tests that the hash of the key-value history equals etcd's. The expected numbers are what etcd 3.4 computes for the same
+ * history.
+ */
 import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, createPut } from '../../src/kv/operation.ts';

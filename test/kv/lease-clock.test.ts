@@ -39,8 +39,8 @@ class LeaseCluster {
   commitIndex = 0;
   nowMs = 0;
   /**
-   * For each lease, the time until which its owner may rely on it. The period starts when the leader applies the grant or
-   * renewal.
+   * For each lease, the time until which the lease's owner may rely on holding it. That period starts when the leader applies the
+   * grant or renewal.
    */
   readonly promisedUntilMs = new Map<bigint, number>();
   revokedCount = 0;
@@ -88,6 +88,7 @@ class LeaseCluster {
   }
 
   #recordPromise({ id, ttlMs }: Lease): void {
+    // The clocks of two nodes may drift in opposite directions, so the margin is twice the drift.
     this.promisedUntilMs.set(id, this.nowMs + ttlMs * (1 - 2 * DRIFT_MAX));
   }
 

@@ -181,6 +181,7 @@ describe('the codecs of operations, queries and results', () => {
   });
 
   it('reject input that is too long or too deeply nested', () => {
+    // 0x13 is the tag of a transaction. The next four bytes are the number of its compares.
     const hugeCountBytes = Uint8Array.of(0x13, 0xff, 0xff, 0xff, 0xff);
     expect(() => OPERATION.decode(hugeCountBytes)).toThrow('items are too many');
     const nestingLevel = Uint8Array.of(0x13, 0, 0, 0, 0, 1, 0, 0, 0);
@@ -239,7 +240,7 @@ describe('checkOperation()', () => {
     expect(checkOperation({ ...txn([]), compares })).toBe('tooManyOperations');
   });
 
-  it('allows the deepest nesting, with one step per level, and it can be encoded', () => {
+  it('allows the deepest possible nesting, with one step per level, and such a transaction can be encoded', () => {
     let nestedTxn = txn([]);
     for (let i = 0; i < TXN_OPERATIONS_MAX; i++) nestedTxn = txn([nestedTxn]);
     expect(checkOperation(nestedTxn)).toBeUndefined();
@@ -255,6 +256,7 @@ describe('checkOperation()', () => {
         prevKv: false,
       })),
     );
+    // Each child counts as 65 operations: the nested transaction itself and its 64 deletions.
     const count = Math.floor(TXN_TREE_OPERATIONS_MAX / 65);
     expect(checkOperation(txn(Array.from({ length: count }, () => child)))).toBeUndefined();
     expect(checkOperation(txn(Array.from({ length: count + 1 }, () => child)))).toBe('tooManyOperations');

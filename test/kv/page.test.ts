@@ -40,7 +40,7 @@ class TestStore {
 }
 
 describe('a page query', () => {
-  test('ends with the key that reaches the limit of keys or bytes', () => {
+  test('ends with the key at which the page reaches its limit of keys or bytes', () => {
     const store = new TestStore();
     const keys = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
     for (const name of keys) store.set(name, encodeUtf8('v'));

@@ -25,7 +25,7 @@ import { generateOperation } from '../support/kv-generators.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
 const ONE_DAY_TTL = encodeKeyLeaseTtl(86_400_000);
-const MAX = Number.MAX_SAFE_INTEGER;
+const MAX_INT = Number.MAX_SAFE_INTEGER;
 
 /** A state machine whose store is on a simulated disk. */
 class Replica {
@@ -64,7 +64,7 @@ class Replica {
     );
   }
 
-  /** Saves a checkpoint, continues from it, and checks that the state is the same. */
+  /** Saves a checkpoint, reopens the store from that checkpoint, and checks that the state is unchanged. */
   expectRestorable(): void {
     const { machine: original } = this;
     const pageQuery = { kind: 'page', range: ALL_KEYS, revision: 0, limit: 100 } as const;
@@ -113,11 +113,11 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
     put,
     { ...put, value: '', ignoreValue: true },
     nestedTxn,
-    { kind: 'leaseGrant', id, ttlSeconds: random.pick([-MAX, 0, LEASE_TTL_SECONDS_MAX, MAX]) },
+    { kind: 'leaseGrant', id, ttlSeconds: random.pick([-MAX_INT, 0, LEASE_TTL_SECONDS_MAX, MAX_INT]) },
     { kind: 'leaseKeepAlive', id: lease },
     { kind: 'leaseRevoke', id: lease },
-    { kind: 'leaseClock', clockMs: machine.leases.clockMs + random.int(0, 2 ** 30), applied: MAX },
-    { kind: 'compact', revision: random.pick([-MAX, 0, machine.store.revision, MAX]) },
+    { kind: 'leaseClock', clockMs: machine.leases.clockMs + random.int(0, 2 ** 30), applied: MAX_INT },
+    { kind: 'compact', revision: random.pick([-MAX_INT, 0, machine.store.revision, MAX_INT]) },
   ]);
 }
 
@@ -125,9 +125,9 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
 function applyRandomCommands(replica: Replica, random: Random, count: number): void {
   for (let i = 0; i < count; i++) {
     const { machine } = replica;
-    const id = random.pick([1, 2, SESSIONS_MAX, MAX]);
+    const id = random.pick([1, 2, SESSIONS_MAX, MAX_INT]);
     if (random.chance(0.05)) replica.apply({ kind: 'openSession', id });
-    const seq = random.chance(0.05) ? MAX - random.int(0, 40) : machine.applied + 1;
+    const seq = random.chance(0.05) ? MAX_INT - random.int(0, 40) : machine.applied + 1;
     const ackedBelow = random.chance(0.02) ? machine.applied : 0;
     const operation = random.chance(0.5)
       ? generateExtremeOperation(random, machine)

@@ -63,7 +63,7 @@ describe('a session', () => {
     expect(machine.sessionCount).toBe(2);
   });
 
-  it('has the id that the leader gave it, and is opened once', () => {
+  it('uses the id that the leader chose, and opening it again has no effect', () => {
     for (let i = 0; i < 2; i++) expect(apply({ kind: 'openSession', id: 77 })).toEqual({ kind: 'session', id: 77 });
     expect(machine.sessionCount).toBe(1);
   });
@@ -159,7 +159,7 @@ describe('a session', () => {
     expect(readStoredValue()).toBe('b');
   });
 
-  it('is reported as expired at SESSION_RESPONSES_MAX responses, until some are acknowledged', () => {
+  it('is reported as expired while it stores SESSION_RESPONSES_MAX unacknowledged responses', () => {
     const id = openSession();
     for (let seq = 1; seq <= SESSION_RESPONSES_MAX; seq++) expect(putInSession(id, seq, 'a').kind).toBe('done');
     const nextSeq = SESSION_RESPONSES_MAX + 1;
@@ -188,7 +188,7 @@ describe('a session', () => {
 });
 
 describe('the session table', () => {
-  it('evicts the least recently used session when one too many is opened', () => {
+  it('evicts the least recently used session when more than SESSIONS_MAX are opened', () => {
     const first = openSession();
     const second = openSession();
     for (let i = 2; i < SESSIONS_MAX; i++) openSession();
@@ -252,6 +252,7 @@ describe('SessionTable', () => {
     const count = SESSIONS_BYTES_MAX / SESSION_RESPONSE_BYTES_MAX;
     for (let id = 1; id <= count; id++) openFullSession(table, id);
     const ids = [...table.states()].map(({ id }) => id);
+    // Each response is slightly larger than its value, so the table holds one session fewer than `count`.
     expect(ids).toEqual(Array.from({ length: count - 1 }, (_, i) => i + 2));
   });
 

@@ -34,7 +34,7 @@ describe('SetHash', () => {
     [513, 'bce3096aa4717c59'],
     [515, '4e7557e9a20c32ec'],
     [10_000, '9aa027d9e95d0ec2'],
-  ])('hashes a value of %i bytes as earlier versions did', (bytes, expected) => {
+  ])('hashes a value of %i bytes as earlier releases did', (bytes, expected) => {
     expect(hashValue(generateText(bytes))).toBe(expected);
   });
 

@@ -42,7 +42,7 @@ function createSessionCommand(seq: number, operation: Operation): Command {
   return createLogCommand(operation, { id: 1, seq, ackedBelow: 0 });
 }
 
-/** Restores a new state machine from the state lines of another, on the same versions. */
+/** Creates a new state machine from the state lines of `machine` and a copy of the versions in `sourceEngine`. */
 function restoreCopy(machine: StateMachine, sourceEngine: ModelEngine): StateMachine {
   const engine = new ModelEngine();
   for (const version of sourceEngine.versions) engine.put(version);
@@ -53,7 +53,7 @@ function restoreCopy(machine: StateMachine, sourceEngine: ModelEngine): StateMac
 
 describe('StateMachine', () => {
   it.each(['model', 'memory'])(
-    'agrees with a model that copies the map at every revision, on the %s engine',
+    'agrees with a simple model that keeps a full copy of every revision, on the %s engine',
     (name) => {
       for (let seed = 1; seed <= scaleIterations(20); seed++) {
         const random = new Random(`revisions ${seed}`);
@@ -116,7 +116,7 @@ describe('StateMachine', () => {
     expect(machine.store.revision).toBeGreaterThan(150);
   });
 
-  it('hashes every field, the leases and the revisions', () => {
+  it('has a different state hash if any key, value, lease or revision differs', () => {
     const hashes = new Set<string>();
     const histories: readonly (readonly Operation[])[] = [
       [],
@@ -232,6 +232,7 @@ describe('StateMachine', () => {
     recordSize();
     apply(machine, { kind: 'compact', revision: machine.store.revision });
     recordSize();
+    // A version counts as a fixed overhead of 256 bytes, plus its key and value. Only superseded versions count as history.
     const bytesPerVersion = 256 + 1000;
     expect(sizes).toEqual([
       8 * bytesPerVersion,
@@ -242,7 +243,7 @@ describe('StateMachine', () => {
     ]);
   });
 
-  it('reports when the history is long enough for a compaction', () => {
+  it('reports when the history is long enough for an automatic compaction', () => {
     const machine = new StateMachine(new ModelEngine());
     for (let i = 0; i < 12; i++) apply(machine, put('a', String(i)));
     expect(machine.findDueCompaction(10)).toBeUndefined();
@@ -266,6 +267,7 @@ describe('StateMachine', () => {
 
   it('rejects a transaction that reads more than a response may hold, and writes nothing', () => {
     const machine = new StateMachine(new MemoryEngine());
+    // Seventeen values of 1 MB exceed the size limit of a response.
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
     for (const key of keys) apply(machine, put(key, 'v'.repeat(1_000_000)));
     const reads = keys.map((key) => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange(key) }));
@@ -274,7 +276,7 @@ describe('StateMachine', () => {
     expect(machine.get('a')).toBeUndefined();
   });
 
-  it('passes the lease of a key on to another key, even after the same transaction has deleted the first', () => {
+  it('attaches a new key to a single-key lease, even after the same transaction has deleted the lease’s original key', () => {
     const machine = new StateMachine(new MemoryEngine());
     apply(machine, put('a', '1', encodeKeyLeaseTtl(1000)));
     const lease = defined(machine.leases.ids()[0], 'lease');
@@ -296,9 +298,10 @@ describe('StateMachine', () => {
 
   describe('the size of the response to a transaction', () => {
     const largeValue = 'v'.repeat(1_000_000);
+    // Seventeen values of 1 MB exceed the size limit of a response, and fifteen fit.
     const keys = Array.from({ length: 17 }, (_, i) => `k${i}`);
 
-    it('includes the values that it puts and then reads', () => {
+    it('includes values that the transaction puts and then reads', () => {
       const machine = new StateMachine(new MemoryEngine());
       const reads = keys.map(() => ({ ...RANGE_QUERY_DEFAULTS, range: createSingleKeyRange('a') }));
       expect(apply(machine, createTxn([], [put('a', largeValue), ...reads])).kind).toBe('rejected');
@@ -314,7 +317,7 @@ describe('StateMachine', () => {
       expect(apply(machine, createTxn([], [createDelete('a'), ...reads.slice(2)])).kind).toBe('txn');
     });
 
-    it('includes the previous key-values of its puts', () => {
+    it('includes the previous key-values that the transaction’s puts return', () => {
       const machine = new StateMachine(new MemoryEngine());
       for (const key of keys) apply(machine, put(key, largeValue));
       const puts = keys.map((key) => ({ ...put(key, ''), prevKv: true }));
