@@ -80,7 +80,8 @@ describe('crc32Combine', () => {
       expected = crc32(zeros, 0, zeros.length, expected);
       expect(combinedCrc).toBe(expected);
     }
-    // Doubling the input 21 times gives 2^37 zeros. Combining two halves of 2^36 zeros must give the same checksum.
+    // Compute the checksum of 2^36 zeros by repeated doubling. Appending that block twice must give the same checksum as
+    // appending 2^37 zeros at once.
     let zerosCrc = crc32(zeros);
     let zeroCount = zeros.length;
     for (; zeroCount < 2 ** 36; zeroCount *= 2) zerosCrc = crc32Combine(zerosCrc, zerosCrc, zeroCount);

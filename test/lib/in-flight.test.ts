@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
 import { Random } from '../../src/lib/random.ts';
 
-describe('InFlight', () => {
+describe('InFlightMap', () => {
   test('behaves like a Map sorted by key, for any sequence of calls', () => {
     const differences: string[] = [];
     for (let seed = 1; seed <= 60; seed++) {
@@ -53,13 +53,14 @@ describe('InFlight', () => {
     expect(inFlight.size).toBe(20);
   });
 
-  test('retains no deleted items, even after it has moved to the old generation', () => {
+  test('retains no deleted items, even after V8 has promoted the map to the old generation', () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('There is no collector');
+    if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
     const inFlight = new InFlightMap<number[]>();
     inFlight.set(0, []);
-    // After these collections a Map would be in the old generation, and would retain many of the items that pass through it.
+    // These collections promote the map to the old generation. A plain Map there would keep many deleted items alive until the
+    // next full collection.
     for (let i = 0; i < 3; i++) collectGarbage();
     const bytesBefore = measureOldSpaceBytes();
     for (let i = 1; i < 300_000; i++) {

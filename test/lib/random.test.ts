@@ -112,6 +112,7 @@ describe('Random', () => {
     const parent = new Random(5);
     const child = parent.fork('x');
     const unforked = new Random(5);
+    // `fork()` consumes one value of the parent.
     unforked.uint32();
     for (let i = 0; i < 100; i++) child.uint32();
     expect(parent.uint32()).toBe(unforked.uint32());

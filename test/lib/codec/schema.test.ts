@@ -67,7 +67,7 @@ describe('struct()', () => {
     }),
   );
 
-  test('marks the optional fields in the first byte, and stores the bits in the last', () => {
+  test('records in the first byte which optional fields are present, and packs the `bit` fields into the last byte', () => {
     const allFields = { shown: false, left: 7, number: 8, maybe: 'é', marked: true, hidden: true } as const;
     expect(toHex(codec.encode(allFields))).toBe(['07', '07', '08', '02000000c3a9', '02'].join(''));
     expect(codec.decode(codec.encode(allFields))).toStrictEqual(allFields);
@@ -83,7 +83,7 @@ describe('struct()', () => {
 });
 
 describe('createCodec()', () => {
-  test('restores long and short byte strings in order, from an encoding with its own buffer', () => {
+  test('round-trips long and short byte strings in order, and the encoding has its own buffer', () => {
     const codec = createCodec('list', array(bytes()));
     const parts = [5_000, 3, 0, 4_096, 4_097, 70_000].map((length) => new Uint8Array(length).fill(length));
     const encoded = codec.encode(parts);
