@@ -70,7 +70,8 @@ export class HistoryClients {
         classifyError,
       });
       if (outcome === 'ok' && isWrite(requestedAction)) this.#onAcknowledged();
-      // A process in a history has one operation at a time. This one never finished, so the client continues as a new process.
+      // A process in a history has only one operation in flight. An operation with an unknown outcome never finishes, so the
+      // client continues as a new process.
       if (outcome === 'unknown') process = this.#allocateProcessId();
       await sleep(outcome === 'ok' ? random.int(0, THINK_MS_MAX) : PAUSE_MS);
     }
@@ -82,7 +83,7 @@ export class HistoryClients {
   }
 }
 
-/** Reads all keys of a group at once, as an operation of the history. */
+/** Reads all keys of a group in one scan, and records the scan in the history. */
 export async function readGroup(
   recorder: Recorder,
   group: KeyGroup,
@@ -153,7 +154,7 @@ async function execute(client: ClusterClient, group: KeyGroup, requestedAction: 
     case 'txn': {
       const keyValues = await client.scan(group.prefix);
       const valuesByKey = new Map(keyValues.map((keyValue) => [decodeText(keyValue.key), decodeText(keyValue.value)]));
-      // Unexpected keys go to the checker as well.
+      // Keys that do not belong to the group are included, so that the checker reports them.
       const keys = new Set([...group.keys, ...valuesByKey.keys()]);
       return {
         kind: 'txn',

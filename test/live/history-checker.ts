@@ -3,7 +3,7 @@ import { type Operation, formatOperation } from '../../src/sim/linearizability/h
 import { type CheckResult, checkHistory } from '../../src/sim/linearizability/check.ts';
 import type { KeyGroup } from './recorder.ts';
 
-/** The first check is short, so that it never blocks the clients in the same thread for long. */
+/** The step limit of the first check. It is low because the check blocks the clients, which run in the same thread. */
 const QUICK_STEPS_MAX = 200_000;
 const DEFERRED_STEPS_MAX = 20_000_000;
 /** The maximum number of groups whose check is deferred to the end of the run. */

@@ -1,4 +1,4 @@
-/** The ledger distinguishes the values that a store may hold from those that it must not. */
+/** Tests that the ledger accepts the values that a correct store may hold, and reports all others. */
 import { describe, expect, test } from 'vitest';
 import { Ledger, buildValue } from './ledger.ts';
 

@@ -51,7 +51,10 @@ export class Ledger {
     if (outcome === 'acknowledged') history.lastAcknowledgedSeq = seq;
   }
 
-  /** Returns the number of the last write, if the store certainly holds that write. */
+  /**
+   * Returns the number of the last write if that write was acknowledged, so that the store certainly holds it. Otherwise returns
+   * undefined.
+   */
   getCertainSeq(key: string): number | undefined {
     const history = this.#histories.get(key);
     if (history === undefined || history.lastAcknowledgedSeq !== history.outcomes.length) return undefined;

@@ -14,7 +14,7 @@ const formatLinks = (links: readonly Link[]): readonly string[] => links.map(({ 
 
 describe('partitions of three nodes', () => {
   test.each([
-    ['allLinks', listAllLinks(3), ['0>1', '0>2', '1>0', '1>2', '2>0', '2>1']],
+    ['all links', listAllLinks(3), ['0>1', '0>2', '1>0', '1>2', '2>0', '2>1']],
     ['isolation', listIsolatingLinks(0, 3), ['0>1', '0>2', '1>0', '2>0']],
     ['outgoing links', listOutgoingLinks(1, 3), ['1>0', '1>2']],
     ['incoming links', listIncomingLinks(1, 3), ['0>1', '2>1']],

@@ -65,7 +65,7 @@ export class ProxyMesh {
 
   /** Changes some links and leaves the others as they are. */
   setState(links: readonly Link[], state: LinkState): void {
-    assert(links.length > 0, 'A fault without a link');
+    assert(links.length > 0, 'A fault must affect at least one link');
     for (const link of links) this.#getProxy(link).setState(state);
   }
 

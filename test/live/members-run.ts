@@ -21,7 +21,7 @@ export interface MembersOptions {
 }
 
 export interface MeasuredChange {
-  /** A description of the change, such as `add a node`. The name is part of the `--json` output. */
+  /** A description of the change, such as `add a node`. The field name `what` is part of the `--json` output. */
   readonly what: string;
   /** The duration of the call that makes the change. */
   readonly tookMs: number;
@@ -38,8 +38,9 @@ export interface MembersResult {
   readonly electionMs: number;
   /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
   readonly violations: readonly string[];
-  /** The numbers of writes that were acknowledged, and whose outcome is unknown. */
+  /** The number of acknowledged writes. */
   readonly acknowledged: number;
+  /** The number of writes whose outcome is unknown. */
   readonly unknown: number;
   /** The final members, which include none of the initial ones. */
   readonly nodes: readonly number[];

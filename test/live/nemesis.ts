@@ -82,6 +82,7 @@ async function killAndRestart(
   const { nodes, random, pause } = context;
   await Promise.all(victims.map((node) => nodes.kill(node)));
   for (const node of victims) {
+    // In half of the cases, the node restarts at once.
     await pause((random.int(0, DOWN_MS_MAX) * random.int(0, 1)) / victims.length);
     nodes.start(node);
   }
@@ -134,6 +135,7 @@ function choosePartition({ random, leader, followers, nodes }: AttackContext): r
   const { count } = nodes;
   if (count === 1) return ['nobody', []];
   const follower = at(followers, random.int(0, followers.length - 1));
+  // A kind that is listed twice is chosen twice as often.
   const partitions: readonly (readonly [string, readonly Link[]])[] = [
     ['the leader alone', listIsolatingLinks(leader, count)],
     ['the leader alone', listIsolatingLinks(leader, count)],
@@ -202,7 +204,10 @@ async function resetConnections({ nodes, random, pause }: AttackContext): Promis
   return `${resetCount} torn connections`;
 }
 
-/** Suspends the leader so that it is deposed, and resumes it in a partition. It must not respond from its stale state. */
+/**
+ * Suspends the leader so that it is deposed, and resumes it during a partition. The old leader must not serve requests from its
+ * stale state.
+ */
 async function suspendAndPartition(context: AttackContext): Promise<string> {
   const { nodes, random, pause, leader } = context;
   nodes.suspend(leader);

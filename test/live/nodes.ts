@@ -96,7 +96,7 @@ export class NodeProcesses {
     await this.#endProcess(node, child, 'SIGTERM');
   }
 
-  /** Starts a node that has ended. Does not wait until it listens. */
+  /** Starts a node whose process has exited. Does not wait until the node listens. */
   start(node: number): void {
     if (this.#children[node] !== undefined) return;
     this.#faultCounter.add('restarts');
@@ -141,6 +141,7 @@ export class NodeProcesses {
       this.resume(i);
       this.start(i);
     }
+    // A node prints its first line once it listens.
     await Promise.all(this.#children.map(async (child) => await child?.waitForOutput(/\n/)));
   }
 

@@ -85,7 +85,7 @@ test('LinkProxy forwards bytes in order, followed by the end of the stream', asy
   await waitUntil(() => link.connectionCount === 0);
 });
 
-test('LinkProxy returns each response once, and none while the link is cut', async () => {
+test('LinkProxy forwards each response of the peer once, and none while the link is cut', async () => {
   const { peer, link, dial } = await setUpLink();
   const caller = await dial();
   let responses = '';
@@ -109,7 +109,7 @@ test('LinkProxy returns each response once, and none while the link is cut', asy
   expect(responses).toBe('one two ');
 });
 
-test('LinkProxy leaks no socket, however soon after its end a connection is reset', async () => {
+test('LinkProxy leaks no socket, however soon a connection is reset after the caller has ended it', async () => {
   const { peer, link, dial } = await setUpLink();
   const socketCountBefore = countOpenSockets();
   for (let turnCount = 0; turnCount < 30; turnCount++) {
@@ -170,6 +170,7 @@ test('LinkProxy with a delay delivers late, in chunks and in order', async () =>
   for (let i = 0; i < 20; i++) caller.write(`message ${i};`);
   const expected = Array.from({ length: 20 }, (_, i) => `message ${i};`).join('');
   await waitUntil(() => peer.texts[0] === expected);
+  // Each chunk takes at least half of the delay, which is 40 ms. The bound allows for imprecise timers.
   expect(performance.now() - startedMs).toBeGreaterThan(35);
 });
 

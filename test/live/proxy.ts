@@ -109,7 +109,7 @@ class Pipe {
   #delayedBytes = 0;
   #timer: NodeJS.Timeout | undefined;
   #hasCallerEnded = false;
-  /** Whether one end has closed. The other end learns of that when the link is open. */
+  /** Whether one end has closed. The other end is reset as soon as the link is open. */
   #isBroken = false;
   /** The progress of `resetMidFrame()`: not requested, waiting for the next chunk, or half of that chunk has been written. */
   #midFrameReset: 'none' | 'requested' | 'started' = 'none';
@@ -138,7 +138,7 @@ class Pipe {
   setState(state: LinkState): void {
     this.#state = state;
     if (this.#isClosed) return;
-    // From now on, responses wait at the peer's end.
+    // Stop forwarding the peer's responses. Forwarding resumes below if the link is open.
     this.#upstream?.unpipe(this.#caller);
     if (state.kind !== 'open') {
       clearTimeout(this.#timer);
@@ -194,7 +194,7 @@ class Pipe {
   #enqueue(chunk: Uint8Array): void {
     if (this.#isClosed || this.#state.kind === 'lost') return;
     const delayMs = this.#state.kind === 'open' ? this.#state.delayMs : 0;
-    // The chunk is split because the receiver must handle frames in any fragmentation.
+    // The chunk is split at a random offset, to test that the receiver handles frames that arrive in pieces.
     const splitOffset = delayMs === 0 ? 0 : this.#random.int(0, chunk.length);
     for (const part of [chunk.subarray(0, splitOffset), chunk.subarray(splitOffset)]) {
       if (part.length === 0) continue;
@@ -237,8 +237,8 @@ class Pipe {
 }
 
 /**
- * Resets a socket. A socket that is connecting or shutting down cannot be reset and Node.js would leave it open, so it is
- * destroyed.
+ * Resets a socket. Node.js cannot reset a socket that is connecting or shutting down, and would leave it open, so such a socket
+ * is destroyed instead.
  */
 function resetSocket(socket: Socket): void {
   if (socket.connecting || socket.writableEnded) socket.destroy();

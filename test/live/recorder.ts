@@ -71,10 +71,8 @@ export class Recorder {
   }
 
   /**
-   * Runs an operation and records its outcome.
-   *
-   * @param requestedAction the action to record if no response arrives
-   * @param run resolves with the action and its results, or rejects with an error that `classifyError` can classify
+   * Runs an operation and records its outcome. `operation.run` resolves with the action and its results, or rejects with an error
+   * that `operation.classifyError` can classify. If it rejects, `operation.requestedAction` is recorded instead.
    */
   async record(
     group: KeyGroup,
@@ -85,7 +83,7 @@ export class Recorder {
       readonly classifyError: (error: unknown) => 'fail' | 'unknown';
     },
   ): Promise<Outcome> {
-    const { process: client, requestedAction, run, classifyError } = operation;
+    const { process: processId, requestedAction, run, classifyError } = operation;
     group.startedCount += 1;
     const start = process.hrtime.bigint();
     let action = requestedAction;
@@ -96,7 +94,7 @@ export class Recorder {
       outcome = classifyError(error);
     }
     const end = outcome === 'unknown' ? undefined : process.hrtime.bigint();
-    const recordedOperation: Operation = { process: client, action, start, end, outcome };
+    const recordedOperation: Operation = { process: processId, action, start, end, outcome };
     group.operations.push(recordedOperation);
     this.#counts[outcome] += 1;
     this.#file.write(`${formatOperation(recordedOperation)}\n`);

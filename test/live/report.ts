@@ -64,7 +64,7 @@ export function readArguments<Name extends string>(
   readonly json: boolean;
   readonly text: (name: Name) => string;
   readonly number: (name: Name) => number;
-  /** Works like {@link number}, but also accepts fractions. */
+  /** Works like `number`, but also accepts fractions. */
   readonly decimal: (name: Name) => number;
 } {
   const config = new Map<string, { readonly type: 'string'; readonly default: string }>();

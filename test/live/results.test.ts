@@ -12,7 +12,7 @@ function createResultsPath(): string {
   return join(directory, 'results.jsonl');
 }
 
-test('appendResult() adds one line per run, and the totals sum the runs of one commit', () => {
+test('appendResult() adds one line per run, and computeTotals() sums the torture runs of one commit', () => {
   const path = createResultsPath();
   const damage = { kills: 3, stops: 2, partitions: 1 };
   appendResult(path, 'torture', { seconds: 1800, damage, checked: 100, undecided: 0, violations: [] });
@@ -51,8 +51,9 @@ test('the totals keep commits apart, and readResults() rejects a line that is no
   expect(() => readResults(path)).toThrow(/line [34] is not an object/);
 });
 
-test('Outages counts long waits between acknowledged writes, including the current wait', () => {
+test('OutageTracker counts long waits between acknowledged writes, including the current wait', () => {
   const outages = new OutageTracker(0);
+  // Only the gaps of 300 ms and 1,000 ms are long enough to count as outages. They make up 91.5 % of the 1,420 ms.
   for (const nowMs of [10, 100, 400, 410, 1410]) outages.recordWrite(nowMs);
   expect(outages.report(1420)).toEqual({
     windowMs: { count: 2, p50: 300, p99: 1000, max: 1000 },

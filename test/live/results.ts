@@ -5,7 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { describeMachine } from './report.ts';
 
-/** The result of one run. */
+/** The result of one run. Its `campaign` field names the tool that was run, and `damage` counts the injected faults. */
 export type ResultLine = Readonly<Record<string, unknown>>;
 
 /** The sums over the runs of one commit. */
@@ -14,17 +14,20 @@ export interface CommitTotals {
   readonly runs: number;
   readonly hours: number;
   readonly kills: number;
+  /** The number of processes or threads that were suspended and resumed. */
   readonly stops: number;
   readonly partitions: number;
+  /** The number of operations that were checked for linearizability. */
   readonly checked: number;
+  /** The number of key groups on which the linearizability checker gave up. */
   readonly undecided: number;
   readonly violations: number;
 }
 
 /** Appends a run to the file, with its date, commit and machine. Throws if the file cannot be written. */
-export function appendResult(path: string, campaign: string, fields: ResultLine): void {
+export function appendResult(path: string, toolName: string, fields: ResultLine): void {
   const line = {
-    campaign,
+    campaign: toolName,
     date: new Date().toISOString(),
     commit: getCurrentCommit(),
     machine: describeMachine(),
@@ -33,7 +36,7 @@ export function appendResult(path: string, campaign: string, fields: ResultLine)
   appendFileSync(path, `${JSON.stringify(line)}\n`);
 }
 
-/** Returns the current commit, with a plus if the sources differ from it, or "unknown" outside a repository. */
+/** Returns the current commit, followed by "+" if the sources have uncommitted changes, or "unknown" outside a repository. */
 export function getCurrentCommit(): string {
   try {
     const isDirty = runGit('status', '--porcelain', '--', 'src', 'workers', 'bin') !== '';

@@ -44,8 +44,8 @@ function createDyingClient(): ClusterClient {
     return response === undefined || isDead ? new Promise<T>(() => {}) : response;
   };
   for (const client of clients) {
-    const [operate, query] = [client.executeOperation.bind(client), client.query.bind(client)];
-    client.executeOperation = (operation) => sendUnlessDead(() => operate(operation));
+    const [executeOperation, query] = [client.executeOperation.bind(client), client.query.bind(client)];
+    client.executeOperation = (operation) => sendUnlessDead(() => executeOperation(operation));
     client.query = (request, options) => sendUnlessDead(() => query(request, options));
   }
   return new ShardedClient(clients);
@@ -89,7 +89,7 @@ const createIncrementTask = (store: ClusterClient) => async (): Promise<void> =>
   }
 };
 
-/** Goes off duty only while the other client is on duty. Write skew would leave nobody on duty. */
+/** Takes one member of a pair off duty, but only while the other member is on duty. Write skew would leave nobody on duty. */
 const createShiftTask = (store: ClusterClient, ownName: string, otherName: string) => async (): Promise<void> => {
   const pair = randomInt(ON_CALL_PAIR_COUNT);
   await store.transaction(async (tx) => {
@@ -101,6 +101,7 @@ const createShiftTask = (store: ClusterClient, ownName: string, otherName: strin
   countEvent('shifts');
 };
 
+/** Checks that the total balance is unchanged, and that the two counters are equal. */
 const createAuditTask = (store: ClusterClient) => async (): Promise<void> => {
   const keys = Array.from({ length: ACCOUNT_COUNT }, (_, i) => `account/${i}`);
   // The keys are read in parallel, because sequential reads would leave more time for conflicts.
@@ -113,6 +114,7 @@ const createAuditTask = (store: ClusterClient) => async (): Promise<void> => {
 };
 
 const crashAndRestartNode = async (): Promise<void> => {
+  // No node is crashed in the last three seconds, so that all nodes are up for the final checks.
   if (performance.now() > endMs - 3000) return sleep(100);
   const node = at(clusters, randomInt(clusters.length)).node(1 + randomInt(3));
   await node.crash();
@@ -154,6 +156,7 @@ await Promise.all(stores.slice(1).map((each) => each.close()));
 await sleep(TIMEOUT_MS);
 for (let i = 0; i < 3; i++) await getStore(0).sweep();
 await getStore(0).close();
+/** Internal keys begin with a NUL byte. After the sweeps, only those with the prefix "\0shard\0" may remain. */
 const scanResults = await Promise.all(createClients().map((client) => client.scan('\0')));
 const leftOver = scanResults
   .flat()

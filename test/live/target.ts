@@ -28,14 +28,14 @@ export class FaultCounter {
   }
 }
 
-/** Waits, and returns early if the run is ending. */
+/** Waits for `ms`, or less if the run is ending. */
 export type Pause = (ms: number) => Promise<void>;
 
 export interface TortureTarget {
   readonly faultCounts: FaultCounts;
   /** The exit reasons of processes that ended unexpectedly. The list must stay empty. */
   readonly unexpectedExits: readonly string[];
-  /** Starts everything. Resolves when clients may connect. */
+  /** Starts the store. Resolves when clients may connect. */
   start(): Promise<void>;
   /** Creates a client that fails over between nodes. `firstNode` is the node that it tries first, numbered from 0. */
   createClient(timeoutMs: number, firstNode?: number): Promise<ClusterClient>;

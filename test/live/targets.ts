@@ -23,7 +23,7 @@ export interface TargetOptions {
   readonly nodeCount: number;
   /** The parent of the data directories. */
   readonly directory: string;
-  /** The seed for the links. Faults use a separate random stream. */
+  /** The seed for the random behavior of the network links. Faults use a separate random stream. */
   readonly seed: number;
   /** The number of writes between two snapshots of a node. `oxide-kv serve` ignores it. */
   readonly snapshotEntries: number;
@@ -200,6 +200,7 @@ class ThreadsTarget implements TortureTarget {
     const victims = Array.from({ length: killCount }, (_, i) => at(nodes, (firstVictim + i) % nodes.length));
     await Promise.all(victims.map((node) => node.crash()));
     this.#faultCounter.add('kills', killCount);
+    // Half of the restarts happen at once.
     await pause(random.int(0, DOWN_MS_MAX) * random.int(0, 1));
     await Promise.all(victims.map((node) => node.restart()));
     this.#faultCounter.add('restarts', killCount);

@@ -42,7 +42,7 @@ class FakeStore implements TortureTarget {
 
   async start(): Promise<void> {}
 
-  /** A client without `firstNode` is the one that checks liveness, so its writes never fail. */
+  /** A client without `firstNode` is the one that checks whether the store is writable again, so its writes never fail. */
   async createClient(_timeoutMs: number, firstNode?: number): Promise<ClusterClient> {
     if (firstNode !== undefined) return this.connectToNode(0);
     return createFakeClient({ getData: () => this.#data, write: (change) => change(this.#data) });
@@ -146,11 +146,11 @@ function createFakeClient(store: {
   };
 }
 
-async function runTorture(flaw: Flaw, history: string = ''): Promise<{ result: TortureResult; output: string }> {
+async function runTorture(flaw: Flaw, historyPath: string = ''): Promise<{ result: TortureResult; output: string }> {
   const logLines: string[] = [];
   const baseOptions = { mode: 'processes', nodes: 3, clients: 8, snapshotEntries: 1, dataDir: '' } as const;
   const listener = { log: (line: string) => void logLines.push(line), showStatus: () => undefined };
-  const options = { ...baseOptions, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, history };
+  const options = { ...baseOptions, seconds: 10, cycles: flaw === 'none' ? 3 : 30, seed: 1, history: historyPath };
   const result = await torture(options, listener, undefined, () => new FakeStore(flaw));
   for (const path of result.kept) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return { result, output: logLines.join('\n') };
@@ -172,7 +172,8 @@ test('torture() of a correct store finds no violation, checks every operation, a
   });
   const history = parseHistory(readFileSync(path));
   expect(history).toHaveLength(result.checked);
-  // A process whose operation has an unknown outcome never appears again.
+  // After an operation with an unknown outcome, the client continues under a new process number, so the old number never appears
+  // again.
   const retiredProcesses = new Set<number>();
   for (const { process, outcome } of history) {
     expect(retiredProcesses).not.toContain(process);
@@ -193,6 +194,7 @@ test.each([
   expect(result.cycles).toBeLessThan(30);
   expect(output).toContain('WRONG: ');
   expect(output).toContain('  a recent event');
+  // The history file and the data directory are kept.
   expect(result.kept).toHaveLength(2);
 });
 

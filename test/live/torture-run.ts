@@ -1,7 +1,10 @@
 /**
- * Repeatedly injects faults into a store while clients use it, until the time is up. Two checks run. The ledger of sequential
- * writers is compared with every node after every fault, and the history of clients that share keys is checked for
- * linearizability.
+ * Repeatedly injects faults into a store while clients use it, until the time is up. There are two checks:
+ *
+ * 1. Some writers each use their own keys, and record the outcome of every write in a ledger. After every fault, the data of
+ * every node is compared with that ledger.
+ *
+ * 2. Other clients share their keys, and their history is checked for linearizability.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -30,9 +33,12 @@ export interface TortureOptions {
   readonly clients: number;
   readonly seed: number;
   readonly snapshotEntries: number;
-  /** The parent of the data directory. If it is empty, a temporary directory is used, and is kept only after a violation. */
+  /**
+   * The parent of the data directory. If this option is empty, a temporary directory is used, which is kept only after a
+   * violation.
+   */
   readonly dataDir: string;
-  /** The path of the history file. If it is empty, the file is in the data directory. */
+  /** The path of the history file. If this option is empty, the file is created in the data directory. */
   readonly history: string;
 }
 
@@ -78,7 +84,10 @@ const VIOLATIONS_MAX = 100;
 /** After a recovery that takes longer than this, the store's recent events are printed. */
 const SLOW_RECOVERY_MS = 5000;
 const EVENTS_MAX = 400;
-/** How long a retired group of keys waits before its final read and check, so that faults happen in between. */
+/**
+ * A group of keys is retired when the clients stop using it. Its final read and check are delayed by this time, so that faults
+ * happen in between.
+ */
 const FINAL_READ_DELAY_MS = 10_000;
 
 /**
@@ -194,7 +203,7 @@ class TortureRun {
   async #injectFaultsUntilDone(writers: Writers): Promise<void> {
     const { seconds, cycles, seed } = this.#options;
     const random = new Random(seed);
-    while (!this.#isOver(seconds, cycles)) {
+    while (!this.#shouldStop(seconds, cycles)) {
       this.#activity = 'between faults';
       await this.#pause(random.int(50, FAULT_INTERVAL_MS_MAX));
       await this.#runStep('a fault cycle', () => this.#runFaultCycle(random.fork(String(this.#cycles))));
@@ -203,7 +212,7 @@ class TortureRun {
     }
   }
 
-  #isOver(seconds: number, cycles: number): boolean {
+  #shouldStop(seconds: number, cycles: number): boolean {
     if (this.#signal.aborted || (cycles > 0 && this.#cycles >= cycles)) return true;
     return performance.now() - this.#startedMs >= seconds * 1000;
   }
@@ -251,6 +260,7 @@ class TortureRun {
     const groups = this.#recorder.takeCompleteGroups(untilMs);
     if (groups.length === 0) return;
     await this.#readThroughEveryNode(async (reader, node) => {
+      // The final readers get negative process numbers, which cannot collide with those of the clients.
       for (const group of groups) await readGroup(this.#recorder, group, reader, -1 - node);
     });
     for (const group of groups) this.#recordViolations(this.#checker.check(group));

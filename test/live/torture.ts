@@ -56,7 +56,7 @@ async function run(): Promise<void> {
   let firstSignalMs = Infinity;
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
-      // A second interrupt skips the final reads. The nodes exit with this process.
+      // A second interrupt skips the final reads. The node processes exit when this process does.
       if (performance.now() - firstSignalMs > DUPLICATE_SIGNAL_WINDOW_MS) process.exit(130);
       firstSignalMs = Math.min(firstSignalMs, performance.now());
       if (controller.signal.aborted) return;

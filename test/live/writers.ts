@@ -9,8 +9,8 @@ import { type Ledger, type WriteOutcome, buildValue } from './ledger.ts';
 
 const KEYS_PER_WRITER = 4;
 /**
- * A writer moves to a new generation of keys after a write with an unknown outcome. One scan reads a block of this many
- * generations, which stays far below `SCAN_LIMIT`.
+ * A writer moves to a new set of keys, called a generation, after a write with an unknown outcome. The check reads a block of
+ * this many generations with one scan. The number of keys in a block stays far below `SCAN_LIMIT`.
  */
 const GENERATIONS_PER_BLOCK = 100;
 const SCAN_LIMIT = 10_000;
@@ -119,17 +119,17 @@ function classifyError(error: unknown): 'unknown' | 'rejected' {
 
 /** Reads all keys through `client` while the writers continue, and returns the violations. */
 export async function checkLedger(client: ClusterClient, ledger: Ledger): Promise<readonly string[]> {
-  const floors = new Map(ledger.keys.map((key) => [key, ledger.getMinSeq(key)]));
+  const minSeqs = new Map(ledger.keys.map((key) => [key, ledger.getMinSeq(key)]));
   const storedValues = new Map<string | undefined, string | undefined>();
   for (const block of new Set(ledger.keys.map(getBlockPrefix))) {
     const keyValues = await client.scan(block, { limit: SCAN_LIMIT });
     for (const keyValue of keyValues) storedValues.set(decodeUtf8(keyValue.key), decodeUtf8(keyValue.value));
   }
-  const violations = [...floors].map(([key, floor]) => ledger.checkRead(key, storedValues.get(key), floor));
+  const violations = [...minSeqs].map(([key, minSeq]) => ledger.checkRead(key, storedValues.get(key), minSeq));
   return violations.filter((text) => text !== undefined);
 }
 
-/** Returns the prefix that a key shares with its block. */
+/** Returns the prefix `ledger/WRITER/LANE/BLOCK/`, which all keys of a block share. */
 function getBlockPrefix(key: string): string {
   return key.split('/').slice(0, 4).join('/') + '/';
 }
