@@ -25,7 +25,7 @@ class TestNode {
   }
 }
 
-async function openRig(): Promise<TransportFixture> {
+async function createTransportFixture(): Promise<TransportFixture> {
   const nodes = { 1: new TestNode(), 2: new TestNode() };
   const connect = (): void => {
     const { port1, port2 } = new MessageChannel();
@@ -48,7 +48,7 @@ async function openRig(): Promise<TransportFixture> {
   };
 }
 
-describeTransport('ChannelTransport', openRig);
+describeTransport('ChannelTransport', createTransportFixture);
 
 /** A port that delivers frames only when the test says so. */
 class FakePort implements FramePort {

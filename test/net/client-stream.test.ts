@@ -52,6 +52,7 @@ test('a long list is split into several messages, in order', () => {
   expect(parts.length).toBeGreaterThan(1);
   expect(parts.flat()).toEqual(requests);
   const smallItems = Array.from({ length: 10_000 }, (_, id): ClientItem => ({ kind: 'more', id }));
+  // A message holds at most 4,096 items. Messages are filled from the end of the list, so the first one gets the remainder.
   expect(decodeAll(encodeClientItems(smallItems), decodeClientItems).map(({ length }) => length)).toEqual([
     1808, 4096, 4096,
   ]);
@@ -61,6 +62,7 @@ test('an older client decodes an error code of a later version as `unknown`', ()
   const code = at(ERROR_CODES, ERROR_CODES.length - 1);
   const [message] = encodeNodeItems([{ kind: 'reply', id: 0, reply: createErrorReply(code, '') }]);
   const payload = message?.slice(PREFIX_BYTES) ?? expect.fail();
+  // An error code is encoded as its index in `ERROR_CODES`. The index 100 does not exist in this version.
   const codeOffset = payload.lastIndexOf(ERROR_CODES.length - 1);
   expect(decodeNodeItems(payload)).toMatchObject([{ reply: { code } }]);
   payload[codeOffset] = 100;

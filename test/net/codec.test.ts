@@ -312,7 +312,7 @@ function toPlainObjects(envelopes: readonly Envelope[] | undefined): unknown {
 
 const decodePlain = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES_CODEC.decodeIfValid(frame));
 
-describe('ENVELOPES', () => {
+describe('ENVELOPES_CODEC', () => {
   it('round-trips every envelope, alone and in one frame', () => {
     for (const envelope of ALL_ENVELOPES)
       expect(decodePlain(ENVELOPES_CODEC.encode([envelope]))).toEqual(toPlainObjects([envelope]));
@@ -341,7 +341,7 @@ describe('ENVELOPES', () => {
   });
 });
 
-describe('FROM_CLIENT', () => {
+describe('CLIENT_FRAME_CODEC', () => {
   it('round-trips every item that a client sends', () => {
     expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS))).toEqual(REQUEST_ITEMS);
     for (const item of REQUEST_ITEMS)
@@ -380,7 +380,7 @@ describe('FROM_CLIENT', () => {
   });
 });
 
-describe('FROM_NODE', () => {
+describe('NODE_FRAME_CODEC', () => {
   it('round-trips every item that a node sends', () => {
     expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode(REPLY_ITEMS))).toEqual(REPLY_ITEMS);
     for (const item of REPLY_ITEMS)
@@ -447,7 +447,7 @@ describe('an encoded frame', () => {
   });
 });
 
-describe('ENVELOPES.decodeIfValid()', () => {
+describe('ENVELOPES_CODEC.decodeIfValid()', () => {
   it.each<[string, Envelope]>([
     ['node 0', { kind: 'raft', message: { ...HEADER, from: 0, kind: 'heartbeat', commit: 9, round: 4 } }],
     ['a checksum over 32 bits', { ...SNAPSHOT_PART, crc32: 2 ** 32 }],
@@ -465,6 +465,9 @@ describe('ENVELOPES.decodeIfValid()', () => {
 
   const [ENTRY] = ENTRIES;
   const TAIL = encodeUtf8('tail');
+  // The first number is the tag of the envelope in codec.ts: 1 is `raft`, 2 `hello`, 6 `snapshotPart`, 8 `snapshotEnd`, 9
+  // `forward` and 10 `forwarded`. In a `raft` envelope, the second number is the tag of the message: 2 is `voteReply`, 3 `append`
+  // and 6 `heartbeat`. The next test has valid versions of these frames.
   it.each<[string, readonly RawField[]]>([
     ['no fields', []],
     ['an unknown envelope', [99, 1, 2, 3]],
@@ -486,7 +489,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
     expect(ENVELOPES_CODEC.decodeIfValid(encodeRawFrame(...fields))).toBeUndefined();
   });
 
-  it('accepts the same frames without the invalid field', () => {
+  it('accepts valid versions of the frames above', () => {
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY?.encoded ?? NO_BYTES, 9, 3))).toHaveLength(
@@ -497,6 +500,8 @@ describe('ENVELOPES.decodeIfValid()', () => {
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(10, 1, 8, 0, 0, ''))).toHaveLength(1);
   });
 
+  // A frame is its tag, the number of envelopes in four bytes, and the envelopes, each preceded by its shard number. The bytes 8,
+  // 5, 3, 3 are a valid `snapshotEnd` envelope.
   it.each<[string, readonly number[]]>([
     ['an empty frame', []],
     ['a frame that ends after its tag', [ENVELOPES_TAG]],
@@ -505,7 +510,10 @@ describe('ENVELOPES.decodeIfValid()', () => {
     ['a frame that announces four billion envelopes', [ENVELOPES_TAG, 0xff, 0xff, 0xff, 0xff]],
     ['another shard', [ENVELOPES_TAG, 1, 0, 0, 0, 1, 8, 5, 3, 3]],
     ['a varint that is longer than necessary', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 0x85, 0, 3, 3]],
-    ['a varint that does not end in time', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3]],
+    [
+      'a varint with too many continuation bytes',
+      [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(9).fill(0x85), 3, 3],
+    ],
     ['an unsafe integer', [ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, ...Array<number>(7).fill(0x80), 0x10, 3, 3]],
   ])('rejects %s', (_, raw) => {
     expect(ENVELOPES_CODEC.decode(Uint8Array.of(ENVELOPES_TAG, 1, 0, 0, 0, 0, 8, 5, 3, 3))).toHaveLength(1);
@@ -522,6 +530,7 @@ describe('ENVELOPES.decodeIfValid()', () => {
       const reply: Reply = { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, role } } };
       return NODE_FRAME_CODEC.encode([{ kind: 'reply', id: 1, reply }]);
     });
+    // The two frames differ only in the byte that encodes the role. There are four roles, numbered from 0.
     const roleOffset = follower?.findIndex((byte, i) => byte !== leader?.[i]) ?? 0;
     const isAccepted = [0, 1, 2, 3, 4, 5].map((role) => {
       follower?.fill(role, roleOffset, roleOffset + 1);
@@ -551,6 +560,7 @@ describe('every decoder', () => {
       const target = targets[round % targets.length];
       if (target?.acceptsMutated(random) === true) acceptedCount += 1;
     }
+    // The fuzzing is useful only if some frames are accepted and some are rejected.
     expect(acceptedCount).toBeGreaterThan(rounds / 100);
     expect(acceptedCount).toBeLessThan(0.9 * rounds);
   }, 60_000);
@@ -574,7 +584,8 @@ function createFuzzTarget<T>(
       if (decoded === undefined) return false;
       const encoded = encode(decoded);
       const reencoded = encode(decode(encoded) ?? []);
-      if (Buffer.compare(encoded, reencoded) !== 0) expect.fail(`not stable: ${Buffer.from(bytes).toString('hex')}`);
+      if (Buffer.compare(encoded, reencoded) !== 0)
+        expect.fail(`the value changes in a round trip: ${Buffer.from(bytes).toString('hex')}`);
       const typeError = findTypeError(decoded);
       if (typeError !== undefined) expect.fail(`${typeError}: ${Buffer.from(bytes).toString('hex')}`);
       return true;
@@ -585,6 +596,7 @@ function createFuzzTarget<T>(
 function mutate(random: Random, seeds: readonly Uint8Array[]): Uint8Array {
   if (random.chance(0.1)) {
     const bytes = Uint8Array.from({ length: random.int(0, 60) }, () => random.int(0, 255));
+    // Most random frames get a valid tag and a small item count, so that the decoder reads beyond the header.
     if (bytes.length > 5 && random.chance(0.9)) bytes.set([random.int(0x21, 0x23), random.int(0, 3), 0, 0, 0]);
     return bytes;
   }

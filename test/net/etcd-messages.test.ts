@@ -37,6 +37,7 @@ describe('in Protobuf', () => {
   });
 
   test('space is reserved in front of a message, and earlier messages are not overwritten', () => {
+    // The second argument reserves five bytes, which is the size of the prefix of a gRPC message.
     const parts = Array.from({ length: 2_000 }, (_, i) => PutRequest.encode({ key: `key ${i}` }, 5));
     for (const [i, part] of parts.entries()) {
       expect(toHex(part.subarray(0, 5))).toBe('0000000000');
@@ -58,6 +59,7 @@ describe('in Protobuf', () => {
     for (const bytes of ['2a03 00 01 07', '2800 2801 2807', '2800 2a02 01 07'])
       expect(WatchCreateRequest.decode(fromHex(bytes)).filters).toEqual(['NOPUT', 'NODELETE', 7]);
     expect(RangeRequest.decode(fromHex('2809')).sort_order).toBe(9);
+    // The varint is 2^63 + 9. An enum has only 32 bits, so the value is truncated to 9.
     const { sort_order: truncatedOrder } = RangeRequest.decode(fromHex('28 89808080808080808001'));
     expect(toHex(RangeRequest.encode({ sort_order: truncatedOrder }))).toBe('2809');
   });
@@ -126,7 +128,7 @@ function checkRandomValues(
   }
 }
 
-/** Returns the result of `read`, or undefined if it rejects the input. Any other error would end the node's thread. */
+/** Returns the result of `read`, or undefined if `read` rejects the input. Any other error would end the node's thread. */
 function tryRead(read: () => unknown): unknown {
   try {
     return read();
@@ -175,6 +177,7 @@ describe('with random values', () => {
     let json: unknown = {};
     for (let depth = 0; depth < 2_000; depth++) {
       json = { success: [{ request_txn: json }] };
+      // The tag 0x12 is the field `success`, and 0x22 is `request_txn`.
       bytes = Buffer.concat([encodeDelimited(0x12, encodeDelimited(0x22, bytes))]);
     }
     expect(() => TxnRequest.decode(bytes)).toThrow('nested deeper than 128');
@@ -182,6 +185,7 @@ describe('with random values', () => {
   });
 });
 
+/** Encodes a length-delimited Protobuf field. The length is a varint that is padded to three bytes. */
 function encodeDelimited(tag: number, content: Uint8Array): Uint8Array {
   const { length } = content;
   return Buffer.concat([

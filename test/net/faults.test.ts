@@ -34,7 +34,7 @@ describe('LinkTable', () => {
     expect([links.isBlocked(1, 2), links.isBlocked(2, 1), links.isBlocked(1, 1)]).toEqual([true, false, false]);
   });
 
-  test('a cut takes precedence over a delay, and healing the link removes both', () => {
+  test('blocking a link takes precedence over its delay, and healing the link removes both', () => {
     const links = new LinkTable();
     const random = new Random(1);
     links.set(1, 2, { blocked: true, loss: 0.5, delayMs: 9 });

@@ -7,7 +7,7 @@ import { readEnvelopeNumber, createNumberedEnvelope } from '../conformance/trans
 
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
-/** Node 1, which is connected to node 2. The test fires its timers. */
+/** The transport of node 1, which is connected to node 2. Its timers fire only when the test runs them. */
 class Fixture {
   readonly links = new LinkTable();
   readonly timers: { readonly delayMs: number; readonly run: () => void }[] = [];
@@ -37,7 +37,7 @@ describe('FaultyTransport', () => {
     expect(transport.traffic.get(2)?.failedCount).toBe(1);
   });
 
-  test('a cut stops frames in flight, in its own direction only', () => {
+  test('a cut link stops incoming frames, and does not affect the opposite direction', () => {
     const { links, transport, sentNumbers } = new Fixture();
     links.set(2, 1, { ...HEALTHY, blocked: true });
     transport.send(2, [createNumberedEnvelope(1)]);
@@ -78,7 +78,7 @@ describe('FaultyTransport', () => {
     expect([timers.length, sentNumbers]).toEqual([2, []]);
   });
 
-  test('delays a bounded number of frames', () => {
+  test('holds at most 4,096 delayed frames, and drops further ones', () => {
     const { links, transport, sentNumbers, timers } = new Fixture();
     links.set(1, 2, { ...HEALTHY, delayMs: 1000 });
     for (let i = 0; i < 5000; i++) transport.send(2, [createNumberedEnvelope(i)]);

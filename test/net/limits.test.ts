@@ -1,6 +1,6 @@
 /**
- * Tests that a node can decode every request that a client may send. One request over a limit would make it reject the whole
- * frame.
+ * Tests that a node can decode every request that a client may send. One request over a limit would make the node reject the
+ * whole frame.
  */
 import { createGetRequest } from '../support/requests.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
@@ -134,9 +134,9 @@ describe('validateRequest()', () => {
     else expect(rejection).toMatchObject({ code: 'too_large', message: expect.stringContaining(error) });
   });
 
-  // Only validateRequest() checks the size of operations and queries, not the decoder of the frame.
+  // Writes and queries are left out, because only validateRequest() checks their size. The decoder of the frame does not.
   test.each(CASES.filter(({ request }) => request.kind !== 'write' && request.kind !== 'query'))(
-    '$name: a node decodes it exactly when it is within the limits',
+    '$name: the decoder accepts the request exactly when validateRequest() does',
     ({ request }) => {
       expect(isDecodable(request)).toBe(validateRequest(request) === undefined);
     },

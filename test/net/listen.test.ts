@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest';
 import { listenOn } from '../../src/net/listen.ts';
 import { HOST, TestNode } from './test-node.ts';
 
-test('listenOn() says why a port cannot be opened, whether the system or Node.js rejects it', async () => {
+test('listenOn() reports why it cannot listen on a port that is taken or out of range', async () => {
   const server = createServer();
   const port = await listenOn(server, { host: HOST, port: 0 });
   const secondServer = createServer();

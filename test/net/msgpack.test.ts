@@ -90,7 +90,7 @@ describe.each([...SAMPLE_BY_KIND])('a hostile frame of the kind %s', (_, sample)
     expect(unpackFrame(Uint8Array.of(...frame, 0))).toBeUndefined();
   });
 
-  test('is accepted only if the binary codec accepts its message, and nothing in it is ignored', () => {
+  test('is accepted only if the binary codec accepts it too, and if it is encoded to the same bytes again', () => {
     for (const tuple of mutate(plainPackr.unpack(frame))) {
       const hostileFrame = pack(tuple);
       const decoded = unpackFrame(hostileFrame);
@@ -112,6 +112,7 @@ describe.each([...SAMPLE_BY_KIND])('a hostile frame of the kind %s', (_, sample)
 
 /** Packs a forwarded read-only transaction that contains others, `depth` levels deep. */
 function packNestedTransaction(depth: number): Uint8Array {
+  // A transaction is its tag 0x13, followed by its compares, its success branch and its failure branch.
   let txn: unknown[] = [0x13, [], [], []];
   for (let level = 0; level < depth; level++) txn = [0x13, [], [txn], []];
   return pack([[9, 1, [3, txn, null]]]);
@@ -122,13 +123,14 @@ test('transactions may be nested only as deep as the schema allows', () => {
   expect(unpackFrame(packNestedTransaction(200))).toBeUndefined();
 });
 
+// An envelope is an array that begins with its tag in codec.ts: 1 is `raft`, 4 `alarm`, 6 `snapshotPart` and 7 `snapshotAck`.
 test.each<[string, unknown]>([
   ['a value that is not bytes', [[7, 1, 2, 3]]],
   ['the encoding of codec.ts', ENVELOPES_CODEC.encode([ACK])],
   ['an unknown kind', pack([[11, 1, 2, 3]])],
   ['one bad message among good ones', pack([[7, 1, 2, 3], [7]])],
   ['a map', pack([{ 0: 7, 1: 1, 2: 2, 3: 3, length: 4 }])],
-  ['a string', pack([[4, 'why']])],
+  ['text as a MessagePack string instead of bytes', pack([[4, 'why']])],
   ['malformed UTF-8', pack([[4, Uint8Array.of(0xc3)]])],
   ['text beyond its limit', pack([[4, new Uint8Array(1_000_000)]])],
   ['entries that do not follow prev', pack([[1, [3, 1, 2, 3, [6, 2], encodeEntries(ENTRIES), 6, 5]]])],

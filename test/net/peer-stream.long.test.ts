@@ -1,4 +1,4 @@
-/** Fuzzes the input from a peer or an impostor. A call must never throw, since an exception would end the node's thread. */
+/** Fuzzes the input from a peer or an impostor. A `PeerCall` must never throw, since an exception would end the node's thread. */
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../src/lib/crc32.ts';
@@ -92,6 +92,7 @@ describe('PeerCall', () => {
       // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }
+    // Each round sends three batches. The fuzzing is useful only if some are accepted and some are rejected.
     expect(acceptedCount).toBeGreaterThan(rounds / 2);
     expect(acceptedCount).toBeLessThan(2.5 * rounds);
   });

@@ -9,12 +9,12 @@ import { Secret } from '../../src/net/secret.ts';
 import { describeTransport, eventually, readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, openRig } from './test-node.ts';
+import { HOST, TestNode, createTransportFixture } from './test-node.ts';
 
 const SECRET = new Uint8Array(32).fill(7);
 const OTHER_SECRET = new Uint8Array(32).fill(8);
 
-describeTransport('SocketTransport with a secret', () => openRig(SECRET));
+describeTransport('SocketTransport with a secret', () => createTransportFixture(SECRET));
 
 const cleanups: (() => Promise<unknown>)[] = [];
 
@@ -94,6 +94,7 @@ describe('a secret', () => {
     const recording = await recordTraffic(callee, port);
     expect(recording.includes('oxide-kv-peer')).toBe(false);
     await sendAndClose(port, recording);
+    // The only accepted connection is the recorded one.
     expect(callee.connectedPeers).toEqual([2]);
     expect(callee.authFailures).toEqual(['another secret']);
   });
@@ -105,6 +106,7 @@ describe('a secret', () => {
     const silentSockets = Array.from({ length: 200 }, (_, i) => {
       const socket = connect({ host: HOST, port });
       socket.on('error', () => socket.destroy());
+      // These bytes are the beginning of a TLS ClientHello.
       if (i % 2 === 0) socket.write(Uint8Array.of(0x16, 3, 1, 0, 100, 1));
       return socket;
     });
@@ -129,6 +131,7 @@ describe('a secret', () => {
       await sendAndClose(port, bytes.subarray(0, random.int(1, bytes.length)));
     }
     expect(callee.connectedPeers).toEqual([2]);
+    // A valid node can still connect.
     await recordTraffic(callee, port);
   });
 });

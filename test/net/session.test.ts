@@ -1,5 +1,6 @@
 /**
- * Tests the sequence numbers of a session, which ascend, are acknowledged in order, and never run far ahead of the oldest write.
+ * Tests the sequence numbers of a session, which ascend, are acknowledged in order, and never run far ahead of the oldest pending
+ * write.
  */
 import { expect, test } from 'vitest';
 import { Session } from '../../src/net/session.ts';

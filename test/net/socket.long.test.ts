@@ -19,7 +19,7 @@ import {
 import { LinkProxy } from '../live/proxy.ts';
 import { PREFACE, buildFrame, buildSettings } from '../support/http2-frames.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { HOST, TestNode, UNKNOWN_NODE_ID, createLocalPeer, openRig } from './test-node.ts';
+import { HOST, TestNode, UNKNOWN_NODE_ID, createLocalPeer, createTransportFixture } from './test-node.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 
@@ -27,7 +27,7 @@ afterEach(async () => {
   await Promise.all(cleanups.splice(0).map((close) => close()));
 });
 
-describeTransport('SocketTransport', () => openRig());
+describeTransport('SocketTransport', () => createTransportFixture());
 
 /** Encodes the first frames of one end of a connection, with these header fields. */
 function encodeOpeningFrames(fields: Readonly<Record<string, string>>): Uint8Array {
@@ -41,9 +41,9 @@ function encodeCall(text: string, path = '/oxide_kv.Peers/Stream'): Uint8Array {
   return concatBytes([PREFACE, encodeOpeningFrames(headers)]);
 }
 
-/** Encodes the handshake of a node. `protocol` defaults to that of this version. */
-function encodeHandshake(id: number | string, run: number = 5, protocol: number = 6): Uint8Array {
-  return encodeCall(`${protocol} ${id} ${run} 0.9.0`);
+/** Encodes the handshake of a node. `runId` identifies its process, and `protocol` defaults to the current protocol version. */
+function encodeHandshake(id: number | string, runId: number = 5, protocol: number = 6): Uint8Array {
+  return encodeCall(`${protocol} ${id} ${runId} 0.9.0`);
 }
 
 /** Encodes a message as it is sent over the wire. */
@@ -112,6 +112,7 @@ describe('SocketTransport with untrusted connections', () => {
   const badChecksumMessage = encodeBatch([createNumberedEnvelope(8)]).slice();
   badChecksumMessage[7] = (badChecksumMessage[7] ?? 0) ^ 1;
 
+  // The last column lists the numbers of the envelopes that are accepted before the connection closes. A hello counts as -1.
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
     ['a call to another method', [encodeCall('4 2 5 0.9.0', '/etcdserverpb.KV/Put'), VALID_MESSAGE], []],
@@ -139,6 +140,7 @@ describe('SocketTransport with untrusted connections', () => {
       [
         HANDSHAKE,
         VALID_MESSAGE,
+        // The bytes 9 to 14 are the gRPC length prefix, without the HTTP/2 frame header before it.
         buildFrame(FrameType.data, 0, 1, concatBytes([encodeLengthPrefix(8).subarray(9, 14), encodeUtf8('no frame')])),
         VALID_MESSAGE,
       ],
@@ -182,6 +184,7 @@ describe('SocketTransport with untrusted connections', () => {
     // The newest connections can still send their handshake.
     silentSockets.at(-1)?.write(concatBytes([encodeHandshake(7), VALID_MESSAGE]));
     await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2, 7]));
+    // At most 32 connections without a handshake stay open.
     await eventually(() => expect(silentSockets.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160));
   });
 
@@ -213,6 +216,7 @@ describe('SocketTransport with untrusted connections', () => {
     // The first process sends no messages, but responds to pings.
     const first = await connectAsNode(port, 2);
     await eventually(() => expect(first.received).toHaveLength(1));
+    // The second process has the same node id, but another run id.
     const second = await connectAsNode(port, 2, 6);
     const closed = once(second.call.socket, 'close');
     second.call.send([createNumberedEnvelope(7)]);
@@ -224,7 +228,7 @@ describe('SocketTransport with untrusted connections', () => {
     expect(first.call.socket.destroyed).toBe(false);
   });
 
-  test('a rejected process does not lock out another with the same node id', async () => {
+  test('a process whose hello was not accepted does not lock out another process with the same node id', async () => {
     const { node, port } = await startLoneNode();
     const first = await connectAsNode(port, UNKNOWN_NODE_ID);
     const closed = once(first.call.socket, 'close');
@@ -246,10 +250,11 @@ describe('SocketTransport with untrusted connections', () => {
     const startedMs = performance.now();
     first.destroy();
     await eventually(() => expect(node.connectedPeers).toEqual([2, 2]));
+    // The node does not wait for the ping timeout of one second.
     expect(performance.now() - startedMs).toBeLessThan(800);
   });
 
-  test('a node whose earlier process is silent replaces it after a timeout', async () => {
+  test('a restarted node replaces its earlier process after a timeout, if that process does not respond to pings', async () => {
     const { node, port } = await startLoneNode();
     const first = await openSocket(port);
     const closed = once(first, 'close');
@@ -262,7 +267,7 @@ describe('SocketTransport with untrusted connections', () => {
     await eventually(() => expect(node.received).toHaveLength(1));
   });
 
-  test('keeps the connections of all peers, and a bounded number of others', async () => {
+  test('keeps the connections of all peers, and at most 16 connections of other nodes', async () => {
     const { node, port } = await startLoneNode();
     const peerSocket = await openSocket(port);
     peerSocket.write(HANDSHAKE);
@@ -309,7 +314,7 @@ describe('SocketTransport', () => {
     expect(peer.connectedPeers).toContain(1);
   });
 
-  test('reports a disconnected peer once, and reports nothing when it closes itself', async () => {
+  test('reports a disconnected peer once, and reports no disconnection when the transport itself is closed', async () => {
     const { node, port, peerPort } = await startLoneNode();
     const peer = await TestNode.open(2, peerPort, { id: 1, port });
     await eventually(() => expect(peer.connectedPeers).toContain(1));
@@ -356,20 +361,20 @@ describe('SocketTransport', () => {
     await eventually(() => expect(second.connectedPeers).toEqual([1]));
   });
 
-  test('tries a peer’s alternative address until the peer is found at its main one', async () => {
+  test('tries a peer’s fallback address until the peer is found at its main address', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
     cleanups.push(() => first.transport.close());
-    const peerAtAlternative = await TestNode.open(2, ports[2], undefined);
+    const peerAtFallback = await TestNode.open(2, ports[2], undefined);
     first.transport.setPeers([{ ...createLocalPeer(2, ports[1]), fallbackAddress: { host: HOST, port: ports[2] } }]);
-    await eventually(() => expect(peerAtAlternative.connectedPeers).toEqual([1]));
-    await peerAtAlternative.transport.close();
+    await eventually(() => expect(peerAtFallback.connectedPeers).toEqual([1]));
+    await peerAtFallback.transport.close();
     const peerAtMain = await TestNode.open(2, ports[1], undefined);
     cleanups.push(() => peerAtMain.transport.close());
     await eventually(() => expect(peerAtMain.connectedPeers).toEqual([1]));
   });
 
-  test('responds to a peer that has moved on that peer’s own connection', async () => {
+  test('reaches a peer that has moved through the connection that the peer has opened', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     cleanups.push(() => first.transport.close());
@@ -384,7 +389,7 @@ describe('SocketTransport', () => {
     expect(first.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
-  test('sends large messages on the peer’s connection when its own is permanently gone', async () => {
+  test('sends large messages on the incoming connection from a peer when the outgoing one is permanently gone', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
     const linkProxy = await LinkProxy.listen(ports[1], new Random('link'));
     const first = await TestNode.open(1, ports[0], { id: 2, port: linkProxy.port }, { shouldSendHello: true });
@@ -479,7 +484,7 @@ describe('SocketTransport', () => {
     await eventually(() => expect(third.connectedPeers).toEqual([1]));
     third.transport.send(1, [createNumberedEnvelope(1)]);
     await eventually(() => {
-      // Node 1 has closed the connection.
+      // Node 1 expects node 2 at this address, so it closes the connection and dials again.
       third.transport.send(1, [createNumberedEnvelope(1)]);
       expect(third.connectedPeers.length).toBeGreaterThan(1);
     });
@@ -507,7 +512,7 @@ describe('SocketTransport', () => {
     expect(getReceivedNumbers()).toEqual(batch.map(readEnvelopeNumber));
   });
 
-  test('delivers everything that accompanies a hello, and no large message before it', async () => {
+  test('drops a large message that is sent before a hello, but delivers a whole batch that contains a hello', async () => {
     const port = await findFreePorts(1);
     const callee = await TestNode.open(2, port, undefined);
     const caller = await TestNode.open(1, await findFreePorts(1), { id: 2, port });
@@ -558,6 +563,7 @@ describe('SocketTransport', () => {
     ];
     for (let i = 0; i < 60; i++) node.transport.send(2, batch); // 180 MiB
     for (const { socket } of calls) socket.resume();
+    // The transport queues at most 64 MiB for a peer, and drops the rest.
     await eventually(() => expect(receivedBytes).toBeGreaterThan(60 * 1_048_576));
     let previousBytes = -1;
     await eventually(() => {

@@ -95,12 +95,13 @@ export class TestNode {
   }
 }
 
+/** The fixture sends hellos as probes, to find out whether a connection is up. */
 function isProbe({ envelope }: { readonly envelope: Envelope }): boolean {
   return envelope.kind === 'hello';
 }
 
 /** Starts two nodes and connects them. */
-export async function openRig(secret?: Uint8Array): Promise<TransportFixture> {
+export async function createTransportFixture(secret?: Uint8Array): Promise<TransportFixture> {
   const ports = { 1: await findFreePorts(1), 2: await findFreePorts(1) };
   const open = (id: 1 | 2): Promise<TestNode> => {
     const peer = id === 1 ? 2 : 1;
@@ -114,7 +115,7 @@ export async function openRig(secret?: Uint8Array): Promise<TransportFixture> {
       nodes[2].transport.send(1, [HELLO]);
       expect([nodes[1].received.some(isProbe), nodes[2].received.some(isProbe)]).toEqual([true, true]);
     });
-    // The final probes arrive after all earlier ones.
+    // Envelope 0 marks the end of the probes. Once it has arrived, no probe is still in flight.
     for (const [from, to] of [
       [1, 2],
       [2, 1],

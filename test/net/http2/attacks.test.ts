@@ -23,7 +23,7 @@ const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 const BATCH_SIZE = 50;
 
 /**
- * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and its error code.
+ * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and the GOAWAY code.
  */
 function flood(
   conversation: Conversation,
@@ -38,7 +38,7 @@ function flood(
   return [countMax, undefined];
 }
 
-describe('a flood closes the connection:', () => {
+describe('a flood of frames', () => {
   test.each<[string, number, (i: number) => Buffer]>([
     ['pings (CVE-2019-9512)', 10_000, () => ping],
     ['settings (CVE-2019-9515)', 100, () => buildSettings()],
@@ -52,7 +52,7 @@ describe('a flood closes the connection:', () => {
       (i) =>
         Buffer.concat([buildHeaders(3 + 2 * i), buildFrame(FrameType.resetStream, 0, 3 + 2 * i, uint32(cancelled))]),
     ],
-  ])('%s', (_name, budget, createFrame) => {
+  ])('closes the connection: %s', (_name, budget, createFrame) => {
     const startMs = performance.now();
     const conversation = openConversation();
     conversation.send(buildHeaders(1));
@@ -64,7 +64,7 @@ describe('a flood closes the connection:', () => {
     expect(conversation.events).toContain('1 close');
   });
 
-  test('unless it only cancels calls that already have a response, such as watches', () => {
+  test('does not close the connection if it only cancels calls that already have a response, such as watches', () => {
     const conversation = openConversation();
     const ids = Array.from({ length: 10_000 }, (_, i) => 1 + 2 * i);
     conversation.send(...ids.map((id) => buildHeaders(id)));
@@ -74,7 +74,7 @@ describe('a flood closes the connection:', () => {
     expect(conversation.events.at(-1)).toBe('19999 close');
   });
 
-  test('unless its frames accompany responses, each of which adds to the budget', () => {
+  test('does not close the connection if responses are sent meanwhile, since each response adds to the frame budget', () => {
     const conversation = openConversation();
     const [, code] = flood(conversation, 8000, (i) => {
       if (i % BATCH_SIZE === 0) for (const stream of conversation.streams.values()) stream.end(RESPONSE);
@@ -95,7 +95,7 @@ describe('work that is started and then abandoned', () => {
     expect(findGoAwayCode(openConversation().send(buildHeaders(1, endStream), invalidFrame))).toBeDefined();
   });
 
-  test('is also counted when a request is malformed', () => {
+  test('also counts towards the limit of resets when a request is malformed', () => {
     const [, code] = flood(openConversation(), 50_000, (i) => buildHeaders(1 + 2 * i, endStream, []));
     expect(code).toBe(enhanceYourCalm);
   });
@@ -107,6 +107,7 @@ describe('header fields', () => {
     conversation.send(buildFrame(FrameType.headers, 0, 1, encodeFields(REQUEST)));
     const field = encodeFields([{ name: 'a', value: 'x'.repeat(1000) }]);
     const [count, code] = flood(conversation, 1000, () => buildFrame(FrameType.continuation, 0, 1, field));
+    // The second batch exceeds the limit of 64 KiB of header fields.
     expect([count, code]).toEqual([2 * BATCH_SIZE, enhanceYourCalm]);
   });
 
@@ -169,6 +170,7 @@ describe('a client that reads nothing', () => {
 
 test('streams above the limit get REFUSED_STREAM, so that a client may retry', () => {
   const conversation = openConversation();
+  // The limit is 10,000 open streams.
   conversation.send(...Array.from({ length: 10_000 }, (_, i) => buildHeaders(1 + 2 * i)));
   expect(conversation.send(buildHeaders(20_001))).toMatchObject([
     { type: FrameType.resetStream, payload: uint32(refusedStream) },

@@ -1,4 +1,4 @@
-/** Fuzzes the input of an HTTP/2 connection. It must never throw, since an exception would end the node's thread. */
+/** Fuzzes the input of an HTTP/2 connection. The connection must never throw, since an exception would end the node's thread. */
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { assert } from '../../../src/lib/assert.ts';
@@ -103,6 +103,7 @@ test.each(['server', 'client'] as const)(
       // Deferred callbacks must get a chance to run too.
       if (round % 100 === 0) await new Promise((resolve) => void setImmediate(resolve));
     }
+    // The fuzzing is useful only if some connections are closed and some survive.
     expect(endedCount).toBeGreaterThan(rounds / 5);
     expect(endedCount).toBeLessThan(0.95 * rounds);
   },

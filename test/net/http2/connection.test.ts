@@ -149,7 +149,7 @@ function createGrpcClient(): Client {
   return client;
 }
 
-/** Calls a method with one message, which is sent as it is. */
+/** Makes a unary gRPC call, and sends `message` without serializing it. */
 function callUnary(
   client: Client,
   message: Buffer,
@@ -295,6 +295,7 @@ describe('our own client', () => {
     const { stream, getReceivedBytes } = await pausedStream;
     handleStream = echo;
     for (let i = 0; i < 10; i++) expect(await sendRequest(client, Buffer.alloc(1_000_000))).toContain('1000000 bytes');
+    // The paused stream has received exactly one flow-control window of 4 MiB.
     expect(getReceivedBytes()).toBe(4_194_304);
     stream.resume();
     expect(await slowResponse).toEqual([OK_HEADERS[0], '0 bytes', 'closed']);

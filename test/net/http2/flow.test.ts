@@ -37,8 +37,8 @@ function createSocketPair(random: Random): readonly [Duplex, Duplex] {
 }
 
 /**
- * Creates a listener that pauses at random. `shouldRead` tells whether to keep reading, and `respond` is called at the end of the
- * input.
+ * Creates a listener that pauses its stream at random. It cancels the stream if `shouldRead` returns false, and calls `respond`
+ * at the end of the input.
  */
 function createPausingReader(
   random: Random,
@@ -116,5 +116,6 @@ test('discarded data and padding do not exhaust the connection’s window', () =
     for (const { type, stream, payload } of conversation.send(paddedFrame))
       if (type === FrameType.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
   }
+  // The server may hold back at most half of the connection's window of 16 MiB.
   expect(sentBytes - creditBytes).toBeLessThanOrEqual(8_388_608);
 });

@@ -25,8 +25,8 @@ const windowUpdate = (stream: number, bytes: number): Buffer =>
   buildFrame(FrameType.windowUpdate, 0, stream, uint32(bytes));
 const PSEUDO_HEADER_NAMES = REQUEST.map(({ name }) => name);
 
-/** Encodes a request with unusual header fields. */
-function encodeUnusualRequest(...fields: readonly HeaderField[]): Buffer {
+/** Encodes a valid request with additional header fields. */
+function encodeRequestWithFields(...fields: readonly HeaderField[]): Buffer {
   return buildHeaders(1, endStream, [...REQUEST, ...fields]);
 }
 
@@ -185,8 +185,8 @@ describe('ends the connection after', () => {
       [buildHeaders(1), buildHeaders(1, endStream, [{ name: ':path', value: '/' }])],
       protocol,
     ],
-    ['§8.2.1 an uppercase header name', [encodeUnusualRequest({ name: 'Abc', value: '' })], protocol],
-    ['§8.2.1 a line break in a value', [encodeUnusualRequest({ name: 'a', value: 'b\r\nc: d' })], protocol],
+    ['§8.2.1 an uppercase header name', [encodeRequestWithFields({ name: 'Abc', value: '' })], protocol],
+    ['§8.2.1 a line break in a value', [encodeRequestWithFields({ name: 'a', value: 'b\r\nc: d' })], protocol],
     [
       'RFC 7541 §2.3.3 an index beyond both tables',
       [buildFrame(FrameType.headers, endHeaders, 1, Buffer.of(0xff, 0))],
@@ -231,12 +231,12 @@ test.each(['http://127.0.0.1:2379', '#initially=[127.0.0.1:2379]', 'a b', ''])(
   'any authority is accepted, since etcd’s clients send arbitrary ones: %j',
   (value) => {
     const conversation = openConversation();
-    expect(conversation.send(encodeUnusualRequest({ name: ':authority', value }))).toEqual([]);
+    expect(conversation.send(encodeRequestWithFields({ name: ':authority', value }))).toEqual([]);
     expect(conversation.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   },
 );
 
-test('§5.1 frames that a client sends after its response are ignored', () => {
+test('§5.1 frames that a client sends on a stream after the response has ended are ignored', () => {
   const conversation = openConversation();
   conversation.send(buildHeaders(1));
   conversation.streams.get(1)?.end();
@@ -281,6 +281,7 @@ test('§6.9 data waits for the window, even one that has shrunk below zero', () 
   const stream = conversation.streams.get(1);
   stream?.write(toBuffer('abcdefghijkl'));
   stream?.end();
+  // Returns the payloads of the DATA frames that the server sends, joined by "|". A "." marks the end of the stream.
   const sendAndReadData = (...parts: readonly Buffer[]): string =>
     conversation
       .send(...parts)
@@ -326,6 +327,7 @@ test('RFC 7541 §4.2 a smaller table size is acknowledged at the start of the ne
     buildHeaders(3, endStream),
   );
   for (const id of [1, 3]) conversation.streams.get(id)?.end(encodeFields([{ name: ':status', value: '200' }]));
+  // 0x20 sets the size of the dynamic table to 0, and 0x88 is ":status: 200".
   expect(conversation.read().map(({ payload }) => [...payload])).toEqual([[0x20, 0x88], [0x88]]);
 });
 
@@ -370,6 +372,8 @@ test('a large response is sent in pieces, interleaved with other responses', asy
     await new Promise((resolve) => void setImmediate(resolve));
   }
   expect(Math.max(...bytesPerTurn)).toBeLessThan(300_000);
+  // The total is the first 5 MB, two further writes of 1 MB, and the small response.
   expect(bytesPerTurn.reduce((sum, bytes) => sum + bytes)).toBe(7_000_010);
+  // The small response is sent in the second turn that has any output.
   expect(bytesPerTurn.slice(0, turnsUntilSmallResponse).filter((bytes) => bytes > 0)).toHaveLength(2);
 });

@@ -85,12 +85,15 @@ describe('FieldReader', () => {
 
   test('empties the table when its size is 0, or when a field is larger than the table', () => {
     const reader = new FieldReader();
+    // This adds the field "a: b" to the dynamic table, whose newest entry has the index 62.
     const indexedLiteral = Buffer.from([0x40, 1, 97, 1, 98]);
     const oversizedLiteral = Buffer.concat([Buffer.from([0x40, 1, 97, 0x7f, 0xa1, 0x1f]), Buffer.alloc(4128, 'x')]);
     const newestEntryRef = Buffer.of(0x80 | 62);
     expect(formatFields(reader.read(Buffer.concat([indexedLiteral, newestEntryRef])))).toEqual(['a: b', 'a: b']);
+    // 0x20 sets the size of the table to 0.
     expect(reader.read(Buffer.of(0x20))).toEqual([]);
     expect(() => reader.read(newestEntryRef)).toThrow('Index is in neither the static nor the dynamic table');
+    // The first three bytes set the size back to 4,096.
     reader.read(Buffer.concat([Buffer.of(0x3f, 0xe1, 0x1f), indexedLiteral]));
     expect(reader.read(oversizedLiteral)).toHaveLength(1);
     expect(() => reader.read(newestEntryRef)).toThrow(Http2Error);
@@ -191,6 +194,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
       reader = new FieldReader();
     }
   }
+  // The fuzzing is useful only if some blocks are rejected and some are accepted.
   expect(rejectedCount).toBeGreaterThan(rounds / 5);
   expect(rejectedCount).toBeLessThan(0.95 * rounds);
 }, 60_000);
