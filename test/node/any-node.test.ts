@@ -1,4 +1,7 @@
-/** Checks that a follower gives its clients responses that are as prompt, as fresh and as certain as those of the leader. */
+/**
+ * Checks that a follower responds to its clients as promptly as the leader, with equally fresh data and equally definite
+ * outcomes.
+ */
 import { describe, expect, test } from 'vitest';
 import type { CommandSession } from '../../src/kv/command.ts';
 import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
@@ -166,6 +169,7 @@ function getErrorCodeOrKind(reply: Reply | undefined): string | undefined {
 test('writes succeed even if their responses together exceed what one session can keep', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 1 });
   const node = (network.runUntilElected().id % 3) + 1;
+  // Each compare-and-swap fails, and its response contains the current value of 1 MB.
   network.submitAndWait(node, createWriteRequest(createPut('k', 'v'.repeat(1_000_000))));
   const swap = createWriteRequest(createCas('k', 'w', 'x'));
   const swaps = Array.from({ length: 20 }, () => network.submit(node, swap, { forward: true, repeat: true }));
@@ -209,7 +213,7 @@ class Writer {
   }
 
   /**
-   * Records the response to the pending write, if it has arrived, and starts the next write. Call this after each turn of a node.
+   * If the response to the pending write has arrived, records it and starts the next write. Call this after each turn of a node.
    */
   poll(): void {
     const { outcome } = this.#pendingWrite;

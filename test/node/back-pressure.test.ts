@@ -14,7 +14,10 @@ const GET = createGetRequest('k');
 const SELF: LeaderHint = { id: 1, client: 'here' };
 const OTHER_LEADER: LeaderHint = { id: 2, client: 'there' };
 
-/** Creates back-pressure that has measured `bytesPerMs` for a long time, and is now asked to slow writes down. */
+/**
+ * Creates a `BackPressure` that has measured a write rate of `bytesPerMs` for a minute, and whose engine now reports
+ * `pressurePercent`.
+ */
 function createBackPressure(pressurePercent: number, bytesPerMs = 10_000): BackPressure {
   const backPressure = new BackPressure(0);
   for (let nowMs = 1; nowMs <= 60_000; nowMs++) {
@@ -40,10 +43,11 @@ function measureAdmittedRate(backPressure: BackPressure, pressurePercent: number
   return bytes / 10_000;
 }
 
-/** Creates back-pressure that admits no write before 50 ms. */
+/** Creates a `BackPressure` that admits no write until the time 50 ms. */
 function createPausedBackPressure(): BackPressure {
   const backPressure = new BackPressure(0);
   backPressure.update(0, 50);
+  // Half of the minimum rate is 512 bytes per millisecond, so this write uses up the budget of 50 ms.
   backPressure.recordAdmitted(50 * 512);
   expect([backPressure.state, backPressure.opensAtMs]).toEqual(['paused', 50]);
   return backPressure;
@@ -61,7 +65,7 @@ describe('BackPressure', () => {
     [50, 5000],
     [80, 2000],
     [99, 100],
-  ])('at %i percent of pressure, admits %i of 10,000 bytes', (percent, expected) => {
+  ])('at %i percent of pressure, admits %i of the earlier 10,000 bytes per millisecond', (percent, expected) => {
     const rate = measureAdmittedRate(createBackPressure(percent), percent);
     expect(rate / expected).toBeGreaterThan(0.95);
     expect(rate / expected).toBeLessThan(1.05);
@@ -87,6 +91,7 @@ describe('BackPressure', () => {
 
   test('assumes at least a megabyte per second if the rate is unknown', () => {
     const backPressure = createBackPressure(50, 0);
+    // The pressure of 50 percent halves the assumed 1,024 bytes per millisecond.
     expect(measureAdmittedRate(backPressure, 50)).toBeCloseTo(512, -2);
   });
 
@@ -103,12 +108,13 @@ describe('BackPressure', () => {
       backPressure.update(nowMs, 80);
       for (; backPressure.state === 'open'; bytes += 1000) backPressure.recordAdmitted(1000);
     }
+    // Over these 10,000 ms, a fifth of the original rate is admitted, which is 2,000 bytes per millisecond.
     expect(bytes / 10_000 / 2000).toBeGreaterThan(0.95);
     expect(bytes / 10_000 / 2000).toBeLessThan(1.05);
   });
 });
 
-describe('Requests under back-pressure', () => {
+describe('RequestTracker under back-pressure', () => {
   test('rejects writes with a definite error while the engine is stalled, and still serves reads', () => {
     const fixture = new RequestFixture();
     fixture.submit(SET);
@@ -189,6 +195,7 @@ describe('a node whose engine falls behind', () => {
     const replies = Array.from({ length: 500 }, () => solo.submit(write));
     const countCompleted = (): number => replies.filter(([reply]) => reply?.kind === 'done').length;
     for (let nowMs = 0; nowMs < 800; nowMs += 2) solo.runTurns(2);
+    // In 800 ms, that rate admits about 200 writes of 10,000 bytes.
     expect(countCompleted()).toBeGreaterThan(150);
     expect(countCompleted()).toBeLessThan(230);
     const readReplies = solo.submit(GET);

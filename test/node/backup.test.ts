@@ -66,7 +66,7 @@ function readBackup(backup: Backup, betweenSteps: () => void = () => undefined):
   return new BoltReader({ size: () => file.length, read: view }, 'backup');
 }
 
-/** Computes the hash as etcd does. Of the versions up to the compacted revision, only the newest one of a key counts. */
+/** Computes the hash as etcd does. Up to the compacted revision, it skips every version that is not the newest one of its key. */
 function computeHash(file: BoltReader, compactedRevision: number): number {
   const newestRevisions = new Map(
     Array.from(file.readBucket('key'), decodeVersionRow).map(({ key, revision }) => [key, revision]),
@@ -117,9 +117,10 @@ describe.each(STORES)('a backup of $kind', (storage) => {
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
-    // etcd forgets leases with negative ids, so the lease of a single key gets another id.
+    // This is the lease of the key with a TTL. Its id is negative, and etcd drops such leases, so the backup gives it another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
     const meta = new Map(Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]));
+    // etcd encodes a revision as eight bytes, an underscore, and eight bytes of sub-revision. The byte 120 is "x".
     const encodedRevision120 = '\0\0\0\0\0\0\0x_\0\0\0\0\0\0\0\0';
     expect(Object.fromEntries(meta)).toMatchObject({
       confState: '{"voters":[1],"learners":[],"auto_leave":false}',

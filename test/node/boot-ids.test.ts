@@ -21,6 +21,7 @@ describe('BootIds', () => {
       expect(new BootIds(fs, 'data', run).all.at(-1)).toMatchObject({ age: 0, run });
       fs = fs.crash(new Random(run), 'worst');
     }
+    // A boot id is stored as the name of a file: life.GENERATION.AGE.RUN.
     expect(fs.list('data')).toEqual(['life.1.0.30', 'life.2.0.20', 'life.3.0.10']);
     expect(readBootIds(fs, 'data').map(({ generation }) => generation)).toEqual([1, 2, 3]);
   });
@@ -41,19 +42,19 @@ describe('BootIds', () => {
     expect(readBootIds(fs, 'data').map(({ run }) => run)).toEqual([2, 3]);
   });
 
-  test('increments the age of the boot id every five minutes, but only while the log grows', () => {
+  test('increments the age counter of the boot id every five minutes, but only while the log grows', () => {
     const fs = createDisk();
     const bootIds = new BootIds(fs, 'data', 7);
-    const ageIfDue = (nowMs: number, lastIndex: number): boolean => {
+    const incrementAgeIfDue = (nowMs: number, lastIndex: number): boolean => {
       const isDue = bootIds.shouldIncrementAge(nowMs, lastIndex);
       if (isDue) bootIds.incrementAge(nowMs, lastIndex);
       return isDue;
     };
-    expect(ageIfDue(0, 10)).toBe(false);
-    expect(ageIfDue(4 * MINUTE_MS, 20)).toBe(false);
-    expect(ageIfDue(5 * MINUTE_MS, 20)).toBe(true);
-    expect(ageIfDue(11 * MINUTE_MS, 20)).toBe(false);
-    expect(ageIfDue(12 * MINUTE_MS, 21)).toBe(true);
+    expect(incrementAgeIfDue(0, 10)).toBe(false);
+    expect(incrementAgeIfDue(4 * MINUTE_MS, 20)).toBe(false);
+    expect(incrementAgeIfDue(5 * MINUTE_MS, 20)).toBe(true);
+    expect(incrementAgeIfDue(11 * MINUTE_MS, 20)).toBe(false);
+    expect(incrementAgeIfDue(12 * MINUTE_MS, 21)).toBe(true);
     expect(bootIds.all).toEqual([{ generation: 1, age: 2, run: 7 }]);
     expect(readBootIds(fs, 'data')).toEqual(bootIds.all);
   });

@@ -11,7 +11,7 @@ test.each([1, 3, 5])('the first of %i initial members leads as soon as a majorit
   expect(network.nowMs).toBeLessThanOrEqual(30);
 });
 
-test('an initial member that reaches no peer waits, and another one leads', () => {
+test('if the first initial member reaches no peer, it stays a follower and another node is elected', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 7, shouldElectAtOnce: true });
   for (const other of [2, 3]) {
     network.link(1, other, { isCut: true });
@@ -51,7 +51,7 @@ function addTwoNodes(network: NodeNetwork): void {
   expect(network.host(3).running.status().raft.config.voters).toEqual([1, 2, 3]);
 }
 
-describe('the only initial member of a cluster that has grown since, after it lost its disk', () => {
+describe('the sole initial member of a grown cluster, after losing its disk,', () => {
   const SOLE_VOTER_WAIT_MS = 3000;
 
   /** Creates a cluster that grew from node 1 to nodes 1, 2 and 3. Node 1 is down, and its data directory is gone. */
@@ -74,7 +74,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     network.runUntilElected();
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
-    // It does not lead after another restart either, when it finds the term of the others on its disk.
+    // Node 1 does not lead after another restart either, when its disk has the term of the other nodes.
     network.crash(1);
     network.start(1);
     expect(becomesLeader(network)).toBe(false);
@@ -94,7 +94,7 @@ describe('the only initial member of a cluster that has grown since, after it lo
     expect(becomesLeader(network)).toBe(true);
     const write = createWriteRequest(createPut('k', 'v'));
     expect(network.submitAndWait(1, write)).toMatchObject({ kind: 'done' });
-    // Its term is now higher than that of the others, so they do not depose it.
+    // Each restart raises the term of node 1. It ends up above the term of the others, so they cannot depose node 1.
     for (let i = 0; i < 5; i++) {
       network.crash(1);
       network.start(1);
@@ -106,14 +106,14 @@ describe('the only initial member of a cluster that has grown since, after it lo
       code: 'unavailable',
       message: expect.stringMatching(/^This node is refused by n2: n1 is on a new data directory/),
     });
-    // It also does not lead in the gap between a new connection and the next rejection.
+    // Node 1 also does not lead between the next connection from node 2 and the rejection that follows.
     network.crash(2);
     network.run(network.nowMs + 1000);
     network.start(2);
     expect(becomesLeader(network)).toBe(false);
   });
 
-  test('stops permanently when it runs on a copy of its directory from when it was alone', () => {
+  test('stops permanently when it runs on a backup of its directory that was made before the cluster grew', () => {
     const network = new NodeNetwork({ nodes: 1, seed: 7, shouldElectAtOnce: true });
     network.runUntilElected();
     network.backUp(1);

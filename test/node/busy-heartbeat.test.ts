@@ -46,7 +46,7 @@ test('a leader that deletes many keys keeps sending heartbeats, and gives its fo
   const envelopesToN2 = sentMessages.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
   expect(envelopesToN2.filter((envelope) => isDeepStrictEqual(envelope, heartbeat)).length).toBeGreaterThan(1);
 
-  // The followers are silent for as long as the leader was busy, and it stays leader.
+  // The deletion took about a second. The leader lets its followers be silent for that long too, before it steps down.
   for (let i = 0; i < 10; i++) solo.runTurns(100);
   expect(solo.node.status().raft.role).toBe('leader');
   for (let i = 0; i < 5; i++) solo.runTurns(100);
@@ -65,6 +65,7 @@ test('a node applies slow entries a few at a time, and handles messages from its
     round: 1,
   });
   solo.node.turn(solo.nowMs);
+  // A turn stops applying after 10 ms, and each entry takes 4 ms.
   expect(solo.node.status().raft).toMatchObject({ commit: 8, applied: 3 });
   solo.runTurns();
   expect(solo.node.status().raft.applied).toBe(8);

@@ -7,11 +7,12 @@ import { createGetRequest, extractValue } from '../support/requests.ts';
 import { SoloNode, createHello } from './solo.ts';
 
 describe('a node after a handshake', () => {
+  // An index of 0 means that the peer knows of no removal.
   test.each([
     [0, true],
     [5, false],
   ])(
-    'votes for another initial member when a peer reports its removal at index %i: %s',
+    'votes for another initial member only if no peer reports that the node was removed (removal index: %i, votes: %s)',
     (receiverMembershipIndex, shouldVote) => {
       const solo = new SoloNode();
       for (const peer of [2, 3]) solo.deliver(peer, { ...createHello(peer), receiverMembershipIndex });
@@ -22,7 +23,7 @@ describe('a node after a handshake', () => {
     },
   );
 
-  test('does not vote for a node whose late hello confirms only an earlier boot', () => {
+  test('does not vote for a peer whose late hello confirms only an earlier boot of this node', () => {
     const solo = new SoloNode();
     const vote = { kind: 'vote', term: 1, isPreVote: false, last: { index: 0, term: 0 } } as const;
     solo.deliver(3, { ...createHello(3), acceptedRunId: solo.node.runId + 1 });

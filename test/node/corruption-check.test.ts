@@ -7,7 +7,7 @@ import type { NodeId } from '../../src/raft/entry.ts';
 
 type HashMessage = Extract<Envelope, { readonly kind: 'corruptionCheck' }>;
 
-/** Fake nodes whose state at each index is a string, which is `right` by default. */
+/** Fake nodes whose state is the string in `states`, combined with their applied index. */
 class Replicas {
   readonly reports: string[] = [];
   readonly corruptNodes: NodeId[] = [];
@@ -42,7 +42,7 @@ class Replicas {
     }
   }
 
-  /** Lets node 1, which acts as the leader, start a check. */
+  /** Lets node 1, which acts as the leader, start a check if one is due. */
   startCheckIfDue(nowMs: number, lastIndex: number): void {
     this.#runOnNode(1, (check) => check.startIfDue(nowMs, lastIndex));
   }
@@ -109,6 +109,7 @@ describe('CorruptionCheck', () => {
     replicas.apply(1, 10);
     replicas.startCheckIfDue(0, 10);
     replicas.apply(1, 12);
+    // The first call is too early, and the second has the same last index as the previous check. Neither starts a check.
     replicas.startCheckIfDue(9000, 12);
     replicas.startCheckIfDue(20_000, 10);
     replicas.deliver();

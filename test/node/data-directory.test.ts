@@ -57,6 +57,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(compactionReplies).toEqual([]);
     expect(extractValue(sendRequest(solo, GET))).toBe('1');
     expect(solo.node.status()).toMatchObject({
+      // The state `short` means that a resource other than disk space is missing.
       storage: 'short',
       problems: [expect.stringContaining('its data directory was deleted or replaced')],
     });
@@ -66,7 +67,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(solo.node.status()).toMatchObject({ storage: 'ok', problems: [] });
   });
 
-  test('does not assume that its directory is back when it has no file descriptor to check', () => {
+  test('does not assume that its directory is back when the check fails for lack of a file descriptor', () => {
     const fs = createDisk();
     const solo = startNode(fs, engine, 1);
     fs.rename('data', 'aside');
@@ -88,7 +89,7 @@ describe.each(['memory', 'lsm'] as const)('a node of engine %s', (engine) => {
     expect(sendRequest(solo, putRequest('3'))).toMatchObject(rejection);
   });
 
-  test('stops when another process has started on its directory, which keeps every acknowledged write', () => {
+  test('stops when another process has started on its directory, and that process has every acknowledged write', () => {
     const fs = createDisk();
     const solo = startNode(fs, engine, 1);
     expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });

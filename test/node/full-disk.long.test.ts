@@ -63,7 +63,7 @@ describe('Node without space for its log', () => {
     expect(restarted.node.status().raft.last).toEqual({ index: 2, term: 1 });
   });
 
-  test('stops permanently if a sync fails in the meantime, whatever the error', () => {
+  test('stops permanently if a sync fails, even with ENOSPC', () => {
     const solo = new SoloNode().completeHandshakes();
     solo.fs.intercept = (call) => (call.kind === 'sync' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     solo.deliverRaft(2, append);
@@ -86,12 +86,13 @@ describe('Node without space for its log', () => {
     expect(solo.node.status()).toMatchObject({ storage: 'ok', raft: { term: 6000 } });
   });
 
-  test('writes the first record of a new segment on the next attempt, if only its header fitted', () => {
+  test('writes the first record of a new segment on the next attempt, if only the segment header fitted', () => {
     const solo = new SoloNode({ segmentBytesMax: 60 }).completeHandshakes();
     const countSegments = (): number => solo.fs.list('data/wal').length;
     solo.deliverRaft(2, append);
     solo.runTurns();
     expect(countSegments()).toBe(1);
+    // The header of a segment has 24 bytes.
     fillDisk(solo.fs, 24);
     const nextAppend = {
       ...append,
@@ -104,6 +105,7 @@ describe('Node without space for its log', () => {
     expect(countSegments()).toBe(2);
     solo.fs.capacityBytes = Infinity;
     expect(withoutHandshakes(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
+    // The type is at offset 8 of the record, which follows the segment header.
     const firstRecordType = solo.fs.peekFile('data/wal/000002.wal')[24 + 8];
     expect(firstRecordType, 'type of the first record').toBe(2);
   });
@@ -287,7 +289,8 @@ describe('Node without space to install a received snapshot', () => {
     for (let failingCall = 1, hasTriedEveryCall = false; !hasTriedEveryCall; failingCall++) {
       const solo = new SoloNode().completeHandshakes();
       let callsUntilFailure = failingCall;
-      // A failed sync would be final.
+      // Syncs are never made to fail, because that would stop the node for good. Only a directory sync may fail, and only with
+      // EMFILE.
       solo.fs.intercept = ({ kind }) =>
         kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --callsUntilFailure === 0
           ? { kind: 'error', errno }
@@ -298,7 +301,7 @@ describe('Node without space to install a received snapshot', () => {
       }
       hasTriedEveryCall = callsUntilFailure > 0;
       solo.fs.intercept = undefined;
-      // The engine has read only part of the snapshot, and a restart reads the rest.
+      // If the call failed while the engine was reading the snapshot, the node must restart to read the rest.
       const { node } = solo.node.mustRestart ? new SoloNode({ fs: solo.fs }) : solo;
       expect(node.status(), `call ${failingCall}`).toMatchObject({ storage: 'ok', snapshotIndex: 30 });
       runCount += 1;
@@ -306,7 +309,7 @@ describe('Node without space to install a received snapshot', () => {
     expect(runCount).toBeGreaterThan(10);
   });
 
-  test('installs the snapshot only once if just the log write after it lacked space', () => {
+  test('installs the snapshot only once if the installation succeeds and the next log write lacks space', () => {
     const solo = createNodeWithSnapshot(({ kind, path }) => kind === 'write' && path.includes('/wal/'));
     expect(solo.node.status()).toMatchObject({ snapshotIndex: 30, raft: { applied: 30 } });
     solo.fs.intercept = undefined;
@@ -316,7 +319,7 @@ describe('Node without space to install a received snapshot', () => {
     expect(new SoloNode({ fs: solo.fs, seed: 2 }).node.status().raft.first).toBe(31);
   });
 
-  test('stops permanently if the directory cannot be synced, whatever the error', () => {
+  test('stops permanently if the directory cannot be synced, even with ENOSPC', () => {
     const network = createWaitingCluster({ kind: 'memory' });
     const node = network.host(3).running;
     network.host(3).fs.intercept = (call) =>
@@ -358,7 +361,7 @@ describe('a restart on a full disk', () => {
 });
 
 /** Writes 2 kB after a pause, which lets background work proceed. */
-function overwrite(network: NodeNetwork, i: number, key: string): Reply {
+function writeAfterPause(network: NodeNetwork, i: number, key: string): Reply {
   network.run(network.nowMs + 20);
   const value = String(i).padEnd(2000);
   return network.submitAndWait(network.leader?.id ?? 1, createWriteRequest(createPut(key, value)));
@@ -379,7 +382,7 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     const { fs, running } = network.host(1);
     fs.capacityBytes = 400_000;
     for (let i = 0; i < 1000; i++)
-      expect(overwrite(network, i, `k${i % 5}`), `write ${i}`).toMatchObject({ kind: 'done' });
+      expect(writeAfterPause(network, i, `k${i % 5}`), `write ${i}`).toMatchObject({ kind: 'done' });
     expect(running.status()).toMatchObject({ storage: 'ok', keys: 5 });
     expect(running.status().freeBytes).toBeGreaterThan(100_000);
     expect(running.status().problems).toEqual([
@@ -392,8 +395,8 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     network.runUntilElected();
     for (const { fs } of network.hosts) fs.capacityBytes = 400_000;
     let writeCount = 0;
-    let reply = overwrite(network, writeCount, 'k0');
-    for (; reply.kind === 'done'; reply = overwrite(network, writeCount, `k${writeCount}`)) writeCount += 1;
+    let reply = writeAfterPause(network, writeCount, 'k0');
+    for (; reply.kind === 'done'; reply = writeAfterPause(network, writeCount, `k${writeCount}`)) writeCount += 1;
     expect(reply).toMatchObject({ kind: 'error', code: 'storage_full' });
     expect(writeCount).toBeGreaterThan(40);
     expect(network.hosts.flatMap(({ running }) => running.status().problems)).toContainEqual(
@@ -407,6 +410,6 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
         kind: 'done',
       });
     network.run(network.nowMs + 5000);
-    for (let i = 0; i < 20; i++) expect(overwrite(network, i, 'k').kind).toBe('done');
+    for (let i = 0; i < 20; i++) expect(writeAfterPause(network, i, 'k').kind).toBe('done');
   });
 });

@@ -42,7 +42,7 @@ function openHandshakes(
   return handshakes;
 }
 
-/** Returns the configuration after some changes, each committed before the next. */
+/** Returns the configuration after some changes, each committed before the next. Each change is paired with its log index. */
 function applyChanges(changes: readonly (readonly [number, MemberChange])[]): Config {
   let config = INITIAL_CONFIG;
   for (const [index, change] of changes) {
@@ -61,7 +61,7 @@ function remove(node: number): MemberChange {
   return { kind: 'remove', node };
 }
 
-/** Creates the boot ids of a directory whose starts generated these random numbers. */
+/** Creates the boot ids of a directory that was started once with each of these run ids. */
 function createBootIds(...runs: readonly number[]): readonly BootId[] {
   return runs.map((run, i) => ({ generation: i + 1, age: 0, run }));
 }
@@ -97,7 +97,7 @@ describe('an initial member that lost its disk', () => {
     ).toBeUndefined();
   });
 
-  test('is told that it was removed, and when it was added again', () => {
+  test('is told the log index at which it was removed or added again', () => {
     const handshakes = openHandshakes(createDurableDisk());
     expect(handshakes.createHello(2, '').receiverMembershipIndex).toBe(0);
     const removedConfig = applyChanges([[5, remove(2)]]);
@@ -138,6 +138,7 @@ describe('Handshakes', () => {
     expect(getRejectReason(handshakes, 2, firstHello)).toBeUndefined();
     expect(handshakes.isAccepted(2)).toBe(true);
     expect(handshakes.getHello(2)?.client).toBe('there:2');
+    // The run id of the peer is 7, and that of this node is 5.
     expect(handshakes.createHello(2, '')).toMatchObject({ acceptedRunId: 7, isConfirmed: false });
     expect(handshakes.takeDuePeers(1000)).toEqual([2, 3]);
     expect(getRejectReason(handshakes, 2, { ...firstHello, acceptedRunId: 5 })).toBeUndefined();
@@ -165,7 +166,7 @@ describe('Handshakes', () => {
     expect(handshakes.getConnectionNumber(2)).not.toBe(previousNumber);
   });
 
-  test('logs the reason for a rejection once, however often the node connects', () => {
+  test('marks the reason for a rejection as new only once, however often the peer connects', () => {
     const handshakes = openHandshakes(createDurableDisk());
     const isNewFlags = [1, 2, 3].map((attempt) => {
       handshakes.onConnected(2);
@@ -230,7 +231,7 @@ describe('Handshakes', () => {
     const handshakes = openHandshakes(fs);
     for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
       expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
-    // The copy was made during the second boot.
+    // The copy was made during the second boot, whose run id is 4. It is then started zero, one or five times.
     for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
       for (const instance of [handshakes, openHandshakes(fs.copy())]) {
         instance.onConnected(2);
@@ -250,7 +251,7 @@ describe('Handshakes', () => {
     expect(handshakes.listProblems(0)).toEqual([]);
   });
 
-  test('rejects a copy of a directory whose boot id has aged since the copy was made', () => {
+  test('rejects a copy of a directory whose boot id has a lower age counter than this node has seen', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, { ...createHello(2), bootIds: [{ generation: 1, age: 3, run: 7 }] });
     handshakes.onConnected(2);
@@ -288,7 +289,7 @@ describe('Handshakes', () => {
     ).toBeDefined();
   });
 
-  test('temporarily reports a second process that uses the id of a running node', () => {
+  test('reports a second process that uses the id of a running node, and forgets it after a while', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.handleHello(2, createHello(2));
     expect(handshakes.rejectDuplicate(2, 9, 1000)).toMatchObject({ isNew: true });
@@ -339,6 +340,7 @@ describe('Handshakes', () => {
     },
   );
 
+  // In peers.json, `founders` are the initial members, and `since` is the log index at which a peer was added.
   const peerRecord = { id: 2, since: 0, incarnation: 'x', generation: 1, age: 0, run: 0 };
   test.each([
     { founders: [0], peers: [] },
@@ -478,7 +480,7 @@ describe('Handshakes during membership changes', () => {
     });
   });
 
-  test('tells no node that it is not a member while the configuration may be rolled back', () => {
+  test('does not reject a node as a non-member while the configuration may be rolled back', () => {
     const handshakes = openHandshakes(createDurableDisk());
     // Another leader may have committed a different configuration at the same index.
     handshakes.setConfig(applyChanges([[10, add(5)]]), 10, false);
@@ -499,7 +501,7 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
 
-  test('counts a rejection from a member with a newer configuration, but not from one with an older one', () => {
+  test('counts a rejection from a member with a newer configuration, and ignores it if the configuration is older', () => {
     const rejection = { kind: 'rejection', reason: 'go', configIndex: 5, runId: 5 } as const;
     const nodeBehind = openHandshakes(createDurableDisk(), { index: 4 });
     expect(nodeBehind.recordRejection(2, rejection)).toBe(true);
@@ -538,7 +540,7 @@ describe('Handshakes during membership changes', () => {
     ]);
   });
 
-  test('keeps the initial members of a directory, whatever the options of a later start say', () => {
+  test('keeps the initial members of a directory, even if a later start passes other voters', () => {
     const fs = createDurableDisk();
     openHandshakes(fs);
     expect(openHandshakes(crashWorstCase(fs), { voters: [1, 2, 3, 4] }).initialMembers).toEqual([1, 2, 3]);

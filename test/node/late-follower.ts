@@ -114,7 +114,10 @@ export function degradeLinks(network: NodeNetwork, condition: Parameters<NodeNet
   for (const from of [1, 2, 3]) for (const to of [1, 2, 3]) network.link(from, to, condition);
 }
 
-/** Checks that a snapshot of `keyCount` values of 64 KiB arrives although every tenth frame is lost, and delays no heartbeat. */
+/**
+ * Checks that a snapshot of `keyCount` values of 64 KiB arrives although 10 % of the frames are lost, and that the transfer
+ * delays no heartbeat.
+ */
 export function expectTransferDespiteLosses(keyCount: number): void {
   const { network, observer, totalBytes } = startWithSnapshot({ keyCount, valueBytes: 65_536 });
   degradeLinks(network, { lossChance: 0.1 });

@@ -52,13 +52,13 @@ function createDiskWithFourEntries(): CrashFileSystem {
   return fs;
 }
 
-function reopen(fs: CrashFileSystem, mayLose = true): ReturnType<typeof LogStore.open>['recovered'] {
+function reopen(fs: CrashFileSystem, canRestoreFromPeers = true): ReturnType<typeof LogStore.open>['recovered'] {
   const checkpoints = { position: { index: 0, term: 0 } };
   const { store, recovered } = LogStore.open({
     ...OPTIONS,
     fs,
     checkpoints,
-    canRestoreFromPeers: () => mayLose,
+    canRestoreFromPeers: () => canRestoreFromPeers,
   });
   store.close();
   return recovered;
@@ -142,14 +142,14 @@ describe('LogStore.open() of a damaged log', () => {
   });
 
   test.each([1, 2, 3])(
-    'drops replaced entries of term %i that the damage would restore right after the snapshot',
+    'drops overwritten entries of term %i that reappear after the snapshot when the overwriting record is damaged',
     (term) => {
       const fs = createDisk();
       const checkpoints = { position: { index: 0, term: 0 } };
       const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints });
       append(store, term, 1, 2);
       append(store, term, 3, 4, 1);
-      // The leader of term 4 replaces all entries. A snapshot covers its first two entries, and therefore the first segment.
+      // The leader of term 4 replaces all entries. A snapshot covers the first two new entries, so the first segment is deleted.
       append(store, 4, 1, 3);
       append(store, 4, 4, 4);
       checkpoints.position = { index: 2, term: 4 };
@@ -170,7 +170,8 @@ describe('LogStore.open() of a damaged log', () => {
     damageRecord(fs, 1);
     const checkpoints = { position: { index: 0, term: 0 } };
     const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
-    // The leader sends entries of term 2, which do not end the loss in term 3. Entry 3 begins a new segment.
+    // The leader sends entries of term 2. The lost log ended in term 3, so they do not complete the repair. Entry 3 begins a new
+    // segment.
     for (let index = 2; index <= 4; index++) {
       const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
       const write = { after: index - 1, entries: createPutEntries(2, index, index) };
@@ -192,7 +193,7 @@ describe('LogStore.open() of a damaged log', () => {
     });
   });
 
-  test('loses nothing more in a power cut at any call', () => {
+  test('loses nothing more if the power is cut at any file system call of the repair', () => {
     for (let callNumber = 1; ; callNumber++) {
       const fs = createDiskWithFourEntries();
       damageRecord(fs, 1);

@@ -32,14 +32,15 @@ class Workload {
   run(): void {
     const { store } = openReplica(this.fs, 300);
     let writtenEntries: readonly string[] = [];
-    const syncAndRecord = (hard: HardState): void => {
+    const syncAndRecord = (hardState: HardState): void => {
       store.sync();
       this.durableEntries = writtenEntries;
-      this.durableHardState = hard;
+      this.durableHardState = hardState;
     };
     for (let round = 1; round <= 12; round++) {
       const hardState = { term: round, vote: 1, commit: 0 };
       const lastIndex = Number(writtenEntries.at(-1)?.split('@')[0] ?? this.snapshotIndex);
+      // Every fourth round overwrites the last two entries.
       const after = round % 4 === 0 ? lastIndex - 2 : lastIndex;
       const newEntries = createEntries(round, after + 1, after + 4);
       store.write(createWrite({ hardState, append: { after, entries: newEntries } }));
@@ -59,7 +60,7 @@ class Workload {
     }
   }
 
-  /** Checks that everything durable was recovered, and that no entry contradicts it. */
+  /** Checks that the recovered log has exactly the entries, the term and the vote that were reported as durable. */
   check(recovered: RecoveredState): void {
     expect(recovered.base.index).toBeGreaterThanOrEqual(this.snapshotIndex);
     const recoveredEntries = formatLog(recovered);
@@ -112,6 +113,7 @@ describe('LogStore when a file system call fails', () => {
       workload.fs.intercept = undefined;
       const disk = call % 2 === 0 ? workload.fs.crash(new Random(call)) : workload.fs;
       workload.check(recover(disk));
+      // A second recovery must succeed too.
       workload.check(recover(disk));
     }
     expect(failureCount).toBeGreaterThan(10);

@@ -167,18 +167,18 @@ describe('LogStore', () => {
   });
 
   test.each(['a crash', 'a full disk'])(
-    'compaction keeps term and vote, though %s has left the newest segment without a record',
+    'compaction keeps the term and the vote, even if %s has left the newest segment without a record',
     (cause) => {
       let fs = createDisk();
       let { store } = openReplica(fs, 100);
-      const hard = { term: 7, vote: 3, commit: 0 };
-      append(store, 1, 1, 5, hard);
+      const hardState = { term: 7, vote: 3, commit: 0 };
+      append(store, 1, 1, 5, hardState);
       fs.intercept = ({ kind, path }) => {
         const isRecord = kind === 'write' && path.endsWith('2.wal') && fs.peekFile(path).length > 0;
         if (!isRecord) return undefined;
         return cause === 'a crash' ? { kind: 'powerCut' } : { kind: 'error', errno: 'ENOSPC' };
       };
-      expect(() => append(store, 1, 6, 6, hard)).toThrow();
+      expect(() => append(store, 1, 6, 6, hardState)).toThrow();
       if (cause === 'a crash') {
         fs = crashWorstCase(fs);
         ({ store } = openReplica(fs, 100));
@@ -187,12 +187,12 @@ describe('LogStore', () => {
       store.saveSnapshot({ index: 5, term: 1 }, CONFIG, []);
       store.compact(5);
       fs.intercept = undefined;
-      expect(recover(crashWorstCase(fs)).hardState).toEqual({ ...hard, commit: 5 });
+      expect(recover(crashWorstCase(fs)).hardState).toEqual({ ...hardState, commit: 5 });
     },
   );
 
   test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
-    'never recovers a commit index without the entries that it covers: $kind at any call',
+    'never recovers a commit index without the entries that it covers: $kind at any file system call',
     (fault) => {
       let recoveredCommit = 0;
       for (let call = 1; recoveredCommit < 8; call++) {
@@ -243,7 +243,7 @@ describe('LogStore', () => {
     },
   );
 
-  test('a restart record stays in effect across later segments', () => {
+  test('the record that restarts the log after a snapshot stays in effect across later segments', () => {
     const fs = createDisk();
     const { store } = openReplica(fs, 300);
     append(store, 1, 1, 6);
@@ -258,7 +258,7 @@ describe('LogStore', () => {
 
   describe('a snapshot that was installed just before a crash, and is not recorded in the log yet', () => {
     const position = { index: 100, term: 3 };
-    const hard = { term: 3, vote: 0, commit: 100 };
+    const hardState = { term: 3, vote: 0, commit: 100 };
 
     test.each([
       { name: 'is ahead of the log', term: 1, lastIndex: 50 },
@@ -272,8 +272,8 @@ describe('LogStore', () => {
       const second = openReplica(disk);
       expect(formatLog(second.recovered)).toEqual([]);
       expect(second.recovered.base).toEqual(position);
-      expect(second.recovered.hardState).toEqual(hard);
-      append(second.store, 3, 101, 105, hard);
+      expect(second.recovered.hardState).toEqual(hardState);
+      append(second.store, 3, 101, 105, hardState);
       expect(formatLog(recover(crashWorstCase(disk)))).toEqual(formatRange(3, 101, 105));
     });
 
@@ -292,7 +292,7 @@ describe('LogStore', () => {
       const { store } = openReplica(fs);
       append(store, 1, 1, 5, { term: 1, vote: 2, commit: 0 });
       installSnapshot(store, position);
-      expect(recover(crashWorstCase(fs)).hardState).toEqual(hard);
+      expect(recover(crashWorstCase(fs)).hardState).toEqual(hardState);
     });
   });
 
@@ -308,7 +308,7 @@ describe('LogStore', () => {
     expect(() => openReplica(fs)).toThrow(/the log begins after \d+, but the newest snapshot ends at 0/);
   });
 
-  test('does not report damage for a write that waited for space while a checkpoint and a new segment overtook it', () => {
+  test('does not report damage if a delayed write appends entries that a checkpoint already covers', () => {
     const fs = createDisk();
     const { store } = openReplica(fs, 100);
     append(store, 1, 1, 15);

@@ -121,6 +121,7 @@ describe('a membership change', () => {
       changeMembers(cluster, 1),
       changeMembers(cluster, 1, remove(2), add(2)),
       changeMembers(cluster, 1, { kind: 'promote', node: 1 }),
+      // These 13 additions would make 16 members, which is over the limit.
       changeMembers(cluster, 1, ...Array.from({ length: 13 }, (_, i) => add(4 + i))),
     ].map((reply) => (reply.kind === 'error' ? reply.code : reply.kind));
     expect(codes).toEqual([
@@ -156,7 +157,7 @@ describe('a membership change', () => {
     expect(changeMembers(cluster, 1, add(5)).kind).toBe('ok');
   });
 
-  test('removes the leader, and still responds to the client that sent it the request', () => {
+  test('removes the leader, and still responds to the requests that a follower has forwarded to that leader', () => {
     for (const seed of [5, 6, 7]) {
       const cluster = startCluster(seed);
       const leader = cluster.runUntilElected().id;
@@ -319,7 +320,7 @@ describe('compact', () => {
 });
 
 describe('a data directory', () => {
-  test('remembers the initial members, whatever the options of a later start say', () => {
+  test('remembers the initial members, even if a later start passes other voters', () => {
     const { fs } = new SoloNode();
     const restarted = new SoloNode({ fs, voters: [1] });
     expect(restarted.node.status().raft.config.voters).toEqual([1, 2, 3]);
@@ -423,7 +424,7 @@ describe('a node that lost its directory', () => {
     expect(takeEventTexts(cluster, thirdNode, 'rejectPeer').at(-1)).toContain('new data directory');
   });
 
-  test('is reported with the remedy to remove it, unless too few voters are left to commit the removal', () => {
+  test('is reported with the advice to remove it, or to restore the old directories if too few voters are left', () => {
     const cluster = startCluster(5);
     cluster.runUntilElected();
     const listProblemsAfterLoss = (id: number): string => {
@@ -457,7 +458,7 @@ describe('a node that lost its directory', () => {
     messages.deliver(lateMessages);
     cluster.run(cluster.nowMs + 100);
     const progress = readStatus(cluster, leader).raft.peers.find(({ id }) => id === wipedNode);
-    assert(progress !== undefined, 'The learner has no progress');
+    assert(progress !== undefined, 'The leader tracks the progress of the learner');
     expect(progress.match).toBe(0);
     cluster.start(wipedNode);
     messages.deliver(lateMessages);
@@ -501,15 +502,17 @@ function countHellos(cluster: NodeNetwork, run: () => void): number {
   return count;
 }
 
-test('a node that waits to be added still withholds its vote after contact with a leader from before its removal', () => {
+test('a joining node that has only part of the log does not vote, even if a stale leader has contacted it first', () => {
   const joiningNode = new SoloNode({ voters: [] });
   for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
   joiningNode.runTurns();
   const logStart = { index: 0, term: 0 };
   const append = { kind: 'append', entries: [], commit: 0, round: 1 } as const;
-  // Node 2 mistakes the node for the former member, and rejects its responses.
+  // Node 2 is a stale leader from before the removal of a former member with this id, and mistakes the joining node for that
+  // member.
   joiningNode.deliverRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
   joiningNode.runTurns();
+  // Node 3 is the current leader. Its log has nine entries, of which the joining node receives only five.
   joiningNode.deliverRaft(3, { ...append, term: 3, prev: { index: 9, term: 3 } });
   joiningNode.runTurns();
   joiningNode.deliverRaft(3, {
@@ -526,7 +529,7 @@ test('a node that waits to be added still withholds its vote after contact with 
 });
 
 /** Connects a node to node 3. Returns the `addedAtIndex` of each hello that it sends. */
-function readHelloSince(solo: SoloNode): readonly number[] {
+function readAddedAtIndexes(solo: SoloNode): readonly number[] {
   solo.node.onConnected(3);
   return solo
     .runTurns(1000)
@@ -545,8 +548,8 @@ test('a node whose removal is not committed still reports when it was added, bec
   );
   solo.deliverRaft(2, { kind: 'append', prev: { index: 0, term: 0 }, entries, commit: 2, round: 1, term: 1 });
   solo.runTurns();
-  expect(readHelloSince(solo)).toEqual([2]);
-  expect(readHelloSince(new SoloNode({ fs: solo.fs, voters: [] }))).toEqual([2]);
+  expect(readAddedAtIndexes(solo)).toEqual([2]);
+  expect(readAddedAtIndexes(new SoloNode({ fs: solo.fs, voters: [] }))).toEqual([2]);
   // The node is a member now, so both sides restart the handshake.
   solo.deliver(2, createHello(2));
   solo.deliverRaft(2, {
@@ -558,5 +561,5 @@ test('a node whose removal is not committed still reports when it was added, bec
     term: 1,
   });
   solo.runTurns();
-  expect(readHelloSince(solo)).toEqual([0]);
+  expect(readAddedAtIndexes(solo)).toEqual([0]);
 });

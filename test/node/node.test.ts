@@ -149,6 +149,7 @@ describe('Node whose disk fails', () => {
     solo.runTurns();
     solo.fs.intercept = (call) => (call.path.includes('snapshots') ? { kind: 'error', errno: 'EIO' } : undefined);
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
+    // The leader's no-op and the ten writes commit, which triggers the snapshot.
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 11, round: 0 });
     const responses = [...withoutHandshakes(solo.runTurns()), ...withoutHandshakes(solo.runTurns())].filter(
       ({ kind }) => kind === 'forwarded',
@@ -186,7 +187,10 @@ describe('Node whose disk fails', () => {
   });
 });
 
-/** Waits until a node has saved a snapshot. Returns the elapsed time, and the part of it that the node spent working. */
+/**
+ * Waits until a node has saved a snapshot, and lets each write to the file take 3 ms. Returns the elapsed time, and the part of
+ * it that the node spent writing.
+ */
 function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly busyMs: number } {
   const { snapshotIndex } = solo.node.status();
   const startMs = solo.nowMs;
@@ -197,7 +201,7 @@ function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly
     solo.nowMs += 3;
     return undefined;
   };
-  // Only its own deadlines wake the node.
+  // The clock jumps to the node's next deadline, so the node alone decides how fast the snapshot proceeds.
   for (let i = 0; i < 500 && solo.node.status().snapshotIndex === snapshotIndex; i++)
     solo.runTurns(solo.wantsTurn ? 0 : Math.max(0, solo.node.deadlineMs - solo.nowMs));
   solo.fs.intercept = undefined;
@@ -205,7 +209,7 @@ function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly
 }
 
 describe('Node and its snapshots', () => {
-  test('leaves more time to clients than it spends on a snapshot, unless a client waits for the snapshot', () => {
+  test('spends about a third of its time on a snapshot, unless a client waits for the snapshot', () => {
     const solo = new SoloNode({ snapshotEntries: 20 }).completeHandshakes();
     const term = solo.becomeLeader();
     const largeWrite = createWriteRequest(createPut('k', 'v'.repeat(60_000)));
@@ -270,13 +274,13 @@ describe('Node and forwarded requests', () => {
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
     const responses = solo.runTurns().filter(({ envelope }) => envelope.kind === 'forwarded');
     expect(responses).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
-    // The response may be lost in transit.
+    // The response may have been lost in transit, so a request that is resent after it is proposed again.
     solo.deliver(3, { kind: 'forward', id: 7, request: SET });
     solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(3);
   });
 
-  test('does not mistake a reply to its earlier boot for a reply to a current request', () => {
+  test('after a restart, does not mistake the reply to a request of its earlier boot for the reply to a current one', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1 });
     network.runUntilElected();
     network.run(network.nowMs + 200);
@@ -386,7 +390,7 @@ describe('Node that is quiesced, and whose leader may be dead', () => {
   test.each([
     ['holds back', { ...createHello(2), acceptedRunId: 0, isConfirmed: false }],
     ['forwards only once', createHello(2)],
-  ])('wakes for a write that it %s', (_, hello) => {
+  ])('wakes up for a write that it %s', (_, hello) => {
     const solo = new SoloNode();
     solo.deliver(2, hello);
     solo.deliver(3, createHello(3));

@@ -1,4 +1,4 @@
-/** Tests the memory use of a node whose largest key is overwritten many times. */
+/** Tests the memory use of a node while a large value is overwritten many times. */
 import { expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -12,7 +12,8 @@ test.each(['memory', 'lsm'] as const)(
     const put = (key: string, value: string): unknown =>
       network.submitAndWait(1, createWriteRequest(createPut(key, value)));
     let peakMegabytes = 0;
-    // These small writes ensure that half of the revisions are far less than half of the history's bytes.
+    // After these small writes, most revisions are tiny. Compacting half of the revisions would then free far less than half of
+    // the bytes.
     for (let i = 0; i < 2000; i++) put('small', `${i}`);
     for (let i = 0; i < 110; i++) {
       expect(put('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });

@@ -124,7 +124,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(read(network, leader, 'a')).toMatchObject({ keyValues: [{ version: 1 }] });
   });
 
-  test('cannot use the session of a node, even with its id, at any node', () => {
+  test('cannot use the internal session of a node, even if the client knows its id', () => {
     const { network, leader, follower } = startCluster({ storage });
     const write = (id: number, request: Request): Reply | undefined => {
       let reply: Reply | undefined;
@@ -170,7 +170,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(reply).toMatchObject({ kind: 'session', id: freeId });
   });
 
-  test('are rejected if their session was opened by another store', () => {
+  test('are rejected if their session was opened in another cluster', () => {
     const [otherCluster, cluster] = [startCluster({ storage }), startCluster({ storage, seed: 6 })];
     const sessionReplies = [otherCluster, cluster].map(({ network, leader }) =>
       network.submitAndWait(leader, OPEN_SESSION),
@@ -191,6 +191,7 @@ describe.each(STORES)('operations and queries ($kind)', (storage) => {
     expect(status?.snapshotIndex).toBeGreaterThan(10);
     expect(status?.engine.kind).toBe(storage.kind);
     const result = read(network, 1, 'k3');
+    // The 60 writes follow revision 1, and nine of them were to `k3`.
     expect(result).toMatchObject({ revision: 61, keyValues: [{ version: 9 }] });
   });
 });
@@ -216,7 +217,7 @@ describe('a serializable read needs no leader, and may be stale', () => {
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 });
     runOperation(network, leader, put('k', 'old', 7n));
     network.run(network.nowMs + 500);
-    // A node that cannot write either can still read its state.
+    // The follower's disk is full, which must not keep it from reading its state.
     const { fs } = network.host(follower);
     fs.capacityBytes = fs.usedBytes;
     runOperation(network, leader, put('other', 'new'));
@@ -294,7 +295,7 @@ describe('a leader, without any client request,', () => {
     }
   });
 
-  test('keeps a renewed lease for its full time if the leader crashes as it responds', () => {
+  test('keeps a renewed lease for its full time if the leader crashes right after responding', () => {
     const { network, leader, follower } = startCluster();
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
     network.run(network.nowMs + 50_000);
@@ -320,10 +321,11 @@ describe('a leader, without any client request,', () => {
     network.run(network.nowMs + 10_000);
     const getApplied = (node: number): number => network.host(node).running.observe().raft.applied;
     const targetIndex = getApplied(follower);
-    // A new leader sends its entries once, even to a node that cannot write.
+    // Transfer leadership to the third node. A new leader sends its entries once even to a node that cannot write, so the former
+    // leader applies them.
     network.submit(follower, { kind: 'transferLeader', to: 6 - leader - follower });
     expect(network.runUntil(() => getApplied(leader) >= targetIndex, 20_000)).toBe(true);
-    // By its own clock, the former leader would revoke the lease at once if it led again.
+    // If the former leader had kept its own lease clock, which is minutes ahead, it would consider the lease expired.
     expect(readRemainingMs(network, leader, 8n, { serializable: true })).toBeGreaterThan(45_000);
   });
 

@@ -38,7 +38,8 @@ test('a member of a healthy cluster is ready, and has applied everything that wa
   for (let i = 0; i < 20; i++) {
     const write = cluster.submitAndWait(leader, createWriteRequest(createPut('k', String(i))));
     const ready = cluster.submitAndWait(follower, READINESS_CHECK);
-    if (write.kind !== 'done' || ready.kind !== 'ok') throw new Error(`${write.kind}, ${ready.kind}`);
+    if (write.kind !== 'done' || ready.kind !== 'ok')
+      throw new Error(`Unexpected replies: ${write.kind}, ${ready.kind}`);
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
   }
 });
@@ -58,7 +59,7 @@ test('a partitioned leader or follower is not ready until the partition heals', 
   }
 });
 
-test('a node that lost its directory is not ready until it is added again', () => {
+test('a node that lost its directory is not ready, and reports that its peers reject it', () => {
   const { cluster, leader, follower } = startCluster(3);
   cluster.wipe(follower);
   cluster.start(follower);
@@ -110,7 +111,7 @@ test('a node with a different engine than the cluster reports the mismatch, and 
 
 test('an initial member that rejects the handshake of a peer reports that reason, and not only that it knows no leader', () => {
   const member = new SoloNode();
-  // A handshake that is rejected because it comes from a non-member is not reported as the reason.
+  // Node 4 is not a member, so its rejected handshake is not reported as the reason.
   member.deliver(4, { ...createHello(4), cluster: 'other' });
   member.runTurns();
   expect(member.submit(READINESS_CHECK)).toMatchObject([{ message: 'It knows no leader' }]);

@@ -48,7 +48,7 @@ function createMachine(count: number): StateMachine {
   return machine;
 }
 
-describe('Requests on a leader', () => {
+describe('RequestTracker on a leader', () => {
   test('proposes a write, and responds with its result once it is applied', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(PUT);
@@ -92,7 +92,7 @@ describe('Requests on a leader', () => {
   test.each<{ readonly description: string; readonly request: ReadRequest }>([
     { description: 'gets', request: GET },
     { description: 'queries', request: PAGE },
-  ])('serves large $description in order, one slice per turn', ({ request }) => {
+  ])('serves large $description in order, up to READ_BYTES_PER_TURN in each turn', ({ request }) => {
     const fixture = new RequestFixture();
     const machine = new StateMachine(new MemoryEngine());
     const value = 'v'.repeat(READ_BYTES_PER_TURN / 2);
@@ -100,7 +100,7 @@ describe('Requests on a leader', () => {
     const ids = Array.from({ length: 5 }, () => fixture.submit(request));
     fixture.dispatch(0, SELF, true);
     for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 1 }, 0);
-    // A turn serves reads after every committed batch.
+    // A turn calls `serveReads()` after every committed batch, and the limit applies to all those calls together.
     const turns = Array.from({ length: 4 }, () => {
       for (let batch = 0; batch < 3; batch++) fixture.serveReads(machine, () => 0);
       fixture.requests.expire(0);
@@ -203,7 +203,7 @@ describe('a lease read', () => {
   });
 });
 
-describe('Requests on a follower', () => {
+describe('RequestTracker on a follower', () => {
   test('rejects a request with a leader hint if it may not be forwarded', () => {
     const fixture = new RequestFixture();
     fixture.submit(PUT, false);
@@ -289,6 +289,7 @@ describe('Requests on a follower', () => {
     const id = fixture.submit(PUT);
     fixture.dispatch(0, N2, false);
     fixture.requests.onForwardedReply(2, id, createErrorReply('not_leader'), 10);
+    // The retry is due 20 ms after the response.
     expect(fixture.requests.deadlineMs).toBe(30);
     expect(fixture.dispatch(29, N2, false).forwards).toEqual([]);
     expect(fixture.dispatch(30, N2, false).forwards).toHaveLength(1);
@@ -360,6 +361,7 @@ describe('Requests whose leader changes while they are forwarded', () => {
     fixture.submit(PUT);
     fixture.dispatch(0, N2, false);
     fixture.dispatch(10, N3, false);
+    // The former leader has one second to respond, counted from the leader change.
     fixture.requests.expire(1009);
     expect(fixture.replies).toEqual([[], []]);
     fixture.requests.expire(1010);
@@ -429,6 +431,7 @@ describe('Requests that time out', () => {
     fixture.dispatch(0, stage === 'parked' ? undefined : isLeader ? SELF : N2, isLeader);
     if (stage === 'committed') fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 5 }, 0);
     if (stage === 'readable') fixture.reportOutcome({ id, ok: true, kind: 'readable', index: 5 }, 0);
+    // A parked request is retried after 20 ms, which is before its timeout.
     expect(fixture.requests.deadlineMs).toBe(stage === 'parked' ? 20 : 500);
     fixture.requests.expire(499);
     expect(fixture.outcome).toBeUndefined();
@@ -445,7 +448,7 @@ describe('Requests that time out', () => {
   });
 });
 
-test('a node that the members reject fails requests at once, including those that are already waiting', () => {
+test('a node that its peers reject fails requests at once, including those that are already waiting', () => {
   const fixture = new RequestFixture(10_000);
   for (const request of [GET, SESSION_PUT, PUT]) fixture.submit(request);
   fixture.dispatch(0, N2, false);
@@ -453,6 +456,7 @@ test('a node that the members reject fails requests at once, including those tha
   for (const request of [GET, PUT]) fixture.submit(request);
   expect(fixture.dispatch(10, N2, false)).toEqual(EMPTY_DISPATCH);
   const codes = fixture.replies.map(([reply]) => (reply?.kind === 'error' ? reply.code : ''));
+  // The third request, a forwarded write without a session, has no reply yet.
   expect(codes.join()).toBe('unavailable,unknown,,unavailable,unavailable');
   expect(fixture.replies[0]).toMatchObject([{ message: 'This node is refused by n2' }]);
   // The leader may still report the outcome of the write that is not resent.
@@ -538,7 +542,7 @@ describe('Requests that all fail at once', () => {
     fixture.dispatch(0, SELF, true);
     for (const request of requests) fixture.submit(request); // forwarded
     fixture.dispatch(1, N2, false);
-    for (const request of requests) fixture.submit(request); // fresh
+    for (const request of requests) fixture.submit(request); // not dispatched yet
     fixture.requests.failAll(createErrorReply('storage_failed'));
     const codes = fixture.replies.map((replies) => replies.map((reply) => reply.kind === 'error' && reply.code));
     expect(codes).toEqual([

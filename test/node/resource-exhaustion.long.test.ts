@@ -179,6 +179,7 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
       message: expect.stringContaining('ulimit -n'),
     });
     expect(network.submitAndWait(1, GET).kind).toBe('read');
+    // The state `short` means that a resource other than disk space is exhausted.
     expect(running.status().storage).toBe('short');
     const diskEvents = network
       .host(1)
@@ -196,10 +197,10 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
   test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN'] as const)(
     'continues after any single call other than a sync fails with %s',
     (errno) => {
-      for (let nth = 1; nth < 400; nth += 41) {
+      for (let callOffset = 1; callOffset < 400; callOffset += 41) {
         const { network } = startCluster({ storage, nodes: 1, segmentBytesMax: 2000 });
         const { fs, running } = network.host(1);
-        const firstFaultyCall = fs.callCount + nth;
+        const firstFaultyCall = fs.callCount + callOffset;
         const mayFail = (call: Call): boolean =>
           errno.endsWith('MFILE') || errno === 'ENFILE' ? needsDescriptor(call) : !call.kind.startsWith('sync');
         let isFaultPending = true;
@@ -210,13 +211,14 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
         };
         for (let i = 0; i < 40; i++) network.submitAndWait(1, createPutRequest(`later ${i}`));
         network.run(network.nowMs + 3000);
-        // A read failed while an entry was being applied. The state in memory is incomplete, but the log has the whole entry.
+        // If a read failed while an entry was being applied, the state in memory is incomplete. A restart applies the entry again
+        // from the log.
         if (running.mustRestart) {
           network.crash(1);
           expect(network.start(1)).toBe(true);
           network.run(network.nowMs + 1000);
         }
-        expect(network.host(1).running.status().storage, `call ${nth}`).toBe('ok');
+        expect(network.host(1).running.status().storage, `call ${callOffset}`).toBe('ok');
         expect(network.submitAndWait(1, createPutRequest('after')).kind).toBe('done');
       }
     },
@@ -231,6 +233,7 @@ test('a node that joins while its disk is full still knows after a restart that 
   for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
   joiningNode.runTurns();
   fs.capacityBytes = fs.usedBytes;
+  // The leaders probe at index 9, so the joining node must abstain until its log reaches that index. It gets only three entries.
   const prev = { index: 9, term: 1 };
   joiningNode.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
   joiningNode.runTurns();

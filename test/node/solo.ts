@@ -22,10 +22,10 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /**
- * A placeholder for the `acceptedRunId` field of a hello. `deliver()` replaces it with the node's current boot number, which
- * tells the node that the peer has accepted this boot.
+ * A placeholder for the `acceptedRunId` field of a hello. `deliver()` replaces it with the node's current run id, which tells the
+ * node that the peer has accepted this process.
  */
-const CURRENT_BOOT = -1;
+const CURRENT_RUN_ID = -1;
 
 /** Runs node 1 of a cluster. */
 export class SoloNode {
@@ -94,9 +94,9 @@ export class SoloNode {
   /** Delivers envelopes from a peer to the inbox. */
   deliver(from: number, ...envelopes: readonly Envelope[]): void {
     const { runId } = this.node;
-    const fillInBootNumber = (each: Envelope): Envelope =>
-      each.kind === 'hello' && each.acceptedRunId === CURRENT_BOOT ? { ...each, acceptedRunId: runId } : each;
-    this.node.receive(from, envelopes.map(fillInBootNumber));
+    const fillInRunId = (each: Envelope): Envelope =>
+      each.kind === 'hello' && each.acceptedRunId === CURRENT_RUN_ID ? { ...each, acceptedRunId: runId } : each;
+    this.node.receive(from, envelopes.map(fillInRunId));
   }
 
   /** Delivers Raft messages from a peer to the inbox. */
@@ -153,6 +153,7 @@ export function createDisk(): CrashFileSystem {
   return fs;
 }
 
+/** Creates the hello of a peer that has already accepted this node. `incarnation` is the id of the peer's data directory. */
 export function createHello(from: number, incarnation = `n${from}`): Extract<Envelope, { readonly kind: 'hello' }> {
   return {
     kind: 'hello',
@@ -164,7 +165,7 @@ export function createHello(from: number, incarnation = `n${from}`): Extract<Env
     client: '',
     address: '',
     engine: 'memory',
-    acceptedRunId: CURRENT_BOOT,
+    acceptedRunId: CURRENT_RUN_ID,
     isConfirmed: true,
     receiverMembershipIndex: 0,
   };

@@ -45,7 +45,7 @@ function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
 }
 
 /** Flips a bit in every file whose name starts or ends with `affix`, and returns the name of one of those files. */
-function damageData(fs: CrashFileSystem, folder: string, affix: string): string {
+function damageFiles(fs: CrashFileSystem, folder: string, affix: string): string {
   const names = fs.list(folder).filter((name) => name.endsWith(affix) || name.startsWith(affix));
   expect(names).not.toEqual([]);
   for (const name of names) flipBit(fs, `${folder}/${name}`, 20);
@@ -111,7 +111,7 @@ describe.each([
     network.crash(damagedNode);
     const { fs } = network.host(damagedNode);
     const dataDirectory = findDataDirectory(fs);
-    const name = damageData(fs, `${dataDirectory}/${folder}`, storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl');
+    const name = damageFiles(fs, `${dataDirectory}/${folder}`, storage.kind === 'lsm' ? 'MANIFEST-' : '.jsonl');
     expect(network.start(damagedNode)).toBe(true);
     const { running } = network.host(damagedNode);
     expect(running.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
@@ -137,7 +137,7 @@ describe.each([
     const leader = network.leader?.id ?? 0;
     const { fs } = network.host(leader);
     if (storage.kind === 'memory') network.crash(leader);
-    damageData(fs, `${findDataDirectory(fs)}/${folder}`, storage.kind === 'lsm' ? '.sst' : '.jsonl');
+    damageFiles(fs, `${findDataDirectory(fs)}/${folder}`, storage.kind === 'lsm' ? '.sst' : '.jsonl');
     if (storage.kind === 'memory') expect(network.start(leader)).toBe(true);
     else {
       // A table is read only when a request needs it.
@@ -162,7 +162,7 @@ describe.each([
     const { fs } = network.host(1);
     const names = fs.list('data/wal');
     const isLsm = storage.kind === 'lsm';
-    damageData(fs, `${findDataDirectory(fs)}/${isLsm ? 'lsm' : 'snapshots'}`, isLsm ? '.sst' : '.jsonl');
+    damageFiles(fs, `${findDataDirectory(fs)}/${isLsm ? 'lsm' : 'snapshots'}`, isLsm ? '.sst' : '.jsonl');
     if (storage.kind === 'memory') {
       network.crash(1);
       expect(() => network.start(1)).toThrow(CorruptionError);
@@ -189,7 +189,7 @@ function expectNothingSetAside(fs: CrashFileSystem): void {
   expect(fs.list(findDataDirectory(fs)).filter((name) => name.startsWith('damage'))).toEqual([]);
 }
 
-/** From now on all nodes write checkpoints that have valid checksums and cannot be restored, as a bug would. */
+/** From now on, all nodes write checkpoints that have valid checksums but cannot be restored, as if they had a bug. */
 function breakCheckpoints(): void {
   vi.spyOn(StateMachine.prototype, 'formatStateLines').mockReturnValue(['{"revision":0}']);
 }
@@ -371,34 +371,34 @@ describe('a node that sets its damaged data aside', () => {
     const fs = createDamagedDisk();
     const solo = new SoloNode({ fs, seed: 2 }).completeHandshakes();
     expect(solo.node.observe()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
-    // A log that ends at index 4 lacks an acknowledged entry, and one that ends at index 5 does not.
+    // The node has acknowledged entry 5, so it must abstain while its log ends at index 4.
     expect(RULES.mustAbstain({ index: 5, term: 4 }, { index: 4, term: 3 })).toBe(true);
     const sent = solo.runTurns(60_000);
     expect(sent.filter(({ envelope }) => envelope.kind === 'raft')).toEqual([]);
     solo.node.stop();
   });
 
-  test('keeps its term, vote and last index through a power cut at any call', LONG, () => {
-    for (let n = 1; ; n++) {
+  test('keeps its term and vote, and still abstains, after a power cut at any file system call', LONG, () => {
+    for (let callNumber = 1; ; callNumber++) {
       const fs = createDamagedDisk();
       const log = fs.peekFile('data/wal/000001.wal').slice();
-      fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });
+      fs.intercept = failNthCall(fs.callCount + callNumber, { kind: 'powerCut' });
       try {
         new SoloNode({ fs }).node.stop();
-        expect(n).toBeGreaterThan(25);
+        expect(callNumber).toBeGreaterThan(25);
         break;
       } catch (error) {
-        expect(error, `call ${n}`).toBeInstanceOf(PowerCut);
+        expect(error, `call ${callNumber}`).toBeInstanceOf(PowerCut);
       }
-      const crashedFs = fs.crash(new Random(n));
+      const crashedFs = fs.crash(new Random(callNumber));
       const solo = new SoloNode({ fs: crashedFs });
       const { raft, isAbstaining } = solo.node.observe();
-      expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${n}`).toEqual([4, 3, true, 0]);
+      expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${callNumber}`).toEqual([4, 3, true, 0]);
       solo.node.stop();
-      expect(crashedFs.exists('data/damage.json'), `call ${n}`).toBe(false);
-      expect(crashedFs.list('data/damaged-data').length, `call ${n}`).toBeGreaterThan(0);
+      expect(crashedFs.exists('data/damage.json'), `call ${callNumber}`).toBe(false);
+      expect(crashedFs.list('data/damaged-data').length, `call ${callNumber}`).toBeGreaterThan(0);
       // An operator can still find the original log.
-      expect(crashedFs.peekFile('data/damaged/000001.wal'), `call ${n}`).toEqual(log);
+      expect(crashedFs.peekFile('data/damaged/000001.wal'), `call ${callNumber}`).toEqual(log);
     }
   });
 });

@@ -25,6 +25,7 @@ describe('the status of a node', () => {
     const network = new NodeNetwork({ nodes: 3, seed: 1, raft: { leaseReads: true } });
     const leader = waitForLeader(network);
     expect(measureLease(network, leader)).toBeGreaterThan(100);
+    // The lease lasts for the election timeout of 250 ms, less 10 % for clock drift.
     expect(measureLease(network, leader)).toBeLessThanOrEqual(225);
     const measureLeases = (cluster: NodeNetwork): readonly number[] =>
       cluster.hosts.map((host) => measureLease(cluster, host));
@@ -74,6 +75,7 @@ describe('a membership change', () => {
     const changes = [{ kind: 'add', node: newNode, address: '' }] as const;
     expect(network.submitAndWait(leader, { kind: 'changeMembers', changes })).toMatchObject({ kind: 'ok' });
     network.run(network.nowMs + 3000);
+    // The number is the level of the event. Level 1 is shown to all users, and level 2 is more verbose.
     expect([...new Set(configEvents)].toSorted()).toEqual(['follower 2', 'leader 1']);
     expect(configEvents.filter((event) => event === 'leader 1').length).toBeGreaterThan(3);
     expect(configEvents.filter((event) => event === 'follower 2').length).toBeGreaterThan(6);

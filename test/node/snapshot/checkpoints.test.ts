@@ -6,7 +6,7 @@ import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { newDisk, openStore } from '../../storage/lsm/lsm-support.ts';
 import { VersionWriter } from '../../support/version-model.ts';
 
-test('a checkpoint that a put has forced to become durable is the newest checkpoint, even if it is then aborted', () => {
+test('a pending checkpoint that later puts have flushed to disk counts as the newest one, even if it is then aborted', () => {
   const store = openStore(newDisk());
   const checkpoints = new Checkpoints(store);
   const writer = new VersionWriter([store.engine]);

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { LogRetention, type RetentionView } from '../../../src/node/snapshot/log-retention.ts';
 import type { PeerProgress } from '../../../src/raft/messages.ts';
 
+/** With this view, the log is compacted up to index 990 unless a follower holds it back. */
 const VIEW: RetentionView = {
   nowMs: 0,
   snapshotIndex: 1000,
@@ -42,22 +43,23 @@ describe('LogRetention', () => {
 
   test('waits for no follower if the log is too large for its data or for the disk', () => {
     const retention = new LogRetention();
-    const computeFloor = (view: Partial<RetentionView>): number =>
+    const computeIndex = (view: Partial<RetentionView>): number =>
       retention.computeCompactionIndex({ ...VIEW, indexesBeingSent: new Map([[2, 700]]), ...view });
-    expect(computeFloor({ walBytes: 2 ** 28 })).toBe(700);
-    expect(computeFloor({ walBytes: 2 ** 28 + 1 })).toBe(990);
-    expect(computeFloor({ walBytes: 2 ** 30, dataBytes: 2 ** 28 })).toBe(700);
-    expect(computeFloor({ walBytes: 2 ** 31 + 1, dataBytes: 2 ** 40 })).toBe(990);
-    expect(computeFloor({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
+    // The log may have four times the size of the data, but the limit is at least 2^28 and at most 2^31 bytes.
+    expect(computeIndex({ walBytes: 2 ** 28 })).toBe(700);
+    expect(computeIndex({ walBytes: 2 ** 28 + 1 })).toBe(990);
+    expect(computeIndex({ walBytes: 2 ** 30, dataBytes: 2 ** 28 })).toBe(700);
+    expect(computeIndex({ walBytes: 2 ** 31 + 1, dataBytes: 2 ** 40 })).toBe(990);
+    expect(computeIndex({ walBytes: 2000, spareBytes: 1999 })).toBe(990);
   });
 
   test('waits for a snapshot in transfer while four newer ones are saved, however far apart', () => {
     const retention = new LogRetention();
     const indexesBeingSent = new Map([[2, 1000]]);
-    const floors = [1000, 2000, 4000, 8000, 16_000, 32_000].map((snapshotIndex) =>
+    const compactionIndexes = [1000, 2000, 4000, 8000, 16_000, 32_000].map((snapshotIndex) =>
       retention.computeCompactionIndex({ ...VIEW, snapshotIndex, indexesBeingSent }),
     );
-    expect(floors).toEqual([990, 1000, 1000, 1000, 1000, 31_990]);
+    expect(compactionIndexes).toEqual([990, 1000, 1000, 1000, 1000, 31_990]);
   });
 
   test('keeps the entries that a follower needs after its snapshot, as long as it makes progress', () => {
@@ -66,6 +68,7 @@ describe('LogRetention', () => {
     expect(retention.computeCompactionIndex({ ...VIEW, peers: [createPeer(2, 650)] })).toBe(700);
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 50_000, peers: [createPeer(2, 750)] })).toBe(750);
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_000, peers: [createPeer(2, 750)] })).toBe(750);
+    // The follower has made no progress for more than 60 seconds.
     expect(retention.computeCompactionIndex({ ...VIEW, nowMs: 110_001, peers: [createPeer(2, 750)] })).toBe(990);
   });
 

@@ -9,7 +9,7 @@ import {
 } from '../late-follower.ts';
 
 describe('a follower far behind', { timeout: 120_000 }, () => {
-  test('receives 64 MiB over links that lose every tenth frame, without delaying a heartbeat', () => {
+  test('receives 64 MiB over links that lose a tenth of the frames, without delaying a heartbeat', () => {
     expectTransferDespiteLosses(1024);
   });
 

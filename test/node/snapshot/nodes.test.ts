@@ -39,7 +39,7 @@ describe('a follower far behind', () => {
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
   });
 
-  test('receives 8 MiB over links that lose every tenth frame, without delaying a heartbeat', LONG, () => {
+  test('receives 8 MiB over links that lose a tenth of the frames, without delaying a heartbeat', LONG, () => {
     expectTransferDespiteLosses(128);
   });
 
@@ -55,7 +55,7 @@ describe('a follower far behind', () => {
     },
   );
 
-  test('starts no election while parts arrive, even if they delay every heartbeat', () => {
+  test('starts no election while snapshot parts arrive, even if no heartbeat gets through', () => {
     const { network, observer } = startWithSnapshot({ keyCount: 900, valueBytes: 10_000 });
     const leader = network.runUntilElected();
     network.messages.startDropping(({ to, envelope }) => to === 3 && envelope.kind === 'raft');
@@ -105,18 +105,23 @@ describe('a follower far behind', () => {
     expect(getThirdNodeMode(leader)).toBe('replicate');
   });
 
-  test('is not sent the whole snapshot again if it is so slow that the core probes it again', LONG, () => {
-    const { network, observer, totalBytes } = startWithSnapshot({
-      keyCount: 400,
-      valueBytes: 10_000,
-      raft: { electionMs: 100, heartbeatMs: 20 },
-    });
-    network.runUntilElected();
-    degradeLinks(network, { lossChance: 0.4 });
-    expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
-    expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
-    expect(observer.partBytes.get(3)).toBeLessThan(totalBytes * 4);
-  });
+  test(
+    'is not sent the whole snapshot again if the transfer is so slow that the core times out and probes again',
+    LONG,
+    () => {
+      const { network, observer, totalBytes } = startWithSnapshot({
+        keyCount: 400,
+        valueBytes: 10_000,
+        raft: { electionMs: 100, heartbeatMs: 20 },
+      });
+      network.runUntilElected();
+      degradeLinks(network, { lossChance: 0.4 });
+      expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
+      // The core gives up on a snapshot after 40 election timeouts of 100 ms. The transfer has taken more than twice as long.
+      expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
+      expect(observer.partBytes.get(3)).toBeLessThan(totalBytes * 4);
+    },
+  );
 
   test('is sent nothing twice while it installs, however long that takes', () => {
     const { network, observer, totalBytes } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
@@ -139,6 +144,7 @@ describe('a follower far behind', () => {
     const bytesBeforeCrash = observer.partBytes.get(3) ?? 0;
     expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
     expect(network.leader?.id).not.toBe(oldLeader.id);
+    // The new leader resends at most the 16 parts that were in flight.
     expect((observer.partBytes.get(3) ?? 0) - bytesBeforeCrash).toBeLessThan(
       totalBytes - bytesBeforeCrash + 16 * SLICE_BYTES,
     );
@@ -210,6 +216,7 @@ describe('a leader', () => {
     network.link(3, leader.id, { jitterMs: 1 });
     for (let i = 0; i < 250; i++) network.submitAndWait(leader.id, createWriteRequest(createPut(`z${i % 7}`, `z${i}`)));
     const { first, last } = leader.running.status().raft;
+    // The log has at most one snapshot interval of 100 entries, the 5 trailing entries, and a few more.
     expect(last.index - first).toBeLessThan(115);
   });
 

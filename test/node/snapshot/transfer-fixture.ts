@@ -13,7 +13,10 @@ import { MemoryStore } from '../../../src/storage/memory-store.ts';
 
 export type Part = Extract<Envelope, { readonly kind: 'snapshotPart' }>;
 
-/** The delivery of one envelope. It has one delay for each copy that arrives, and none if the envelope is lost. */
+/**
+ * Describes how one envelope is delivered. `delaysMs` has one delay for each copy that arrives, and is empty if the envelope is
+ * lost.
+ */
 export interface Delivery {
   readonly delaysMs: readonly number[];
   readonly isDamaged?: boolean;

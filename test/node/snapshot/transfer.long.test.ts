@@ -26,7 +26,9 @@ const WINDOW_PARTS = MIB / SLICE_BYTES;
 const LOST: Delivery = { delaysMs: [] };
 const FAULTS: readonly Delivery[] = [LOST, { delaysMs: [1, 2] }, { delaysMs: [1], isDamaged: true }, { delaysMs: [7] }];
 
-/** Returns the parts of a transfer over a good link. The first part is the offer. */
+/**
+ * Returns the parts of a transfer over a good link. The first part is the offer, which announces the snapshot and has no bytes.
+ */
 function collectParts(fixture: TransferFixture): readonly Part[] {
   const parts: Part[] = [];
   fixture.planDelivery = (_index, envelope) => {
@@ -54,7 +56,7 @@ describe('a snapshot in transfer', () => {
         fixture.planDelivery = (index) => (index === faultIndex ? fault : ON_TIME);
         const end = fixture.run();
         if (end?.ok !== true || !fixture.isInstalledIntact)
-          expect.fail(`envelope ${faultIndex}: ${JSON.stringify(fault)}`);
+          expect.fail(`transfer failed, envelope ${faultIndex}: ${JSON.stringify(fault)}`);
         expect(fixture.sentPartCount).toBeLessThanOrEqual(2 * Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
         expect(fixture.nowMs, `envelope ${faultIndex}: ${JSON.stringify(fault)}`).toBeLessThan(600);
       }
@@ -68,7 +70,8 @@ describe('a snapshot in transfer', () => {
           for (let k = i + 1; k < 10; k += 2) {
             const fixture = new TransferFixture(1.5 * SLICE_BYTES).start();
             fixture.planDelivery = (index) => (index === i ? first : index === k ? second : ON_TIME);
-            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact) expect.fail(`envelopes ${i} and ${k}`);
+            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact)
+              expect.fail(`transfer failed, envelopes ${i} and ${k}`);
           }
         }
       }
@@ -99,7 +102,7 @@ describe('a snapshot in transfer', () => {
     }
   });
 
-  test('arrives over a link that loses every tenth envelope, with less than four times its size sent', () => {
+  test('arrives over a link that loses a tenth of the envelopes, with less than four times its size sent', () => {
     const random = new Random('loss');
     const fixture = new TransferFixture(8 * MIB).start();
     fixture.planDelivery = () => (random.chance(0.1) ? LOST : ON_TIME);
@@ -208,12 +211,15 @@ describe('SnapshotSender', () => {
     expect(fixture.sentPartCount).toBe(Math.ceil(fixture.snapshotBytes.length / SLICE_BYTES));
   });
 
-  test('continues a transfer while the log has the entries after it, and otherwise begins a new one', () => {
+  test('continues a transfer while the log has the entries after its snapshot, and otherwise begins a new one', () => {
     const fixture = new TransferFixture(40 * SLICE_BYTES).start();
     while (fixture.sentPartCount < 8) fixture.step();
     const position = { index: 15, term: 3 };
-    expect(fixture.sender.start(2, fixture.term, { position, logBase: 9, open }, fixture.nowMs)).toBe(false);
-    const newerSnapshot = { position, logBase: 10, open } as const;
+    // The snapshot in transfer ends at index 9. `logBase` is the last compacted index of the log.
+    expect(fixture.sender.start(2, fixture.term, { position, logBase: 9, open: failOnOpen }, fixture.nowMs)).toBe(
+      false,
+    );
+    const newerSnapshot = { position, logBase: 10, open: failOnOpen } as const;
     expect(() => fixture.sender.start(2, fixture.term, newerSnapshot, fixture.nowMs)).toThrow(
       'newer snapshot is opened',
     );
@@ -330,6 +336,7 @@ describe('SnapshotReceiver', () => {
     fixture.restartSender();
     const partsBeforeRestart = fixture.sentPartCount;
     expect(fixture.run()?.ok).toBe(true);
+    // The snapshot has 385 parts, of which 300 were sent before the restart.
     expect(fixture.sentPartCount - partsBeforeRestart).toBeLessThan(385 - 300 + WINDOW_PARTS + 8);
   });
 
@@ -340,6 +347,7 @@ describe('SnapshotReceiver', () => {
     const partsBeforeRestart = fixture.sentPartCount;
     expect(fixture.run()?.ok).toBe(true);
     expect(fixture.isInstalledIntact).toBe(true);
+    // The snapshot has 385 parts, of which 300 were sent before the restart.
     expect(fixture.sentPartCount - partsBeforeRestart).toBeLessThan(
       385 - 300 + UNSYNCED_BYTES_MAX / SLICE_BYTES + WINDOW_PARTS + 2,
     );
@@ -384,7 +392,7 @@ describe('SnapshotReceiver', () => {
     expect([fixture.receiverFs.list('snapshots').length, fixture.receiverFs.openFileCount]).toEqual([1, 1]);
   });
 
-  test('declines a snapshot that is too large or not needed and gives the reason, and ignores a deposed leader', () => {
+  test('declines a snapshot that is too large or not needed, and ignores an offer from a deposed leader', () => {
     const fixture = new TransferFixture(SLICE_BYTES);
     const [offer] = collectParts(new TransferFixture(SLICE_BYTES));
     if (offer === undefined) throw new Error('An offer was expected');
@@ -449,12 +457,12 @@ describe('SnapshotReceiver', () => {
   });
 });
 
-/** Opens the newer snapshot in tests that detect the attempt by this error. */
-function open(): never {
+/** A fake for opening a newer snapshot. It throws, so that a test can detect the attempt. */
+function failOnOpen(): never {
   throw new Error('the newer snapshot is opened');
 }
 
-/** Computes the CRC-32 of zero bytes bit by bit, independently of the code under test. */
+/** Computes the CRC-32 of a buffer that contains only zeros, independently of the code under test. */
 function crcOfZeros(bytes: Uint8Array): number {
   let crc = 0xffff_ffff;
   for (let i = 0; i < bytes.length * 8; i++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb8_8320 : crc >>> 1;
