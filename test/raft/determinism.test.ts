@@ -1,4 +1,4 @@
-/** The outputs of the core depend only on its inputs, and no message from a peer can make it throw. */
+/** The outputs of the core depend only on its inputs, and no message from a peer can make the core throw. */
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -194,7 +194,10 @@ function listDropReasons(outputs: readonly Output[]): readonly string[] {
   return outputs.flatMap((output) => output.events).flatMap((event) => (event.kind === 'drop' ? [event.reason] : []));
 }
 
-/** Generates any message that the types allow. Its numbers are near the core's own, so that it passes the first checks. */
+/**
+ * Generates a message with arbitrary contents. Its terms and indexes are near those of the core, so that it passes the first
+ * checks.
+ */
 function generateMessage(random: Random, raft: Raft): Message {
   const { term, last, commit } = raft.status;
   const randomIndex = (): number => random.int(0, last.index + 3);

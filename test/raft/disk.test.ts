@@ -67,7 +67,7 @@ describe('a write with a snapshot', () => {
 
   it('keeps the log on disk only if its entries match the snapshot', () => {
     const position = { index: 4, term: 2 };
-    // The new entries are not written yet. Entry 4 on disk is the old leader's, so entries 5 and 6 must not be appended to it.
+    // The new entries are not written yet. Entry 4 on disk is the old leader's, so entries 5 and 6 must not be appended after it.
     expect(getWriteAfterSnapshot(position, false)).toMatchObject({
       snapshot: { position, keepLog: false },
       append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
@@ -103,7 +103,7 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
     expect(findStopReason(raft, 2)).toBe('n2 leads term 2, and so does this node');
   });
 
-  it('stops the only voter if it has not voted for that leader', () => {
+  it('stops a sole voter that has not voted for that leader', () => {
     expect(findStopReason(createFollower(onlyVoter), 2)).toMatch(/^n2 leads term 2, and this node has not elected it/);
   });
 
@@ -120,7 +120,8 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
 });
 
 /**
- * Sends a follower one entry. While its write hangs, sends it one message from `createMessage` for each round up to `lastRound`.
+ * Sends a follower one entry. While the write of that entry hangs, sends the follower one message from `createMessage` for each
+ * heartbeat round up to `lastRound`.
  *
  * @returns the messages that the follower sends once the write is durable
  */

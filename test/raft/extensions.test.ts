@@ -15,7 +15,7 @@ const SETTINGS = [true, false].flatMap((preVote) =>
 /** The core of n1 in a cluster of three, with a disk that syncs at once. */
 class Server {
   readonly raft: Raft;
-  readonly sent: Message[] = [];
+  readonly sentMessages: Message[] = [];
   nowMs = 0;
 
   constructor(config: Partial<RaftConfig>) {
@@ -37,7 +37,7 @@ class Server {
   step(input: Input): void {
     this.raft.step(this.nowMs, input);
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
-      this.sent.push(...output.send);
+      this.sentMessages.push(...output.send);
       if (output.write !== undefined) this.raft.step(this.nowMs, { kind: 'persisted', seq: output.write.seq });
     }
   }
@@ -67,8 +67,9 @@ describe.each(SETTINGS)('%j', (config) => {
     expect(server.raft.status).toMatchObject(
       config.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
     );
+    // Each of the three timeouts sends a request to both peers.
     expect(
-      server.sent.filter((message) => message.kind === 'vote' && message.isPreVote === config.preVote),
+      server.sentMessages.filter((message) => message.kind === 'vote' && message.isPreVote === config.preVote),
     ).toHaveLength(6);
   });
 
@@ -96,7 +97,7 @@ describe.each(SETTINGS)('%j', (config) => {
     expect(server.raft.status).toMatchObject(config.stickiness ? { term: 1, vote: 0 } : { term: 2, vote: 3 });
   });
 
-  test('a RequestVote with a stale log deposes a leader and gets no vote, unless stickiness is on', () => {
+  test('a RequestVote with a stale log gets no vote, and deposes the leader only if stickiness is off', () => {
     const server = new Server(config);
     server.becomeLeader();
     server.receive(3, 2, { kind: 'vote', isPreVote: false, last: EMPTY_LOG });
@@ -109,7 +110,7 @@ describe.each(SETTINGS)('%j', (config) => {
     const server = new Server(config);
     server.receive(2, 1, HEARTBEAT);
     server.receive(3, 2, { kind: 'vote', isPreVote: true, last: EMPTY_LOG });
-    expect(server.sent.at(-1)).toMatchObject({ kind: 'voteReply', granted: false, term: 1 });
+    expect(server.sentMessages.at(-1)).toMatchObject({ kind: 'voteReply', granted: false, term: 1 });
   });
 });
 

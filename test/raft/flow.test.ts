@@ -5,12 +5,14 @@ import { Progress } from '../../src/raft/progress.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 import type { Packet } from '../support/raft-trace.ts';
 
-/** The state of a leader that has not compacted its log and is in its first heartbeat round. */
+/**
+ * The state of a leader that has not compacted its log (`base` is the last compacted index) and is in its first heartbeat round.
+ */
 const LEADER = { compactedIndex: 0, round: 1 };
 
 const LARGE_WINDOW = { inflightMessagesMax: 100, inflightBytesMax: 1_000_000 };
 
-function createStreamingProgress(window: {
+function createReplicatingProgress(window: {
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
 }): Progress {
@@ -37,7 +39,7 @@ function createElectedNetwork(options: ConstructorParameters<typeof RaftNetwork>
 
 describe('Progress', () => {
   it('is full at the limit of messages in flight, until an acknowledgement frees them', () => {
-    const progress = createStreamingProgress({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
+    const progress = createReplicatingProgress({ inflightMessagesMax: 3, inflightBytesMax: 1_000 });
     for (const last of [2, 5, 9]) progress.recordSent(last, 1, 0);
     expect([progress.isFull, progress.next]).toEqual([true, 10]);
     progress.recordAck(4, LEADER, 0);
@@ -49,7 +51,7 @@ describe('Progress', () => {
   });
 
   it('is full at the limit of bytes in flight, which one message may exceed', () => {
-    const progress = createStreamingProgress({ inflightMessagesMax: 100, inflightBytesMax: 50 });
+    const progress = createReplicatingProgress({ inflightMessagesMax: 100, inflightBytesMax: 50 });
     progress.recordSent(1, 49, 0);
     expect(progress.isFull).toBe(false);
     progress.recordSent(2, 500, 0);
@@ -68,7 +70,7 @@ describe('Progress', () => {
   });
 
   it('never probes acknowledged entries, and drops the messages in flight when it probes', () => {
-    const progress = createStreamingProgress(LARGE_WINDOW);
+    const progress = createReplicatingProgress(LARGE_WINDOW);
     progress.recordAck(5, LEADER, 0);
     progress.recordSent(9, 10, 0);
     progress.probeFrom(2, 0);
@@ -76,8 +78,8 @@ describe('Progress', () => {
     expect(progress.hasInflight).toBe(false);
   });
 
-  it("stays in snapshot mode until the follower reaches the base of the leader's log", () => {
-    const progress = createStreamingProgress(LARGE_WINDOW);
+  it("stays in snapshot mode until the follower reaches the leader's last compacted index", () => {
+    const progress = createReplicatingProgress(LARGE_WINDOW);
     progress.recordAck(2, LEADER, 0);
     progress.awaitSnapshot(0);
     expect(progress.recordAck(4, { compactedIndex: 5, round: 1 }, 0)).toBe(true);
@@ -111,6 +113,7 @@ describe('replication', () => {
 
   it('splits a long log into appends of bounded size', () => {
     const network = createElectedNetwork({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
+    // Each entry has 28 bytes, so four entries fit into an append of 115 bytes.
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
     for (const packet of filterAppends(network.messages.heldMessages, 2)) {
       if (packet.kind !== 'message' || packet.message.kind !== 'append') continue;
@@ -132,6 +135,7 @@ describe('replication', () => {
     sentPackets = [];
     network.advance(500, () => network.deliverAll());
     const probes = filterAppends(sentPackets, 3);
+    // The leader sends a heartbeat every 50 ms.
     expect(probes).toHaveLength(10);
     expect(
       probes.every(

@@ -7,8 +7,8 @@ import { InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 
 /**
- * Reads at the leader n1, whose clock runs at `rate`, after it was partitioned and while its timer is late. The other nodes have
- * elected a new leader as early as their promise not to vote allows, and have committed a write.
+ * Partitions the leader n1, whose clock runs at `rate`, and stops its timers. The other nodes elect a new leader as soon as their
+ * promise not to vote expires, and commit a write. Then a client reads at n1.
  *
  * @returns `waits for majority` if the read is pending, `served` if it completed, or the name of the violated invariant
  */
@@ -21,13 +21,14 @@ function readAtSlowLeader(rate: number, leaseDrift: number): string {
   });
   network.step(1, { kind: 'campaign' });
   network.deliverAll();
-  const startMs = 50 / rate;
-  network.advance(startMs);
+  // The heartbeat that n1 sends after 50 ms on its own clock starts the lease. The promises expire 250 ms later.
+  const firstHeartbeatMs = 50 / rate;
+  network.advance(firstHeartbeatMs);
   network.deliverAll();
   network.partition([[1], [2, 3]]);
   network.freeze(1, true);
   network.freeze(2, true);
-  network.advance(startMs + 250);
+  network.advance(firstHeartbeatMs + 250);
   try {
     if (network.node(3).core.status.role === 'follower') network.step(3, { kind: 'campaign' });
     network.deliverAll();
@@ -68,7 +69,7 @@ describe('a lease', () => {
   });
 });
 
-/** A core that is driven directly, without a network. Unless `isFresh` is set, it has just restarted. */
+/** A core that is driven directly, without a network. It has just restarted, or is a new node if `isFresh` is set. */
 class Voter {
   readonly #raft: Raft;
 
@@ -138,6 +139,7 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
       // A rejected pre-vote moves the follower to term 4, in which it knows no leader.
       voter.receive(310, { kind: 'voteReply', from: 3, to: 1, term: 4, isPreVote: true, granted: false });
       expect(voter.grantsVote(320, 4, false)).toBe(!leaseReads);
+      // The promise expires at 550 ms, one election timeout after the heartbeat.
       expect(voter.grantsVote(549, 5, true)).toBe(!leaseReads);
       expect(voter.grantsVote(551, 5, true)).toBe(true);
     }
@@ -148,7 +150,7 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
     expect(grantsTransferVote(2, 1)).toBe(true);
   });
 
-  it('applies to the target of a transfer unless the transfer is from the previous term', () => {
+  it('is waived only for a transfer that began in the term just before the election', () => {
     const votes = [1, 2, 3, 4].map((term) => {
       const voter = new Voter({ leaseReads: true });
       voter.receive(300, HEARTBEAT);
@@ -157,7 +159,7 @@ describe("a voter's promise not to vote, on which a lease relies,", () => {
     expect(votes).toEqual([false, true, false, false]);
   });
 
-  it('is assumed for an election timeout after a restart, except by a new node', () => {
+  it('is assumed to exist for one election timeout after a restart, but not on a new node', () => {
     expect(new Voter({ leaseReads: true }).grantsVote(249, 2, true)).toBe(false);
     expect(new Voter({ leaseReads: true }).grantsVote(249, 2, false, { term: 1, round: 9 })).toBe(false);
     expect(new Voter({ leaseReads: true }).grantsVote(250, 2, true)).toBe(true);

@@ -61,7 +61,7 @@ describe('RaftLog', () => {
     expect(log.countBefore(3, 9, Infinity)).toBe(0);
   });
 
-  it('truncating entries that were never given to the host needs no write', () => {
+  it('truncating entries that were never passed to a write does not truncate the log on disk', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
     log.append(createEntries(1, 1, 1), 1);
     log.truncateAfter(1);
@@ -70,6 +70,7 @@ describe('RaftLog', () => {
 
   it('markPersisted() ignores a write for the log of an older leader (the ABA race of etcd raft#8)', () => {
     const log = new RaftLog(START, CONFIG, createEntries(1, 1), 0);
+    // The leaders of terms 1, 2 and 3 each write an entry at index 2. Only the last of these writes makes that index durable.
     log.append(createEntries(2, 1), 1);
     const firstMark = log.mark;
     log.truncateAfter(1);
@@ -87,7 +88,7 @@ describe('RaftLog', () => {
     expect(log.durable).toBe(2);
   });
 
-  it('markPersisted() never lowers the durable index, whatever the order of reports', () => {
+  it('markPersisted() never lowers the durable index, even if writes finish out of order', () => {
     const log = new RaftLog(START, CONFIG, [], 0);
     log.append(createEntries(1, 1), 1);
     const firstMark = log.mark;
@@ -98,7 +99,7 @@ describe('RaftLog', () => {
     expect(log.durable).toBe(2);
   });
 
-  it('a mark covers only the entries that were verified for its leader', () => {
+  it('the mark covers only the entries that are known to match the log of the current leader', () => {
     const log = new RaftLog(START, CONFIG, createEntries(1, 1, 1, 1), 0);
     log.markVerified(2, 1);
     expect(log.mark).toEqual({ acceptedTerm: 2, index: 1 });

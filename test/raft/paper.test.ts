@@ -146,6 +146,7 @@ describe('§5.2 leader election', () => {
       const inBucket = deadlines.filter(
         (deadline) => deadline >= bucketStartMs && deadline < bucketStartMs + electionMs / 10,
       );
+      // Each tenth of the interval is expected to get 40 of the 400 deadlines.
       expect(inBucket.length, `tenth ${tenth}`).toBeGreaterThan(15);
     }
   });
@@ -188,7 +189,7 @@ describe('§5.2 leader election', () => {
   });
 
   it.each([
-    // The columns are the number of voters, those that grant, those that reject, and the resulting role.
+    // The columns are the number of voters, the nodes that grant their vote, the nodes that reject it, and the resulting role.
     [1, [], [], 'leader'],
     [3, [2, 3], [], 'leader'],
     [3, [2], [], 'leader'],
@@ -307,7 +308,8 @@ describe('§5.3 log replication', () => {
   );
 
   it.each([
-    // The follower's log is 1@1 2@2 (index@term). The columns are the previous index and term, and the expected reply.
+    // The follower's log is 1@1 2@2 (index@term). The columns are the previous index and term, the kind of the expected reply,
+    // and the index in that reply.
     [0, 0, 'appendReply', 0],
     [1, 1, 'appendReply', 1],
     [2, 2, 'appendReply', 2],
@@ -377,7 +379,7 @@ describe('§5.3 log replication', () => {
     ['e', [1, 1, 1, 4, 4, 4, 4], 2],
     ['f', [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3], 3],
   ])('Figure 7 (%s): the follower ends with the leader’s log after few rejections', (_name, terms, rejectionsMax) => {
-    // Two more nodes have the leader's log, so that it wins.
+    // The leader n1 and a third node have the same log, so n1 wins the election even without the vote of n2.
     const disks = new Map<number, InitialDisk>([
       [1, { terms: LEADER_TERMS, term: 7 }],
       [2, { terms, term: 7 }],
